@@ -1,6 +1,7 @@
 //! Plays the steps of a run, and judges it when they are done.
 
 mod liveness;
+mod rest;
 mod rollbacks;
 mod verdict;
 
@@ -460,6 +461,18 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
                 });
             }
         }
+    }
+
+    fn partition(&self, node: NodeId, partition: PartitionId) -> Option<&Partition<P>> {
+        self.simulation.node(node)?.partition(partition)
+    }
+
+    /// What the other owners of a node's partitions hold.
+    fn others(&self, node: NodeId) -> impl Iterator<Item = (PartitionId, &Partition<P>)> + '_ {
+        let others = self.simulation.node_ids().filter(move |n| *n != node);
+        let others = others.filter_map(|other| self.simulation.node(other));
+        let all = others.flat_map(|other| other.partitions());
+        all.filter(move |(partition, _)| self.partition(node, *partition).is_some())
     }
 
     fn violation(&mut self, what: &str) {

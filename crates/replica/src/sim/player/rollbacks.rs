@@ -20,49 +20,31 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         if gossips || !self.down.is_empty() {
             return;
         }
-        let stands_still = !self.paused().is_empty();
         if self.may_lose_data(node) && self.is_shown_to_be_older(node, &image) {
             return self.roll_back_under_way(node, image);
         }
-        if stands_still {
-            return;
-        }
-        let network = std::mem::take(&mut self.simulation.network);
+        self.at_rest(node, |player| player.roll_back_at_rest(node, image));
+    }
+
+    fn roll_back_at_rest(&mut self, node: NodeId, image: Disk) {
+        let before = self.knowledge_of_others(node);
+        self.simulation.fail(node);
+        self.simulation.set_disk(node, image);
+        self.simulation.restart(node);
+        self.disk_faults.rollbacks += 1;
+        let must_notice = self.must_notice(node);
         let limit_ms = self.schedule.settle_ms;
-        let faults = self.simulation.heal_disks();
-        // Until it has heard from others it would reuse the events that it has lost, for a request that is
-        // forwarded to it; and those that nobody else knows are lost with its disk.
-        let is_quiet = |player: &Self| {
-            let mut nodes = player.simulation.node_ids();
-            player.simulation.is_idle() && nodes.all(|node| player.is_up(node))
-        };
-        let is_safe = |player: &Self| is_quiet(player) && player.is_known_by_others(node);
-        let mut may_go_on = self.run_until(limit_ms, is_quiet);
-        self.simulation.run_for(network.longest_ms());
-        may_go_on &= self.run_until(limit_ms, is_safe);
-        if may_go_on {
-            let before = self.knowledge_of_others(node);
-            self.simulation.fail(node);
-            self.simulation.set_disk(node, image);
-            self.simulation.restart(node);
-            self.disk_faults.rollbacks += 1;
-            let must_notice = self.must_notice(node);
-            if !self.run_until(limit_ms, |player| player.has_caught_up(node, &before)) {
-                self.violation(&format!("{node} was rolled back and has not caught up"));
-            }
-            for (partition, id) in must_notice {
-                let now = self
-                    .partition(node, partition)
-                    .and_then(Partition::incarnation);
-                self.disk_faults.rollbacks_noticed += 1;
-                if now == Some(id) {
-                    self.violation(&format!("{node} was rolled back and has not noticed"));
-                }
-            }
+        if !self.run_until(limit_ms, |player| player.has_caught_up(node, &before)) {
+            self.violation(&format!("{node} was rolled back and has not caught up"));
         }
-        self.simulation.network = network;
-        for (other, fault) in faults.into_iter().filter(|(other, _)| *other != node) {
-            self.fail_commit(other, fault);
+        for (partition, id) in must_notice {
+            let now = self
+                .partition(node, partition)
+                .and_then(Partition::incarnation);
+            self.disk_faults.rollbacks_noticed += 1;
+            if now == Some(id) {
+                self.violation(&format!("{node} was rolled back and has not noticed"));
+            }
         }
     }
 
@@ -133,35 +115,6 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         for node in serving {
             self.violation(&format!("{node} was rolled back and serves as who it was"));
         }
-    }
-
-    fn partition(&self, node: NodeId, partition: PartitionId) -> Option<&Partition<P>> {
-        self.simulation.node(node)?.partition(partition)
-    }
-
-    /// What the other owners of a node's partitions hold.
-    fn others(&self, node: NodeId) -> impl Iterator<Item = (PartitionId, &Partition<P>)> + '_ {
-        let others = self.simulation.node_ids().filter(move |n| *n != node);
-        let others = others.filter_map(|other| self.simulation.node(other));
-        let all = others.flat_map(|other| other.partitions());
-        all.filter(move |(partition, _)| self.partition(node, *partition).is_some())
-    }
-
-    /// Whether of each event of a node some other owner knows.
-    fn is_known_by_others(&self, node: NodeId) -> bool {
-        let Some(state) = self.simulation.node(node) else {
-            return false;
-        };
-        state.partitions().all(|(partition, own)| {
-            let Some(id) = own.incarnation() else {
-                return true;
-            };
-            let others = || self.others(node).filter(|(p, _)| *p == partition);
-            (1..=own.replica().own_counter()).all(|counter| {
-                let event = Dot::new(id, counter);
-                others().any(|(_, other)| other.replica().knowledge().base().knows(event))
-            })
-        })
     }
 
     /// What each of the others knows that somebody has written. Who closes a writer counts all that it could have

@@ -1,0 +1,56 @@
+//! A break in a run, for faults of which nothing is promised while requests are under way.
+
+use crdt::{Dot, Knows as _};
+
+use super::Player;
+use crate::NodeId;
+use crate::sim::oracle::Simulated;
+use crate::sim::workload::Workload;
+
+impl<P: Simulated, W: Workload<P>> Player<P, W> {
+    /// Mends network and disks, lets `fault` befall a node when all have come to rest, and breaks them again as they were.
+    /// Nothing happens while a node is down or paused, nor in a gossip store.
+    pub(super) fn at_rest(&mut self, node: NodeId, fault: impl FnOnce(&mut Self)) {
+        let gossips = self.simulation.config().gossip.is_some();
+        if gossips || !self.down.is_empty() || !self.paused().is_empty() {
+            return;
+        }
+        let network = std::mem::take(&mut self.simulation.network);
+        let limit_ms = self.schedule.settle_ms;
+        let faults = self.simulation.heal_disks();
+        // Until it has heard from others the node would reuse the events that it has lost, for a request that is
+        // forwarded to it; and those that nobody else knows are lost with its disk.
+        let is_quiet = |player: &Self| {
+            let mut nodes = player.simulation.node_ids();
+            player.simulation.is_idle() && nodes.all(|node| player.is_up(node))
+        };
+        let is_safe = |player: &Self| is_quiet(player) && player.is_known_by_others(node);
+        let mut may_go_on = self.run_until(limit_ms, is_quiet);
+        self.simulation.run_for(network.longest_ms());
+        may_go_on &= self.run_until(limit_ms, is_safe);
+        if may_go_on {
+            fault(self);
+        }
+        self.simulation.network = network;
+        for (other, fault) in faults.into_iter().filter(|(other, _)| *other != node) {
+            self.fail_commit(other, fault);
+        }
+    }
+
+    /// Whether of each event of a node some other owner knows.
+    fn is_known_by_others(&self, node: NodeId) -> bool {
+        let Some(state) = self.simulation.node(node) else {
+            return false;
+        };
+        state.partitions().all(|(partition, own)| {
+            let Some(id) = own.incarnation() else {
+                return true;
+            };
+            let others = || self.others(node).filter(|(p, _)| *p == partition);
+            (1..=own.replica().own_counter()).all(|counter| {
+                let event = Dot::new(id, counter);
+                others().any(|(_, other)| other.replica().knowledge().base().knows(event))
+            })
+        })
+    }
+}
