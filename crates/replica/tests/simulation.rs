@@ -18,13 +18,14 @@ fn say(what: &str) {
     writeln!(out, "{what}").expect("standard error takes a line");
 }
 
-/// A campaign of runs as they were drawn before there were named writes, pauses and mixed levels.
+/// A campaign of runs as they were drawn before there were named writes, pauses, mixed levels and mishaps.
 fn of_old(system: System) -> Campaign {
     Campaign {
         system,
         retries: Some(false),
         stalls: Some(false),
         mixes: Some(false),
+        mishaps: Some(false),
         ..Campaign::default()
     }
 }
@@ -70,6 +71,7 @@ fn clocks_that_have_been_put_right_stop_no_writes() {
     ] {
         let campaign = Campaign {
             system,
+            mishaps: Some(false),
             ..Campaign::default()
         };
         let report = run_seed(seed, &campaign);
@@ -84,13 +86,12 @@ const TOO_RARE: &[(System, &str)] = &[
     (System::Timestamped, "lost tails"),
     (System::Timestamped, "names forgotten"),
     (System::Timestamped, "the same, made again"),
-    (System::Causal, "acknowledgements dropped"),
-    (System::Causal, "disks rolled back and noticed"),
-    (System::Causal, "disks rolled back under way"),
-    (System::Siblings, "disks rolled back and noticed"),
-    (System::Siblings, "lost tails"),
+    (System::Timestamped, "audits failed"),
+    (System::Timestamped, "damages given up"),
+    (System::Timestamped, "old disks given up"),
     (System::Gossip, "lost tails"),
     (System::Linearizable, "acknowledgements dropped"),
+    (System::Linearizable, "old disks given up"),
 ];
 
 /// Runs seeds, each twice, and checks that they break no promise, replay, and take every rare path.

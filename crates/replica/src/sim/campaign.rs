@@ -40,6 +40,9 @@ pub struct Campaign {
     /// Whether clients mix levels and choose what a session promises, and horizons are raised
     /// ([`Schedule::mixes`]); drawn from each seed if it is not said.
     pub mixes: Option<bool>,
+    /// Whether disks lose entries silently ([`Step::Damage`]), machines that were replaced go on ([`Step::StandIn`]) and disks that
+    /// were given up are found again; drawn from each seed if it is not said.
+    pub mishaps: Option<bool>,
 }
 
 impl Default for Campaign {
@@ -55,6 +58,7 @@ impl Default for Campaign {
             retries: None,
             stalls: None,
             mixes: None,
+            mishaps: None,
         }
     }
 }

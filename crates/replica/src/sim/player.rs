@@ -1,8 +1,10 @@
 //! Plays the steps of a run, and judges it when they are done.
 
+mod damages;
 mod liveness;
 mod rest;
 mod rollbacks;
+mod stand_ins;
 mod verdict;
 
 use bytes::Bytes;
@@ -68,6 +70,8 @@ pub(super) struct Player<P: Simulated, W> {
     /// How many names were given to writes.
     names: u32,
     disk_faults: DiskFaults,
+    /// How many audits have failed while a disk was damaged.
+    audits_of_damages: u64,
     course: Course,
     /// Who has come back and does not serve yet.
     returning: BTreeSet<NodeId>,
@@ -124,6 +128,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             misled: BTreeSet::new(),
             names: 0,
             disk_faults: DiskFaults::default(),
+            audits_of_damages: 0,
             course: Course::default(),
             returning: BTreeSet::new(),
             frozen: BTreeSet::new(),
@@ -263,6 +268,8 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
                 }
             }
             Step::RollBack(node) => self.roll_back(*node),
+            Step::Damage { node, key } => self.damage(*node, key),
+            Step::StandIn { node, ms } => self.stand_in(*node, *ms),
             Step::Skew { node, ms } => simulation.set_skew(*node, *ms),
             Step::Pause(_) | Step::Resume(_) | Step::FreezeClock(_) | Step::ThawClock(_) => {
                 self.stall(step);

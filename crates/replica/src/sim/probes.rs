@@ -32,7 +32,7 @@ impl Probes {
         all
     }
 
-    /// Those that a system can take and that were not taken, but for what is damage, which must never be.
+    /// Those that a system can take and that were not taken.
     pub fn missing(&self, system: System) -> Vec<&'static str> {
         let missing = self.all().into_iter();
         let missing = missing.filter(|(path, times)| *times == 0 && applies(system, path));
@@ -167,10 +167,6 @@ fn of_course(course: Course) -> Vec<(&'static str, u64)> {
 /// Whether runs of a system can take a path.
 fn applies(system: System, path: &str) -> bool {
     match path {
-        // No disk of the simulator changes an entry, and nobody lies.
-        "audits failed" | "damages given up" => false,
-        // One seed in thousands, if any. Schedules of their own take them.
-        "names given up" | "old disks given up" => false,
         // Only clients of C have sessions; those of D write above what they have read.
         "session waits" => matches!(system, System::Causal | System::Siblings),
         // Only level `Linearizable` writes back, which the callers' timestamps, sessions, siblings and gossip
@@ -198,6 +194,10 @@ fn applies(system: System, path: &str) -> bool {
         | "incarnations retired"
         | "incarnations closed"
         | "audits passed"
+        | "audits failed"
+        | "damages given up"
+        | "names given up"
+        | "old disks given up"
         | "acknowledgements dropped"
         | "read repairs"
         | "returns confirmed"

@@ -103,6 +103,23 @@ pub enum Step {
     /// this one has written is known to others, it stops and starts with the last image of its disk, and hears from all
     /// others before anything else happens. Left out while a node is down or paused, and in a gossip store.
     RollBack(NodeId),
+    /// When all have come to rest, as for [`RollBack`](Self::RollBack), and know the same, a node starts again with a disk that
+    /// lacks the entry of a key and shows no sign of it. The run goes on when an audit has made it give up its data. Left out if it
+    /// shows nothing under the key, and with fewer than three owners.
+    Damage {
+        /// The node.
+        node: NodeId,
+        /// The key.
+        key: Bytes,
+    },
+    /// When all have come to rest, as for [`RollBack`](Self::RollBack), a node is taken for dead, and an empty machine recovers in its
+    /// place. Then that is gone, and the first goes on as if nothing had been. The run goes on when it has given up its name.
+    StandIn {
+        /// The node.
+        node: NodeId,
+        /// For how long the other machine serves, in milliseconds.
+        ms: u64,
+    },
     /// A node's physical clock is so far ahead of virtual time from now on.
     Skew {
         /// The node.

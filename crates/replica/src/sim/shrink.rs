@@ -215,6 +215,8 @@ fn keep_nodes(step: &mut Step, is_kept: impl Fn(NodeId) -> bool) -> bool {
         | Step::Retry { node, .. }
         | Step::Read { node, .. }
         | Step::FailCommit { node, .. }
+        | Step::Damage { node, .. }
+        | Step::StandIn { node, .. }
         | Step::Skew { node, .. }
         | Step::RaiseHorizon { node, .. }
         | Step::Fail(node)
@@ -257,6 +259,8 @@ fn map_nodes(step: &mut Step, to: impl Fn(NodeId) -> NodeId) {
         | Step::Retry { node, .. }
         | Step::Read { node, .. }
         | Step::FailCommit { node, .. }
+        | Step::Damage { node, .. }
+        | Step::StandIn { node, .. }
         | Step::Skew { node, .. }
         | Step::RaiseHorizon { node, .. }
         | Step::Fail(node)

@@ -180,6 +180,7 @@ impl<P: Simulated> Simulation<P> {
                     pause: None,
                     frozen_unix_ms: None,
                     checked: Vec::new(),
+                    is_damaged: false,
                 },
             );
             simulation.after_input(node);
@@ -385,6 +386,9 @@ impl<P: Simulated> Simulation<P> {
         let Some(node) = sim_node.node.as_mut() else {
             return;
         };
+        if sim_node.is_damaged {
+            sim_node.is_damaged = counters_of(node).all(|of| of.damages_given_up == 0);
+        }
         let mut ready = node.take_ready();
         for (partition, batch) in &ready.persist {
             let committed = sim_node.commit(*partition, batch);

@@ -33,6 +33,8 @@ pub(super) struct Faults {
     retries: bool,
     /// Nodes that pause, and clocks that stand still.
     stalls: bool,
+    /// Entries that are lost silently, and machines and disks that come back after they were replaced.
+    mishaps: bool,
 }
 
 /// Draws the cluster and the faults: swarm style, so that some runs have one fault in abundance.
@@ -69,6 +71,7 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
         disks: false,
         retries: false,
         stalls: false,
+        mishaps: false,
     };
     config.durable = faults.durable;
     configure(&mut config, campaign, seed);
@@ -100,6 +103,8 @@ pub(super) fn draw(seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
         true => u64::MAX,
         false => patience_ms,
     };
+    // Nodes that gossip neither audit nor fence each other.
+    faults.mishaps = campaign.mishaps.unwrap_or(rng.random_bool(0.2)) && config.gossip.is_none();
     let mut schedule = Schedule::new(campaign.system, seed, config);
     schedule.mixes = campaign.mixes.unwrap_or(mixes);
     (schedule.network, schedule.settle_ms) = (network, campaign.settle_ms);
@@ -155,6 +160,9 @@ pub(super) fn act<P: Simulated>(
         && let Some(step) = stall(player, &nodes)
     {
         return player.take(step);
+    }
+    if faults.mishaps && player.simulation.rng().random_bool(0.02) {
+        return mishap(player, faults, action, nodes);
     }
     if player.raises_horizons() && player.simulation.rng().random_bool(0.06) {
         return raise_horizon(player, &nodes);
@@ -336,6 +344,43 @@ fn stall<P: Simulated>(player: &mut Player<P, impl Workload<P>>, nodes: &[NodeId
         10..12 => Some(Step::FreezeClock(node)),
         12..14 => frozen.choose(rng).map(|node| Step::ThawClock(*node)),
         _ => None,
+    }
+}
+
+/// What takes more bad luck than single steps would ever bring together.
+fn mishap<P: Simulated>(
+    player: &mut Player<P, impl Workload<P>>,
+    faults: &Faults,
+    action: usize,
+    mut nodes: Vec<NodeId>,
+) {
+    let keys = player::keys(nodes.len() as u32);
+    let interval_ms = player.simulation.config().sync_interval_ms;
+    let rng = player.simulation.rng();
+    let node = nodes.remove(rng.random_range(0..nodes.len()));
+    let key = keys.choose(rng).cloned().unwrap_or_default();
+    let ms = rng.random_range(0..8 * interval_ms);
+    let steps = match rng.random_range(0..4) {
+        // A write is on one disk alone. That is lost, and found again.
+        0 | 1 if faults.disks => {
+            let value = rng.random_bool(0.7).then(|| value(rng, action));
+            let (one, other) = (vec![node], nodes);
+            vec![
+                Step::Part { one, other },
+                Step::WriteOne { node, key, value },
+                Step::Image(node),
+                Step::Fail(node),
+                Step::Recover(node),
+                Step::Heal,
+                Step::Run { ms },
+                Step::RollBack(node),
+            ]
+        }
+        0..3 if faults.durable => vec![Step::Damage { node, key }],
+        _ => vec![Step::StandIn { node, ms }],
+    };
+    for step in steps {
+        player.take(step);
     }
 }
 

@@ -118,10 +118,9 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
     ) -> Report {
         let simulation = &self.simulation;
         let counters = simulation.counters();
-        if counters.audits_failed > 0 {
-            // No disk changes an entry here.
-            let failed = counters.audits_failed;
-            found.push(format!("I3: {failed} audits have failed"));
+        let failed = counters.audits_failed - self.audits_of_damages;
+        if failed > 0 {
+            found.push(format!("I3: {failed} audits of sound disks have failed"));
         }
         let violations = [simulation.violations(), &self.violations, &found].concat();
         let (succeeded, asked) = self.workload.tally(simulation);

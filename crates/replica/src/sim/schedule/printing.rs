@@ -185,6 +185,9 @@ impl fmt::Display for Printed<'_> {
             Step::Read { node, key } => {
                 write!(f, "Read {{ node: {node:?}, key: {} }}", literal(key))
             }
+            Step::Damage { node, key } => {
+                write!(f, "Damage {{ node: {node:?}, key: {} }}", literal(key))
+            }
             Step::Part { one, other } => {
                 write!(f, "Part {{ one: vec!{one:?}, other: vec!{other:?} }}")
             }

@@ -206,7 +206,8 @@ impl<P: Simulated> Simulation<P> {
     /// checked, only the owner after it.
     pub(in crate::sim) fn check(&mut self, id: NodeId) {
         self.note_minted(id);
-        let Some(node) = self.nodes.get(&id).and_then(|n| n.node.as_ref()) else {
+        let sound = |id| self.nodes.get(&id).filter(|n| !n.is_damaged)?.node.as_ref();
+        let Some(node) = sound(id) else {
             return;
         };
         let mut found = Vec::new();
@@ -225,10 +226,7 @@ impl<P: Simulated> Simulation<P> {
             let after = owners.iter().position(|owner| *owner == id);
             let after = after.map_or(0, |at| at + 1);
             let others = owners.iter().cycle().skip(after).take(others);
-            let others = others.filter_map(|other| {
-                let other = self.nodes.get(other)?.node.as_ref()?;
-                other.partition(partition)
-            });
+            let others = others.filter_map(|other| sound(*other)?.partition(partition));
             let pairs = others.map(|other| check_pair(state, other));
             found.extend(pairs.chain([own]).filter_map(Result::err));
         }

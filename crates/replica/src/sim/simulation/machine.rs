@@ -1,5 +1,6 @@
 //! The machines that nodes run on: their disks and clocks, and how they go down and come back.
 
+use bytes::Bytes;
 use rand::RngExt as _;
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use crate::sim::oracle::Simulated;
 use crate::storage::CommitFault;
 use crate::{
     Config, MemoryStorage, Node, NodeId, Now, PartitionId, RequestError, RequestId, Storage as _,
-    StorageError, WriteBatch,
+    StorageError, Table, WriteBatch,
 };
 
 #[derive(Debug)]
@@ -29,6 +30,8 @@ pub(super) struct SimNode<P: Simulated> {
     pub(super) frozen_unix_ms: Option<u64>,
     /// What its partitions held when it was checked last, if that was since it started.
     pub(super) checked: Vec<Checked<P>>,
+    /// Whether it lacks an entry and has not found out yet: so long no invariant holds of it.
+    pub(super) is_damaged: bool,
 }
 
 impl<P: Simulated> SimNode<P> {
@@ -75,13 +78,8 @@ impl<P: Simulated> Simulation<P> {
     pub fn recover(&mut self, node: NodeId) {
         let (config, random, now) = (self.node_config(node), self.rng.random(), self.now_of(node));
         let recovered = Node::recover(config, random, now).expect("a valid configuration");
-        if let Some(sim_node) = self.nodes.get_mut(&node) {
-            sim_node.storage = BTreeMap::new();
-            sim_node.node = Some(recovered);
-            sim_node.checked.clear();
-            sim_node.wakes_at = None;
-        }
-        self.after_input(node);
+        self.set_disk(node, Disk::new());
+        self.run_on(node, recovered);
     }
 
     /// Brings a node back with what is on its disk, or, if that is nothing, without data.
@@ -125,11 +123,47 @@ impl<P: Simulated> Simulation<P> {
         let Some(sim_node) = self.nodes.get_mut(&node) else {
             return Ok(());
         };
-        sim_node.node = Some(start(config, &sim_node.storage, random, now)?);
-        sim_node.checked.clear();
-        sim_node.wakes_at = None;
-        self.after_input(node);
+        let started = start(config, &sim_node.storage, random, now)?;
+        self.run_on(node, started);
         Ok(())
+    }
+
+    /// Starts a node again, with the entry of a key gone from its disk.
+    pub(in crate::sim) fn restart_without(&mut self, node: NodeId, key: &Bytes) {
+        self.fail(node);
+        let partition = self.config.node.placement().partition_of(key);
+        if let Some(sim_node) = self.nodes.get_mut(&node) {
+            let changes = vec![(Table::Cells, key.to_vec(), None)];
+            sim_node.is_damaged = sim_node.commit(partition, &WriteBatch { changes }).is_ok();
+        }
+        self.restart(node);
+    }
+
+    /// Whether a node has not found out yet that it was [started without an entry](Self::restart_without).
+    pub(in crate::sim) fn is_damaged(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|n| n.is_damaged)
+    }
+
+    /// Takes a machine away as it is, memory and disk. No request may wait for it.
+    pub(in crate::sim) fn set_aside(&mut self, node: NodeId) -> Option<(Node<P>, Disk)> {
+        let sim_node = self.nodes.get_mut(&node)?;
+        Some((sim_node.node.take()?, std::mem::take(&mut sim_node.storage)))
+    }
+
+    /// Lets a machine that was set aside go on. Whatever was in its place is gone.
+    pub(in crate::sim) fn put_back(&mut self, node: NodeId, (state, disk): (Node<P>, Disk)) {
+        self.fail(node);
+        self.set_disk(node, disk);
+        self.run_on(node, state);
+    }
+
+    fn run_on(&mut self, node: NodeId, state: Node<P>) {
+        if let Some(sim_node) = self.nodes.get_mut(&node) {
+            sim_node.node = Some(state);
+            sim_node.checked.clear();
+            sim_node.wakes_at = None;
+        }
+        self.after_input(node);
     }
 
     /// Makes the next commit of a node fail, unless it goes down before. After a failed commit the node does

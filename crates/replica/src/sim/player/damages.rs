@@ -1,0 +1,44 @@
+//! Disks that lose an entry and say nothing: an audit must find it.
+
+use bytes::Bytes;
+use crdt::Cell as _;
+
+use super::Player;
+use crate::NodeId;
+use crate::sim::oracle::Simulated;
+use crate::sim::workload::Workload;
+
+impl<P: Simulated, W: Workload<P>> Player<P, W> {
+    /// Takes an entry from the disk of a node, and waits until the node has found out. It recovers under whatever faults follow.
+    pub(super) fn damage(&mut self, node: NodeId, key: &Bytes) {
+        let config = self.simulation.config();
+        let is_outvoted = config.audit_interval_ms > 0 && config.replication_factor > 2;
+        if config.durable && is_outvoted {
+            self.at_rest(node, |player| player.damage_at_rest(node, key));
+        }
+    }
+
+    fn damage_at_rest(&mut self, node: NodeId, key: &Bytes) {
+        let limit_ms = self.schedule.settle_ms;
+        // Whoever lacks something may fetch the damage with it.
+        let (_, is_settled) = self.simulation.run_rounds(limit_ms);
+        let mut held = self.simulation.held(key).into_iter();
+        let shows = held.any(|(owner, cell)| owner == node && cell.is_visible());
+        if !is_settled || !shows || !self.may_lose_data(node) {
+            return;
+        }
+        let before = self.simulation.counters();
+        self.simulation.restart_without(node, key);
+        if !self.run_until(limit_ms, |player| !player.simulation.is_damaged(node)) {
+            self.violation(&format!("{node} has lost {key:?} and has not noticed"));
+        }
+        // What it has shown to others arrives.
+        let under_way_ms = self.simulation.network.longest_ms();
+        self.simulation.run_for(under_way_ms + 1);
+        let after = self.simulation.counters();
+        self.audits_of_damages += after.audits_failed - before.audits_failed;
+        if after.damages_given_up > before.damages_given_up + 1 {
+            self.violation(&format!("others give up their data for a damage at {node}"));
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Machines that are taken for dead and replaced, and then go on.
+
+use super::Player;
+use crate::sim::oracle::Simulated;
+use crate::sim::workload::Workload;
+use crate::{Node, NodeId};
+
+impl<P: Simulated, W: Workload<P>> Player<P, W> {
+    /// Lets another machine serve in the place of a node for `ms`, and waits until the node has found out. It takes a new name under
+    /// whatever faults follow.
+    pub(super) fn stand_in(&mut self, node: NodeId, ms: u64) {
+        self.at_rest(node, |player| {
+            if player.may_lose_data(node) {
+                player.stand_in_at_rest(node, ms);
+            }
+        });
+    }
+
+    fn stand_in_at_rest(&mut self, node: NodeId, ms: u64) {
+        let limit_ms = self.schedule.settle_ms;
+        let Some(original) = self.simulation.set_aside(node) else {
+            return;
+        };
+        self.simulation.recover(node);
+        if !self.run_until(limit_ms, |player| player.is_up(node)) {
+            self.violation(&format!("who stands in for {node} does not recover"));
+        }
+        self.simulation.run_for(ms);
+        self.simulation.put_back(node, original);
+        let names = |player: &Self| -> Vec<_> {
+            let state = player.simulation.node(node).into_iter();
+            let partitions = state.flat_map(Node::partitions);
+            partitions.map(|(_, own)| own.incarnation()).collect()
+        };
+        let old = names(self);
+        let has_noticed =
+            |player: &Self| names(player).iter().zip(&old).all(|(now, old)| now != old);
+        if !self.run_until(limit_ms, has_noticed) {
+            self.violation(&format!("{node} was replaced and serves as who it was"));
+        }
+    }
+}
