@@ -2,6 +2,7 @@
 
 use redb::StorageBackend;
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -22,12 +23,32 @@ struct State {
     volatile: Vec<u8>,
     /// What is left after the power was cut.
     synced: Vec<u8>,
+    /// Where the two may differ.
+    changed: Vec<Range<usize>>,
     /// Whether the medium refuses to sync.
     fails: bool,
     /// Bytes beyond which the medium refuses to grow.
     capacity: Option<usize>,
     /// Syncs so far.
     syncs: u64,
+}
+
+impl State {
+    fn sync(&mut self) {
+        self.syncs += 1;
+        let length = self.volatile.len();
+        set_length(&mut self.synced, length);
+        for range in self.changed.drain(..) {
+            let range = range.start.min(length)..range.end.min(length);
+            self.synced[range.clone()].copy_from_slice(&self.volatile[range]);
+        }
+    }
+}
+
+/// As `resize` with zeros, which unoptimised goes byte by byte.
+fn set_length(bytes: &mut Vec<u8>, length: usize) {
+    bytes.truncate(length);
+    bytes.append(&mut vec![0; length - bytes.len()]);
 }
 
 impl Medium {
@@ -104,7 +125,9 @@ impl StorageBackend for Medium {
         if state.capacity.is_some_and(|capacity| len > capacity) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        state.volatile.resize(len, 0);
+        let before = state.volatile.len();
+        state.changed.push(before.min(len)..len);
+        set_length(&mut state.volatile, len);
         Ok(())
     }
 
@@ -117,8 +140,7 @@ impl StorageBackend for Medium {
         if state.fails {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        state.syncs += 1;
-        state.synced = state.volatile.clone();
+        state.sync();
         Ok(())
     }
 
@@ -129,6 +151,7 @@ impl StorageBackend for Medium {
         target
             .ok_or(io::ErrorKind::UnexpectedEof)?
             .copy_from_slice(data);
+        state.changed.push(start..start + data.len());
         Ok(())
     }
 }
