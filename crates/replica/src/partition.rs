@@ -15,6 +15,7 @@ mod explain;
 mod gossip;
 mod journal;
 mod limits;
+mod old_disks;
 mod operations;
 mod overdue_reads;
 mod pace;

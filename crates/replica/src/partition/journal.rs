@@ -211,7 +211,7 @@ impl<P: Policy> Partition<P> {
         self.operations.restore(operations, stored.remembers_since);
         self.phase = match stored.reconciled {
             true => Phase::Recovering(Recovery::returning()),
-            false => Phase::Recovering(Recovery::nameless()),
+            false => Phase::Recovering(Recovery::nameless().bringing(self.replica.knowledge())),
         };
         Ok(true)
     }

@@ -34,6 +34,8 @@ pub(super) struct Recovery {
     asked_chunk: Asked,
     /// An operator has decided to go on with fewer sources.
     loss_accepted: bool,
+    /// Whether the node has brought along what it held under an earlier name.
+    has_old_data: bool,
     /// Of a node that has come back with its data.
     returning: Option<Returning>,
 }
@@ -66,6 +68,7 @@ impl Recovery {
             transfer: Some(Cut::BelowAll),
             asked_chunk: Asked::new(),
             loss_accepted: false,
+            has_old_data: false,
             returning: None,
         }
     }
@@ -78,11 +81,18 @@ impl Recovery {
             transfer: None,
             asked_chunk: Asked::new(),
             loss_accepted: false,
+            has_old_data: false,
             returning: Some(Returning {
                 until_ms: u64::MAX,
                 without_data: BTreeSet::new(),
             }),
         }
+    }
+
+    /// The same, of a node that knows this from under an earlier name.
+    pub(super) fn bringing(mut self, known: &Knowledge<Bytes>) -> Self {
+        self.has_old_data = *known != Knowledge::default();
+        self
     }
 
     pub(super) const fn is_returning(&self) -> bool {
@@ -154,6 +164,15 @@ impl<P: Policy> Partition<P> {
 
     pub(super) const fn is_returning(&self) -> bool {
         matches!(&self.phase, Phase::Recovering(recovery) if recovery.is_returning())
+    }
+
+    /// Whether the node has data from under an earlier name, and not all its sources have answered yet. That may be an
+    /// [old disk](super::old_disks), so nobody is shown an entry.
+    pub(super) fn is_in_quarantine(&self) -> bool {
+        let Phase::Recovering(recovery) = &self.phase else {
+            return false;
+        };
+        recovery.has_old_data && recovery.targets.len() < self.sources_needed()
     }
 
     /// Begins to wait for others to confirm what was restored. There is nobody to ask where there are no
@@ -272,7 +291,7 @@ impl<P: Policy> Partition<P> {
         }
         self.forget_identity();
         self.counters.names_given_up += 1;
-        self.phase = Phase::Recovering(Recovery::returning());
+        self.phase = Phase::Recovering(Recovery::returning().bringing(self.replica.knowledge()));
         self.journal.note_meta();
         self.ask_for_confirmation();
     }
@@ -285,7 +304,7 @@ impl<P: Policy> Partition<P> {
         if self.config.gossip.is_some() {
             return self.join_gossip();
         }
-        let mut recovery = Recovery::nameless();
+        let mut recovery = Recovery::nameless().bringing(self.replica.knowledge());
         if self.replica.map().entry_count() > 0 {
             recovery.transfer = None;
         }

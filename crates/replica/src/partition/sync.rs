@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use crdt::{
-    Budget, CausalContext, Closed, Cut, Dot, DotStore, Knowledge, Lattice as _, OwnerView, Promise,
-    Promises, ReplicaId, Timestamp,
+    Budget, CausalContext, Closed, Cut, Knowledge, Lattice as _, OwnerView, Promise, Promises,
+    ReplicaId, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -100,7 +100,7 @@ impl<P: Policy> Partition<P> {
             self.give_up_identity();
         }
         self.note_shown(from, id, remote.base());
-        if self.incarnation().is_none() {
+        if self.incarnation().is_none() || (want_entries && self.is_in_quarantine()) {
             return;
         }
         if want_entries {
@@ -181,6 +181,7 @@ impl<P: Policy> Partition<P> {
         }
         self.note_shown(from, id, answer.knowledge.base());
         self.note_closed(&answer.closed);
+        self.check_old_data(answer);
         self.peers.note_retired(from, id, &answer.retired);
         let truncated = self
             .peers
@@ -280,7 +281,7 @@ impl<P: Policy> Partition<P> {
     }
 
     pub(super) fn answer_transfer(&mut self, from: NodeId, cut: Cut<Bytes>) {
-        if self.incarnation().is_none() {
+        if self.incarnation().is_none() || self.is_in_quarantine() {
             return;
         }
         let chunk = self
@@ -368,43 +369,11 @@ impl<P: Policy> Partition<P> {
         if !closed.writers().all(is_dead) {
             return;
         }
-        if self.holds_what_is_lost(closed) {
-            self.counters.old_disks_given_up += 1;
-            self.give_up_everything();
-        }
+        self.give_up_if_lost(closed);
         if self.replica.note_closed(closed) {
             self.journal.note_meta();
             self.fail_lost();
         }
-    }
-
-    /// Whether this node has seen an event that was given up for lost: its disk is from before its writer was closed, and
-    /// of a node that has lost its data since. What it holds may have been changed by that event, and by no other
-    /// sign would anybody know, as all events of the writer count as known from now on.
-    ///
-    /// Who has retired the writer knows no more of it than everybody.
-    fn holds_what_is_lost(&self, closed: &Closed) -> bool {
-        let has_retired = |writer: ReplicaId| {
-            let first = self.retired.get(&crate::node_of(writer).0);
-            first.is_some_and(|first| writer < *first)
-        };
-        let news = closed
-            .writers()
-            .filter(|writer| !self.replica.closed().contains(*writer) && !has_retired(*writer));
-        let news: BTreeSet<ReplicaId> = news.collect();
-        if news.is_empty() {
-            return false;
-        }
-        let knowledge = self.replica.knowledge();
-        let base = knowledge.base().ranges();
-        let known = base.filter(|range| news.contains(&range.replica)).collect();
-        // An exception may name an event of another key, which nobody needs to have held.
-        let is_lost = |dot: Dot| news.contains(&dot.replica) && !closed.left().contains(dot);
-        !closed.lost_of(&known).is_empty()
-            || knowledge.exceptions().any(|(keys, _)| {
-                let mut cells = self.replica.map().within(&keys);
-                cells.any(|(_, cell)| cell.dots().any(is_lost))
-            })
     }
 
     /// Closes the dead incarnations that every owner has retired: each of them knows all their events
@@ -417,14 +386,7 @@ impl<P: Policy> Partition<P> {
         if self.retired.is_empty() {
             return;
         }
-        let knowledge = self.replica.knowledge();
-        let beyond = knowledge
-            .exceptions()
-            .flat_map(|(_, beyond)| beyond.ranges());
-        let known = knowledge.base().ranges().chain(beyond);
-        let writers = known.map(|range| range.replica);
-        let writers = writers.chain(self.view.incarnations().map(|(_, id)| id));
-        let dead = writers.filter(|writer| self.is_closed(*writer));
+        let dead = self.writers().filter(|writer| self.is_closed(*writer));
         let dead: BTreeSet<ReplicaId> = dead.collect();
         for (dot, key) in self.replica.base_live_of(|writer| dead.contains(&writer)) {
             self.journal.note_event(dot, key);
@@ -437,6 +399,17 @@ impl<P: Policy> Partition<P> {
             }
         }
         self.fail_lost();
+    }
+
+    /// All incarnations that were heard of here, some more than once.
+    pub(super) fn writers(&self) -> impl Iterator<Item = ReplicaId> + '_ {
+        let knowledge = self.replica.knowledge();
+        let beyond = knowledge
+            .exceptions()
+            .flat_map(|(_, beyond)| beyond.ranges());
+        let known = knowledge.base().ranges().chain(beyond);
+        let writers = known.map(|range| range.replica);
+        writers.chain(self.view.incarnations().map(|(_, id)| id))
     }
 
     /// Whether every owner has retired the writer.

@@ -1,5 +1,7 @@
 //! The schedules of an enemy against nodes that come back with their disks, one of which was rolled back.
 
+mod old_disks;
+
 use bytes::Bytes;
 use replica::{Config, MemoryStorage, RequestError, State};
 
@@ -103,48 +105,6 @@ fn an_answer_to_an_earlier_start_confirms_nothing() {
     write_and_roll_back(&mut bench, old);
     bench.arrive(answer);
     check_it_waits_for_b(&mut bench);
-}
-
-/// C was the only one to have a write when it lost its data, so the write was given up for lost. Then the old disk is found.
-#[test]
-fn what_was_given_up_for_lost_does_not_come_back_with_an_old_disk() {
-    for value in [Some("lost"), None] {
-        let mut bench = patient(3, |_| ());
-        let first = bench.put(C, "k", "v");
-        bench.run(|_| true);
-        assert!(bench.is_written(first));
-        bench.write_one(C, "k", value);
-        bench.lose_all();
-        let (old, dead) = (bench.disk(C), bench.node(C).incarnation());
-        bench.lose_data(C);
-        bench.settle();
-        let closed = bench.node(A).replica().closed();
-        assert!(dead.is_some_and(|dead| closed.contains(dead)));
-        bench.restart_with(C, old);
-        bench.settle();
-        assert_eq!(bench.node(C).counters().old_disks_given_up, 1);
-        assert_eq!(bench.settled("k"), Some("v"), "instead of {value:?}");
-    }
-}
-
-/// The same, before all have said that they know what is left.
-#[test]
-fn what_was_deleted_meanwhile_does_not_come_back_with_an_old_disk() {
-    let mut bench = patient(3, |_| ());
-    bench.write_one(C, "k", Some("lost"));
-    bench.lose_all();
-    let old = bench.disk(C);
-    bench.lose_data(C);
-    bench.run(|_| true);
-    bench.nudge(A, 50);
-    let deleted = bench.delete(A, "k");
-    bench.run(|_| true);
-    assert!(bench.is_written(deleted));
-    bench.collect_promises(A);
-    bench.collect_promises(B);
-    bench.lose_all();
-    bench.restart_with(C, old);
-    assert_eq!(bench.settled("k"), None);
 }
 
 #[test]

@@ -82,3 +82,30 @@ fn a_write_that_was_acknowledged_is_not_minted_again() {
         assert!(report.violations.is_empty(), "{report}");
     }
 }
+
+/// Found that the disk of a life that nobody had heard of brought back a value whose tombstone was forgotten.
+#[test]
+fn seed_487_of_sessions_finds_a_disk_that_was_given_up() {
+    let mut node = Config::new(NodeId(1), 3);
+    (node.sync_interval_ms, node.audit_interval_ms) = (50, 1000);
+    (node.durable, node.restart_patience_ms) = (true, u64::MAX);
+    let mut schedule = Schedule::new(System::Causal, 487, node);
+    schedule.network.loss = 0.3;
+    let (from, to) = (NodeId(2), NodeId(1));
+    let (one, other) = (vec![to, from], vec![NodeId(3)]);
+    schedule.steps = vec![
+        (19, Step::Cut { from, to }),
+        (145, Step::Part { one, other }),
+        (161, write(2, "a", Some("v1"))),
+        (210, write(1, "a", None)),
+        (229, Step::Image(from)),
+        (229, Step::Fail(from)),
+        (229, Step::Recover(from)),
+        (231, Step::Heal),
+        (231, Step::Run { ms: 40 }),
+        (1009, Step::RollBack(from)),
+    ];
+    let report = schedule.run();
+    assert!(report.violations.is_empty(), "{report}");
+    assert_eq!(report.counters.old_disks_given_up, 1);
+}

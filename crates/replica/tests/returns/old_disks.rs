@@ -1,0 +1,180 @@
+//! A write is at C alone when C is taken for lost, and replaced. Then it turns up again.
+
+use crdt::Cut;
+use replica::Message;
+
+use super::patient;
+use crate::support::{Bench, Twin};
+use crate::{A, B, C};
+
+/// How it turns up.
+#[derive(Debug, Clone, Copy)]
+enum Way {
+    /// The node is started with its old disk, as if that were the latest.
+    Restarted,
+    /// It is told that the disk is an old one.
+    Restored,
+    /// The same, and it is restarted before it has heard of anybody.
+    RestoredAndRestarted,
+    /// The machine has only hung.
+    WokenUp,
+}
+
+const WAYS: [Way; 4] = [
+    Way::Restarted,
+    Way::Restored,
+    Way::RestoredAndRestarted,
+    Way::WokenUp,
+];
+
+impl Way {
+    fn bring_back(self, bench: &mut Bench, (machine, disk): Twin<replica::Lww>) {
+        bench.lose_all();
+        match self {
+            Self::Restarted => bench.restart_with(C, disk),
+            Self::Restored => bench.come_back_with(C, disk),
+            Self::RestoredAndRestarted => {
+                bench.come_back_with(C, disk);
+                bench.restart_with(C, bench.disk(C));
+            }
+            Self::WokenUp => drop(bench.swap(C, (machine, disk))),
+        }
+    }
+}
+
+/// C writes what nobody hears of, and an empty machine takes its place. Returns the first.
+fn write_and_replace(bench: &mut Bench, value: Option<&'static str>) -> Twin<replica::Lww> {
+    bench.write_one(C, "k", value);
+    let old = bench.start_twin(C, bench.disk(C));
+    bench.lose_all();
+    bench.lose_data(C);
+    bench.run(|_| true);
+    old
+}
+
+fn delete_later(bench: &mut Bench) {
+    bench.nudge(A, 50);
+    let deleted = bench.delete(A, "k");
+    bench.run(|_| true);
+    assert!(bench.is_written(deleted));
+}
+
+/// C takes a name, and a node asks it for all it has before anybody has answered C.
+fn let_fetch(bench: &mut Bench, node: u32) {
+    for _ in 0..6 {
+        bench.tick(C);
+        bench.tick(node);
+        bench.run(|f| match f.kind() {
+            "sync answer" => f.goes(C, node),
+            kind => f.among(&[node, C]) || kind.starts_with("hello"),
+        });
+    }
+}
+
+#[test]
+fn what_was_given_up_for_lost_does_not_come_back_with_an_old_disk() {
+    for way in WAYS {
+        for value in [Some("lost"), None] {
+            let mut bench = patient(3, |_| ());
+            let first = bench.put(C, "k", "v");
+            bench.run(|_| true);
+            assert!(bench.is_written(first));
+            let dead = bench.node(C).incarnation().expect("it has written");
+            let old = write_and_replace(&mut bench, value);
+            bench.settle();
+            assert!(bench.node(A).replica().closed().contains(dead));
+            way.bring_back(&mut bench, old);
+            assert_eq!(bench.settled("k"), Some("v"), "{way:?}, {value:?}");
+            assert_eq!(bench.node(C).counters().old_disks_given_up, 1, "{way:?}");
+        }
+    }
+}
+
+/// Before all have said that they know what is left.
+#[test]
+fn what_was_deleted_meanwhile_does_not_come_back_with_an_old_disk() {
+    for way in WAYS {
+        let mut bench = patient(3, |_| ());
+        let old = write_and_replace(&mut bench, Some("lost"));
+        delete_later(&mut bench);
+        bench.collect_promises(A);
+        bench.collect_promises(B);
+        way.bring_back(&mut bench, old);
+        assert_eq!(bench.settled("k"), None, "{way:?}");
+    }
+}
+
+/// Nobody can close a writer whose name nobody knows, and yet tombstones do not wait for it.
+#[test]
+fn the_disk_of_a_life_that_nobody_has_heard_of_brings_nothing_back() {
+    for way in WAYS {
+        let mut bench = Bench::new(3, |config| {
+            (config.durable, config.restart_patience_ms) = (true, u64::MAX);
+        });
+        let old = write_and_replace(&mut bench, Some("lost"));
+        delete_later(&mut bench);
+        bench.settle();
+        assert_eq!(bench.node(A).replica().tombstone_count(), 0);
+        way.bring_back(&mut bench, old);
+        let_fetch(&mut bench, A);
+        assert_eq!(bench.settled("k"), None, "{way:?}");
+    }
+}
+
+/// Some have closed the writer and forgotten the tombstone, and others would still take its events.
+#[test]
+fn an_old_disk_brings_nothing_back_at_any_moment_of_a_closing() {
+    for way in WAYS {
+        for turns in 0..9 {
+            for first in [A, B] {
+                let mut bench = patient(3, |_| ());
+                let old = write_and_replace(&mut bench, Some("lost"));
+                delete_later(&mut bench);
+                for node in [A, B, C].into_iter().cycle().take(turns) {
+                    bench.collect_promises(node);
+                }
+                way.bring_back(&mut bench, old);
+                let_fetch(&mut bench, first);
+                assert_eq!(bench.settled("k"), None, "{way:?}, {turns}, {first}");
+            }
+        }
+    }
+}
+
+#[test]
+fn no_transfer_is_made_of_an_old_disk_before_its_sources_have_answered() {
+    let mut bench = patient(3, |_| ());
+    let old = write_and_replace(&mut bench, Some("lost"));
+    Way::Restored.bring_back(&mut bench, old);
+    bench.run(|f| f.kind().starts_with("hello"));
+    for (source, transfers) in [(A, 0), (B, 1)] {
+        bench.deliver(|f| f.goes(C, source));
+        let mut request = bench.bag.last().cloned().expect("an answer");
+        bench.deliver(|f| f.goes(source, C));
+        let from = Cut::BelowAll;
+        request.envelope.message = Message::TransferRequest { from };
+        bench.arrive(request);
+        let answers = bench.take(|f| f.kind() == "transfer answer");
+        assert_eq!(answers.len(), transfers, "after {source}");
+    }
+    assert_eq!(bench.settled("k"), Some("lost"), "nobody had given it up");
+}
+
+/// B has lost its data too, and A has never had the write: the old disk is its last copy.
+#[test]
+fn where_loss_is_accepted_an_old_disk_is_kept() {
+    let mut bench = patient(3, |_| ());
+    let write = bench.put(C, "k", "v");
+    bench.run(|f| f.among(&[B, C]));
+    assert!(bench.is_written(write));
+    bench.lose_all();
+    let (old, dead) = (bench.disk(C), bench.node(C).incarnation());
+    bench.lose_data(C);
+    bench.run(|f| f.kind().starts_with("hello") || f.goes(C, A));
+    assert!(bench.node(A).view().current(C) > dead);
+    bench.lose_all();
+    bench.lose_data(B);
+    bench.come_back_with(C, old);
+    bench.accept_loss(C);
+    assert_eq!(bench.settled("k"), Some("v"));
+}
