@@ -1,0 +1,391 @@
+//! The half of a connection that admits commands and starts them, while there is room for their replies.
+
+use bytes::{Bytes, BytesMut};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::time::{self, Instant};
+
+use super::{LONG_BYTES, Pending, Replying};
+use crate::commands::{self, Session, Shared, Started};
+use crate::metrics::{RequestMetrics, Watch};
+use crate::password::Queue;
+use crate::resp::admit::{Admitted, Admitter};
+use crate::resp::reply::Reply;
+use crate::server::stopped;
+use crate::store::{Allowance, Share, Unread};
+
+/// Bytes read at a time when nothing is known about what comes.
+const READ_BYTES: usize = 16 * 1024;
+/// Room below which more is made then.
+const LEAST_READ_BYTES: usize = 2 * 1024;
+/// What a command costs in memory beside the bytes of its words, per word.
+const WORD_OVERHEAD_BYTES: usize = 64;
+
+/// Replies up to about this length are encoded as soon as they are known; longer ones share their memory with the
+/// store until it is their turn.
+const SHORT_BYTES: usize = 1024;
+/// How much is encoded before it is handed to the writing half.
+const ENCODED_BYTES: usize = 16 * 1024;
+
+/// The half that reads commands and starts them.
+pub(super) struct Reading<R> {
+    reader: R,
+    shutdown: watch::Receiver<bool>,
+    admitter: Admitter,
+    session: Session,
+    queue: mpsc::Sender<Pending>,
+    /// Commands whose answers the writing half still waits for.
+    unanswered: Arc<AtomicUsize>,
+    /// Short replies that have not been handed to the writing half, and their commands' share of the bytes in flight.
+    encoded: BytesMut,
+    encoded_permit: Option<OwnedSemaphorePermit>,
+    unread: Arc<Unread>,
+    pipeline: Arc<Semaphore>,
+    pipeline_bytes: u32,
+    /// When a client that has to name a password must have done so.
+    introduction: Option<Instant>,
+    stall_timeout: Duration,
+    idle_timeout: Option<Duration>,
+    metrics: Arc<RequestMetrics>,
+    shared: Arc<Shared>,
+}
+
+impl<R: AsyncRead + Unpin> Reading<R> {
+    pub(super) fn new(
+        reader: R,
+        shared: &Arc<Shared>,
+        auth_queue: Queue,
+        shutdown: watch::Receiver<bool>,
+        queue: mpsc::Sender<Pending>,
+        unanswered: &Arc<AtomicUsize>,
+        unread: Arc<Unread>,
+    ) -> Self {
+        let limits = shared.backend.limits();
+        let pipeline_bytes = u32::try_from(limits.max_pipeline_bytes)
+            .unwrap_or(u32::MAX)
+            .max(1);
+        let pipeline = Arc::new(Semaphore::new(pipeline_bytes as usize));
+        let mut session = Session::new(Arc::clone(shared), auth_queue);
+        // Not from those of the commands: a client that sends all of them before it reads would wait for itself.
+        session.set_allowance(Allowance::of(limits.max_pipeline_bytes, &unread));
+        Self {
+            reader,
+            shutdown,
+            admitter: Admitter::new(limits),
+            // A time too far to be reckoned with is none.
+            introduction: Instant::now().checked_add(limits.handshake_timeout),
+            session,
+            queue,
+            unanswered: Arc::clone(unanswered),
+            encoded: BytesMut::new(),
+            encoded_permit: None,
+            unread,
+            pipeline,
+            pipeline_bytes,
+            stall_timeout: limits.stall_timeout,
+            idle_timeout: limits.idle_timeout,
+            metrics: Arc::clone(&shared.metrics),
+            shared: Arc::clone(shared),
+        }
+    }
+
+    /// Returns the reader, from which more may come that is not wanted.
+    pub(super) async fn run(mut self) -> io::Result<R> {
+        let mut buffer = BytesMut::new();
+        while self.start_admitted(&mut buffer).await {
+            let missing = self.admitter.missing(&buffer);
+            // As the buffer doubles: a few times for a value, in however small pieces it comes.
+            if buffer.len() >= LONG_BYTES && is_short_of_room(&buffer, missing) {
+                self.shared.rota.turn().await;
+            }
+            reserve(&mut buffer, missing);
+            if self.read(&mut buffer).await? == 0 {
+                break;
+            }
+        }
+        Ok(self.reader)
+    }
+
+    /// Reads what there is. Nothing if the client or the server has ended the conversation, or the client
+    /// has been silent for too long.
+    async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
+        loop {
+            let until = self.until(buffer);
+            // Who keeps sending has no more time for it.
+            if self.session.is_stranger() && until.is_some_and(|until| until <= Instant::now()) {
+                return Ok(0);
+            }
+            tokio::select! {
+                biased;
+                () = stopped(&mut self.shutdown) => return Ok(0),
+                read = self.reader.read_buf(buffer) => {
+                    if let Ok(bytes) = &read {
+                        self.metrics.bytes_received.inc_by(*bytes as u64);
+                    }
+                    return read;
+                }
+                () = sleep_until(until) => {
+                    if self.session.is_stranger() || !self.awaits_answers() {
+                        tracing::debug!("a client has been silent for too long");
+                        return Ok(0);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Until when the next bytes must have come.
+    fn until(&self, buffer: &BytesMut) -> Option<Instant> {
+        if self.session.is_stranger() {
+            return self.introduction;
+        }
+        let patience = match self.admitter.is_partial(buffer) {
+            true => Some(self.stall_timeout),
+            false => self.idle_timeout,
+        };
+        Instant::now().checked_add(patience?)
+    }
+
+    /// Whether the client has sent a command whose reply is not written yet: it is not idle then.
+    fn awaits_answers(&self) -> bool {
+        self.pipeline.available_permits() < self.pipeline_bytes as usize
+    }
+
+    /// Starts every whole command in the buffer. False if no more are to be read.
+    async fn start_admitted(&mut self, buffer: &mut BytesMut) -> bool {
+        let goes_on = self.start_each(buffer).await;
+        self.hand_over().await && goes_on
+    }
+
+    async fn start_each(&mut self, buffer: &mut BytesMut) -> bool {
+        let mut was_stranger = self.session.is_stranger();
+        loop {
+            let is_stranger = self.session.is_stranger();
+            if is_stranger && !was_stranger {
+                // The client has forgotten the password on purpose, and may name it again.
+                let patience = self.shared.backend.limits().handshake_timeout;
+                self.introduction = Instant::now().checked_add(patience);
+            }
+            was_stranger = is_stranger;
+            self.admitter.set_stranger(is_stranger);
+            match self.admitter.next(buffer) {
+                Ok(None) => return true,
+                Ok(Some(Admitted::Command(words))) => {
+                    if !self.start(&words).await {
+                        return false;
+                    }
+                }
+                Ok(Some(Admitted::Refused(refusal))) => {
+                    let reply = commands::not_admitted(&self.session, &refusal);
+                    let watch = Watch::begin(None);
+                    if !self.enqueue(Replying::Ready(reply), watch, None).await {
+                        return false;
+                    }
+                }
+                Err(error) => {
+                    let (reply, watch) = (Reply::error(error), Watch::begin(None));
+                    self.enqueue(Replying::Ready(reply), watch, None).await;
+                    return false;
+                }
+            }
+        }
+    }
+
+    async fn start(&mut self, words: &[Bytes]) -> bool {
+        let watch = Watch::begin(words.first().map(|name| &name[..]));
+        let size: usize = words
+            .iter()
+            .map(|word| word.len() + WORD_OVERHEAD_BYTES)
+            .sum();
+        let Some(permit) = self.permit(size).await else {
+            return false;
+        };
+        if size >= LONG_BYTES && !self.hold_share(size).await {
+            return false;
+        }
+        self.session
+            .set_behind(self.unanswered.load(Ordering::Relaxed) > 0);
+        let mut started = commands::start(&mut self.session, words);
+        loop {
+            match started {
+                Started::Ready(reply) => {
+                    return self.enqueue(Replying::Ready(reply), watch, permit).await;
+                }
+                Started::Waiting(reply) => {
+                    return self.enqueue(Replying::Waiting(reply), watch, permit).await;
+                }
+                Started::Held(rest) => {
+                    if !self.hand_over().await {
+                        return false;
+                    }
+                    started = rest.await;
+                }
+                Started::Resumed(rest) => {
+                    if !self.hand_over().await {
+                        return false;
+                    }
+                    // It may wait for replies that the client has to read first.
+                    self.session.set_share(Share::default());
+                    let resume = rest.await;
+                    if size >= LONG_BYTES && !self.hold_share(size).await {
+                        return false;
+                    }
+                    started = resume(&mut self.session);
+                }
+                Started::Last(reply) => {
+                    self.enqueue(Replying::Ready(reply), watch, permit).await;
+                    return false;
+                }
+            }
+        }
+    }
+
+    /// Holds a share of the bytes that all connections may have in progress for a long command, when there is room.
+    /// False if the writing half is gone.
+    async fn hold_share(&mut self, size: usize) -> bool {
+        if !self.hand_over().await {
+            return false;
+        }
+        let shared = Arc::clone(&self.shared);
+        let share = Share::take(size, &shared.long).await;
+        self.session.set_share(share);
+        true
+    }
+
+    /// A share of the bytes that may be in flight, when there is room; more than all counts as all. `None` if the writing
+    /// half is gone.
+    async fn permit(&mut self, bytes: usize) -> Option<Option<OwnedSemaphorePermit>> {
+        let share = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let share = share.min(self.pipeline_bytes);
+        if let Ok(permit) = Arc::clone(&self.pipeline).try_acquire_many_owned(share) {
+            return Some(Some(permit));
+        }
+        // What is held back here may be what takes the room.
+        if !self.hand_over().await {
+            return None;
+        }
+        let permit = Arc::clone(&self.pipeline).acquire_many_owned(share);
+        Some(permit.await.ok())
+    }
+
+    /// Hands a reply to the writing half, when there is room. False if that half is gone.
+    async fn enqueue(
+        &mut self,
+        reply: Replying,
+        watch: Watch,
+        mut permit: Option<OwnedSemaphorePermit>,
+    ) -> bool {
+        // All that the command asks has been asked, and its client may be slow to read.
+        self.session.set_share(Share::default());
+        let protocol = self.session.protocol();
+        let reply = match reply {
+            // With others in the queue each counts as one, so that their number stays bounded.
+            Replying::Ready(reply)
+                if reply.is_shorter_than(SHORT_BYTES)
+                    && self.queue.capacity() == self.queue.max_capacity() =>
+            {
+                self.metrics.answered(watch, &reply);
+                if reply.encode(protocol, &mut self.encoded).is_err() {
+                    return false;
+                }
+                match (&mut self.encoded_permit, permit) {
+                    (Some(held), Some(permit)) => held.merge(permit),
+                    (held, permit) => *held = held.take().or(permit),
+                }
+                return self.encoded.len() < ENCODED_BYTES || self.hand_over().await;
+            }
+            Replying::Ready(reply) if !reply.is_shorter_than(SHORT_BYTES) => {
+                drop(permit);
+                let bytes = reply.bytes();
+                // All the room is there when it is its turn.
+                let share = match self.unread.is_in_the_way() {
+                    true => usize::MAX,
+                    false => bytes,
+                };
+                let Some(held) = self.permit(share).await else {
+                    return false;
+                };
+                permit = held;
+                Replying::Long {
+                    reply,
+                    _unread: self.unread.count(bytes),
+                }
+            }
+            reply => reply,
+        };
+        if !self.hand_over().await {
+            return false;
+        }
+        if matches!(reply, Replying::Waiting(_)) {
+            self.unanswered.fetch_add(1, Ordering::Relaxed);
+        }
+        self.send(reply, watch, permit).await
+    }
+
+    /// Hands what is encoded to the writing half. False if that half is gone.
+    async fn hand_over(&mut self) -> bool {
+        if self.encoded.is_empty() {
+            return true;
+        }
+        let (encoded, permit) = (self.encoded.split(), self.encoded_permit.take());
+        self.send(Replying::Encoded(encoded), Watch::begin(None), permit)
+            .await
+    }
+
+    async fn send(
+        &mut self,
+        reply: Replying,
+        watch: Watch,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> bool {
+        let protocol = self.session.protocol();
+        self.queue
+            .send(Pending {
+                reply,
+                protocol,
+                watch,
+                _permit: permit,
+            })
+            .await
+            .is_ok()
+    }
+}
+
+/// Makes room for the next read: exactly what is missing of a value, so that storing it wastes
+/// nothing, but never more than has arrived before, as the announced length may be a lie.
+fn reserve(buffer: &mut BytesMut, missing: usize) {
+    if is_short_of_room(buffer, missing) {
+        buffer.reserve(match missing {
+            0 => READ_BYTES,
+            _ => missing.min(buffer.len().max(READ_BYTES)),
+        });
+    }
+}
+
+fn is_short_of_room(buffer: &BytesMut, missing: usize) -> bool {
+    let least = match missing {
+        0 => LEAST_READ_BYTES,
+        _ => missing.min(READ_BYTES),
+    };
+    buffer.capacity() - buffer.len() < least
+}
+
+/// A moment that may never come.
+async fn sleep_until(moment: Option<Instant>) {
+    match moment {
+        Some(moment) => time::sleep_until(moment).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Reads until the client has closed its half, and forgets it.
+pub(super) async fn skip_all(mut reader: impl AsyncRead + Unpin) {
+    let mut skipped = BytesMut::with_capacity(READ_BYTES);
+    while let Ok(1..) = reader.read_buf(&mut skipped).await {
+        skipped.clear();
+    }
+}
