@@ -16,6 +16,9 @@ const BUSY: usize = 1_000;
 /// What each busy client asks.
 const REQUESTS: usize = 10;
 
+/// Reads that it sends together after each write.
+const READS: usize = 2;
+
 /// Clients that misbehave, of each kind.
 const ROGUES: usize = 20;
 
@@ -122,13 +125,19 @@ async fn busy(name: &'static str) -> Vec<Duration> {
             let key = format!("{name}{n}");
             let mut times = Vec::with_capacity(REQUESTS);
             for round in 0..REQUESTS {
-                let value = format!("{n}-{round}");
+                // Longer answers are counted among those that the rogues have not read.
+                let width = if round % 2 == 0 { 0 } else { 2_000 };
+                let value = format!("{n}-{round:width$}");
                 let started = Instant::now();
                 let words = [b"SET".as_slice(), key.as_bytes(), value.as_bytes()];
-                assert_eq!(ask(&mut client, &words).await, Answer::ok());
+                assert_eq!(in_time(client.ask(&words)).await, Answer::ok());
                 times.push(started.elapsed());
-                let got = ask(&mut client, &[b"GET", key.as_bytes()]).await;
-                assert_eq!(got, Answer::Bulk(Some(value.into_bytes())));
+                let gets = command(&[b"GET", key.as_bytes()]).repeat(READS);
+                client.send(&gets).await.expect("it is taken");
+                let value = Answer::Bulk(Some(value.into_bytes()));
+                for _ in 0..READS {
+                    assert_eq!(in_time(client.receive()).await, value);
+                }
             }
             times
         });
@@ -138,8 +147,8 @@ async fn busy(name: &'static str) -> Vec<Duration> {
 }
 
 /// The answer to a request, which has to come in time.
-async fn ask(client: &mut Raw, words: &[&[u8]]) -> Answer {
-    let answer = tokio::time::timeout(REQUEST_PATIENCE, client.ask(words)).await;
+async fn in_time(answer: impl Future<Output = std::io::Result<Answer>>) -> Answer {
+    let answer = tokio::time::timeout(REQUEST_PATIENCE, answer).await;
     answer.expect("an answer in time").expect("an answer")
 }
 

@@ -219,6 +219,38 @@ async fn one_address_has_a_limit_of_its_own() {
     assert_eq!(ends(&mut elsewhere).await, "+PONG\r\n+OK\r\n");
 }
 
+/// How many of 100 connections with one command are done before a last one with another.
+async fn done_before(first: &[&[u8]], last: &[&[u8]]) -> usize {
+    let shared = Arc::new(Shared::new(Arc::new(Fake::new(Limits::default())), None));
+    let (_stop, shutdown) = watch::channel(false);
+    let serve = |words: &[&[u8]], is_last: bool| {
+        let words: Vec<_> = words.iter().map(|word| word.to_vec()).collect();
+        let (reader, writer) = (io::Cursor::new(encode(&words)), tokio::io::sink());
+        let (shared, queue) = (Arc::clone(&shared), Queue::default());
+        let served = connection::run(reader, writer, shared, queue, shutdown.clone());
+        async move { served.await.map(|()| is_last).expect("it ends in order") }
+    };
+    serve(&[b"SET", b"long", &LONG], false).await;
+    let mut all: JoinSet<_> = (0..100).map(|_| serve(first, false)).collect();
+    all.spawn(serve(last, true));
+    let in_turn = all.join_all().await;
+    in_turn.iter().take_while(|is_last| !**is_last).count()
+}
+
+static LONG: [u8; 256 << 10] = [0; 256 << 10];
+
+#[tokio::test]
+async fn a_short_command_overtakes_the_long_ones_of_other_connections() {
+    let done = done_before(&[b"SET", b"long", &LONG], &[b"SET", b"short", b"v"]).await;
+    assert!(done < 20, "{done} came first");
+}
+
+#[tokio::test]
+async fn a_short_reply_overtakes_the_long_ones_of_other_connections() {
+    let done = done_before(&[b"GET", b"long"], &[b"GET", b"short"]).await;
+    assert!(done < 20, "{done} came first");
+}
+
 /// A connection in memory to a fake node, served until its end.
 fn in_memory() -> (DuplexStream, tokio::task::JoinHandle<io::Result<()>>) {
     let fake = Arc::new(Fake::new(Limits {
