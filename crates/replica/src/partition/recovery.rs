@@ -167,12 +167,15 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Whether the node has data from under an earlier name, and not all its sources have answered yet. That may be an
-    /// [old disk](super::old_disks), so nobody is shown an entry.
+    /// [old disk](super::old_disks), so nobody is shown an entry. Where an operator has accepted loss it may be the last copy, and is kept
+    /// and shown.
     pub(super) fn is_in_quarantine(&self) -> bool {
         let Phase::Recovering(recovery) = &self.phase else {
             return false;
         };
-        recovery.has_old_data && recovery.targets.len() < self.sources_needed()
+        recovery.has_old_data
+            && !recovery.loss_accepted
+            && recovery.targets.len() < self.sources_needed()
     }
 
     /// Begins to wait for others to confirm what was restored. There is nobody to ask where there are no
@@ -281,8 +284,8 @@ impl<P: Policy> Partition<P> {
     /// something, or another has taken its place, or the message is wrong.
     ///
     /// Who may have lost something [starts over](Self::start_over). Who surely has all that it acknowledged gives up its
-    /// name and nothing else: it comes back as if it had been restarted with its disk, so that no message can take a
-    /// node out for good. Where a node does not wait for others after a restart it does not here.
+    /// name and nothing else: it comes back as if it had been restarted with its disk, and needs no operator
+    /// for that. Where a node does not wait for others after a restart it does not here.
     pub(super) fn give_up_identity(&mut self) {
         let serves = self.is_ready() || self.is_returning();
         let waits = self.config.restart_patience_ms > 0 && self.config.gossip.is_none();

@@ -5,7 +5,7 @@ use crdt::{
     Budget, CausalContext, Closed, Cut, Knowledge, Lattice as _, OwnerView, Promise, Promises,
     ReplicaId, Timestamp,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Partition, Phase, weight};
@@ -352,15 +352,29 @@ impl<P: Policy> Partition<P> {
     /// this node knows of, all those events are known here; and no owner can learn of another, since it
     /// would have to hear it from one of the dead.
     fn retire_the_dead(&mut self) {
-        let successors = self.view.currents();
-        let successors = successors.filter(|(_, id)| crate::incarnation_number(*id) > 0);
-        let successors: BTreeMap<u32, ReplicaId> = successors.collect();
-        if self.retired == successors || !self.peers.all_complete_since(&self.view) {
+        if self.has_retired_all() || !self.peers.all_complete_since(&self.view) {
             return;
         }
         self.counters.incarnations_retired += 1;
-        self.retired = successors;
+        self.retired = self.successors().collect();
         self.journal.note_meta();
+    }
+
+    /// The current incarnations that have followed another, by position.
+    fn successors(&self) -> impl Iterator<Item = (u32, ReplicaId)> + '_ {
+        let currents = self.view.currents();
+        currents.filter(|(_, id)| crate::incarnation_number(*id) > 0)
+    }
+
+    /// Whether no incarnation has come since the dead were retired here. One that has may have brought more of them on its disk.
+    fn has_retired_all(&self) -> bool {
+        let retired = self.retired.iter().map(|(position, id)| (*position, *id));
+        retired.eq(self.successors())
+    }
+
+    /// Whether this owner and all others know what is left of those before `first` at a position.
+    pub(super) fn have_all_retired(&self, position: u32, first: ReplicaId) -> bool {
+        self.has_retired_all() && self.peers.all_retired(position, first)
     }
 
     /// Takes note of what closed writers have left. Whoever says so of one that lives is wrong.
@@ -416,7 +430,7 @@ impl<P: Policy> Partition<P> {
     fn is_closed(&self, writer: ReplicaId) -> bool {
         let position = crate::node_of(writer).0;
         let first = self.retired.get(&position);
-        first.is_some_and(|first| writer < *first && self.peers.all_retired(position, *first))
+        first.is_some_and(|first| writer < *first && self.have_all_retired(position, *first))
     }
 
     /// The events of `context` that are lost for good: those of closed writers that nobody has. A writer

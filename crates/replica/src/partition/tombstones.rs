@@ -63,7 +63,7 @@ impl<P: Policy> Partition<P> {
     /// enough: until they are closed, a disk from before their loss may bring an event of theirs to an owner that takes it.
     fn retired_by_all(&self) -> BTreeMap<u32, ReplicaId> {
         let by_all =
-            |(position, first): &(&u32, &ReplicaId)| self.peers.all_retired(**position, **first);
+            |(position, first): &(&u32, &ReplicaId)| self.have_all_retired(**position, **first);
         let retired = self.retired.iter().filter(by_all);
         retired
             .map(|(position, first)| (*position, *first))

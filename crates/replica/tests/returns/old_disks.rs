@@ -5,7 +5,7 @@ use replica::Message;
 
 use super::patient;
 use crate::support::{Bench, Twin};
-use crate::{A, B, C};
+use crate::{A, B, C, D, E};
 
 /// How it turns up.
 #[derive(Debug, Clone, Copy)]
@@ -160,21 +160,52 @@ fn no_transfer_is_made_of_an_old_disk_before_its_sources_have_answered() {
     assert_eq!(bench.settled("k"), Some("lost"), "nobody had given it up");
 }
 
-/// B has lost its data too, and A has never had the write: the old disk is its last copy.
+/// D alone of five has retired the writer, and is away while the others take its write from the old disk.
+fn found_behind_the_back_of_d() -> Bench {
+    let mut bench = patient(5, |config| config.chunk_keys = 1);
+    let old = write_and_replace(&mut bench, Some("found"));
+    bench.collect_promises(D);
+    assert_eq!(bench.node(D).counters().incarnations_retired, 1);
+    Way::Restored.bring_back(&mut bench, old);
+    for key in ["a", "b", "c", "d", "e", "f"] {
+        let write = bench.put(A, key, "v");
+        bench.run(|f| f.among(&[A, B, E]));
+        assert!(bench.is_written(write));
+    }
+    bench.talk(&[A, B, C, E]);
+    assert_eq!(bench.shows(A, "k"), Some("found"));
+    bench
+}
+
 #[test]
-fn where_loss_is_accepted_an_old_disk_is_kept() {
-    let mut bench = patient(3, |_| ());
-    let write = bench.put(C, "k", "v");
-    bench.run(|f| f.among(&[B, C]));
-    assert!(bench.is_written(write));
-    bench.lose_all();
-    let (old, dead) = (bench.disk(C), bench.node(C).incarnation());
-    bench.lose_data(C);
-    bench.run(|f| f.kind().starts_with("hello") || f.goes(C, A));
-    assert!(bench.node(A).view().current(C) > dead);
-    bench.lose_all();
-    bench.lose_data(B);
-    bench.come_back_with(C, old);
-    bench.accept_loss(C);
-    assert_eq!(bench.settled("k"), Some("v"));
+fn who_has_retired_a_writer_before_its_disk_was_found_closes_it_only_when_it_has_caught_up() {
+    let mut bench = found_behind_the_back_of_d();
+    for node in [A, B, C, E] {
+        bench.hint(node, D, false);
+        bench.hint(node, D, true);
+        bench.collect_promises(node);
+        assert_eq!(bench.node(node).counters().incarnations_retired, 1);
+        bench.lose_all();
+        // A part of what D lacks, which says who is retired.
+        bench.hint(D, node, false);
+        bench.hint(D, node, true);
+        bench.deliver(|f| f.goes(D, node));
+        bench.deliver(|f| f.goes(node, D));
+        bench.lose_all();
+    }
+    bench.tick(D);
+    assert_eq!(bench.shows(D, "k"), None);
+    assert!(bench.node(D).replica().closed().is_empty());
+    assert_eq!(bench.settled("k"), Some("found"));
+}
+
+/// All who hold what was acknowledged stop uncleanly.
+#[test]
+fn where_loss_is_accepted_nothing_is_given_up_for_what_one_owner_has_retired() {
+    let mut bench = found_behind_the_back_of_d();
+    for node in [A, B, C, E] {
+        bench.come_back_with(node, bench.disk(node));
+        bench.accept_loss(node);
+    }
+    assert_eq!(bench.settled("a"), Some("v"));
 }
