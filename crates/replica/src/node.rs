@@ -334,6 +334,20 @@ impl<P: Policy> Node<P> {
 
     /// A message from a peer. `from` is the node that the driver received it from.
     pub fn handle_message(&mut self, from: NodeId, message: MessageOf<P>, now: Now) {
+        self.handle_message_refusing(from, message, None, now);
+    }
+
+    /// The same for a driver that may have a reason to begin no write, such as [`RequestError::NoRoom`]: a forwarded write that is new
+    /// here is answered with `refusal`, now and whenever it is sent again.
+    ///
+    /// A driver MUST NOT answer it itself. The write may have been made already, and who is refused asks another owner.
+    pub fn handle_message_refusing(
+        &mut self,
+        from: NodeId,
+        message: MessageOf<P>,
+        refusal: Option<RequestError>,
+        now: Now,
+    ) {
         match message {
             NodeMessage::Partition {
                 partition,
@@ -348,7 +362,7 @@ impl<P: Policy> Node<P> {
                 asker,
                 life,
                 request,
-            } => self.serve((from, asker, number), life, request, now),
+            } => self.serve((from, asker, number), life, request, refusal, now),
             NodeMessage::Life { number, life } => {
                 let next = self.forwards.note_life(from, number, life, now);
                 self.send_forward(next);
@@ -472,6 +486,7 @@ impl<P: Policy> Node<P> {
         (from, asker, number): (NodeId, u64, u64),
         meant_for: Option<u64>,
         request: Request<P::Write>,
+        refusal: Option<RequestError>,
         now: Now,
     ) {
         let partition = self.placement.partition_of(request.command.key());
@@ -497,9 +512,23 @@ impl<P: Policy> Node<P> {
                 }
             },
         };
-        if is_new {
-            self.ask_partition(partition, Origin::Peer(from, asker, number), request, now);
+        if !is_new {
+            return;
         }
+        match refusal.filter(|_| request.command.is_write()) {
+            Some(refusal) => self.answer_peer(asked, Err(refusal)),
+            None => self.ask_partition(partition, Origin::Peer(from, asker, number), request, now),
+        }
+    }
+
+    fn answer_peer(
+        &mut self,
+        (to, asker, number): (NodeId, u64, u64),
+        result: Result<Outcome<P::Cell>, RequestError>,
+    ) {
+        self.forwards.note_served((to, asker, number), &result);
+        let message = NodeMessage::Answer { number, result };
+        self.outputs.push(NodeOutput::Send { to, message });
     }
 
     fn answer(&mut self, id: RequestId, result: Result<Outcome<P::Cell>, RequestError>) {
@@ -508,9 +537,7 @@ impl<P: Policy> Node<P> {
                 self.outputs.push(NodeOutput::Reply { request, result });
             }
             Some(Origin::Peer(from, asker, number)) => {
-                self.forwards.note_served((from, asker, number), &result);
-                let message = NodeMessage::Answer { number, result };
-                self.outputs.push(NodeOutput::Send { to: from, message });
+                self.answer_peer((from, asker, number), result);
             }
             None => {}
         }

@@ -450,3 +450,36 @@ fn a_message_tells_whose_request_it_is_about() {
         assert!(answers > 0 || id == 3, "request {id}");
     }
 }
+
+#[test]
+fn a_write_that_is_sent_again_while_the_disk_of_its_owner_fills_or_empties_is_made_once() {
+    for is_full in [[false, true], [true, false]] {
+        let mut nodes = [1, 2, 3, 4].map(|number| node(config(number)));
+        let (_, other) = owned_and_not(&nodes[0]);
+        let key = key_of(&nodes[0].placement(), other);
+        // With the first the asker learns the life of the owner.
+        nodes[0].handle_request(RequestId(1), put(&key, Level::All), at(0));
+        run(&mut nodes);
+        nodes[0].handle_request(RequestId(2), put(&key, Level::All), at(0));
+        let Some(NodeOutput::Send { to, message }) = nodes[0].take_ready().outputs.pop() else {
+            panic!("it is not forwarded");
+        };
+        let owner = to.0 as usize - 1;
+        for is_full in is_full {
+            let (node, free, reserve) = (to, 0, 1);
+            let refusal = is_full.then_some(RequestError::NoRoom {
+                node,
+                free,
+                reserve,
+            });
+            nodes[owner].handle_message_refusing(NodeId(1), message.clone(), refusal, at(0));
+        }
+        assert!(run(&mut nodes).0[&2].is_ok());
+        let minted = |node: &Node| {
+            node.partition(other)
+                .map_or(0, |p| p.replica().own_counter())
+        };
+        assert_eq!(nodes.iter().map(minted).sum::<u64>(), 2, "{is_full:?}");
+        assert_eq!(minted(&nodes[owner]), if is_full[0] { 1 } else { 2 });
+    }
+}

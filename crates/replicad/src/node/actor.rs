@@ -15,7 +15,7 @@
 //! messages of peers that bring entries are dropped, as if they were lost. Reads go on. When there is room
 //! again, what was missed comes by synchronisation.
 
-use replica::{NodeId, NodeMessage, Now, RequestError, RequestId, StorageError};
+use replica::{NodeId, Now, RequestError, RequestId, StorageError};
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -374,18 +374,9 @@ impl<S: StringPolicy> Actor<S> {
     ) {
         self.trails
             .received(self.node, from, &message, request, spaces);
-        let Some(refusal) = self.no_room() else {
-            return spaces.handle_message(from, message, now);
-        };
-        if message.brings_entries() {
-            return;
-        }
-        match refused(&message, refusal) {
-            Some(answer) => {
-                let request = self.trails.sent(self.node, from, &answer, || None);
-                self.router.deliver(self.node, from, answer, request);
-            }
-            None => spaces.handle_message(from, message, now),
+        let refusal = self.no_room();
+        if refusal.is_none() || !message.brings_entries() {
+            spaces.handle_message(from, message, refusal, now);
         }
     }
 
@@ -490,31 +481,6 @@ fn aside<T>(work: impl FnOnce() -> T) -> T {
         // The thread is the actor's own.
         RuntimeFlavor::CurrentThread => work(),
         _ => tokio::task::block_in_place(work),
-    }
-}
-
-/// The refusal of a forwarded write.
-fn refused<S: StringPolicy>(
-    message: &SpaceMessage<S>,
-    refusal: RequestError,
-) -> Option<SpaceMessage<S>> {
-    fn answer<C, W>(
-        message: &NodeMessage<C, W>,
-        refusal: RequestError,
-    ) -> Option<NodeMessage<C, W>> {
-        match message {
-            NodeMessage::Forward {
-                number, request, ..
-            } if request.command.is_write() => Some(NodeMessage::Answer {
-                number: *number,
-                result: Err(refusal),
-            }),
-            _ => None,
-        }
-    }
-    match message {
-        SpaceMessage::Strings(message) => answer(message, refusal).map(SpaceMessage::Strings),
-        SpaceMessage::Types(message) => answer(message, refusal).map(SpaceMessage::Types),
     }
 }
 

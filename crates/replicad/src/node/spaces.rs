@@ -152,10 +152,21 @@ impl<S: StringPolicy> Spaces<S> {
         self.types.handle_request(id, request, now);
     }
 
-    pub(super) fn handle_message(&mut self, from: NodeId, message: SpaceMessage<S>, now: Now) {
+    /// With a `refusal` no forwarded write is begun.
+    pub(super) fn handle_message(
+        &mut self,
+        from: NodeId,
+        message: SpaceMessage<S>,
+        refusal: Option<RequestError>,
+        now: Now,
+    ) {
         match message {
-            SpaceMessage::Strings(message) => self.strings.handle_message(from, message, now),
-            SpaceMessage::Types(message) => self.types.handle_message(from, message, now),
+            SpaceMessage::Strings(message) => self
+                .strings
+                .handle_message_refusing(from, message, refusal, now),
+            SpaceMessage::Types(message) => self
+                .types
+                .handle_message_refusing(from, message, refusal, now),
         }
     }
 
@@ -511,10 +522,10 @@ mod tests {
         let (questions, answers) = released(&mut near);
         assert!(answers.is_empty(), "the near node has not heard of it");
         for question in questions {
-            far.handle_message(NodeId(1), question, now);
+            far.handle_message(NodeId(1), question, None, now);
         }
         for answer in released(&mut far).0 {
-            near.handle_message(NodeId(2), answer, now);
+            near.handle_message(NodeId(2), answer, None, now);
         }
         near.handle_request(RequestId(3), request(increment(10)), now);
         let (_, answers) = released(&mut near);

@@ -156,7 +156,7 @@ impl<S: StringPolicy> World<S> {
             }
             for (from, to, message) in std::mem::take(&mut self.messages) {
                 let now = at(self.elapsed_ms);
-                self.nodes[to.0 as usize - 1].handle_message(from, message, now);
+                self.nodes[to.0 as usize - 1].handle_message(from, message, None, now);
             }
         }
     }

@@ -127,6 +127,20 @@ fn disks() {
     });
 }
 
+/// Writes are forwarded to owners that have no room.
+#[test]
+#[ignore = "long: `tests/faults` runs it"]
+fn disks_among_five() {
+    isolated("disks_among_five", || {
+        let plan = Plan {
+            nodes: 5,
+            owners: Some(3),
+            ..Plan::with_disks()
+        };
+        play("disks_among_five", plan, Work::ByTime, &[Fault::Fill], 3);
+    });
+}
+
 #[test]
 fn a_full_disk_refuses_writes_and_serves_reads() {
     isolated(
