@@ -48,6 +48,9 @@ pub struct Limits {
     /// Bytes of the commands of 64 KiB and longer that are in progress in all connections together. Connections with
     /// more wait and are not read meanwhile, so that long values do not pile up in front of short ones.
     pub max_long_bytes: usize,
+    /// Bytes that have come of commands of 64 KiB and longer which have not started, in all connections together. A command that finds no
+    /// room is refused, and its bytes dropped: if it waited, commands that are half there could wait for each other.
+    pub max_unfinished_bytes: usize,
     /// Bytes of answers that clients have not read, in all connections together, beside 64 KiB of each. Beyond it answers
     /// that would wait for their turn are dropped, and asked for again then, and clients that have read nothing for two
     /// seconds are cut off. Those that read wait for nobody.
@@ -75,6 +78,7 @@ impl Default for Limits {
             max_pipeline: 4096,
             max_pipeline_bytes: 16 * MIB,
             max_long_bytes: 16 * MIB,
+            max_unfinished_bytes: 2048 * MIB,
             max_unread_bytes: 256 * MIB,
             output_buffer_bytes: MIB,
             scan_cursors: 4096,

@@ -49,6 +49,8 @@ pub(crate) struct Shared {
     pub(crate) metrics: Arc<RequestMetrics>,
     /// Bytes of long commands that may be in progress.
     pub(crate) long: Bound,
+    /// Bytes of long commands that may have come and not started.
+    pub(crate) unfinished: Bound,
     /// Bytes of long answers that their clients have not read.
     pub(crate) unread: Unread,
     /// Whose turn it is to read a long command, or to write a long reply.
@@ -68,6 +70,7 @@ impl Shared {
         let metrics = backend.metrics();
         Self {
             long: Bound::new(backend.limits().max_long_bytes),
+            unfinished: Bound::new(backend.limits().max_unfinished_bytes),
             unread: Unread::new(backend.limits().max_unread_bytes),
             rota: Rota::default(),
             backend,
@@ -280,6 +283,10 @@ pub(crate) fn not_admitted(session: &Session, refusal: &Refusal) -> Reply {
         Refusal::Frame => Reply::error(format!(
             "command is over the limit of {} bytes and {} arguments",
             limits.max_frame_bytes, limits.max_arguments
+        )),
+        Refusal::Crowded => Reply::Error(format!(
+            "TRYAGAIN the unfinished commands of all clients are over the limit of {} bytes",
+            limits.max_unfinished_bytes
         )),
         Refusal::Quotes => Reply::error(
             "a line of words cannot have quotes: leave them out, or use a client, which sends words of any bytes",

@@ -43,6 +43,8 @@ pub(super) struct Reading<R> {
     /// Short replies that have not been handed to the writing half, and their commands' share of the bytes in flight.
     encoded: BytesMut,
     encoded_permit: Option<OwnedSemaphorePermit>,
+    /// What a long command in the buffer has of the room for those of all connections.
+    unfinished: Share,
     unread: Arc<Unread>,
     pipeline: Arc<Semaphore>,
     pipeline_bytes: u32,
@@ -83,6 +85,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
             unanswered: Arc::clone(unanswered),
             encoded: BytesMut::new(),
             encoded_permit: None,
+            unfinished: Share::default(),
             unread,
             pipeline,
             pipeline_bytes,
@@ -157,8 +160,27 @@ impl<R: AsyncRead + Unpin> Reading<R> {
 
     /// Starts every whole command in the buffer. False if no more are to be read.
     async fn start_admitted(&mut self, buffer: &mut BytesMut) -> bool {
+        let arrived = buffer.len();
         let goes_on = self.start_each(buffer).await;
+        if arrived >= LONG_BYTES {
+            self.bound_unfinished(buffer);
+            if buffer.len() < arrived {
+                // Else the connection would keep the memory of its longest command.
+                *buffer = BytesMut::from(&buffer[..]);
+            }
+        }
         self.hand_over().await && goes_on
+    }
+
+    /// Counts what is left in the buffer if it is long, or refuses it.
+    fn bound_unfinished(&mut self, buffer: &mut BytesMut) {
+        self.unfinished = Share::default();
+        if buffer.len() >= LONG_BYTES {
+            match Share::try_take(buffer.len(), &self.shared.unfinished) {
+                Some(share) => self.unfinished = share,
+                None => self.admitter.crowd_out(buffer),
+            }
+        }
     }
 
     async fn start_each(&mut self, buffer: &mut BytesMut) -> bool {

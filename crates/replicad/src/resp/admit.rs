@@ -43,6 +43,8 @@ pub(crate) enum Refusal {
     },
     /// The command as a whole is too long to be buffered.
     Frame,
+    /// The unfinished commands of other connections have left no room for it.
+    Crowded,
     /// A line of words has quotes, which Redis takes off and this does not.
     Quotes,
 }
@@ -92,6 +94,20 @@ struct Frame {
     refusal: Option<Refusal>,
 }
 
+impl Frame {
+    /// Drops what has come of it, up to the line end of the current bulk string; returns how much of that string is to come.
+    fn drop_arrived(&mut self, buffer: &mut BytesMut) -> usize {
+        buffer.advance(std::mem::take(&mut self.position));
+        let Some(length) = &mut self.bulk else {
+            return 0;
+        };
+        let dropped = buffer.len().min(*length);
+        buffer.advance(dropped);
+        *length -= dropped;
+        *length
+    }
+}
+
 impl Admitter {
     /// An admitter at the start of a stream.
     pub(crate) fn new(limits: &Limits) -> Self {
@@ -126,6 +142,14 @@ impl Admitter {
                 ..
             }) => (position + length + LINE_END).saturating_sub(buffer.len()),
             _ => 0,
+        }
+    }
+
+    /// Refuses the command whose end has not arrived, and drops what has.
+    pub(crate) fn crowd_out(&mut self, buffer: &mut BytesMut) {
+        if let Some(frame) = &mut self.frame {
+            frame.refusal.get_or_insert(Refusal::Crowded);
+            frame.drop_arrived(buffer);
         }
     }
 
@@ -254,15 +278,10 @@ impl Admitter {
         let Some(frame) = &mut self.frame else {
             return Ok(false);
         };
-        let mut length = length;
-        if frame.refusal.is_some() {
-            buffer.advance(frame.position);
-            let dropped = length.min(buffer.len());
-            buffer.advance(dropped);
-            frame.position = 0;
-            length -= dropped;
-            frame.bulk = Some(length);
-        }
+        let length = match frame.refusal {
+            Some(_) => frame.drop_arrived(buffer),
+            None => length,
+        };
         let end = frame.position + length;
         let Some(line_end) = buffer.get(end..end + LINE_END) else {
             return Ok(false);

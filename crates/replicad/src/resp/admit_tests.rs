@@ -329,3 +329,20 @@ proptest! {
         prop_assert_eq!(feed(&small(), [&stream[..]]), bytewise(&small(), &stream));
     }
 }
+
+#[test]
+fn a_command_that_is_crowded_out_anywhere_leaves_the_next_whole() {
+    let command = b"*2\r\n$4\r\nECHO\r\n$12\r\nhello\r\nworld\r\n";
+    for cut in 4..command.len() {
+        let mut admitter = Admitter::new(&Limits::default());
+        let mut buffer = BytesMut::from(&command[..cut]);
+        assert_eq!(admitter.next(&mut buffer), Ok(None));
+        admitter.crowd_out(&mut buffer);
+        assert!(buffer.len() < 5, "{buffer:?} is kept");
+        buffer.extend_from_slice(&[&command[cut..], b"PING\r\n"].concat());
+        let ping = Admitted::Command(vec!["PING".into()]);
+        for expected in [Admitted::Refused(Refusal::Crowded), ping] {
+            assert_eq!(admitter.next(&mut buffer), Ok(Some(expected)), "{cut}");
+        }
+    }
+}

@@ -23,9 +23,16 @@ impl Share {
     /// Takes a part as soon as there is room for it; those who wait are served in turn. More than there is in all
     /// counts as all. Nothing once the bytes are no longer given out.
     pub(crate) async fn take(bytes: usize, of: &Bound) -> Self {
-        let part = u32::try_from(bytes.min(of.bytes)).unwrap_or(u32::MAX);
-        let permit = Arc::clone(&of.room).acquire_many_owned(part).await;
+        let permit = Arc::clone(&of.room)
+            .acquire_many_owned(of.part(bytes))
+            .await;
         permit.map_or_else(|_| Self::default(), |permit| Self::of(permit, None))
+    }
+
+    /// The same if there is room now.
+    pub(crate) fn try_take(bytes: usize, of: &Bound) -> Option<Self> {
+        let permit = Arc::clone(&of.room).try_acquire_many_owned(of.part(bytes));
+        Some(Self::of(permit.ok()?, None))
     }
 
     fn of(permit: OwnedSemaphorePermit, unread: Option<Counted>) -> Self {
@@ -210,6 +217,10 @@ impl Bound {
             room: Arc::new(Semaphore::new(bytes)),
             bytes,
         }
+    }
+
+    fn part(&self, bytes: usize) -> u32 {
+        u32::try_from(bytes.min(self.bytes)).unwrap_or(u32::MAX)
     }
 }
 

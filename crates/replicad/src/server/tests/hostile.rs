@@ -219,6 +219,46 @@ async fn one_address_has_a_limit_of_its_own() {
     assert_eq!(ends(&mut elsewhere).await, "+PONG\r\n+OK\r\n");
 }
 
+#[tokio::test]
+async fn commands_that_are_half_sent_are_bounded_together_and_short_ones_pass() {
+    let fake = Fake::new(Limits {
+        max_unfinished_bytes: 300_000,
+        ..Limits::default()
+    });
+    let shared = Arc::new(Shared::new(Arc::new(fake), None));
+    let (_stop, shutdown) = watch::channel(false);
+    let [mut first, mut second] = [(); 2].map(|()| {
+        let (client, server) = tokio::io::duplex(1024);
+        let (reader, writer) = tokio::io::split(server);
+        let (shared, queue) = (Arc::clone(&shared), Queue::default());
+        tokio::spawn(connection::run(
+            reader,
+            writer,
+            shared,
+            queue,
+            shutdown.clone(),
+        ));
+        client
+    });
+    let ask = async |client: &mut DuplexStream, bytes: &[u8]| {
+        let mut reply = Vec::with_capacity(1024);
+        within(client.write_all(bytes)).await.expect("sent");
+        within(client.read_buf(&mut reply)).await.expect("a reply");
+        String::from_utf8(reply).expect("text")
+    };
+    let set = encode(&[b"SET".to_vec(), b"k".to_vec(), LONG.to_vec()]);
+    let (most, rest) = set.split_at(set.len() - 10);
+    first.write_all(most).await.expect("sent");
+    let refused = ask(&mut second, &set).await;
+    assert!(
+        refused.starts_with("-TRYAGAIN") && refused.contains("300000"),
+        "{refused}"
+    );
+    assert_eq!(ask(&mut second, b"SET short v\r\n").await, "+OK\r\n");
+    assert_eq!(ask(&mut first, rest).await, "+OK\r\n");
+    assert_eq!(ask(&mut second, &set).await, "+OK\r\n");
+}
+
 /// How many of 100 connections with one command are done before a last one with another.
 async fn done_before(first: &[&[u8]], last: &[&[u8]]) -> usize {
     let shared = Arc::new(Shared::new(Arc::new(Fake::new(Limits::default())), None));
