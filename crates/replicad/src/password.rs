@@ -17,13 +17,16 @@ const MAX_PASSES: u32 = 64;
 /// Checks at a time. Each takes a core and tens of megabytes for some hundredth of a second, and clients
 /// that guess must not take the machine from those that have been let in.
 const CHECKS_AT_A_TIME: usize = 1;
+/// Clients of one address that may have been compared with the quick hash and wait for the slow one. That it is not let in at once
+/// tells a guesser all it wants to know, so the next has to wait for one of these.
+const GUESSES_AT_A_TIME: usize = 16;
 
 /// The password that clients have to name, known by its hash.
 ///
 /// The hash is slow to compute, which is what makes guessing slow. A client that has named the right
 /// password is remembered for the life of the process by a second hash of it that is quick to compute and has a
 /// random salt of its own, so that thousands of connections that come back do not wait for one another, nor for those
-/// who guess.
+/// who guess from other addresses.
 ///
 /// Its `Debug` form shows nothing of either.
 #[derive(Clone)]
@@ -42,11 +45,17 @@ struct Inner {
 /// The clients of one address. One of them at a time waits for its turn to be checked, so that who guesses over many
 /// connections holds up others no longer than over one.
 #[derive(Debug, Clone)]
-pub(crate) struct Queue(Arc<Semaphore>);
+pub(crate) struct Queue {
+    guessing: Arc<Semaphore>,
+    first: Arc<Semaphore>,
+}
 
 impl Default for Queue {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(1)))
+        Self {
+            guessing: Arc::new(Semaphore::new(GUESSES_AT_A_TIME)),
+            first: Arc::new(Semaphore::new(1)),
+        }
     }
 }
 
@@ -118,6 +127,9 @@ impl Password {
         if candidate.len() > MAX_PASSWORD_BYTES {
             return false;
         }
+        let Ok(_guessing) = queue.guessing.acquire().await else {
+            return false;
+        };
         tokio::select! {
             biased;
             true = self.is_recognised(&candidate) => true,
@@ -136,8 +148,8 @@ impl Password {
     }
 
     /// Checks it the slow way, when it is its turn.
-    async fn is_right(&self, candidate: Bytes, Queue(queue): &Queue) -> bool {
-        let Ok(_first) = queue.acquire().await else {
+    async fn is_right(&self, candidate: Bytes, queue: &Queue) -> bool {
+        let Ok(_first) = queue.first.acquire().await else {
             return false;
         };
         let Ok(turn) = Arc::clone(&self.inner.turn).acquire_owned().await else {
@@ -272,6 +284,22 @@ mod tests {
         let (first, second, third, elsewhere, ()) =
             tokio::join!(guess(0), guess(0), guess(0), guess(1), starts);
         assert_eq!([first, elsewhere, second, third], [0, 1, 2, 3]);
+    }
+
+    #[tokio::test]
+    async fn many_connections_of_one_address_guess_no_faster_than_the_slow_hash() {
+        let password = Password::from_hash(&quick()).expect("a hash");
+        assert!(password.inner.check(b"secret"));
+        let turn = Arc::clone(&password.inner.turn).acquire_owned().await;
+        let queues = [(); 2].map(|()| Queue::default());
+        let matches = |text, at: usize| password.matches(Bytes::from_static(text), &queues[at]);
+        let mut guessers = [(); GUESSES_AT_A_TIME].map(|()| Box::pin(matches(b"guess", 0)));
+        assert!(guessers.iter_mut().all(|guesser| waits(guesser.as_mut())));
+        let mut lucky = pin!(matches(b"secret", 0));
+        assert!(waits(lucky.as_mut()));
+        assert!(matches(b"secret", 1).await);
+        drop(turn);
+        assert!(!guessers[0].as_mut().await && lucky.await);
     }
 
     #[test]
