@@ -27,12 +27,12 @@ struct Position {
 
 impl Cursors {
     /// An empty table for `capacity` positions. Numbers start at a random point, so that a cursor of
-    /// another node or of an earlier run is not taken for one of this table.
+    /// another node or of an earlier run is not taken for one of this table; below 2^52, as some clients keep it in a float.
     pub(super) fn new(capacity: usize) -> Self {
-        let random = RandomState::new().hash_one(0_u64) >> 33;
+        let random = RandomState::new().hash_one(0_u64) >> 12;
         let table = Table {
             positions: BTreeMap::new(),
-            next: (random << 32) + 1,
+            next: random + 1,
         };
         Self {
             capacity: capacity.max(2),
@@ -114,8 +114,8 @@ mod tests {
     }
 
     #[test]
-    fn numbers_fit_the_signed_integers_of_clients() {
+    fn numbers_fit_the_floats_of_clients() {
         let cursor = Cursors::new(1).insert(&Bytes::new(), 0);
-        assert!(cursor > 0 && i64::try_from(cursor).is_ok());
+        assert!((1..1 << f64::MANTISSA_DIGITS).contains(&cursor));
     }
 }
