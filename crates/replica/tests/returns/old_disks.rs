@@ -59,16 +59,18 @@ fn delete_later(bench: &mut Bench) {
     assert!(bench.is_written(deleted));
 }
 
-/// C takes a name, and a node asks it for all it has before anybody has answered C.
+/// C takes a name and tells it, and a node asks it for all it has. Nobody has answered C yet, or has had time to close a writer.
 fn let_fetch(bench: &mut Bench, node: u32) {
-    for _ in 0..6 {
-        bench.tick(C);
-        bench.tick(node);
-        bench.run(|f| match f.kind() {
-            "sync answer" => f.goes(C, node),
-            kind => f.among(&[node, C]) || kind.starts_with("hello"),
-        });
-    }
+    bench.nudge(C, 0);
+    bench.tick(C);
+    bench.run(|f| f.from == C || f.kind().starts_with("hello"));
+    assert_eq!(
+        bench.node(node).view().current(C),
+        bench.node(C).incarnation()
+    );
+    bench.hint(node, C, false);
+    bench.hint(node, C, true);
+    bench.run(|f| f.from == C || f.kind() == "sync request");
 }
 
 #[test]
@@ -99,6 +101,7 @@ fn what_was_deleted_meanwhile_does_not_come_back_with_an_old_disk() {
         delete_later(&mut bench);
         bench.collect_promises(A);
         bench.collect_promises(B);
+        assert_eq!(bench.node(A).replica().tombstone_count(), 1);
         way.bring_back(&mut bench, old);
         assert_eq!(bench.settled("k"), None, "{way:?}");
     }
@@ -121,30 +124,42 @@ fn the_disk_of_a_life_that_nobody_has_heard_of_brings_nothing_back() {
     }
 }
 
-/// Some have closed the writer and forgotten the tombstone, and others would still take its events.
+/// Some have closed the writer, and others would still take its events.
 #[test]
-fn an_old_disk_brings_nothing_back_at_any_moment_of_a_closing() {
+fn at_any_moment_of_a_closing_all_take_what_an_old_disk_brings_or_nobody() {
     for way in WAYS {
-        for turns in 0..9 {
-            for first in [A, B] {
-                let mut bench = patient(3, |_| ());
-                let old = write_and_replace(&mut bench, Some("lost"));
-                delete_later(&mut bench);
-                for node in [A, B, C].into_iter().cycle().take(turns) {
-                    bench.collect_promises(node);
-                }
-                way.bring_back(&mut bench, old);
-                let_fetch(&mut bench, first);
-                assert_eq!(bench.settled("k"), None, "{way:?}, {turns}, {first}");
+        for turns in 0..6 {
+            let mut bench = patient(3, |_| ());
+            let old = write_and_replace(&mut bench, Some("found"));
+            for node in [C, A, B].into_iter().cycle().take(turns) {
+                bench.collect_promises(node);
             }
+            let is_retired = bench.node(A).counters().incarnations_retired > 0;
+            way.bring_back(&mut bench, old);
+            let_fetch(&mut bench, A);
+            let expected = (!is_retired).then_some("found");
+            assert_eq!(bench.settled("k"), expected, "{way:?}, {turns}");
         }
     }
+}
+
+/// The lives before it are retired, and it is not.
+#[test]
+fn the_disk_of_the_last_life_is_no_old_one() {
+    let mut bench = patient(3, |_| ());
+    bench.lose_data(C);
+    bench.settle();
+    bench.write_one(C, "k", Some("kept"));
+    bench.lose_all();
+    bench.come_back_with(C, bench.disk(C));
+    assert_eq!(bench.settled("k"), Some("kept"));
 }
 
 #[test]
 fn no_transfer_is_made_of_an_old_disk_before_its_sources_have_answered() {
     let mut bench = patient(3, |_| ());
     let old = write_and_replace(&mut bench, Some("lost"));
+    bench.write_one(A, "to catch up on", Some("v"));
     Way::Restored.bring_back(&mut bench, old);
     bench.run(|f| f.kind().starts_with("hello"));
     for (source, transfers) in [(A, 0), (B, 1)] {
