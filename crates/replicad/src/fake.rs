@@ -354,7 +354,8 @@ impl Backend for Fake {
     }
 
     fn key_count(&self) -> Result<usize, RequestError> {
-        Ok(self.state().values.len())
+        let state = self.state();
+        Ok(state.values.len() + state.records.len())
     }
 
     fn info(&self) -> NodeInfo {

@@ -212,12 +212,12 @@ impl Client {
         self.receive(words)
     }
 
-    /// Every key of a type.
-    fn scan(&mut self, of_type: &str) -> BTreeSet<String> {
+    /// Every key that an option lets pass.
+    fn scan(&mut self, [option, argument]: [&str; 2]) -> BTreeSet<String> {
         let mut keys = BTreeSet::new();
         let mut cursor = "0".to_owned();
         loop {
-            let words = ["SCAN", &cursor, "COUNT", "7", "TYPE", of_type].map(str::to_owned);
+            let words = ["SCAN", &cursor, "COUNT", "7", option, argument].map(str::to_owned);
             let Reply::List(page) = self.ask(&words) else {
                 panic!("SCAN answers a page")
             };
@@ -410,13 +410,30 @@ pub(crate) fn compare(
             number += 1;
         }
     }
-    for of_type in ["string", "set", "list"] {
-        let [ours, theirs] = clients.each_mut().map(|client| client.scan(of_type));
+    let types = ["string", "set", "list"].map(|name| ["TYPE", name]);
+    let patterns = [
+        "*",
+        "v*",
+        "?1:*",
+        "[sn][0-2]*",
+        "[^v]*:*",
+        "*[4-3]:*",
+        r"\s*",
+        "v1",
+    ];
+    for option in types
+        .into_iter()
+        .chain(patterns.map(|glob| ["MATCH", glob]))
+    {
+        let [ours, theirs] = clients.each_mut().map(|client| client.scan(option));
         assert_eq!(
             ours, theirs,
-            "keys of type {of_type}, seed {seed} with RESP {resp:?}"
+            "keys by {option:?}, seed {seed} with RESP {resp:?}"
         );
     }
+    let size = ["DBSIZE".to_owned()];
+    let [ours, theirs] = clients.each_mut().map(|client| client.ask(&size));
+    assert_eq!(ours, theirs, "seed {seed} with RESP {resp:?}");
     if commands >= 2_000 {
         assert!(
             answered.len() > 40,

@@ -90,6 +90,7 @@ pub(crate) fn while_it_lasts(fault: Fault, cluster: &Cluster, node: u32) -> u64 
             cluster.nodes().map(|node| cluster.dropped(node)).sum()
         }
         Fault::Slow => cluster.delayed(node),
+        Fault::Delay => cluster.relay(node).take_delayed(),
         Fault::Pause => u64::from(cluster.is_paused(node)),
         Fault::Clock => u64::from(is_off(cluster, node)),
         Fault::Fill => u64::from(refuses_for_want_of_room(cluster, node)),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, PATIENCE, Plan, connect, until};
+use crate::metrics::counted;
 use crate::raw::{Answer, Raw, runtime};
 use crate::talk::{Shown, delete, get, put};
 
@@ -176,6 +177,26 @@ pub(crate) fn requests_go_on_without_some_processes() {
     cluster.check_health();
 }
 
+/// C7: a node that was away gets what it has missed by name; only one without data needs a transfer.
+pub(crate) fn a_node_that_comes_back_gets_what_it_missed() {
+    let mut cluster = Cluster::begun(Plan::patient());
+    for keeps_disk in [true, false] {
+        cluster.kill(3);
+        if !keeps_disk {
+            std::fs::remove_dir_all(cluster.data(3)).expect("the data is there");
+        }
+        for n in 0..50 {
+            let write = put(&format!("{keeps_disk}{n}"), "v", "QUORUM");
+            cluster.ask::<i64>(n % 2 + 1, &write).expect("two of three");
+        }
+        cluster.start(3);
+        cluster.until_up();
+        cluster.until_equal();
+        assert_eq!(counted(3, "protocol_transfer_chunks") == 0, keeps_disk);
+    }
+    cluster.check_health();
+}
+
 /// C3: the last writer wins, although its node's clock is half a minute behind that of the one before.
 pub(crate) fn the_last_writer_wins_whatever_the_clocks_say() {
     let plan = Plan {
@@ -183,6 +204,8 @@ pub(crate) fn the_last_writer_wins_whatever_the_clocks_say() {
         ..Plan::patient()
     };
     let mut cluster = Cluster::begun(plan);
+    // Until nodes have compared their knowledge, and with it their clocks.
+    std::thread::sleep(Duration::from_secs(3));
     cluster.set_clock(1, 30);
     cluster.set_clock(2, -30);
     for n in 0..20 {
@@ -201,6 +224,16 @@ pub(crate) fn the_last_writer_wins_whatever_the_clocks_say() {
             .expect("a quorum");
         assert_eq!(value(&cluster, 3, "k", "QUORUM"), None);
     }
+    // Beyond the drift bound a node gives no times, which others could not write above.
+    cluster.set_clock(3, 300);
+    let refused = cluster.ask::<i64>(3, &put("k", "ahead", "QUORUM"));
+    let refused = refused.expect_err("it knows the other clocks");
+    assert_eq!(refused.code(), Some("CLOCKAHEAD"), "{refused}");
+    cluster.set_clock(3, 0);
+    until("it writes again", || {
+        cluster.ask::<i64>(3, &put("k", "right", "QUORUM")).is_ok()
+    });
+    assert_eq!(value(&cluster, 1, "k", "QUORUM"), Some("right".into()));
     cluster.until_equal();
     cluster.check_health();
 }

@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::relay::Relay;
 use crate::world::{output, run};
 
 /// How long anything may take; far more than it needs.
@@ -48,6 +50,8 @@ pub(crate) struct Plan {
     pub(crate) has_tls: bool,
     /// Whether their clocks can be set.
     pub(crate) has_clocks: bool,
+    /// Whether they reach each other through relays. Then no packet tells who has sent it, so nothing can be cut.
+    pub(crate) has_relays: bool,
     /// Size of a file system of its own for each node, in MiB.
     pub(crate) disk_mib: Option<u32>,
 }
@@ -82,6 +86,7 @@ impl Default for Plan {
             timeouts: format!("request_ms = {REQUEST_MS}"),
             has_tls: false,
             has_clocks: false,
+            has_relays: false,
             disk_mib: None,
         }
     }
@@ -93,6 +98,7 @@ pub(crate) struct Cluster {
     directory: tempfile::TempDir,
     plan: Plan,
     children: BTreeMap<u32, Child>,
+    relays: BTreeMap<u32, Arc<Relay>>,
     /// The library that sets clocks.
     faketime: Option<String>,
 }
@@ -149,7 +155,10 @@ impl Cluster {
         let faketime = plan
             .has_clocks
             .then(|| faketime().expect("faketime is installed"));
+        let relayed = (1..=plan.nodes).filter(|_| plan.has_relays);
+        let relay = |node| (node, Relay::to(format!("{}:7101", ip(node))));
         let cluster = Self {
+            relays: relayed.map(relay).collect(),
             directory,
             plan,
             children: BTreeMap::new(),
@@ -234,14 +243,17 @@ impl Cluster {
     fn settings(&self, node: u32) -> String {
         let entry = |id: u32| {
             let ip = ip(id);
-            format!(r#"{{ id = {id}, address = "{ip}:7101", client = "{ip}:7001" }}"#)
+            let relay = self.relays.get(&id).map(|relay| relay.address.to_string());
+            let address = relay.unwrap_or_else(|| format!("{ip}:7101"));
+            format!(r#"{{ id = {id}, address = "{address}", client = "{ip}:7001" }}"#)
         };
         let nodes: Vec<String> = self.nodes().map(entry).collect();
         let owners = self.plan.owners.unwrap_or(self.plan.nodes);
         format!(
             "[node]\nid = {node}\ndata_dir = {:?}\n[cluster]\nnodes = [{}]\n\
              [listen]\nclients = \"{ip}:7001\"\npeers = \"{ip}:7101\"\ninsecure = true\n\
-             [store]\nreplication_factor = {owners}\n{}\n[storage]\n{}\n[limits]\n{}\n[timeouts]\n{}\n{}",
+             [store]\nreplication_factor = {owners}\n{}\n[storage]\n{}\n[limits]\n{}\n[timeouts]\n{}\n{}\
+             [metrics]\nlisten = \"0.0.0.0:7201\"\n",
             self.data(node),
             nodes.join(", "),
             self.plan.store,
@@ -510,6 +522,11 @@ impl Cluster {
     pub(crate) fn slow_down(&self, node: u32) {
         let shape = "root tbf rate 500kbit burst 5kb latency 400ms";
         run(&inside(node, &format!("tc qdisc add dev eth0 {shape}")));
+    }
+
+    /// The relay through which others reach a node.
+    pub(crate) fn relay(&self, node: u32) -> &Relay {
+        &self.relays[&node]
     }
 
     /// Takes over the address of a node that does not run.

@@ -30,6 +30,8 @@ pub(crate) enum Fault {
     Lose,
     /// What a node sends is slow.
     Slow,
+    /// What others send to a node comes late.
+    Delay,
     /// A node's clock jumps, and later jumps back.
     Clock,
     /// Bits of a store change while its node is stopped.
@@ -69,6 +71,7 @@ impl Fault {
             }
             Self::Lose => cluster.lose(node, 0.2),
             Self::Slow => cluster.slow_down(node),
+            Self::Delay => cluster.relay(node).set_delay(rng.random_range(20..1_000)),
             Self::Clock => cluster.set_clock(node, rng.random_range(-30..=30)),
             Self::Fill => fill(&cluster.disk(node).join(FILLER)),
         }
@@ -90,6 +93,7 @@ impl Fault {
             }
             Self::Pause => cluster.signal(node, "CONT"),
             Self::Cut | Self::CutOneWay | Self::Isolate | Self::Lose | Self::Slow => cluster.heal(),
+            Self::Delay => cluster.relay(node).set_delay(0),
             Self::Clock => cluster.set_clock(node, 0),
             Self::Fill => {
                 std::fs::remove_file(cluster.disk(node).join(FILLER)).expect("the filler is there");
@@ -97,9 +101,16 @@ impl Fault {
         }
     }
 
-    /// How long the fault lasts.
+    /// How long the fault lasts. Of those that leave connections open one in three outlasts them, and the deadlines of requests.
     pub(crate) fn duration(self, rng: &mut ChaCha8Rng) -> Duration {
-        Duration::from_millis(rng.random_range(100..800))
+        let is_silent = matches!(
+            self,
+            Self::Pause | Self::Cut | Self::CutOneWay | Self::Isolate | Self::Delay
+        );
+        Duration::from_millis(match is_silent && rng.random_ratio(1, 3) {
+            true => rng.random_range(2_000..5_000),
+            false => rng.random_range(100..800),
+        })
     }
 
     /// Removes what a damaged store has left behind: after four of them a node asks for an operator.

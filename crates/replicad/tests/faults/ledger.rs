@@ -63,26 +63,30 @@ impl Ledger {
         self.next += 1;
         let key = self.key(talk.rng.random_range(0..KEYS));
         match talk.rng.random_range(0..100) {
-            0..50 => self.write(talk, key, Some(format!("{}", self.next))),
-            50..65 => self.write(talk, key, None),
+            0..50 => self.write(talk, &key, Some(format!("{}", self.next))),
+            50..65 => self.write(talk, &key, None),
             65..75 => self.count(talk),
             75..80 => self.add(talk),
             _ => self.read(talk, &key),
         }
     }
 
-    fn write(&mut self, talk: &mut Talk, key: String, value: Option<String>) {
+    fn write(&mut self, talk: &mut Talk, key: &str, value: Option<String>) {
         let command = match &value {
-            Some(value) => put(&key, value, "QUORUM"),
-            None => delete(&key, "QUORUM"),
+            Some(value) => put(key, value, "QUORUM"),
+            None => delete(key, "QUORUM"),
         };
         let written: RedisResult<i64> = talk.ask(&command);
-        let entry = self.entries.entry(key).or_default();
+        let entry = self.entries.entry(key.to_owned()).or_default();
         match written {
-            // A write that did not take effect lost to a later one: that of a request without an answer.
             Ok(1) => {
                 self.acknowledged += 1;
                 entry.acknowledged = value;
+            }
+            // It can only have lost to a request without an answer.
+            Ok(_) if entry.undecided.is_empty() => {
+                self.found
+                    .push(format!("{key} = {value:?} has lost to {entry:?}"));
             }
             Ok(_) | Err(_) => {
                 self.undecided += 1;

@@ -7,12 +7,11 @@ use redis::Value;
 use replica::NodeId;
 use replicad::transport::{Handler, Transport, TransportOptions};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::cluster::{Cluster, Plan, ip, until};
+use crate::metrics::counted;
 use crate::talk::{Shown, get, put};
 
 /// The node that lies.
@@ -181,10 +180,7 @@ pub(crate) fn lies_harm_nobody_for_long() {
 /// What a node has said before it lost its data is refused when somebody says it again in its place: those were
 /// another incarnation's events and acknowledgements.
 pub(crate) fn a_former_life_is_refused() {
-    const METRICS: &str = "\n[metrics]\nlisten = \"0.0.0.0:7201\"";
-    let mut plan = Plan::patient();
-    plan.timeouts.push_str(METRICS);
-    let mut cluster = Cluster::begun(plan);
+    let mut cluster = Cluster::begun(Plan::patient());
     let keys = 0..30;
     let write_all = |cluster: &Cluster, node: u32, from: u32| {
         for n in keys.clone() {
@@ -217,7 +213,7 @@ pub(crate) fn a_former_life_is_refused() {
     cluster.kill(LIAR);
     cluster.take_place_of(LIAR);
     let liar = Liar::start(LIAR, 0);
-    let fenced = || [1, 2].map(fenced_messages);
+    let fenced = || [1, 2].map(|node| counted(node, "protocol_fenced_messages"));
     let before = fenced();
     said.iter().for_each(|frame| liar.say(frame));
     until("what was said again is refused", || {
@@ -235,20 +231,6 @@ pub(crate) fn a_former_life_is_refused() {
         assert_eq!(shown.values, [(200 + n).to_string()], "k{n} at node {node}");
     }
     end(&mut cluster, liar);
-}
-
-/// How many messages of replaced incarnations a node has refused.
-fn fenced_messages(node: u32) -> u64 {
-    let mut connection = TcpStream::connect((ip(node).as_str(), 7201)).expect("it listens");
-    let request = b"GET /metrics HTTP/1.1\r\nHost: n\r\nConnection: close\r\n\r\n";
-    connection.write_all(request).expect("it reads");
-    let mut text = String::new();
-    connection.read_to_string(&mut text).expect("it answers");
-    let counts = text
-        .lines()
-        .filter(|line| line.contains("protocol_fenced_messages") && !line.starts_with('#'));
-    let count = |line: &str| line.rsplit(' ').next().and_then(|n| n.parse::<u64>().ok());
-    counts.filter_map(count).sum()
 }
 
 /// A cluster that holds something, with the liar in the place of one of its nodes.

@@ -16,9 +16,12 @@ mod history;
 mod ledger;
 mod liar;
 mod load;
+mod metrics;
 mod raw;
+mod relay;
 mod rounds;
 mod scenarios;
+mod siblings;
 mod talk;
 mod world;
 
@@ -95,7 +98,7 @@ fn networks() {
         Fault::Slow,
     ];
     isolated("networks", || {
-        play("networks", Plan::default(), Work::ByTime, FAULTS, 3);
+        play("networks", Plan::default(), Work::ByTime, FAULTS, 5);
     });
 }
 
@@ -124,6 +127,18 @@ fn stores() {
 fn disks() {
     isolated("disks", || {
         play("disks", Plan::with_disks(), Work::ByTime, &[Fault::Fill], 2);
+    });
+}
+
+#[test]
+#[ignore = "long: `tests/faults` runs it"]
+fn delays() {
+    isolated("delays", || {
+        let plan = Plan {
+            has_relays: true,
+            ..Plan::default()
+        };
+        play("delays", plan, Work::ByTime, &[Fault::Delay], 3);
     });
 }
 
@@ -322,6 +337,21 @@ fn lies_of_a_peer_harm_nobody_for_long() {
     );
 }
 
+#[test]
+#[ignore = "long: `tests/faults` runs it"]
+fn scenarios_of_system_d() {
+    isolated("scenarios_of_system_d", siblings::play_all);
+}
+
+/// C7.
+#[test]
+fn c7_a_node_that_comes_back_gets_what_it_missed() {
+    isolated(
+        "c7_a_node_that_comes_back_gets_what_it_missed",
+        causal::a_node_that_comes_back_gets_what_it_missed,
+    );
+}
+
 /// C3.
 #[test]
 #[ignore = "long: `tests/faults` runs it"]
@@ -338,7 +368,7 @@ fn c3_the_last_writer_wins_whatever_the_clocks_say() {
 fn has_clocks(test: &str) -> bool {
     let is_there = cluster::faketime().is_some();
     if !is_there {
-        println!("!! SKIPPED {test}: faketime is not installed");
+        world::skip(test, "faketime is not installed");
     }
     is_there
 }

@@ -32,16 +32,7 @@ pub(crate) fn isolated(test: &str, body: impl FnOnce()) {
     let _one = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let namespaces = match namespaces() {
         Ok(namespaces) => namespaces,
-        Err(cause) => {
-            let mut out = std::io::stderr();
-            let told = writeln!(out, "\n!! SKIPPED {test}: no namespaces here: {cause}\n");
-            told.expect("standard error");
-            assert!(
-                std::env::var_os(REQUIRED).is_none(),
-                "{test} cannot run here: {cause}"
-            );
-            return;
-        }
+        Err(cause) => return skip(test, &format!("no namespaces here: {cause}")),
     };
     let program = std::env::current_exe().expect("the path of this test");
     let status = Command::new("unshare")
@@ -100,4 +91,11 @@ pub(crate) fn output(line: &str) -> Output {
     let program = words.next().expect("a program");
     let output = Command::new(program).args(words).output();
     output.unwrap_or_else(|error| panic!("{line}: {error}"))
+}
+
+/// Says loudly that a test cannot run, or fails where all have to.
+pub(crate) fn skip(test: &str, cause: &str) {
+    writeln!(std::io::stderr(), "\n!! SKIPPED {test}: {cause}\n").expect("standard error");
+    let is_required = std::env::var_os(REQUIRED).is_some();
+    assert!(!is_required, "{test} cannot run here: {cause}");
 }

@@ -186,7 +186,7 @@ async fn read_in_a_session(shared: &Shared, mut anybody: Anybody) {
             return;
         }
         (anybody.client, anybody.at) = (None, anybody.at + 1);
-        let key = round % KEYS;
+        let key = round / 2 % KEYS;
         let (own, of_all) = (format!("own{key}"), format!("k{key}"));
         let number = round.to_string();
         let writes = round % 2 == 0;
