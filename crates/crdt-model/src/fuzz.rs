@@ -10,6 +10,7 @@ mod join_decoded;
 mod laws;
 mod map_script;
 mod plain_decoded;
+mod upkeep;
 
 pub use causal_decoded::causal_decoded;
 pub use causal_script::causal_script;
@@ -18,6 +19,7 @@ pub use join_decoded::join_decoded;
 pub use laws::laws;
 pub use map_script::map_script;
 pub use plain_decoded::plain_decoded;
+pub use upkeep::upkeep;
 
 use decoding::take;
 use serde::Serialize;

@@ -64,3 +64,9 @@ fn the_corpus_of_causal_script_finds_nothing() {
 fn the_corpus_of_envelope_finds_nothing() {
     replay("envelope", crdt_model::envelope);
 }
+
+/// Clocks, reports, horizons and closed writers keep their word on states of any origin.
+#[test]
+fn the_corpus_of_upkeep_finds_nothing() {
+    replay("upkeep", crdt_model::upkeep);
+}
