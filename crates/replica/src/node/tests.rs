@@ -483,3 +483,19 @@ fn a_write_that_is_sent_again_while_the_disk_of_its_owner_fills_or_empties_is_ma
         assert_eq!(minted(&nodes[owner]), if is_full[0] { 1 } else { 2 });
     }
 }
+
+#[test]
+fn an_owner_that_begins_no_write_serves_a_forwarded_read() {
+    let mut nodes = [1, 2, 3, 4].map(|number| node(config(number)));
+    let (_, other) = owned_and_not(&nodes[0]);
+    let key = key_of(&nodes[0].placement(), other);
+    nodes[0].handle_request(RequestId(1), get(&key, Level::One), at(0));
+    let Some(NodeOutput::Send { to, message }) = nodes[0].take_ready().outputs.pop() else {
+        panic!("it is not forwarded");
+    };
+    let refusal = Some(RequestError::NodeFailed(to));
+    nodes[to.0 as usize - 1].handle_message_refusing(NodeId(1), message, refusal, at(0));
+    let (replies, kinds) = run(&mut nodes);
+    assert!(replies[&1].is_ok());
+    assert_eq!(kinds, ["answer"], "no other owner is asked");
+}

@@ -203,3 +203,12 @@ fn every_field_of_a_configuration_is_printed() {
     let printed = Schedule::new(System::Majority, 1, node).to_string();
     assert_eq!(lines(&printed), 6, "{printed}");
 }
+
+#[test]
+fn a_damage_is_printed_as_it_is_written() {
+    let mut schedule = Schedule::new(System::Majority, 1, Config::new(NodeId(1), 3));
+    let (node, key) = (NodeId(2), "a".into());
+    schedule.steps = vec![(0, Step::Damage { node, key })];
+    let written = r#"Step::Damage { node: NodeId(2), key: "a".into() }"#;
+    assert!(schedule.to_string().contains(written), "{schedule}");
+}
