@@ -3,6 +3,7 @@
 mod behind;
 mod forwarding;
 mod leaving;
+mod serving;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,7 +17,10 @@ use crate::{
     Placement, Policy, Request, RequestError, RequestId,
 };
 pub use behind::Requester;
-use forwarding::{Forwards, Served};
+use forwarding::Forwards;
+use serving::{Asked, Serving};
+
+type Answer<P> = Result<Outcome<<P as Policy>::Cell>, RequestError>;
 
 /// A node of a store whose key space has partitions: a [`Partition`] for each that it owns, and
 /// forwarding for the others.
@@ -38,6 +42,7 @@ pub struct Node<P: Policy = Lww> {
     placement: Placement,
     partitions: BTreeMap<PartitionId, Partition<P>>,
     forwards: Forwards<P>,
+    serving: Serving<P>,
     /// Whose request each request at a partition is.
     origins: BTreeMap<RequestId, Origin>,
     next_request: u64,
@@ -52,7 +57,7 @@ pub struct Node<P: Policy = Lww> {
 #[derive(Debug, Clone, Copy)]
 enum Origin {
     Client(RequestId),
-    Peer(NodeId, u64, u64),
+    Peer(Asked),
 }
 
 /// What nodes say to each other: messages between the partitions, and forwarded requests.
@@ -222,8 +227,10 @@ impl<P: Policy> Node<P> {
             let random = random ^ u64::from(partition.0 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             partitions.insert(partition, start(own, random)?);
         }
+        let forwards = Forwards::new(random);
         Ok(Self {
-            forwards: Forwards::new(random, config.max_kept_answers),
+            serving: Serving::new(forwards.life(), config.max_kept_answers),
+            forwards,
             origins: BTreeMap::new(),
             next_request: 0,
             awaited_by: None,
@@ -455,7 +462,7 @@ impl<P: Policy> Node<P> {
                     message: NodeMessage::Answer { number, .. },
                 } => {
                     let result = failed();
-                    self.forwards.replace_served(to, number, &result);
+                    self.serving.replace_served(to, number, &result);
                     let message = NodeMessage::Answer { number, result };
                     self.outputs.push(NodeOutput::Send { to, message });
                 }
@@ -479,66 +486,12 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// Carries out what a peer has forwarded; once, however often it comes, and a write only in the life
-    /// that it is meant for: what an earlier life has carried out is not remembered.
-    fn serve(
-        &mut self,
-        (from, asker, number): (NodeId, u64, u64),
-        meant_for: Option<u64>,
-        request: Request<P::Write>,
-        refusal: Option<RequestError>,
-        now: Now,
-    ) {
-        let partition = self.placement.partition_of(request.command.key());
-        let is_node = (1..=self.config.nodes).contains(&from.0);
-        if !self.partitions.contains_key(&partition) || !is_node {
-            return;
-        }
-        let asked = (from, asker, number);
-        let is_new = match request.command.is_write() {
-            false => self.forwards.serve_read(asked),
-            true => match self.forwards.serve_write(asked, meant_for) {
-                Served::New => true,
-                Served::Pending => false,
-                Served::OtherLife(life) => {
-                    let message = NodeMessage::Life { number, life };
-                    self.outputs.push(NodeOutput::Send { to: from, message });
-                    false
-                }
-                Served::Answered(result) => {
-                    let message = NodeMessage::Answer { number, result };
-                    self.outputs.push(NodeOutput::Send { to: from, message });
-                    false
-                }
-            },
-        };
-        if !is_new {
-            return;
-        }
-        match refusal.filter(|_| request.command.is_write()) {
-            Some(refusal) => self.answer_peer(asked, Err(refusal)),
-            None => self.ask_partition(partition, Origin::Peer(from, asker, number), request, now),
-        }
-    }
-
-    fn answer_peer(
-        &mut self,
-        (to, asker, number): (NodeId, u64, u64),
-        result: Result<Outcome<P::Cell>, RequestError>,
-    ) {
-        self.forwards.note_served((to, asker, number), &result);
-        let message = NodeMessage::Answer { number, result };
-        self.outputs.push(NodeOutput::Send { to, message });
-    }
-
-    fn answer(&mut self, id: RequestId, result: Result<Outcome<P::Cell>, RequestError>) {
+    fn answer(&mut self, id: RequestId, result: Answer<P>) {
         match self.origins.remove(&id) {
             Some(Origin::Client(request)) => {
                 self.outputs.push(NodeOutput::Reply { request, result });
             }
-            Some(Origin::Peer(from, asker, number)) => {
-                self.answer_peer((from, asker, number), result);
-            }
+            Some(Origin::Peer(asked)) => self.answer_peer(asked, result),
             None => {}
         }
     }

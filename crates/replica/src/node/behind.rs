@@ -54,7 +54,7 @@ impl<P: Policy> Node<P> {
     fn requester(&self, request: RequestId) -> Option<Requester> {
         self.origins.get(&request).map(|origin| match *origin {
             Origin::Client(request) => Requester::Client(request),
-            Origin::Peer(node, _, number) => Requester::Peer { node, number },
+            Origin::Peer((node, _, number)) => Requester::Peer { node, number },
         })
     }
 

@@ -1,16 +1,11 @@
-//! Requests that another node carries out, on the side that asks and on the side that is asked.
+//! Requests that another node carries out, on the side that asks; [`serving`](super::serving) is the other.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{MessageOf, NodeMessage};
-use crate::{Config, NodeId, Now, Outcome, PartitionId, Policy, Request, RequestError, RequestId};
+use super::{Answer, MessageOf, NodeMessage};
+use crate::{Config, NodeId, Now, PartitionId, Policy, Request, RequestError, RequestId};
 
-/// A forwarded request: who asks, in which life, and the number in that life.
-type Asked = (NodeId, u64, u64);
-
-type Answer<P> = Result<Outcome<<P as Policy>::Cell>, RequestError>;
-
-/// The requests that this node has forwarded, and those that were forwarded to it.
+/// The requests that this node has forwarded.
 pub(super) struct Forwards<P: Policy> {
     pending: BTreeMap<u64, Pending<P>>,
     /// Nothing is due before this time; it may be earlier than the first is.
@@ -23,33 +18,8 @@ pub(super) struct Forwards<P: Policy> {
     avoided: Avoided,
     /// Nodes that leave and are still to be told that this one awaits nothing of them.
     farewells: BTreeSet<NodeId>,
-    /// Writes that were forwarded to this node by the present lives of their askers, with the answers that are
-    /// kept.
-    served: BTreeMap<Asked, Option<Answer<P>>>,
-    /// Those of them that were answered, the oldest first.
-    answered: VecDeque<Asked>,
-    /// Reads that were forwarded to this node and are not answered. One that is asked for again is made again.
-    reading: BTreeSet<Asked>,
-    /// Who has forwarded writes to this node.
-    askers: BTreeMap<NodeId, Asker>,
-    /// How many answers are kept.
-    max_kept: usize,
     /// How often a request was sent again.
     sent_again: u64,
-}
-
-/// What is remembered of a node that has forwarded writes to this one: of its present life alone.
-///
-/// A write that an earlier life has sent could come late and be carried out once more. So what this node calls its
-/// own life towards an asker changes with each life of the asker: such a write is meant for another. A life of an
-/// asker begins here with its first write for the life that comes next, and not with what was sent before it was
-/// told of that one: that may be late, too, and would end the present life.
-struct Asker {
-    life: u64,
-    /// How many lives it has had here, this one included.
-    count: u64,
-    /// The highest number whose answer was forgotten.
-    forgotten: Option<u64>,
 }
 
 /// The nodes that requests are steered around, if others will do.
@@ -111,19 +81,10 @@ pub(super) enum Next<P: Policy> {
     },
 }
 
-/// Whether a forwarded request was seen before.
-pub(super) enum Served<P: Policy> {
-    New,
-    Pending,
-    /// A write that is meant for another life than this one, the one that it has for the asker.
-    OtherLife(u64),
-    Answered(Answer<P>),
-}
-
 impl<P: Policy> Forwards<P> {
     /// Numbers start at random, so that answers to a former life of this node are not taken for answers
     /// to this one; in the lower half, so that they rise for longer than any node lives.
-    pub(super) const fn new(random: u64, max_kept: usize) -> Self {
+    pub(super) const fn new(random: u64) -> Self {
         Self {
             pending: BTreeMap::new(),
             due_ms: None,
@@ -132,13 +93,13 @@ impl<P: Policy> Forwards<P> {
             lives: BTreeMap::new(),
             avoided: Avoided::new(),
             farewells: BTreeSet::new(),
-            served: BTreeMap::new(),
-            answered: VecDeque::new(),
-            reading: BTreeSet::new(),
-            askers: BTreeMap::new(),
-            max_kept,
             sent_again: 0,
         }
+    }
+
+    /// A random number that stands for this life of the node.
+    pub(super) const fn life(&self) -> u64 {
+        self.life
     }
 
     pub(super) fn set_reachable(&mut self, node: NodeId, reachable: bool) {
@@ -356,94 +317,6 @@ impl<P: Policy> Forwards<P> {
     /// How often a request was sent again, since no answer had come in time.
     pub(super) const fn sent_again(&self) -> u64 {
         self.sent_again
-    }
-
-    /// Takes note of a forwarded read; false if it is being made.
-    pub(super) fn serve_read(&mut self, asked: Asked) -> bool {
-        self.reading.insert(asked)
-    }
-
-    /// Takes note of a forwarded write. It is carried out in the life that it is meant for, and once: what other
-    /// lives have carried out is not remembered.
-    pub(super) fn serve_write(&mut self, asked: Asked, meant_for: Option<u64>) -> Served<P> {
-        let (from, asker, number) = asked;
-        let life = self.life_for(from, asker);
-        if meant_for != Some(life) {
-            return Served::OtherLife(life);
-        }
-        self.begin_life(from, asker);
-        let forgotten = self.askers.get(&from).and_then(|asker| asker.forgotten);
-        match self.served.get(&asked) {
-            Some(Some(answer)) => Served::Answered(answer.clone()),
-            Some(None) => Served::Pending,
-            // Its answer may be forgotten, or it has been on its way for as long: nobody knows.
-            None if forgotten.is_some_and(|last| number <= last) => {
-                let (denied, owners) = (0, 1);
-                Served::Answered(Err(RequestError::OutcomeUnknown { denied, owners }))
-            }
-            None => {
-                self.served.insert(asked, None);
-                Served::New
-            }
-        }
-    }
-
-    /// What this node calls its own life towards a life of an asker: towards any but the present one, the next.
-    fn life_for(&self, from: NodeId, asker: u64) -> u64 {
-        let before = match self.askers.get(&from) {
-            Some(known) if known.life == asker => known.count - 1,
-            Some(known) => known.count,
-            None => 0,
-        };
-        let step = before.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        self.life.wrapping_add(step)
-    }
-
-    /// Takes an asker's life for its present one. What was kept for its other lives is forgotten.
-    fn begin_life(&mut self, from: NodeId, asker: u64) {
-        let known = self.askers.get(&from);
-        if known.is_some_and(|known| known.life == asker) {
-            return;
-        }
-        let begun = Asker {
-            life: asker,
-            count: known.map_or(0, |known| known.count) + 1,
-            forgotten: None,
-        };
-        self.askers.insert(from, begun);
-        self.served.retain(|(node, ..), _| *node != from);
-        self.answered.retain(|(node, ..)| *node != from);
-    }
-
-    /// Keeps the answer to a forwarded write for those who ask again.
-    pub(super) fn note_served(&mut self, asked: Asked, answer: &Answer<P>) {
-        if self.reading.remove(&asked) {
-            return;
-        }
-        // Whoever asked has started anew since, if it is not there.
-        let Some(kept) = self.served.get_mut(&asked) else {
-            return;
-        };
-        *kept = Some(answer.clone());
-        self.answered.push_back(asked);
-        while self.answered.len() > self.max_kept {
-            let Some(oldest) = self.answered.pop_front() else {
-                return;
-            };
-            self.served.remove(&oldest);
-            let (from, _, number) = oldest;
-            if let Some(asker) = self.askers.get_mut(&from) {
-                asker.forgotten = asker.forgotten.max(Some(number));
-            }
-        }
-    }
-
-    /// The answer that was kept was never durable: the asker is told this one.
-    pub(super) fn replace_served(&mut self, to: NodeId, number: u64, answer: &Answer<P>) {
-        let kept = self.served.iter_mut();
-        for (_, kept) in kept.filter(|((from, _, n), _)| (*from, *n) == (to, number)) {
-            *kept = Some(answer.clone());
-        }
     }
 }
 

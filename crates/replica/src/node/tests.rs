@@ -6,7 +6,23 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::storage::MemoryStorage;
-use crate::{ClockKind, Command, Level, State};
+use crate::{ClockKind, Command, Floor, Level, Met, State};
+
+pub(super) fn refusal(node: NodeId) -> Answer<Lww> {
+    Err(RequestError::NodeFailed(node))
+}
+
+pub(super) fn written(time: u64) -> Answer<Lww> {
+    Ok(Outcome::Written {
+        timestamp: Timestamp(time),
+        event: None,
+        seen: Floor::default(),
+        stable: std::sync::Arc::default(),
+        took_effect: true,
+        acknowledged: 1,
+        met: Met::default(),
+    })
+}
 
 type Reply = Result<Outcome, RequestError>;
 

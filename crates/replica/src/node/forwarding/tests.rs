@@ -1,12 +1,11 @@
 //! What is forwarded, step by step.
 
 use bytes::Bytes;
-use crdt::Timestamp;
 
 use super::*;
-use crate::{Command, Floor, Level, Lww, Met, OperationId};
+use crate::node::tests::{refusal, written};
+use crate::{Command, Level, Lww, OperationId};
 
-const KEPT: usize = 20;
 const OWNERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const START: Now = at(100);
 
@@ -63,22 +62,6 @@ fn reply(next: Option<Next<Lww>>) -> (u64, Answer<Lww>) {
     }
 }
 
-fn refusal(node: NodeId) -> Answer<Lww> {
-    Err(RequestError::NodeFailed(node))
-}
-
-fn written(time: u64) -> Answer<Lww> {
-    Ok(Outcome::Written {
-        timestamp: Timestamp(time),
-        event: None,
-        seen: Floor::default(),
-        stable: std::sync::Arc::default(),
-        took_effect: true,
-        acknowledged: 1,
-        met: Met::default(),
-    })
-}
-
 const fn late(may_take_effect: bool) -> Answer<Lww> {
     Err(RequestError::Deadline {
         answered: 0,
@@ -96,7 +79,7 @@ const fn unreachable(may_take_effect: bool) -> Answer<Lww> {
 
 #[test]
 fn the_preferred_owner_that_can_be_reached_is_asked() {
-    let mut forwards = Forwards::new(1, KEPT);
+    let mut forwards = Forwards::new(1);
     let first = |forwards: &mut Forwards<Lww>, id| sent(ask(forwards, id, get())).0;
     assert_eq!(first(&mut forwards, 1), OWNERS[0]);
     forwards.set_reachable(OWNERS[0], false);
@@ -114,7 +97,7 @@ fn the_preferred_owner_that_can_be_reached_is_asked() {
 fn no_more_are_pending_than_the_limit() {
     let mut config = config();
     config.max_pending = 2;
-    let mut forwards = Forwards::<Lww>::new(1, KEPT);
+    let mut forwards = Forwards::<Lww>::new(1);
     let mut ask = |id| {
         let (id, owners) = (RequestId(id), OWNERS.to_vec());
         forwards.start(id, PartitionId(7), owners, get(), &config, START)
@@ -127,7 +110,7 @@ fn no_more_are_pending_than_the_limit() {
 
 #[test]
 fn an_owner_is_told_how_much_time_is_left() {
-    let mut forwards = Forwards::new(1, KEPT);
+    let mut forwards = Forwards::new(1);
     assert_eq!(forwards.next_due(), None);
     let (_, number, _, left) = sent(ask(&mut forwards, 1, get()));
     assert_eq!((left, forwards.next_due()), (Some(1_000), Some(200)));
@@ -141,7 +124,7 @@ fn an_owner_is_told_how_much_time_is_left() {
 
 #[test]
 fn a_refusal_turns_to_the_next_owner_until_all_have_refused() {
-    let mut forwards = Forwards::new(1, KEPT);
+    let mut forwards = Forwards::new(1);
     let (to, number, ..) = sent(ask(&mut forwards, 1, get()));
     assert_eq!(to, OWNERS[0]);
     let refuse =
@@ -160,7 +143,7 @@ fn a_refusal_turns_to_the_next_owner_until_all_have_refused() {
 /// Found by seed 105813 of system C: the first owner had carried out the write and was cut off.
 #[test]
 fn owners_that_refuse_do_not_speak_for_one_that_was_asked_before() {
-    let mut forwards = Forwards::<Lww>::new(7, KEPT);
+    let mut forwards = Forwards::<Lww>::new(7);
     let named = put().named(OperationId::new(5));
     let (first, number, ..) = sent(ask(&mut forwards, 1, named));
     // It is silent, so the others are asked for the write that it may have made, and they refuse.
@@ -184,7 +167,7 @@ fn owners_that_refuse_do_not_speak_for_one_that_was_asked_before() {
 
 #[test]
 fn an_answer_counts_from_whoever_gives_it() {
-    let mut forwards = Forwards::new(1, KEPT);
+    let mut forwards = Forwards::new(1);
     let (_, number, ..) = sent(ask(&mut forwards, 1, get()));
     let next = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), START);
     assert_eq!(sent(next).0, OWNERS[1]);
@@ -200,7 +183,7 @@ fn an_answer_counts_from_whoever_gives_it() {
 
 #[test]
 fn a_write_is_sent_again_in_the_life_that_its_owner_tells_and_in_no_other() {
-    let mut forwards = Forwards::new(1, KEPT);
+    let mut forwards = Forwards::new(1);
     let (_, number, life, _) = sent(ask(&mut forwards, 1, put()));
     assert_eq!(life, None);
     let other = forwards.note_life(OWNERS[1], number, 20, START);
@@ -227,7 +210,7 @@ fn an_owner_that_was_gone_is_asked_for_its_life_again() {
         |forwards, is_gone| forwards.set_suspected(OWNERS[0], is_gone),
     ];
     for hint in hints {
-        let mut forwards = Forwards::new(1, KEPT);
+        let mut forwards = Forwards::new(1);
         let (_, number, ..) = sent(ask(&mut forwards, 1, put()));
         let told = sent(forwards.note_life(OWNERS[0], number, 10, START));
         assert_eq!((told.0, told.2), (OWNERS[0], Some(10)));
@@ -247,7 +230,7 @@ fn an_owner_that_was_gone_is_asked_for_its_life_again() {
 fn silence_is_asked_again_ever_more_rarely_until_the_deadline() {
     for (request, next_owner) in [(get(), OWNERS[1]), (put(), OWNERS[0])] {
         let is_write = request.command.is_write();
-        let mut forwards = Forwards::new(1, KEPT);
+        let mut forwards = Forwards::new(1);
         let (_, number, ..) = sent(ask(&mut forwards, 1, request));
         let mut expire = |ms| forwards.expire(at(ms));
         assert!(expire(199).is_empty());
@@ -267,7 +250,7 @@ fn silence_is_asked_again_ever_more_rarely_until_the_deadline() {
 
 #[test]
 fn a_deadline_is_told_from_owners_that_cannot_be_reached() {
-    let mut forwards = Forwards::new(1, KEPT);
+    let mut forwards = Forwards::new(1);
     let given_up = |forwards: &mut Forwards<Lww>| {
         ask(forwards, 1, put());
         reply(forwards.expire(at(1_100)).pop()).1
@@ -287,7 +270,7 @@ fn a_deadline_is_told_from_owners_that_cannot_be_reached() {
 
 #[test]
 fn requests_go_around_a_suspect_if_others_will_do() {
-    let mut forwards = Forwards::new(1, KEPT);
+    let mut forwards = Forwards::new(1);
     forwards.set_suspected(OWNERS[0], true);
     assert_eq!(sent(ask(&mut forwards, 1, put())).0, OWNERS[1]);
     assert_eq!(sent(ask(&mut forwards, 2, get())).0, OWNERS[1]);
@@ -315,154 +298,16 @@ fn requests_go_around_a_suspect_if_others_will_do() {
 
 #[test]
 fn a_read_goes_round_among_its_owners() {
-    let mut forwards = Forwards::new(1, KEPT);
+    let mut forwards = Forwards::new(1);
     ask(&mut forwards, 1, get());
     let asked = [200, 400, 800].map(|ms| sent(forwards.expire(at(ms)).pop()).0);
     assert_eq!(asked, [OWNERS[1], OWNERS[2], OWNERS[0]]);
 }
 
-/// Asks for a write until it is meant for the present life, as an asker does.
-fn serve(forwards: &mut Forwards<Lww>, asked: Asked) -> Served<Lww> {
-    match forwards.serve_write(asked, None) {
-        Served::OtherLife(life) => forwards.serve_write(asked, Some(life)),
-        _ => panic!("a write for no life is not carried out"),
-    }
-}
-
+/// Seed 20656 of system B.
 #[test]
-fn a_write_that_was_served_is_not_served_again() {
-    let (from, asker) = (NodeId(9), 3);
-    let mut forwards = Forwards::<Lww>::new(1, KEPT);
-    let ask = |forwards: &mut Forwards<Lww>, number| serve(forwards, (from, asker, number));
-    assert!(matches!(ask(&mut forwards, 5), Served::New));
-    assert!(matches!(ask(&mut forwards, 5), Served::Pending));
-    assert!(matches!(ask(&mut forwards, 6), Served::New));
-    for number in [5, 6] {
-        forwards.note_served((from, asker, number), &written(number));
-    }
-    let served = |forwards: &mut Forwards<Lww>, number| match ask(forwards, number) {
-        Served::Answered(answer) => answer,
-        _ => panic!("{number} was answered"),
-    };
-    assert_eq!(served(&mut forwards, 5), written(5));
-    // The answer to one of them was never durable.
-    forwards.replace_served(from, 5, &refusal(from));
-    assert_eq!(served(&mut forwards, 5), refusal(from));
-    assert_eq!(served(&mut forwards, 6), written(6));
-}
-
-#[test]
-fn a_read_is_made_once_at_a_time_and_its_answer_is_not_kept() {
-    let asked = (NodeId(9), 3, 5);
-    let mut forwards = Forwards::<Lww>::new(1, KEPT);
-    assert!(forwards.serve_read(asked));
-    assert!(!forwards.serve_read(asked), "it is being made");
-    forwards.note_served(asked, &written(1));
-    assert!(forwards.served.is_empty() && forwards.answered.is_empty());
-    assert!(forwards.serve_read(asked), "it is made again");
-}
-
-#[test]
-fn the_oldest_answers_are_forgotten_and_not_carried_out_again() {
-    let (from, asker) = (NodeId(9), 3);
-    let mut forwards = Forwards::<Lww>::new(1, KEPT);
-    let mut write = |number| {
-        assert!(matches!(
-            serve(&mut forwards, (from, asker, number)),
-            Served::New
-        ));
-        forwards.note_served((from, asker, number), &written(number));
-        [1, 2].map(|early| {
-            let early = serve(&mut forwards, (from, asker, early));
-            let unknown = RequestError::OutcomeUnknown {
-                denied: 0,
-                owners: 1,
-            };
-            matches!(early, Served::Answered(Err(error)) if error == unknown)
-        })
-    };
-    write(2);
-    let kept = KEPT as u64;
-    for number in 3..=kept + 1 {
-        // The first was never seen, so it is begun; after that it is pending.
-        assert_eq!(write(number), [false; 2], "{number}");
-    }
-    // The first is still being carried out.
-    assert_eq!(write(kept + 2), [false, true]);
-    let kept = serve(&mut forwards, (from, asker, 3));
-    assert!(matches!(kept, Served::Answered(_)));
-}
-
-#[test]
-fn what_an_earlier_life_has_sent_is_not_carried_out_and_takes_no_room() {
-    let from = NodeId(9);
-    let mut forwards = Forwards::<Lww>::new(1, KEPT);
-    let life_for = |forwards: &mut Forwards<Lww>, asker| {
-        let asked = (from, asker, 0);
-        match forwards.serve_write(asked, None) {
-            Served::OtherLife(life) => life,
-            _ => panic!("a write for no life is not carried out"),
-        }
-    };
-    let first = life_for(&mut forwards, 100);
-    let old = (from, 100, 7);
-    assert!(matches!(
-        forwards.serve_write(old, Some(first)),
-        Served::New
-    ));
-    forwards.note_served(old, &written(7));
-    let slow = (from, 100, 8);
-    assert!(matches!(
-        forwards.serve_write(slow, Some(first)),
-        Served::New
-    ));
-    for asker in 101..200 {
-        let life = life_for(&mut forwards, asker);
-        assert_ne!(life, first, "what it has told others is of no use any more");
-        let asked = (from, asker, 7);
-        assert!(matches!(
-            forwards.serve_write(asked, Some(life)),
-            Served::New
-        ));
-        forwards.note_served(asked, &written(asker));
-        // The answer to an earlier life comes late.
-        forwards.note_served(slow, &written(8));
-        let sizes = (forwards.served.len(), forwards.answered.len());
-        assert_eq!((sizes, forwards.askers.len()), ((1, 1), 1));
-    }
-    // A copy of the first write arrives at last: its effect would come a second time.
-    let late = forwards.serve_write(old, Some(first));
-    assert!(matches!(late, Served::OtherLife(life) if life != first));
-    let again = life_for(&mut forwards, 199);
-    let copy = forwards.serve_write((from, 199, 7), Some(again));
-    assert!(
-        matches!(copy, Served::Answered(_)),
-        "the present life has lost nothing by it"
-    );
-}
-
-/// Seed 20656 of system B: what an ended life of the asker has sent came late, again and again, and each time the write
-/// that was under way was taken for one that another life of the owner may have carried out.
-#[test]
-fn what_an_earlier_life_has_sent_does_not_disturb_the_present_one() {
-    let (from, old, new) = (NodeId(9), 100, 101);
-    let mut forwards = Forwards::<Lww>::new(1, KEPT);
-    assert!(matches!(serve(&mut forwards, (from, old, 1)), Served::New));
-    let Served::OtherLife(life) = forwards.serve_write((from, new, 1), None) else {
-        panic!("a write for no life is not carried out");
-    };
-    assert!(matches!(
-        forwards.serve_write((from, new, 1), Some(life)),
-        Served::New
-    ));
-    for late in [None, Some(life)] {
-        let late = forwards.serve_write((from, old, 2), late);
-        assert!(matches!(late, Served::OtherLife(other) if other != life));
-        let next = forwards.serve_write((from, new, 1), Some(life));
-        assert!(matches!(next, Served::Pending));
-    }
-    // The asker is told a life, too, that is not meant for it.
-    let mut asker = Forwards::<Lww>::new(2, KEPT);
+fn a_life_that_is_told_for_no_pending_request_is_not_believed() {
+    let mut asker = Forwards::<Lww>::new(2);
     let (owner, number, ..) = sent(ask(&mut asker, 1, put()));
     assert!(asker.note_life(owner, number + 1, 10, START).is_none());
     let (.., life, _) = sent(ask(&mut asker, 2, put()));
@@ -470,28 +315,14 @@ fn what_an_earlier_life_has_sent_does_not_disturb_the_present_one() {
 }
 
 #[test]
-fn askers_do_not_disturb_each_other() {
-    let mut forwards = Forwards::<Lww>::new(1, KEPT);
-    let (one, other) = ((NodeId(8), 1, 5), (NodeId(9), 1, 5));
-    assert!(matches!(serve(&mut forwards, one), Served::New));
-    forwards.note_served(one, &written(1));
-    assert!(matches!(serve(&mut forwards, other), Served::New));
-    assert!(matches!(
-        serve(&mut forwards, (NodeId(9), 2, 5)),
-        Served::New
-    ));
-    assert!(matches!(serve(&mut forwards, one), Served::Answered(_)));
-}
-
-#[test]
 fn each_life_has_a_number_of_its_own() {
-    let lives = [1, 2, 3].map(|random| Forwards::<Lww>::new(random, KEPT).life);
+    let lives = [1, 2, 3].map(|random| Forwards::<Lww>::new(random).life);
     assert!(lives[0] != lives[1] && lives[1] != lives[2]);
 }
 
 #[test]
 fn a_read_goes_round_also_where_every_owner_is_suspected() {
-    let mut forwards = Forwards::new(1, KEPT);
+    let mut forwards = Forwards::new(1);
     for owner in OWNERS {
         forwards.set_suspected(owner, true);
     }
@@ -507,7 +338,7 @@ fn a_read_goes_round_also_where_every_owner_is_suspected() {
 #[test]
 fn owners_that_refuse_do_not_speak_for_a_life_that_has_ended() {
     for lives in 1..=3 {
-        let mut forwards = Forwards::<Lww>::new(1, KEPT);
+        let mut forwards = Forwards::<Lww>::new(1);
         let named = put().named(OperationId::new(5));
         let (mut asked, number, life, _) = sent(ask(&mut forwards, 1, named));
         assert_eq!(life, None);
