@@ -1,20 +1,18 @@
-//! Coming back without data: a new incarnation, and what it must know before it counts.
+//! Coming back: what a node must know before it counts, and from whom it fetches that.
+
+mod names;
+mod returning;
 
 use bytes::Bytes;
-use crdt::{Cut, Interval, Knowledge, MapReplica, OwnerView, ReplicaId, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use crdt::{Cut, Knowledge, OwnerView, ReplicaId, Timestamp};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::asked::Asked;
-use super::audit::Audits;
-use super::starting::prepared;
 use super::{Partition, Phase};
 use crate::message::{Extent, Message, SyncAnswer};
 use crate::{NodeId, Policy};
-
-/// Sync intervals for which a node keeps a name that it has taken because of what others said. Whoever lies about it
-/// could use up its names, and leave one in the view for each message.
-const INTERVALS_NAMED: u64 = 10;
+use returning::Returning;
 
 /// A node that has lost its data, on its way back.
 ///
@@ -40,20 +38,6 @@ pub(super) struct Recovery {
     returning: Option<Returning>,
 }
 
-/// A node that has come back with its data and waits for others to confirm it.
-///
-/// It knows what it had acknowledged, unless its disk was rolled back. Each such write is held by `W` owners, and
-/// so by one of any `K - W + 1` others: once it knows what they showed, it knows them all; and if an event
-/// of its own is among them that it does not know, it starts over. Those that have lost their data have nothing
-/// to confirm, and it does not wait for them: otherwise the two would wait for each other.
-#[derive(Debug)]
-struct Returning {
-    /// When it stops waiting.
-    until_ms: u64,
-    /// The owners that have lost their data, and are not back yet.
-    without_data: BTreeSet<NodeId>,
-}
-
 impl Recovery {
     /// Whether chunks of a full transfer are still to come.
     pub(super) const fn is_transferring(&self) -> bool {
@@ -73,37 +57,10 @@ impl Recovery {
         }
     }
 
-    /// The return of a node that has its data.
-    pub(super) const fn returning() -> Self {
-        Self {
-            hellos: BTreeMap::new(),
-            targets: BTreeMap::new(),
-            transfer: None,
-            asked_chunk: Asked::new(),
-            loss_accepted: false,
-            has_old_data: false,
-            returning: Some(Returning {
-                until_ms: u64::MAX,
-                without_data: BTreeSet::new(),
-            }),
-        }
-    }
-
     /// The same, of a node that knows this from under an earlier name.
     pub(super) fn bringing(mut self, known: &Knowledge<Bytes>) -> Self {
         self.has_old_data = *known != Knowledge::default();
         self
-    }
-
-    pub(super) const fn is_returning(&self) -> bool {
-        self.returning.is_some()
-    }
-
-    /// An operator lets a node serve that waits for confirmation.
-    pub(super) const fn stop_waiting(&mut self) {
-        if let Some(returning) = &mut self.returning {
-            returning.until_ms = 0;
-        }
     }
 
     /// An operator accepts loss: what the others said of themselves so far is asked again.
@@ -162,10 +119,6 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    pub(super) const fn is_returning(&self) -> bool {
-        matches!(&self.phase, Phase::Recovering(recovery) if recovery.is_returning())
-    }
-
     /// Whether the node has data from under an earlier name, and not all its sources have answered yet. That may be an
     /// [old disk](super::old_disks), so nobody is shown an entry. Where an operator has accepted loss it may be the last copy, and is kept
     /// and shown.
@@ -176,57 +129,6 @@ impl<P: Policy> Partition<P> {
         recovery.has_old_data
             && !recovery.loss_accepted
             && recovery.targets.len() < self.sources_needed()
-    }
-
-    /// Begins to wait for others to confirm what was restored. There is nobody to ask where there are no
-    /// other owners, or where nobody knows who they are.
-    pub(super) fn ask_for_confirmation(&mut self) {
-        let until_ms = (self.now.elapsed_ms).saturating_add(self.config.restart_patience_ms);
-        let asks = self.config.gossip.is_none() && self.config.restart_patience_ms > 0;
-        match &mut self.phase {
-            Phase::Recovering(Recovery {
-                returning: Some(returning),
-                ..
-            }) if asks => returning.until_ms = until_ms,
-            Phase::Recovering(recovery) if recovery.is_returning() => self.phase = Phase::Ready,
-            _ => {}
-        }
-        if self.is_returning() {
-            self.recover_step();
-            self.check_reconciled();
-        }
-    }
-
-    /// Takes note whether another owner has its data.
-    pub(super) fn note_standing(&mut self, from: NodeId, has_data: bool) {
-        if let Phase::Recovering(recovery) = &mut self.phase
-            && let Some(returning) = &mut recovery.returning
-        {
-            match has_data {
-                true => returning.without_data.remove(&from),
-                false => returning.without_data.insert(from),
-            };
-        }
-    }
-
-    /// Lets a node that has come back serve once others have confirmed what it has, or its patience ends.
-    fn check_returned(&mut self) {
-        let Phase::Recovering(recovery) = &self.phase else {
-            return;
-        };
-        let Some(returning) = &recovery.returning else {
-            return;
-        };
-        let is_confirmed = recovery.covered(self.replica.knowledge()) >= self.sources_needed();
-        self.is_confirmed |= is_confirmed;
-        match is_confirmed {
-            true => self.counters.returns_confirmed += 1,
-            false if self.now.elapsed_ms >= returning.until_ms => {
-                self.counters.returns_unconfirmed += 1;
-            }
-            false => return,
-        }
-        self.serve();
     }
 
     /// From now on this node counts.
@@ -278,79 +180,6 @@ impl<P: Policy> Partition<P> {
         if is_news && self.has_heard_enough() {
             self.recover_step();
         }
-    }
-
-    /// A message names events of this node that it has not minted, or a later life of it. Then the node has lost
-    /// something, or another has taken its place, or the message is wrong.
-    ///
-    /// Who may have lost something [starts over](Self::start_over). Who surely has all that it acknowledged gives up its
-    /// name and nothing else: it comes back as if it had been restarted with its disk, and needs no operator
-    /// for that. Where a node does not wait for others after a restart it does not here.
-    pub(super) fn give_up_identity(&mut self) {
-        let serves = self.is_ready() || self.is_returning();
-        let waits = self.config.restart_patience_ms > 0 && self.config.gossip.is_none();
-        if !self.is_confirmed || !serves || !waits {
-            return self.start_over();
-        }
-        self.forget_identity();
-        self.counters.names_given_up += 1;
-        self.phase = Phase::Recovering(Recovery::returning().bringing(self.replica.knowledge()));
-        self.journal.note_meta();
-        self.ask_for_confirmation();
-    }
-
-    /// Gives up the identity, because it has lost events or another has taken the position: the node
-    /// goes on as a new incarnation, with what it still holds as a head start.
-    pub(super) fn start_over(&mut self) {
-        self.forget_identity();
-        self.is_confirmed = false;
-        if self.config.gossip.is_some() {
-            return self.join_gossip();
-        }
-        let mut recovery = Recovery::nameless().bringing(self.replica.knowledge());
-        if self.replica.map().entry_count() > 0 {
-            recovery.transfer = None;
-        }
-        self.phase = Phase::Recovering(recovery);
-        self.journal.note_meta();
-        self.say_hello();
-    }
-
-    /// Goes on as a node that has lost its data.
-    pub(super) fn give_up_everything(&mut self) {
-        for (key, _) in self.replica.map().within(&Interval::all()) {
-            self.journal.note_key(key);
-            self.changes.note(key);
-        }
-        let logged = self.replica.log().iter().map(|(dot, _)| dot).collect();
-        self.journal.note_trimmed(logged);
-        let closed = Arc::clone(self.replica.closed());
-        self.replica = prepared(MapReplica::new(ReplicaId(0)), self.random);
-        self.replica.note_closed(&closed);
-        self.digest = None;
-        self.asked_chunk = None;
-        self.audits = Audits::default();
-        self.start_over();
-    }
-
-    /// This node no longer writes under the name that it had.
-    fn forget_identity(&mut self) {
-        self.abandon_writes();
-        self.abandon_reads();
-        self.replica.set_id(ReplicaId(0));
-        // What was concluded from complete answers does not hold for what is left of the state.
-        self.retired.clear();
-        self.peers.forget_complete();
-        self.forget_stable();
-    }
-
-    /// Takes an identity and records it in the own view.
-    pub(super) fn adopt_identity(&mut self, id: ReplicaId) {
-        self.is_confirmed = true;
-        self.replica.set_id(id);
-        Arc::make_mut(&mut self.view).record(self.config.node.0, id);
-        self.counters.incarnations += 1;
-        self.journal.note_meta();
     }
 
     /// Does what comes next in a recovery.
@@ -418,42 +247,6 @@ impl<P: Policy> Partition<P> {
             .filter(|reconciled| **reconciled)
             .count()
             >= self.sources_needed()
-    }
-
-    /// One above the highest number that anyone has recorded at this position.
-    fn take_identity(&mut self) {
-        let highest = self
-            .view
-            .current(self.config.node.0)
-            .map_or(0, crate::incarnation_number);
-        // After 65,535 losses of data the random bits alone tell incarnations apart.
-        let number = highest.saturating_add(1);
-        let id = self.unused_identity(number);
-        match self.is_returning() {
-            true => self.named_ms = Some(self.now.elapsed_ms),
-            false => self.operations.begin_anew(),
-        }
-        self.adopt_identity(id);
-    }
-
-    /// An identity of this node, of the given incarnation number, that nobody here has heard an event of. Of one
-    /// that is not used yet only a liar can speak, and could have spent all its events: then it is the next.
-    pub(super) fn unused_identity(&mut self, number: u16) -> ReplicaId {
-        let (node, random) = (self.config.node, self.random_bits());
-        let identities = (number..=u16::MAX).flat_map(|number| {
-            let bits = (0..=u16::MAX).map(move |step| random.wrapping_add(step));
-            bits.map(move |bits| crate::incarnation(node, number, bits))
-        });
-        let knowledge = self.replica.knowledge();
-        let mut unused = identities.filter(|id| knowledge.last_counter(*id) == 0);
-        let first = crate::incarnation(node, number, random);
-        unused.next().unwrap_or(first)
-    }
-
-    /// Whether it is long enough since this node took a name because of what others said.
-    fn may_take_a_name(&self) -> bool {
-        let kept_ms = INTERVALS_NAMED * self.config.sync_interval_ms;
-        (self.named_ms).is_none_or(|at| self.now.elapsed_ms >= at + kept_ms)
     }
 
     /// Asks for the next chunk of the full transfer, if none is on its way: from a source that knows what
