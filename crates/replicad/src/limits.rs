@@ -29,6 +29,9 @@ pub struct Limits {
     pub max_connections: usize,
     /// Client connections from one address. As many as of all addresses, unless it is set lower.
     pub max_connections_per_address: usize,
+    /// Wrong passwords from one address that may wait for their check while the right one is let in at once. So many can be tried
+    /// faster than the hash allows; beyond it honest clients of that address wait too.
+    pub max_guesses_per_address: usize,
     /// How long a new connection has for the handshake of TLS, and again for the password where there is one.
     pub handshake_timeout: Duration,
     /// How long a connection may rest with a command half sent, or with a reply that the client does not
@@ -72,6 +75,7 @@ impl Default for Limits {
             max_reply_bytes: 256 * MIB,
             max_connections: 10_000,
             max_connections_per_address: 10_000,
+            max_guesses_per_address: 16,
             handshake_timeout: Duration::from_secs(10),
             stall_timeout: Duration::from_secs(60),
             idle_timeout: None,

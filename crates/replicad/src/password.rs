@@ -8,6 +8,8 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{Notify, Semaphore};
 
+use crate::limits::Limits;
+
 /// Bytes of a password. What is longer is a mistake, and would only cost time.
 const MAX_PASSWORD_BYTES: usize = 1024;
 /// Memory that one check of a password may take, in KiB.
@@ -17,9 +19,6 @@ const MAX_PASSES: u32 = 64;
 /// Checks at a time. Each takes a core and tens of megabytes for some hundredth of a second, and clients
 /// that guess must not take the machine from those that have been let in.
 const CHECKS_AT_A_TIME: usize = 1;
-/// Clients of one address that may have been compared with the quick hash and wait for the slow one. That it is not let in at once
-/// tells a guesser all it wants to know, so the next has to wait for one of these.
-const GUESSES_AT_A_TIME: usize = 16;
 
 /// The password that clients have to name, known by its hash.
 ///
@@ -50,12 +49,21 @@ pub(crate) struct Queue {
     first: Arc<Semaphore>,
 }
 
-impl Default for Queue {
-    fn default() -> Self {
+impl Queue {
+    /// `max_guesses` of them may have been compared with the quick hash and wait for the slow one. That it is not let in at once
+    /// tells a guesser all it wants to know, so the next has to wait for one of these.
+    pub(crate) fn new(max_guesses: usize) -> Self {
+        let guesses = max_guesses.clamp(1, Semaphore::MAX_PERMITS);
         Self {
-            guessing: Arc::new(Semaphore::new(GUESSES_AT_A_TIME)),
+            guessing: Arc::new(Semaphore::new(guesses)),
             first: Arc::new(Semaphore::new(1)),
         }
+    }
+}
+
+impl Default for Queue {
+    fn default() -> Self {
+        Self::new(Limits::default().max_guesses_per_address)
     }
 }
 
@@ -291,9 +299,9 @@ mod tests {
         let password = Password::from_hash(&quick()).expect("a hash");
         assert!(password.inner.check(b"secret"));
         let turn = Arc::clone(&password.inner.turn).acquire_owned().await;
-        let queues = [(); 2].map(|()| Queue::default());
+        let queues = [(); 2].map(|()| Queue::new(3));
         let matches = |text, at: usize| password.matches(Bytes::from_static(text), &queues[at]);
-        let mut guessers = [(); GUESSES_AT_A_TIME].map(|()| Box::pin(matches(b"guess", 0)));
+        let mut guessers = [(); 3].map(|()| Box::pin(matches(b"guess", 0)));
         assert!(guessers.iter_mut().all(|guesser| waits(guesser.as_mut())));
         let mut lucky = pin!(matches(b"secret", 0));
         assert!(waits(lucky.as_mut()));

@@ -124,7 +124,6 @@ struct Server {
 }
 
 /// An address that clients come from.
-#[derive(Default)]
 struct Address {
     connections: usize,
     /// Where they wait until their passwords are checked.
@@ -230,7 +229,10 @@ impl Slot {
         server.shared.metrics.connections.inc();
         let (of_the_address, auth_queue) = {
             let mut addresses = server.addresses();
-            let held = addresses.entry(address).or_default();
+            let held = addresses.entry(address).or_insert_with(|| Address {
+                connections: 0,
+                auth_queue: Queue::new(limits.max_guesses_per_address),
+            });
             held.connections += 1;
             (held.connections, held.auth_queue.clone())
         };

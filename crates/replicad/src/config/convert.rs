@@ -90,6 +90,7 @@ impl Settings {
             max_reply_bytes: limits.max_reply_bytes,
             max_connections: limits.max_connections,
             max_connections_per_address: limits.max_connections_per_address,
+            max_guesses_per_address: limits.max_guesses_per_address,
             handshake_timeout: Duration::from_millis(times.client_handshake_ms),
             stall_timeout: Duration::from_millis(times.client_stall_ms),
             idle_timeout: (!idle.is_zero()).then_some(idle),

@@ -218,6 +218,7 @@ pub struct SizeLimits {
     pub max_reply_bytes: usize,
     pub max_connections: usize,
     pub max_connections_per_address: usize,
+    pub max_guesses_per_address: usize,
     pub max_pipeline: usize,
     pub max_pipeline_bytes: usize,
     pub max_long_bytes: usize,
