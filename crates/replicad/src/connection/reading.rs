@@ -411,3 +411,33 @@ pub(super) async fn skip_all(mut reader: impl AsyncRead + Unpin) {
         skipped.clear();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fake::Fake;
+    use crate::limits::Limits;
+
+    #[tokio::test]
+    async fn a_connection_does_not_keep_the_memory_of_a_long_command() {
+        let shared = Arc::new(Shared::new(Arc::new(Fake::new(Limits::default())), None));
+        let (_stop, shutdown) = watch::channel(false);
+        let (queue, _replies) = mpsc::channel(1);
+        let mut reading = Reading::new(
+            tokio::io::empty(),
+            &shared,
+            Queue::default(),
+            shutdown,
+            queue,
+            &Arc::default(),
+            shared.unread.of_connection(),
+        );
+        let value = "v".repeat(LONG_BYTES);
+        let sent = format!("*2\r\n$4\r\nECHO\r\n${LONG_BYTES}\r\n{value}\r\n*1");
+        let mut buffer = BytesMut::from(sent.as_bytes());
+        let long = buffer.as_ptr_range();
+        assert!(reading.start_admitted(&mut buffer).await);
+        assert_eq!(buffer, "*1");
+        assert!(!long.contains(&buffer.as_ptr()));
+    }
+}

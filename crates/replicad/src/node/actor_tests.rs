@@ -2,7 +2,7 @@ use super::*;
 use crate::policies::Types;
 use crate::store::{Bound, Effect, Operation, StoreAnswer};
 use bytes::Bytes;
-use replica::{Config, Level, Lww, Node};
+use replica::{Command, Config, Level, Lww, Node, NodeMessage, Request};
 use std::cell::Cell;
 use std::pin::pin;
 use std::sync::Mutex;
@@ -408,6 +408,40 @@ fn a_disk_that_is_nearly_full_takes_no_writes_and_serves_reads_until_there_is_ro
         assert!(Instant::now() < deadline, "the room is not noticed");
     }
     running.stop();
+}
+
+#[test]
+fn a_disk_that_is_nearly_full_takes_no_forwarded_write() {
+    let (mut actor, _mailbox, _disk) = made(false, InboxLimits::default());
+    actor.room = Room::Low {
+        free: 10,
+        reserve: 20,
+    };
+    let shown = Arc::clone(&actor.shown);
+    let mut forward = |life| {
+        let request = Request::new(Command::put(Bytes::new(), Bytes::new()), Level::One);
+        let message = SpaceMessage::Strings(NodeMessage::Forward {
+            number: 1,
+            asker: 1,
+            life,
+            request,
+        });
+        let mut spaces = shown.write();
+        actor.handle_message(&mut spaces, NodeId(2), (message, None), Now::default());
+        match spaces.take_turn().strings().last() {
+            Some(Effectuated::Send {
+                message: SpaceMessage::Strings(answer),
+                ..
+            }) => answer,
+            other => panic!("not an answer: {other:?}"),
+        }
+    };
+    let NodeMessage::Life { life, .. } = forward(None) else {
+        panic!("it does not tell its life");
+    };
+    let answer = forward(Some(life));
+    let result = Err(actor.no_room().expect("a refusal"));
+    assert_eq!(answer, NodeMessage::Answer { number: 1, result });
 }
 
 #[test]
