@@ -35,7 +35,8 @@ pub fn rows(report: &mut Report, program: &Path) {
     }
 }
 
-/// Large requests of a thousand clients, and small ones of 20, a hundred a second each.
+/// Large requests of a thousand clients, and small ones of 200, ten a second each. A client that is late stays late until
+/// its answers take less than its period, so that is no shorter than the time which the target allows.
 fn beside(
     ours: &System,
     counted: Duration,
@@ -53,10 +54,10 @@ fn beside(
         prelude: &[],
     };
     let small = Load {
-        connections: 20,
+        connections: 200,
         keys: 1_000_000,
         value_bytes: super::throughput::VALUE_BYTES,
-        period: Some(Duration::from_millis(10)),
+        period: Some(Duration::from_millis(100)),
         ..large.clone()
     };
     // A thread for each: on one, a small request would wait for the large ones within the load generator.

@@ -209,6 +209,9 @@ impl Client {
             if now >= begin && now < end {
                 outcome.operations += self.load.together as u64;
                 outcome.errors += self.replies.errors - errors;
+            }
+            // Also of those that are answered after the end: they are the slowest.
+            if now >= begin {
                 let us = (now - sent).as_micros();
                 outcome
                     .latencies
