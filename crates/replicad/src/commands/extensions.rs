@@ -103,16 +103,21 @@ fn request(
 
 /// `R.GET key [LEVEL level] [TIMEOUT ms]`
 fn get(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let options = match Options::parse(&arguments[1..], &[Kind::Level, Kind::Timeout]) {
+    let options = match Options::parse(
+        &arguments[0],
+        &arguments[1..],
+        &[Kind::Level, Kind::Timeout],
+    ) {
         Ok(options) => options,
         Err(refusal) => return refusal.into(),
     };
     let get = request(session, &arguments[0], Operation::Get, &options);
     let asked = session.asker().send(get);
-    Started::waiting(async move { values(asked).await.unwrap_or_else(|error| error) })
+    let key = arguments[0].clone();
+    Started::waiting(async move { values(&key, asked).await.unwrap_or_else(|error| error) })
 }
 
-async fn values(asked: Asked) -> Result<Reply, Reply> {
+async fn values(key: &[u8], asked: Asked) -> Result<Reply, Reply> {
     let StoreAnswer::Values {
         values,
         timestamp,
@@ -131,7 +136,7 @@ async fn values(asked: Asked) -> Result<Reply, Reply> {
         (Reply::text("timestamp"), timestamp),
         (
             Reply::text("context"),
-            Reply::text(options::context_text(&seen)?),
+            Reply::text(options::context_text(key, &seen)),
         ),
     ]))
 }
@@ -139,7 +144,7 @@ async fn values(asked: Asked) -> Result<Reply, Reply> {
 /// `R.PUT key value [TIMESTAMP t] [LEVEL level] [TIMEOUT ms]`
 fn put(session: &mut Session, arguments: &[Bytes]) -> Started {
     let kinds = [Kind::Timestamp, Kind::Level, Kind::Timeout];
-    match Options::parse(&arguments[2..], &kinds) {
+    match Options::parse(&arguments[0], &arguments[2..], &kinds) {
         Ok(options) => write(session, &arguments[0], Some(&arguments[1]), &options),
         Err(refusal) => refusal.into(),
     }
@@ -148,7 +153,7 @@ fn put(session: &mut Session, arguments: &[Bytes]) -> Started {
 /// `R.SET key value CONTEXT context [LEVEL level] [TIMEOUT ms]`
 fn set(session: &mut Session, arguments: &[Bytes]) -> Started {
     let kinds = [Kind::Context, Kind::Level, Kind::Timeout];
-    match Options::parse(&arguments[2..], &kinds) {
+    match Options::parse(&arguments[0], &arguments[2..], &kinds) {
         Ok(Options { context: None, .. }) => {
             Reply::error("R.SET needs the CONTEXT that R.GET has answered; R.PUT needs none").into()
         }
@@ -160,7 +165,7 @@ fn set(session: &mut Session, arguments: &[Bytes]) -> Started {
 /// `R.DEL key [TIMESTAMP t] [CONTEXT context] [LEVEL level] [TIMEOUT ms]`
 fn del(session: &mut Session, arguments: &[Bytes]) -> Started {
     let kinds = [Kind::Timestamp, Kind::Context, Kind::Level, Kind::Timeout];
-    match Options::parse(&arguments[1..], &kinds) {
+    match Options::parse(&arguments[0], &arguments[1..], &kinds) {
         Ok(options) => write(session, &arguments[0], None, &options),
         Err(refusal) => refusal.into(),
     }

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use crdt::Timestamp;
 use replica::{Floor, Level};
+use twox_hash::XxHash3_64;
 
 use super::{is, number, quoted};
 use crate::resp::reply::Reply;
@@ -47,7 +48,7 @@ pub(super) struct Options {
 
 impl Options {
     /// Reads pairs of a name and a value, of which these kinds are taken. A later one replaces an earlier.
-    pub(super) fn parse(words: &[Bytes], kinds: &[Kind]) -> Result<Self, Reply> {
+    pub(super) fn parse(key: &[u8], words: &[Bytes], kinds: &[Kind]) -> Result<Self, Reply> {
         let mut options = Self::default();
         let (pairs, rest) = words.as_chunks::<2>();
         if let [lone] = rest {
@@ -57,7 +58,7 @@ impl Options {
             let mut known = kinds.iter().filter(|kind| is(name, kind.name()));
             match known.next().ok_or_else(|| syntax(name, kinds))? {
                 Kind::Timestamp => options.timestamp = Some(timestamp(value)?),
-                Kind::Context => options.context = Some(context(value)?),
+                Kind::Context => options.context = Some(context(key, value)?),
                 Kind::Level => options.level = Some(level(value)?),
                 Kind::Timeout => options.timeout_ms = Some(timeout(value)?),
             }
@@ -107,20 +108,23 @@ const LEVELS: [(&str, Level); 4] = [
     ("LINEARIZABLE", Level::Linearizable),
 ];
 
-/// What a read has seen, as text for a client to hand back: URL-safe base64.
-pub(super) fn context_text(seen: &Floor) -> Result<String, Reply> {
-    let bytes = postcard::to_stdvec(seen).map_err(Reply::error)?;
-    Ok(URL_SAFE_NO_PAD.encode(bytes))
+/// What a read of a key has seen, as text for a client to hand back: URL-safe base64.
+///
+/// It has a hash of the key in it. A read sees events of other keys too, and would replace values of theirs that it has not shown.
+pub(crate) fn context_text(key: &[u8], seen: &Floor) -> String {
+    let bytes = postcard::to_stdvec(&(XxHash3_64::oneshot(key), seen));
+    URL_SAFE_NO_PAD.encode(bytes.expect("it serialises into memory without fail"))
 }
 
-fn context(text: &[u8]) -> Result<Floor, Reply> {
-    let invalid = || Reply::error("CONTEXT is not what R.GET has answered as `context`");
+fn context(key: &[u8], text: &[u8]) -> Result<Floor, Reply> {
+    let invalid =
+        || Reply::error("CONTEXT is not what R.GET of this key has answered as `context`");
     if text.len() > MAX_CONTEXT_BYTES {
         return Err(invalid());
     }
     let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| invalid())?;
-    match postcard::take_from_bytes(&bytes) {
-        Ok((seen, [])) => Ok(seen),
+    match postcard::take_from_bytes::<(u64, Floor)>(&bytes) {
+        Ok(((of, seen), [])) if of == XxHash3_64::oneshot(key) => Ok(seen),
         _ => Err(invalid()),
     }
 }
@@ -142,7 +146,7 @@ mod tests {
 
     #[test]
     fn options_are_read_in_any_order_and_case() {
-        let options = Options::parse(&words("timeout 5 Level all TIMESTAMP 7"), &ALL);
+        let options = Options::parse(b"k", &words("timeout 5 Level all TIMESTAMP 7"), &ALL);
         let expected = Options {
             timestamp: Some(Timestamp(7)),
             context: None,
@@ -150,14 +154,14 @@ mod tests {
             timeout_ms: Some(5),
         };
         assert_eq!(options, Ok(expected));
-        assert_eq!(Options::parse(&[], &ALL), Ok(Options::default()));
+        assert_eq!(Options::parse(b"k", &[], &ALL), Ok(Options::default()));
     }
 
     #[test]
     fn what_is_no_option_is_refused_with_those_that_are() {
         let kinds = [Kind::Level, Kind::Timeout];
         for line in ["TIMESTAMP 7", "LEVEL", "x y", "LEVEL ONE TIMEOUT"] {
-            let Err(Reply::Error(message)) = Options::parse(&words(line), &kinds) else {
+            let Err(Reply::Error(message)) = Options::parse(b"k", &words(line), &kinds) else {
                 panic!("{line} is taken")
             };
             assert!(message.ends_with("are LEVEL, TIMEOUT"), "{message}");
@@ -169,7 +173,7 @@ mod tests {
             "CONTEXT AAAA",
             "CONTEXT !",
         ] {
-            assert!(Options::parse(&words(line), &ALL).is_err(), "{line}");
+            assert!(Options::parse(b"k", &words(line), &ALL).is_err(), "{line}");
         }
     }
 
@@ -190,24 +194,25 @@ mod tests {
                 .collect(),
             time: Timestamp(17),
         };
-        let text = context_text(&seen).expect("it is written");
+        let text = context_text(b"k", &seen);
         assert!(
             text.bytes()
                 .all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
         );
-        assert_eq!(context(text.as_bytes()), Ok(seen));
-        assert!(context(format!("{text}AAAA").as_bytes()).is_err());
+        assert_eq!(context(b"k", text.as_bytes()), Ok(seen));
+        assert!(context(b"k", format!("{text}AAAA").as_bytes()).is_err());
     }
 
     proptest! {
         #[test]
         fn hostile_contexts_are_refused_or_read(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
-            let text = URL_SAFE_NO_PAD.encode(&bytes);
-            if let Ok(seen) = context(text.as_bytes()) {
-                let again = context_text(&seen).expect("it is written");
-                prop_assert_eq!(context(again.as_bytes()), Ok(seen));
+            let of_key = postcard::to_stdvec(&XxHash3_64::oneshot(b"k")).expect("a number");
+            let text = URL_SAFE_NO_PAD.encode([&of_key[..], &bytes].concat());
+            if let Ok(seen) = context(b"k", text.as_bytes()) {
+                let again = context_text(b"k", &seen);
+                prop_assert_eq!(context(b"k", again.as_bytes()), Ok(seen));
             }
-            let _refused_or_read = context(&bytes);
+            let _refused_or_read = context(b"k", &bytes);
         }
     }
 }

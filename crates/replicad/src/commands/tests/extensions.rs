@@ -141,11 +141,13 @@ fn a_write_by_time_comes_above_what_was_read() {
 }
 
 #[test]
-fn a_context_is_what_a_read_has_answered() {
+fn a_context_is_what_a_read_of_its_key_has_answered() {
     let mut c = store(ConflictPolicy::Siblings);
     let context = fields(&mut c, "R.GET k").2;
     for line in [
         format!("R.SET k v CONTEXT {context}AAAA"),
+        format!("R.SET another v CONTEXT {context}"),
+        format!("R.DEL another CONTEXT {context}"),
         "R.SET k v CONTEXT nonsense".into(),
         "R.SET k v LEVEL ONE".into(),
         "R.PUT k v CONTEXT AAAA".into(),
