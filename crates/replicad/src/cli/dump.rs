@@ -3,6 +3,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::{Bytes, BytesMut};
 use clap::Args;
+use replica::Floor;
 use serde::Serialize;
 use std::fmt;
 use std::io::{self, BufWriter, Write};
@@ -11,6 +12,7 @@ use std::process::ExitCode;
 use super::keys::Keys;
 use super::{CliError, Format, Target, info, tsv};
 use crate::client::{Client, Value, encode};
+use crate::commands::context_text;
 use crate::logs::shown;
 use crate::store::ConflictPolicy;
 
@@ -31,6 +33,8 @@ pub(super) struct DumpOptions {
 pub(super) struct LeftOut {
     pub(super) counters: u64,
     pub(super) sets: u64,
+    /// Keys with several concurrent values.
+    pub(super) siblings: u64,
     /// Those that callers gave, which decide there.
     pub(super) timestamps: u64,
 }
@@ -100,7 +104,7 @@ async fn dump_strings<W: Write>(
                     let written = rows.string(&key, value, timestamp);
                     written.map_err(cannot_write)?;
                 }
-                several => return Err(undecided(&key, several.len())),
+                several => rows.siblings(&key, several).map_err(cannot_write)?,
             },
             _ => return Err(unexpected().into()),
         }
@@ -156,14 +160,6 @@ fn field<'a>(reply: &'a Value, name: &[u8]) -> Option<&'a Value> {
     pairs.iter().find(named).map(|[_, value]| value)
 }
 
-fn undecided(key: &[u8], values: usize) -> CliError {
-    CliError::Other(format!(
-        "the key '{}' holds {values} concurrent values, and a row has one: decide with R.GET and R.SET, then \
-         dump again",
-        shown(key)
-    ))
-}
-
 fn replaced(key: &[u8]) -> CliError {
     let key = shown(key);
     CliError::Other(format!(
@@ -184,11 +180,13 @@ impl fmt::Display for LeftOut {
         let Self {
             counters,
             sets,
+            siblings,
             timestamps,
         } = self;
         let all = [
             ("counters", counters),
             ("sets", sets),
+            ("keys with siblings", siblings),
             ("timestamps", timestamps),
         ];
         let some = all.iter().filter(|(_, count)| **count > 0);
@@ -227,6 +225,21 @@ impl<W: Write> RowWriter<W> {
         self.output.row(key, value)
     }
 
+    /// Each as a write that has seen nothing, and so replaces none of the others.
+    fn siblings(&mut self, key: &[u8], values: &[Value]) -> io::Result<()> {
+        let Output::Commands(output) = &mut self.output else {
+            self.left_out.siblings += 1;
+            return Ok(());
+        };
+        let nothing = context_text(key, &Floor::default());
+        bytes_of(values).try_for_each(|value| {
+            write_command(
+                output,
+                &[b"R.SET", key, value, b"CONTEXT", nothing.as_bytes()],
+            )
+        })
+    }
+
     fn counter(&mut self, key: &[u8], sum: i64) -> io::Result<()> {
         let Output::Commands(output) = &mut self.output else {
             self.left_out.counters += 1;
@@ -245,17 +258,23 @@ impl<W: Write> RowWriter<W> {
             self.left_out.sets += 1;
             return Ok(());
         };
-        let members = members.iter().filter_map(|member| match member {
-            Value::Bytes(member) => Some(&member[..]),
-            _ => None,
-        });
-        let words: Vec<&[u8]> = [b"SADD", key].into_iter().chain(members).collect();
+        let words: Vec<&[u8]> = [b"SADD", key]
+            .into_iter()
+            .chain(bytes_of(members))
+            .collect();
         match words.len() {
             // It was emptied on the way.
             2 => Ok(()),
             _ => write_command(output, &words),
         }
     }
+}
+
+fn bytes_of(values: &[Value]) -> impl Iterator<Item = &[u8]> {
+    values.iter().filter_map(|value| match value {
+        Value::Bytes(bytes) => Some(&bytes[..]),
+        _ => None,
+    })
 }
 
 /// Writes a command as clients send it.

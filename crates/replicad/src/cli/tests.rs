@@ -212,6 +212,7 @@ async fn rows_leave_out_what_commands_carry_and_a_dump_says_so() {
     let all = LeftOut {
         counters: 2,
         sets: 1,
+        siblings: 0,
         timestamps: 2,
     };
     assert_eq!(left_out, all);
@@ -249,17 +250,15 @@ async fn what_is_loaded_fits_the_conflict_policy_of_its_store() {
 }
 
 #[tokio::test]
-async fn a_dump_names_what_is_undecided() {
+async fn rows_leave_out_a_key_with_siblings_and_go_on() {
     let served = Served::new(Limits::default()).await;
     served.fake.state().values.insert("a".into(), "1".into());
     let siblings = vec!["2".into()];
     served.fake.state().siblings.insert("a".into(), siblings);
-    let refused = served.try_dump(Format::Tsv).await;
-    let refused = refused.expect_err("a row has one value").to_string();
-    assert!(
-        refused.contains("'a' holds 2 concurrent values"),
-        "{refused}"
-    );
+    served.fake.state().values.insert("b".into(), "3".into());
+    let (rows, left_out) = served.try_dump(Format::Tsv).await.expect("dumped");
+    assert_eq!(rows, b"b\t3\n");
+    assert!(left_out.to_string().contains("keys with siblings: 1;"));
 }
 
 #[tokio::test]

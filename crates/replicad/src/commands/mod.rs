@@ -35,6 +35,7 @@ use crate::store::{Allowance, Bound, Share, Unread};
 
 use ask::{Asker, Guarantees};
 use cursors::Cursors;
+pub(crate) use options::context_text;
 use order::UnderWay;
 use table::Spec;
 pub(crate) use table::{name_of, number_of, numbers};

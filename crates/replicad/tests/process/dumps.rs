@@ -7,7 +7,7 @@ use replicad::client::Value;
 use std::fs;
 use std::process::Output;
 
-fn on(cluster: &Cluster, i: usize, subcommand: &[&str]) -> Output {
+pub(crate) fn on(cluster: &Cluster, i: usize, subcommand: &[&str]) -> Output {
     let port = cluster.clients[i].to_string();
     run(&[subcommand, &["--port", &port]].concat())
 }

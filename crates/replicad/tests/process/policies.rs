@@ -1,7 +1,9 @@
 //! What a store makes of concurrent writes, by its setting, with three processes and through the clients' protocol.
 
 use crate::common::{complaint, run};
+use crate::dumps::on;
 use crate::nodes::{Cluster, append, text, until};
+use crate::utf8;
 use replicad::backend::ClusterStatus;
 use replicad::client::Value;
 
@@ -195,10 +197,17 @@ fn a_store_of_siblings_keeps_what_nobody_has_seen() {
     let stale = ask(&cluster, 2, &format!("R.DEL k CONTEXT {context}"));
     assert!(matches!(stale, Value::Integer(_)), "{stale:?}");
     assert_eq!(shown(&cluster, 1, "k").0, [text("one"), text("two")]);
+    let dumped = on(&cluster, 0, &["dump", "--format", "commands"]).stdout;
     let merged = format!("R.SET k both CONTEXT {both}");
     assert_eq!(ask(&cluster, 1, &merged), Value::Integer(1));
     for node in 0..3 {
         assert_eq!(ask(&cluster, node, "GET k"), text("both"));
     }
+    // A dump has all siblings, and they are siblings again where it is loaded.
+    assert_eq!(ask(&cluster, 0, "DEL k"), Value::Integer(1));
+    let file = cluster.data(0).with_extension("resp");
+    std::fs::write(&file, dumped).expect("written");
+    assert!(on(&cluster, 0, &["load", utf8(&file)]).status.success());
+    assert_eq!(shown(&cluster, 1, "k").0, [text("one"), text("two")]);
     cluster.until_equal();
 }
