@@ -42,6 +42,17 @@ pub(super) fn create_directory(path: &Path) -> io::Result<()> {
         .try_for_each(sync_directory)
 }
 
+/// Whether a directory has no other names than these.
+pub(super) fn holds_only(path: &Path, names: &[&str]) -> io::Result<bool> {
+    for entry in fs::read_dir(path)? {
+        let found = entry?.file_name();
+        if !names.iter().any(|name| found == *name) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
 /// Renames a file or directory, durably.
 pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;

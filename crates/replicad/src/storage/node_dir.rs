@@ -16,7 +16,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use super::create::{create_directory, rename, with_suffix};
+use super::create::{create_directory, holds_only, rename, with_suffix};
 use super::{ClusterId, OpenedStore, StoreError, StoreFile, StoreOptions, StoreOwner};
 use crate::node::Offer;
 use crate::terms::{StoreTerms, TermsDifference};
@@ -398,15 +398,8 @@ fn read_manifest(directory: &Path) -> Result<Option<Manifest>, NodeDirError> {
 
 /// Whether a directory holds nothing, or what a start that was interrupted at once has left.
 fn holds_nothing(path: &Path) -> Result<bool, NodeDirError> {
-    let io = |e| io_error(path, e);
-    for entry in fs::read_dir(path).map_err(io)? {
-        let name = entry.map_err(io)?.file_name();
-        let passing = [LOCK, OFFER, "offer.json.new", "node.json.new", "lost+found"];
-        if !passing.iter().any(|passing| name == *passing) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    let passing = [LOCK, OFFER, "offer.json.new", "node.json.new", "lost+found"];
+    holds_only(path, &passing).map_err(|e| io_error(path, e))
 }
 
 fn lock(directory: &Path) -> Result<File, NodeDirError> {

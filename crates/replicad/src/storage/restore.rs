@@ -5,15 +5,18 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::create::{create_directory, directory, rename, sync_directory, with_suffix};
+use super::create::{create_directory, holds_only, rename};
 use super::engine::guarded_open;
-use super::node_dir::{self, NodeDirError};
+use super::node_dir::{self, NodeDirError, STORE};
 use super::record::note_life;
 use super::snapshot::{SnapshotManifest, copy_bytes, read_snapshot_manifest, remove_leftover};
 use super::state::Life;
 use super::{Standing, Store, StoreError, StoreOptions, StoreOwner};
 
-/// Why a snapshot cannot be restored. The snapshot and the target are as they were.
+/// Where in a data directory its store is until it is complete.
+const PARTIAL: &str = "restore.partial";
+
+/// Why a snapshot cannot be restored. The snapshot is as it was, and the target fit for another attempt.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
@@ -32,7 +35,7 @@ pub enum RestoreError {
 }
 
 /// Restores a snapshot into a new data directory, for the node that it was made of, or for `owner`: another
-/// node, or a node of a new cluster. The directory appears, durably, once it is complete.
+/// node, or a node of a new cluster. The manifest comes last, and no node starts with a store that has none.
 ///
 /// The node does not go on as the incarnation that it was: it has shown others what the snapshot does not
 /// hold. The snapshot is a head start, and the rest comes from the other nodes:
@@ -56,35 +59,37 @@ pub fn restore_snapshot(
 ) -> Result<SnapshotManifest, RestoreError> {
     check_empty(data_dir)?;
     let manifest = read_snapshot_manifest(snapshot)?;
-    let partial = with_suffix(data_dir, "partial");
-    let io = |e| StoreError::io(&partial, e);
-    remove_leftover(&partial).map_err(io)?;
-    let restored = restore_into(&partial, snapshot, &manifest, owner).and_then(|()| {
-        // The system renames over an empty directory, and over nothing else.
-        rename(&partial, data_dir).map_err(|e| StoreError::io(data_dir, e).into())
-    });
-    if restored.is_err() {
-        // What cannot be removed now is removed by the next attempt.
+    let owner = owner.unwrap_or(manifest.owner);
+    let (is_new, partial) = (!data_dir.exists(), data_dir.join(PARTIAL));
+    let io = |e| StoreError::io(data_dir, e);
+    // Within the directory: it may be a disk of its own, in whose place nothing can be put.
+    create_directory(&partial).map_err(io)?;
+    let restore = || -> Result<(), RestoreError> {
+        copy_store(&partial, snapshot, &manifest, owner)?;
+        rename(&partial.join(STORE), &data_dir.join(STORE)).map_err(io)?;
+        Ok(node_dir::write_restored(data_dir, owner)?)
+    };
+    let restored = restore();
+    // A store without a manifest is known for a leftover by the directory beside it. What cannot be removed does no harm.
+    if restored.is_ok() || !data_dir.join(STORE).exists() {
         let _left = remove_leftover(&partial);
+    }
+    if restored.is_err() && is_new {
+        let _left = fs::remove_dir(data_dir);
     }
     restored.map(|()| manifest)
 }
 
-fn restore_into(
+/// Copies the store of a snapshot into a directory, checks it, and gives it to its owner.
+fn copy_store(
     partial: &Path,
     snapshot: &Path,
     manifest: &SnapshotManifest,
-    owner: Option<StoreOwner>,
+    owner: StoreOwner,
 ) -> Result<(), RestoreError> {
-    let io = |e| StoreError::io(partial, e);
-    create_directory(directory(partial)).map_err(io)?;
-    fs::create_dir(partial).map_err(io)?;
-    let (from, to) = (
-        snapshot.join(super::snapshot::STORE),
-        partial.join(node_dir::STORE),
-    );
+    let (from, to) = (snapshot.join(super::snapshot::STORE), partial.join(STORE));
     let mut source = File::open(&from).map_err(|e| StoreError::io(&from, e))?;
-    let copied = File::create_new(&to).and_then(|mut target| {
+    let copied = File::create(&to).and_then(|mut target| {
         let copied = copy_bytes(&mut source, &mut target)?;
         target.sync_all()?;
         Ok(copied)
@@ -102,12 +107,9 @@ fn restore_into(
         return Err(StoreError::damaged(&from, "it is a store and not the copy of one").into());
     }
     drop(store);
-    let owner = owner.unwrap_or(manifest.owner);
     if owner != manifest.owner {
         give_to(&to, owner)?;
     }
-    node_dir::write_restored(partial, owner)?;
-    sync_directory(partial).map_err(io)?;
     Ok(())
 }
 
@@ -119,18 +121,20 @@ fn give_to(path: &Path, owner: StoreOwner) -> Result<(), StoreError> {
     })
 }
 
+/// Checks that nothing is there but what a new file system has, or a restore has left that was cut short.
 fn check_empty(path: &Path) -> Result<(), RestoreError> {
-    match fs::read_dir(path) {
-        Ok(mut entries) => match entries.next() {
-            None => Ok(()),
-            Some(_) => Err(RestoreError::NotEmpty {
-                path: path.to_owned(),
-            }),
-        },
+    let passing: &[&str] = match path.join(PARTIAL).exists() {
+        true => &["lost+found", PARTIAL, STORE, "node.json.new"],
+        false => &["lost+found"],
+    };
+    match holds_only(path, passing) {
+        Ok(true) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Err(RestoreError::NotEmpty {
+        Err(error) if error.kind() != io::ErrorKind::NotADirectory => {
+            Err(StoreError::io(path, error).into())
+        }
+        _ => Err(RestoreError::NotEmpty {
             path: path.to_owned(),
         }),
-        Err(error) => Err(StoreError::io(path, error).into()),
     }
 }

@@ -162,6 +162,40 @@ fn a_snapshot_is_restored_into_a_new_directory_only() {
     }
 }
 
+/// No directory can take the place of a link, as of a mount point.
+#[cfg(unix)]
+#[test]
+fn a_snapshot_is_restored_onto_a_new_disk() {
+    let place = Place::new();
+    let (store, expected) = place.store(SyncPolicy::Always);
+    let [snapshot, disk, data] = ["snapshot", "disk", "data"].map(|name| place.path(name));
+    store.snapshot(&snapshot).expect("it is made");
+    fs::create_dir_all(disk.join("lost+found")).expect("made");
+    std::os::unix::fs::symlink(&disk, &data).expect("linked");
+    restore_snapshot(&snapshot, &data, None).expect("it is restored");
+    assert_eq!(contents(&restored(&disk, OWNER.node).1), Ok(expected));
+}
+
+#[test]
+fn what_an_interrupted_restore_has_left_starts_no_node_and_makes_room_for_the_next() {
+    for left in ["restore.partial/store", "store"] {
+        let place = Place::new();
+        let (store, expected) = place.store(SyncPolicy::Always);
+        let [snapshot, data] = ["snapshot", "data"].map(|name| place.path(name));
+        store.snapshot(&snapshot).expect("it is made");
+        fs::create_dir_all(data.join("restore.partial")).expect("made");
+        fs::write(data.join(left), "half").expect("written");
+        assert!(NodeDir::open(&data, OWNER.node).is_err());
+        restore_snapshot(&snapshot, &data, None).expect("it is restored");
+        assert_eq!(contents(&restored(&data, OWNER.node).1), Ok(expected));
+        for name in ["node.json", "lock"] {
+            fs::remove_file(data.join(name)).expect("removed");
+        }
+        let refused = restore_snapshot(&snapshot, &data, None);
+        assert!(refused.is_err(), "a store alone is no leftover");
+    }
+}
+
 #[test]
 fn what_an_interrupted_snapshot_has_left_is_no_snapshot_and_makes_room_for_the_next() {
     let place = Place::new();
