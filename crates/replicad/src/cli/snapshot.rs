@@ -11,7 +11,7 @@ use crate::storage::{
 
 #[derive(Debug, Args)]
 pub(super) struct SnapshotOptions {
-    /// The directory to be made, on the machine of the node that is asked.
+    /// The directory to be made: an absolute path on the machine of the node that is asked.
     directory: PathBuf,
     /// Print JSON instead of a sentence.
     #[arg(long)]
@@ -27,7 +27,7 @@ pub(super) struct RestoreOptions {
     /// The data directory to be made.
     #[arg(long)]
     data_dir: PathBuf,
-    /// Number of the node that it is for, if not for the one that the snapshot was made of.
+    /// Number of the node that it is for, if not for the one that the snapshot was made of. Only where every node holds every key.
     #[arg(long)]
     node: Option<u32>,
     /// Make it a node of a new cluster with this id, 32 hexadecimal digits, the same for all its nodes. Nodes of

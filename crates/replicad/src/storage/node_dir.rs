@@ -131,7 +131,7 @@ struct Manifest {
     #[serde(flatten)]
     owner: StoreOwner,
     started: bool,
-    /// What the data was written under; a restored node has none before its first start.
+    /// What the data was written under; until its first start a restored node has those that its snapshot says, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     terms: Option<StoreTerms>,
 }
@@ -290,7 +290,10 @@ impl NodeDir {
         &self,
         configure: impl FnOnce(StoreOptions) -> StoreOptions,
     ) -> Result<StoreFile, NodeDirError> {
-        let options = configure(StoreOptions::new(self.known()?.owner));
+        let options = configure(StoreOptions {
+            terms: self.terms,
+            ..StoreOptions::new(self.known()?.owner)
+        });
         Ok(StoreFile::new(&self.path.join(STORE), options))
     }
 
@@ -327,12 +330,16 @@ impl NodeDir {
 }
 
 /// Writes the manifest of a directory whose store is a restored snapshot.
-pub(super) fn write_restored(path: &Path, owner: StoreOwner) -> Result<(), NodeDirError> {
+pub(super) fn write_restored(
+    path: &Path,
+    owner: StoreOwner,
+    terms: Option<StoreTerms>,
+) -> Result<(), NodeDirError> {
     let manifest = Manifest {
         format: FORMAT,
         owner,
         started: true,
-        terms: None,
+        terms,
     };
     write_manifest(path, &manifest)
 }

@@ -78,7 +78,7 @@ fn data_is_read_only_under_the_terms_that_it_was_written_under() {
         .expect("it is there");
     assert_eq!(kept.terms, Some(stricter));
     // What is restored was written under terms that are not known; the first start says them.
-    write_restored(path, kept.owner).expect("written");
+    write_restored(path, kept.owner, None).expect("written");
     open(path).keep_terms(other).expect("nothing is known");
     let refused = open(path).keep_terms(terms).expect_err("known now");
     assert!(matches!(refused, NodeDirError::Terms { .. }), "{refused}");

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 use super::ClusterId;
+use crate::terms::StoreTerms;
 
 /// When what is committed reaches the disk.
 ///
@@ -43,6 +44,8 @@ pub struct StoreOwner {
 pub struct StoreOptions {
     /// Whose it is.
     pub owner: StoreOwner,
+    /// What its data is written under, for its snapshots to say.
+    pub terms: Option<StoreTerms>,
     /// When commits reach the disk.
     pub policy: SyncPolicy,
     /// Bytes of the file that are kept in memory, beside what the operating system keeps.
@@ -60,6 +63,7 @@ impl StoreOptions {
     pub const fn new(owner: StoreOwner) -> Self {
         Self {
             owner,
+            terms: None,
             policy: SyncPolicy::Always,
             cache_bytes: 64 << 20,
             waiting_bytes: 64 << 20,

@@ -1,6 +1,7 @@
 //! Making a data directory of a snapshot.
 
 use redb::Database;
+use replica::NodeId;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,6 +27,16 @@ pub enum RestoreError {
         /// The target.
         path: PathBuf,
     },
+    /// The node that it is meant for owns other keys than the one that it was made of.
+    #[error(
+        "the snapshot has only the keys of {made_of}, and {meant_for} owns others: restore its own snapshot, or start it without one"
+    )]
+    OtherKeys {
+        /// Whose snapshot it is.
+        made_of: NodeId,
+        /// Whose it was to become.
+        meant_for: NodeId,
+    },
     /// The snapshot cannot be used, or not be copied.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -45,13 +56,13 @@ pub enum RestoreError {
 /// - **No node is left but restored ones.** They wait, since none of them can know what was acknowledged.
 ///   An operator accepts the loss at one after the other, at the newest snapshot first. Then the cluster
 ///   holds what any of the restored snapshots held, less what another of them knows to be deleted or
-///   overwritten. What was written after the snapshots is lost. Writes that were acknowledged before the
-///   first of a majority of snapshots was begun are all there.
+///   overwritten. What was written after the snapshots is lost. A write is there if `K - W + 1` of the `K` owners of its
+///   key began their snapshots after it was acknowledged by `W`.
 /// - **As a new cluster.** The same, under a new cluster id, so that nodes of the old cluster that turn up
-///   later are refused. One snapshot may be restored for each of the nodes. The number of nodes stays.
+///   later are refused. Where every node holds every key one snapshot may be restored for each of them. The number of nodes stays.
 ///
 /// # Errors
-/// If the target holds anything, the snapshot is damaged, or the system refuses.
+/// If the target holds anything, the snapshot is damaged or lacks keys of the node, or the system refuses.
 pub fn restore_snapshot(
     snapshot: &Path,
     data_dir: &Path,
@@ -60,6 +71,7 @@ pub fn restore_snapshot(
     check_empty(data_dir)?;
     let manifest = read_snapshot_manifest(snapshot)?;
     let owner = owner.unwrap_or(manifest.owner);
+    check_fits(&manifest, owner.node)?;
     let (is_new, partial) = (!data_dir.exists(), data_dir.join(PARTIAL));
     let io = |e| StoreError::io(data_dir, e);
     // Within the directory: it may be a disk of its own, in whose place nothing can be put.
@@ -67,7 +79,7 @@ pub fn restore_snapshot(
     let restore = || -> Result<(), RestoreError> {
         copy_store(&partial, snapshot, &manifest, owner)?;
         rename(&partial.join(STORE), &data_dir.join(STORE)).map_err(io)?;
-        Ok(node_dir::write_restored(data_dir, owner)?)
+        Ok(node_dir::write_restored(data_dir, owner, manifest.terms)?)
     };
     let restored = restore();
     // A store without a manifest is known for a leftover by the directory beside it. What cannot be removed does no harm.
@@ -119,6 +131,17 @@ fn give_to(path: &Path, owner: StoreOwner) -> Result<(), StoreError> {
         let database = Database::open(path).map_err(|e| StoreError::opening(path, e))?;
         note_life(&database, owner, Life::Snapshot).map_err(|e| StoreError::engine(path, e))
     })
+}
+
+/// Checks that a snapshot has all keys of a node.
+fn check_fits(manifest: &SnapshotManifest, meant_for: NodeId) -> Result<(), RestoreError> {
+    let made_of = manifest.owner.node;
+    match manifest.terms {
+        Some(terms) if terms.replication_factor < terms.nodes && meant_for != made_of => {
+            Err(RestoreError::OtherKeys { made_of, meant_for })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Checks that nothing is there but what a new file system has, or a restore has left that was cut short.

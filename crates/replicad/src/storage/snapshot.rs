@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! snapshot/
-//!   snapshot.json   what it is: format, cluster, node, time, size and checksum
+//!   snapshot.json   what it is: format, cluster, node, terms, time, size and checksum
 //!   store           a store that is marked as a copy
 //! ```
 
@@ -22,6 +22,7 @@ use super::record::note_life;
 use super::state::Life;
 use super::tables::{ReadError, View};
 use super::{StoreError, StoreOwner};
+use crate::terms::StoreTerms;
 
 /// Version of the form of snapshots; another one is refused.
 pub(super) const SNAPSHOT_FORMAT: u32 = 1;
@@ -43,6 +44,9 @@ pub struct SnapshotManifest {
     /// Whose store it was made of.
     #[serde(flatten)]
     pub owner: StoreOwner,
+    /// What its data was written under. Not known of early snapshots, nor of those of a cluster in one process.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub terms: Option<StoreTerms>,
     /// When it was made, in milliseconds since 1970.
     pub taken_unix_ms: u64,
     /// Entries of all tables.
@@ -139,6 +143,7 @@ impl Engine {
             let manifest = SnapshotManifest {
                 format: SNAPSHOT_FORMAT,
                 owner: self.options.owner,
+                terms: self.options.terms,
                 taken_unix_ms: u64::try_from(taken.as_millis()).unwrap_or(u64::MAX),
                 entries,
                 bytes,
