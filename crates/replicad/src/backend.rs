@@ -305,17 +305,12 @@ pub enum AdminError {
         /// The id of the cluster.
         cluster: String,
     },
-    /// A new cluster has not begun yet, because it begins with all of its nodes.
+    /// A new cluster has not begun yet, because it begins with all of its nodes: the numbers of those that cannot be reached.
     #[error(
-        "a new cluster begins with all of its nodes, and {reachable} of the {needed} others can be \
-         reached from here; it will begin once all can"
+        "a new cluster begins with all of its nodes, and the nodes {0:?} cannot be reached from here: the log of \
+         this one says why. It will begin by itself once all can"
     )]
-    NodesMissing {
-        /// Other nodes that can be reached.
-        reachable: usize,
-        /// Other nodes.
-        needed: usize,
-    },
+    NodesMissing(Vec<u32>),
     /// The store orders writes by clocks of its own.
     #[error("only a store that orders writes by the caller's timestamps has a horizon")]
     NoHorizon,

@@ -1,5 +1,7 @@
 //! The program as an operator sees it: its subcommands, its restarts, and what it refuses.
 
+#[path = "process/backups.rs"]
+mod backups;
 #[path = "process/clients.rs"]
 mod clients;
 mod common;

@@ -42,7 +42,7 @@ fn sentence(report: &HorizonReport) -> String {
     };
     match &report.silent[..] {
         [] => format!(
-            "writes at or below {time} are refused; what was deleted up to it is forgotten once all \
+            "writes at or below {time} are refused, and a higher horizon stays; what was deleted up to it is forgotten once all \
              nodes have heard of each other's"
         ),
         silent => format!(

@@ -75,6 +75,16 @@ pub(super) fn table(status: &ClusterStatus) -> String {
          version {version}"
     );
     let _ = writeln!(text, "{}", verdict(status));
+    let states = status.nodes.iter().map(|node| node.state);
+    let recovering = states
+        .filter(|state| *state == NodeState::Recovering)
+        .count();
+    if recovering + write_quorum > status.replication_factor as usize {
+        text.push_str(
+            "so many may wait for each other: if they stay so, `replicad node recover N --accept-loss`, asked of \
+             node N, goes on without what only lost nodes had\n",
+        );
+    }
     text
 }
 

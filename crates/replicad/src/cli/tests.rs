@@ -329,6 +329,9 @@ async fn the_status_is_a_table_with_a_verdict() {
     assert!(text.ends_with(
         "one node is up; there is nothing to compare; node 2 has failed; node 3 is recovering\n"
     ));
+    let mut stuck = status;
+    stuck.nodes[1].state = NodeState::Recovering;
+    assert!(status::table(&stuck).contains("--accept-loss"));
 }
 
 #[tokio::test]

@@ -229,7 +229,7 @@ pub(super) static REFUSED: &[Refused] = &[
     },
     Refused {
         names: &["MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH"],
-        reason: "there are no transactions: each key is replicated by itself",
+        reason: "there are no transactions: each key is replicated by itself, and what is sent behind MULTI is carried out at once",
     },
     Refused {
         names: &[

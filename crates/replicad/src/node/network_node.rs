@@ -251,9 +251,10 @@ impl<S: StringPolicy> Backend for NetworkNode<S> {
                 }
                 Ok(Err(_)) => Err(busy()),
                 Err(_) => {
-                    let reachable = network.reachable_count();
-                    let needed = network.peers().count();
-                    Err(AdminError::NodesMissing { reachable, needed })
+                    let missing = network.peers().filter(|peer| !network.reaches(*peer));
+                    Err(AdminError::NodesMissing(
+                        missing.map(|peer| peer.0).collect(),
+                    ))
                 }
             }
         })
@@ -314,7 +315,17 @@ impl<S: StringPolicy> Backend for NetworkNode<S> {
                     }
                     Ok(())
                 }
-                _ => Err(AdminError::NotFailed(node)),
+                // It has recovered from those at which the loss was accepted before.
+                Some(mailbox) if mailbox.state() == NodeState::Up && accept_loss => Ok(()),
+                Some(mailbox) if mailbox.state() == NodeState::Up => {
+                    Err(AdminError::NotFailed(node))
+                }
+                Some(_) => Err(AdminError::Other(format!(
+                    "{node} has failed: look at its log, and start its process again"
+                ))),
+                None => Err(AdminError::Other(format!(
+                    "{node} has not begun: it still reads its store, or has none and has not heard from a node that has"
+                ))),
             }
         })
     }

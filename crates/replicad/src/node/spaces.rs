@@ -411,10 +411,11 @@ impl<S: StringPolicy> Spaces<S> {
     pub(super) fn explain(&self, key: &Bytes) -> String {
         fn of<P: StorePolicy>(node: &Node<P>, key: &Bytes) -> String {
             let owners = node.placement().owners(node.placement().partition_of(key));
+            let owners: Vec<u32> = owners.iter().map(|owner| owner.0).collect();
             match partition_of(node, key) {
                 Some(partition) => format!("{}: {}", P::SPACE, partition.explain(key)),
                 None => format!(
-                    "{}: this node does not own the key; {owners:?} do\n",
+                    "{}: this node does not own the key; the nodes {owners:?} do\n",
                     P::SPACE
                 ),
             }

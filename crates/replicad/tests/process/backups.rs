@@ -1,0 +1,79 @@
+//! A cluster that is gone comes back from its snapshots.
+
+use crate::common::{complaint, run};
+use crate::dumps::on;
+use crate::nodes::{Cluster, until};
+use crate::utf8;
+use std::fs;
+use std::process::Output;
+
+fn done(output: Output) -> Vec<u8> {
+    assert!(output.status.success(), "{}", complaint(&output));
+    output.stdout
+}
+
+fn refused(output: &Output, why: &str) {
+    assert!(!output.status.success());
+    assert!(complaint(output).contains(why), "{}", complaint(output));
+}
+
+/// The first node has missed all writes, and the last has no snapshot: of some keys one copy is left.
+#[test]
+fn nodes_that_own_a_part_of_the_keys_are_restored_from_their_own_snapshots_only() {
+    let mut cluster = Cluster::of(4, "[store]\nreplication_factor = 3\n").begin();
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = |name: &str| utf8(&directory.path().join(name)).to_owned();
+    let (keys, snapshots) = (file("keys.txt"), ["1", "2", "3"].map(file));
+    let lines: String = (0..200).map(|n| format!("k{n}\n")).collect();
+    fs::write(&keys, lines).expect("written");
+    done(on(&cluster, 0, &["snapshot", &snapshots[0]]));
+    cluster.stop(0);
+    done(on(&cluster, 1, &["load", &keys]));
+    let held = done(on(&cluster, 1, &["dump"]));
+    for i in [1, 2] {
+        done(on(&cluster, i, &["snapshot", &snapshots[i]]));
+    }
+    (1..4).for_each(|i| cluster.kill(i));
+    (0..4).for_each(|i| fs::remove_dir_all(cluster.data(i)).expect("removed"));
+
+    let restore = |of: usize, i: usize| {
+        let (data, node) = (cluster.data(i), (i + 1).to_string());
+        run(&[
+            "restore",
+            &snapshots[of],
+            "--data-dir",
+            utf8(&data),
+            "--node",
+            &node,
+        ])
+    };
+    refused(&restore(1, 3), "only the keys of node 2");
+    (0..3).for_each(|i| drop(done(restore(i, i))));
+    let config = cluster.config(0);
+    let otherwise = [
+        "start",
+        "--config",
+        utf8(&config),
+        "--set",
+        "store.partitions=8",
+    ];
+    refused(&run(&otherwise), "store.partitions is 8 here");
+
+    (0..4).for_each(|i| cluster.start(i));
+    until(|| {
+        String::from_utf8_lossy(&on(&cluster, 0, &["status"]).stdout)
+            .matches("is recovering")
+            .count()
+            == 4
+    });
+    // Also at one that is up by then.
+    for i in [2, 1, 0, 3, 3] {
+        done(on(
+            &cluster,
+            i,
+            &["node", "recover", &(i + 1).to_string(), "--accept-loss"],
+        ));
+    }
+    done(on(&cluster, 0, &["verify", "--timeout-seconds", "60"]));
+    assert!(done(on(&cluster, 3, &["dump"])) == held);
+}
