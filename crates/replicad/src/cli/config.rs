@@ -28,9 +28,7 @@ pub(super) fn config(options: &ConfigOptions) -> Result<(), CliError> {
     let wrong = |errors: crate::config::SettingsErrors| CliError::Other(errors.to_string());
     let settings = arguments.load().map_err(wrong)?;
     settings.check().map_err(wrong)?;
-    let unusable = |error: crate::transport::tls::TlsError| CliError::Other(error.to_string());
-    settings.transport().map_err(unusable)?;
-    settings.client_tls().map_err(unusable)?;
+    super::start::options(&settings, false)?;
     say(format_args!("{} is valid", path.display()))?;
     for sentence in settings.gives_up() {
         say(format_args!("- {sentence}"))?;
@@ -58,6 +56,9 @@ mod tests {
         let nodes =
             r#"cluster.nodes=[{id=1,address="a:1"},{id=2,address="b:1"},{id=3,address="c:1"}]"#;
         check(&["node.id=1", nodes]).expect("it is valid");
+        let error = check(&["node.id=1", nodes, "auth.password_hash=$argon2id$..."]);
+        let error = error.expect_err("it is no hash").to_string();
+        assert!(error.contains("auth.password_hash"), "{error}");
         let missing = [
             "tls.peers.ca=/no/ca",
             "tls.peers.cert=/no/cert",

@@ -46,7 +46,7 @@ pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
     start::start(options).map_err(|e| other(&e))
 }
 
-fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptions, CliError> {
+pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptions, CliError> {
     let transport = settings.transport();
     let transport = transport.map_err(|error| CliError::Other(error.to_string()))?;
     let addresses = settings.cluster.nodes.iter().map(|node| {
