@@ -82,7 +82,7 @@ impl Keys {
             // It may be known to this machine by another address than to others.
             let there = match node.node.0.to_string() == asked {
                 true => target.clone(),
-                false => target.at(node.address.clone()),
+                false => target.at(node.node, node.address.clone()),
             };
             let begin = async { Ok(Scan::begin(there.connect().await?).await?) };
             let begun = time::timeout(PATIENCE, begin).await;

@@ -1,6 +1,7 @@
 //! `replicad node`: takes a node down, and brings it back.
 
 use clap::{Args, Subcommand};
+use replica::NodeId;
 use std::time::{Duration, Instant};
 use tokio::time;
 
@@ -98,7 +99,7 @@ pub(super) async fn recover(
         words.push(b"ACCEPT-LOSS");
     }
     client.call(&words).await?;
-    let there = target.at(address_of(client, node).await?);
+    let there = target.at(NodeId(node), address_of(client, node).await?);
     let up = time::timeout(timeout, until_up(&there)).await;
     up.unwrap_or_else(|_| {
         Err(CliError::Other(format!(

@@ -1,14 +1,20 @@
 //! Which node a subcommand asks, and how it shows who it is.
 
+use replica::NodeId;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{env, fs};
+use tokio::time;
 
 use super::{CliError, DEFAULT_PORT};
-use crate::client::{Client, Value};
+use crate::client::{Client, ClientError, Value};
 use crate::transport::tls;
 
 /// The variable of the environment with the password.
 const PASSWORD: &str = "REPLICAD_PASSWORD";
+
+/// Well above the time for which a node that has just been started takes no clients.
+const CONNECT_SECONDS: u64 = 20;
 
 /// Which node a subcommand asks.
 #[derive(Debug, Clone, clap::Args)]
@@ -34,6 +40,9 @@ pub(super) struct Target {
     /// The name in the node's certificate, if it is not the host of the address.
     #[arg(long, value_name = "NAME", requires = "tls_ca")]
     tls_name: Option<String>,
+    /// How long the node may take to answer for the first time.
+    #[arg(long, default_value_t = CONNECT_SECONDS)]
+    connect_timeout_seconds: u64,
 }
 
 impl Target {
@@ -48,12 +57,18 @@ impl Target {
             tls_cert: None,
             tls_key: None,
             tls_name: None,
+            connect_timeout_seconds: CONNECT_SECONDS,
         }
     }
 
-    /// The same with another node.
-    pub(super) fn at(&self, address: String) -> Self {
+    /// The same with another node. A name that `replicad cert` gives to one node becomes that of the other.
+    pub(super) fn at(&self, node: NodeId, address: String) -> Self {
+        let of_node = |name: &String| match tls::cluster_of(name) {
+            Some(cluster) => tls::node_name(node, cluster),
+            None => name.clone(),
+        };
         Self {
+            tls_name: self.tls_name.as_ref().map(of_node),
             address: Some(address),
             ..self.clone()
         }
@@ -63,13 +78,24 @@ impl Target {
     pub(super) async fn connect(&self) -> Result<Client, CliError> {
         let local = || format!("127.0.0.1:{}", self.port);
         let address = self.address.clone().unwrap_or_else(local);
+        let seconds = self.connect_timeout_seconds;
+        let greeted = time::timeout(Duration::from_secs(seconds), self.greet(&address)).await;
+        greeted.map_err(|_| {
+            CliError::Other(format!(
+                "{address} has not answered in {seconds} s (--connect-timeout-seconds)"
+            ))
+        })?
+    }
+
+    /// Ends with an answer of the node: the system accepts connections for a process that stands still, too.
+    async fn greet(&self, address: &str) -> Result<Client, CliError> {
         let mut client = match &self.tls_ca {
-            None => Client::connect_to(&address).await?,
+            None => Client::connect_to(address).await?,
             Some(authority) => {
                 let own = self.tls_cert.as_deref().zip(self.tls_key.as_deref());
                 let config = tls::for_clients(authority, own).map_err(CliError::other)?;
-                let name = self.tls_name.as_deref().unwrap_or_else(|| host(&address));
-                Client::connect_in_tls(&address, name, config).await?
+                let name = self.tls_name.as_deref().unwrap_or_else(|| host(address));
+                Client::connect_in_tls(address, name, config).await?
             }
         };
         if let Some(password) = self.password()? {
@@ -78,7 +104,13 @@ impl Target {
                 return Err(reply.unexpected("AUTH").into());
             }
         }
-        Ok(client)
+        match client.call(&[b"PING"]).await {
+            Ok(_) => Ok(client),
+            Err(ClientError::Refused(why)) if why.starts_with("NOAUTH") => Err(CliError::Other(
+                format!("{why} (--password-file, or the variable {PASSWORD})"),
+            )),
+            Err(error) => Err(error.into()),
+        }
     }
 
     fn password(&self) -> Result<Option<String>, CliError> {
@@ -115,6 +147,28 @@ fn host(address: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_node_that_accepts_and_never_answers_is_given_up() {
+        let silent = crate::server::bind(0).await.expect("some port is free");
+        let mut target = Target::local(silent.local_addr().expect("an address").port());
+        target.connect_timeout_seconds = 1;
+        let error = target.connect().await.expect_err("it says nothing");
+        assert!(error.to_string().contains("not answered in 1 s"), "{error}");
+    }
+
+    #[test]
+    fn another_node_is_expected_under_its_own_name_or_the_common_one() {
+        for (given, expected) in [
+            ("node-1.shop.replicad", "node-12.shop.replicad"),
+            ("db.example", "db.example"),
+        ] {
+            let mut target = Target::local(1);
+            target.tls_name = Some(given.into());
+            let other = target.at(NodeId(12), String::new());
+            assert_eq!(other.tls_name.as_deref(), Some(expected));
+        }
+    }
 
     #[test]
     fn the_host_is_what_stands_before_the_port() {

@@ -62,6 +62,12 @@ pub fn node_name(node: NodeId, cluster_name: &str) -> String {
     format!("node-{}.{cluster_name}.replicad", node.0)
 }
 
+/// The name of the cluster in such a name.
+pub(crate) fn cluster_of(name: &str) -> Option<&str> {
+    let (_node, rest) = name.strip_prefix("node-")?.split_once('.')?;
+    rest.strip_suffix(".replicad")
+}
+
 /// What a node needs to speak TLS with its peers.
 #[derive(Clone)]
 pub struct PeerTls {
