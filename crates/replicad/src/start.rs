@@ -118,6 +118,7 @@ async fn run<S: StringPolicy>(options: StartOptions) -> Result<(), StartNodeErro
         notes,
         bootstrap,
     } = options;
+    outlive_hangups()?;
     // Two connections each way with each peer, as many that are being replaced, and strangers.
     let of_peers = 8 * transport.peers.len() + transport.limits.max_handshakes;
     let clients = network.limits.max_connections;
@@ -174,6 +175,14 @@ async fn run<S: StringPolicy>(options: StartOptions) -> Result<(), StartNodeErro
     node.stop().await;
     tell("stopped");
     result
+}
+
+/// Tools send SIGHUP to have logs opened or settings read again. There is nothing to do for it, least of all to end uncleanly.
+fn outlive_hangups() -> std::io::Result<()> {
+    // The handler stays for the life of the process.
+    #[cfg(unix)]
+    let _unheard = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?;
+    Ok(())
 }
 
 async fn bind(what: &'static str, address: &str) -> Result<TcpListener, StartNodeError> {

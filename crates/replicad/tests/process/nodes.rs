@@ -127,8 +127,12 @@ impl Cluster {
 
     /// Tells a node to stop.
     pub(crate) fn signal(&self, i: usize) {
+        self.send_signal(i, "-TERM");
+    }
+
+    fn send_signal(&self, i: usize, signal: &str) {
         let id = self.children[&i].id().to_string();
-        let told = Command::new("kill").args(["-TERM", &id]).status();
+        let told = Command::new("kill").args([signal, &id]).status();
         assert!(told.expect("kill runs").success());
     }
 
@@ -389,6 +393,16 @@ fn a_crowd_of_clients_leaves_descriptors_for_peers() {
     until(|| cluster.up_at(1) == 3);
     drop(crowd);
     until(|| cluster.ask(0, &[b"PING"]).is_some());
+}
+
+#[test]
+fn a_hangup_ends_no_node() {
+    let mut cluster = Cluster::new();
+    cluster.start(0);
+    until(|| cluster.ask(0, &[b"PING"]).is_some());
+    cluster.send_signal(0, "-HUP");
+    assert!(cluster.ask(0, &[b"PING"]).is_some());
+    cluster.stop(0);
 }
 
 #[test]
