@@ -291,7 +291,9 @@ fn who_has_retired_a_writer_gives_nothing_up_for_what_is_said_to_be_lost() {
     bench.lose_data(C);
     bench.run(|_| true);
     bench.tick(A);
+    let mut rounds = 0..100;
     while !has_closed(&bench, A, dead) {
+        assert!(rounds.next().is_some(), "it is never closed");
         [B, C].into_iter().for_each(|node| bench.tick(node));
         bench.run(|_| true);
         bench.tick(A);
