@@ -72,6 +72,12 @@ pub enum Command<W = LwwWrite> {
         write: W,
         /// What its author had read of the key, which is what it replaces; `None` for all that the
         /// coordinator holds. A store by time has no use for it.
+        ///
+        /// It MUST be what a *read* of *this* key has [seen](crate::Outcome::seen). That of a write, or of another key, names
+        /// values that the author was never shown, and they would be replaced.
+        ///
+        /// At `Quorum` and `All` the coordinator fetches first what it lacks of it, and fails as with a session if it cannot. At
+        /// `One` what it lacks stays, unless the request comes [`after`](Request::after) the read too.
         context: Option<CausalContext>,
     },
 }

@@ -66,9 +66,16 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Starts a write, after a round of questions where it needs to know more than is known here: to get its
-    /// place among all writes ([`asks_first`](Self::asks_first)), and where a session has seen what this node has
+    /// place among all writes ([`asks_first`](Self::asks_first)), and where a session or the author has seen what this node has
     /// not and would otherwise be left beside what it has read.
-    pub(super) fn prepare_write(&mut self, mut start: Start<P::Write>, floor: Floor) {
+    pub(super) fn prepare_write(&mut self, mut start: Start<P::Write>, mut floor: Floor) {
+        // A context replaces only what is here. At level `One` a write waits for nobody unless its session says so.
+        if let Some(read) = &start.context
+            && !P::BY_TIME
+            && start.level != Level::One
+        {
+            crdt::Lattice::join(&mut floor.context, read);
+        }
         let asks = Self::asks_first(&start);
         let waits = !P::BY_TIME && !floor.context.is_empty() && !self.covers(&start.key, &floor);
         if !asks && !waits {

@@ -578,7 +578,7 @@ fn the_context_of_a_write_hides_nothing_that_its_coordinator_has_not_seen() {
     if let Command::Write { context, .. } = &mut command {
         *context = Some(made_up(&bench, B, 2));
     }
-    let write = bench.ask(A, Request::new(command, Level::Quorum));
+    let write = bench.ask(A, Request::new(command, Level::One));
     bench.run(|_| true);
     assert!(bench.is_written(write));
     let later = bench.ask(B, Request::new(sibling("later"), Level::Quorum));
@@ -586,6 +586,23 @@ fn the_context_of_a_write_hides_nothing_that_its_coordinator_has_not_seen() {
     assert!(bench.is_written(later));
     bench.settle();
     assert_eq!(siblings(&bench, A), [&b"later"[..]].into());
+}
+
+#[test]
+fn a_write_at_a_quorum_replaces_what_its_author_has_read_and_its_coordinator_has_missed() {
+    let mut bench = Bench::<MultiValue>::with_policy(3, |_| ());
+    bench.ask(A, Request::new(sibling("read"), Level::Quorum));
+    bench.run(|f| f.among(&[A, B]));
+    bench.lose_all();
+    let mut command = sibling("decided");
+    if let Command::Write { context, .. } = &mut command {
+        *context = Some(bench.node(A).replica().knowledge().base().clone());
+    }
+    let write = bench.ask(C, Request::new(command, Level::Quorum));
+    bench.run(|_| true);
+    assert!(bench.is_written(write));
+    bench.settle();
+    assert_eq!(siblings(&bench, A), [&b"decided"[..]].into());
 }
 
 #[test]
