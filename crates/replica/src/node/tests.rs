@@ -260,6 +260,39 @@ fn a_partition_whose_storage_holds_nothing_has_lost_its_data_and_the_others_have
 }
 
 #[test]
+fn storage_of_another_number_of_partitions_or_an_unknown_format_is_refused() {
+    let config = |partitions| Config {
+        partitions,
+        durable: true,
+        ..Config::new(NodeId(1), 3)
+    };
+    let (_, batch) = node(config(4)).take_ready().persist.remove(0);
+    let refused = |partitions, change: fn(&mut Vec<u8>)| {
+        let (mut batch, mut store) = (batch.clone(), MemoryStorage::default());
+        change(batch.changes[0].2.as_mut().expect("the state"));
+        store.commit(&batch).expect("memory does not fail");
+        let restored = Partition::<Lww>::restore(config(partitions), &store, 7, at(0));
+        restored.err().map(|error| error.operation)
+    };
+    assert_eq!(refused(4, |_| ()), None);
+    for partitions in [1, 8] {
+        assert_eq!(
+            refused(partitions, |_| ()),
+            Some("number of partitions of the store")
+        );
+    }
+    assert_eq!(
+        refused(4, |state| state[0] = 7),
+        Some("format of the store")
+    );
+    let earlier = |state: &mut Vec<u8>| {
+        state[0] = 5;
+        state.pop();
+    };
+    assert_eq!(refused(4, earlier), None);
+}
+
+#[test]
 fn a_suspicion_turns_questions_to_others_and_gives_nothing_up() {
     let mut config = Config::new(NodeId(1), 3);
     config.sync_interval_ms = 100;

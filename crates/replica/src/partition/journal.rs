@@ -25,8 +25,11 @@ const CELL_BYTES: usize = 32;
 /// What the stored form of the state takes as long as nothing is known of some keys only.
 const STATE_BYTES: usize = 512;
 
-/// Version of the stored form; another one is refused.
-const FORMAT: u32 = 5;
+/// Version of the stored form: [`Stored`], and the number of partitions behind it.
+const FORMAT: u32 = 6;
+
+/// The one before, which is still read: it ends without that number. Others are refused.
+const FORMAT_WITHOUT_PARTITIONS: u32 = 5;
 
 /// Whether a node goes on as the one whose state is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -161,7 +164,7 @@ impl<P: Policy> Partition<P> {
             batch.changes.push((
                 Table::Meta,
                 STATE.to_vec(),
-                Some(encode_into(&stored, STATE_BYTES)),
+                Some(encode_into(&(stored, self.config.partitions), STATE_BYTES)),
             ));
         }
         Some(batch)
@@ -173,20 +176,20 @@ impl<P: Policy> Partition<P> {
         storage: &dyn Storage,
         identity: Identity,
     ) -> Result<bool, StorageError> {
-        let mut stored: Option<Stored<'static>> = None;
+        let mut stored = None;
         let mut operations = Vec::new();
         storage.scan(Table::Meta, &mut |name, bytes| {
             if name == STATE {
-                stored = Some(decode("state", bytes)?);
+                stored = Some(self.decode_state(bytes)?);
             } else if let Some(id) = operation_of(name) {
                 operations.push((id, decode("operation", bytes)?));
             }
             Ok(())
         })?;
-        let Some(stored) = stored else {
+        let Some((stored, partitions)) = stored else {
             return Ok(false);
         };
-        self.check_stored(&stored, identity)?;
+        self.check_stored(&stored, partitions, identity)?;
         let mut entries = Vec::new();
         storage.scan(Table::Cells, &mut |key, bytes| {
             entries.push((
@@ -216,16 +219,25 @@ impl<P: Policy> Partition<P> {
         Ok(true)
     }
 
-    fn check_stored(&self, stored: &Stored<'_>, identity: Identity) -> Result<(), StorageError> {
-        let refuse = |what: &'static str, is: u32, expected: u32| {
-            Err(StorageError::new(
-                what,
-                format!("the store says {is}, expected {expected}"),
-            ))
-        };
-        if stored.format != FORMAT {
-            return refuse("format of the store", stored.format, FORMAT);
+    /// The state, and the number of partitions that it was written under.
+    fn decode_state(&self, bytes: &[u8]) -> Result<(Stored<'static>, u32), StorageError> {
+        match postcard::take_from_bytes(bytes) {
+            Ok((FORMAT_WITHOUT_PARTITIONS, _)) => {
+                Ok((decode("state", bytes)?, self.config.partitions))
+            }
+            Ok((format, _)) if format != FORMAT => {
+                Err(differs("format of the store", format, FORMAT))
+            }
+            _ => decode("state", bytes),
         }
+    }
+
+    fn check_stored(
+        &self,
+        stored: &Stored<'_>,
+        partitions: u32,
+        identity: Identity,
+    ) -> Result<(), StorageError> {
         let checked = [
             ("node of the store", stored.node, self.config.node.0),
             (
@@ -243,12 +255,17 @@ impl<P: Policy> Partition<P> {
                 stored.partition.0,
                 self.config.partition.0,
             ),
+            (
+                "number of partitions of the store",
+                partitions,
+                self.config.partitions,
+            ),
         ];
         // Whose state it was matters to who goes on as that node.
         let skipped = usize::from(identity == Identity::GivenUp);
         for (what, is, expected) in checked.into_iter().skip(skipped) {
             if is != expected {
-                return refuse(what, is, expected);
+                return Err(differs(what, is, expected));
             }
         }
         if std::mem::discriminant(&stored.clock) != std::mem::discriminant(&self.clock) {
@@ -259,6 +276,10 @@ impl<P: Policy> Partition<P> {
         }
         Ok(())
     }
+}
+
+fn differs(what: &'static str, is: u32, expected: u32) -> StorageError {
+    StorageError::new(what, format!("the store says {is}, expected {expected}"))
 }
 
 fn encode<T: Serialize>(value: &T) -> Vec<u8> {
