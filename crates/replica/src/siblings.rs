@@ -239,7 +239,11 @@ impl<C: Codec<Update>> Node<C> {
         let register = state.registers.entry(update.key).or_default();
         let conflicts = register.conflicting_clocks().count();
         let is_new = !register.write_at(clock.clone(), update.value).is_empty();
-        let conflicts = register.conflicting_clocks().count() - conflicts;
+        // An update that replaces both values of a conflict leaves fewer.
+        let conflicts = register
+            .conflicting_clocks()
+            .count()
+            .saturating_sub(conflicts);
         state.conflicts += conflicts as u64;
         state.clock.join(&clock);
         Ok(is_new)

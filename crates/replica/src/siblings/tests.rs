@@ -228,3 +228,12 @@ fn everything_that_is_held_comes_in_pages_too() {
         .expect("they have bytes");
     assert_eq!((page.messages, page.last_key), (all[4..].to_vec(), None));
 }
+
+#[test]
+fn a_conflict_stays_counted_when_its_values_are_replaced() {
+    let node = small();
+    for (counter, value) in [(1, "a"), (1, "b"), (2, "c")] {
+        assert_eq!(node.receive(update([0, counter, 0], value)), Ok(true));
+    }
+    assert_eq!((node.get("k").len(), node.conflict_count()), (1, 1));
+}
