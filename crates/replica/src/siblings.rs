@@ -139,6 +139,31 @@ impl<C: Codec<Update>> Node<C> {
         })
     }
 
+    /// This new node with what it held before a restart: what [`all_messages`](Self::all_messages) gave. Without that it would
+    /// count its updates from 1 again, and the others drop them as old.
+    ///
+    /// Every update that the node has sent MUST be among them, or one that has replaced it: store first, then send. Where the
+    /// data is lost, the messages of *all* other nodes do, once none of this node is on its way any more.
+    ///
+    /// # Errors
+    /// The first message that is no update of this store, or over a limit.
+    pub fn restored(
+        self,
+        messages: impl IntoIterator<Item = Vec<u8>>,
+    ) -> Result<Self, UpdateError> {
+        for message in messages {
+            self.limits.check_message(&message)?;
+            let update: Update = C::decode(&message)?;
+            if let Some(&made @ 1..) = update.vector_clock.get(self.id) {
+                self.state()
+                    .clock
+                    .raise(Dot::new(self.replica(self.id), made));
+            }
+            self.receive(update)?;
+        }
+        Ok(self)
+    }
+
     /// Writes a value in place of all versions of the key held here, and leaves the message for the other nodes to
     /// be taken.
     ///

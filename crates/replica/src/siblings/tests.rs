@@ -237,3 +237,18 @@ fn a_conflict_stays_counted_when_its_values_are_replaced() {
     }
     assert_eq!((node.get("k").len(), node.conflict_count()), (1, 1));
 }
+
+#[test]
+fn a_restored_node_counts_on_also_if_its_last_update_was_replaced() {
+    let before = small();
+    for key in ["z", "k"] {
+        before.put(key.into(), b"a".to_vec()).expect("it fits");
+    }
+    assert_eq!(before.receive(update([2, 1, 0], "b")), Ok(true));
+    assert_eq!(before.receive(update([0, 0, 1], "c")), Ok(true));
+    let after = small().restored(state_of(&before).2).expect("its own");
+    assert_eq!(state_of(&after), state_of(&before));
+    after.put("z".into(), b"d".to_vec()).expect("it fits");
+    assert_eq!(after.get("z"), [(b"d".to_vec(), vec![3, 0, 0])]);
+    assert!(small().restored([vec![0xff]]).is_err());
+}
