@@ -71,7 +71,7 @@ impl CausalStore {
             config.clock = ClockKind::Hybrid {
                 drift_bound_ms: DRIFT_BOUND_MS,
             };
-            config.partitions = 4 * nodes;
+            config.partitions = nodes.saturating_mul(4);
             *config = config.clone().with_owners(replication_factor);
         });
         let cluster = builder.build()?;

@@ -13,6 +13,9 @@ pub const MAX_PARTITIONS: u32 = 1 << 16;
 /// The most operations that a node can remember: all of them go into one message of a recovery.
 pub const MAX_OPERATION_MEMORY: usize = 1 << 14;
 
+/// The longest timeout or interval, in milliseconds: 34 years. Sums and multiples of such times do not overflow.
+const MAX_INTERVAL_MS: u64 = 1 << 40;
+
 /// How timestamps are given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -186,6 +189,9 @@ pub enum ConfigError {
     /// A limit or interval of zero.
     #[error("{0} must not be zero")]
     Zero(&'static str),
+    /// A timeout or interval of more than 2^40 milliseconds.
+    #[error("{0} must be at most {MAX_INTERVAL_MS} milliseconds")]
+    TooLong(&'static str),
 }
 
 impl Config {
@@ -279,13 +285,23 @@ impl Config {
         if let Some((name, _)) = positive.into_iter().find(|(_, value)| *value == 0) {
             return Err(ConfigError::Zero(name));
         }
+        self.validate_intervals()
+    }
+
+    fn validate_intervals(&self) -> Result<(), ConfigError> {
         let intervals = [
             ("request_timeout_ms", self.request_timeout_ms),
             ("resend_ms", self.resend_ms),
             ("sync_interval_ms", self.sync_interval_ms),
         ];
-        match intervals.into_iter().find(|(_, value)| *value == 0) {
-            Some((name, _)) => Err(ConfigError::Zero(name)),
+        if let Some((name, _)) = intervals.into_iter().find(|(_, ms)| *ms == 0) {
+            return Err(ConfigError::Zero(name));
+        }
+        let mut all = intervals
+            .into_iter()
+            .chain([("audit_interval_ms", self.audit_interval_ms)]);
+        match all.find(|(_, ms)| *ms > MAX_INTERVAL_MS) {
+            Some((name, _)) => Err(ConfigError::TooLong(name)),
             None => Ok(()),
         }
     }
@@ -509,6 +525,15 @@ mod tests {
         for (name, change) in zeros {
             assert_eq!(changed(change), Err(ConfigError::Zero(name)));
         }
+        assert_eq!(changed(|config| config.resend_ms = 1 << 40), Ok(()));
+        assert_eq!(
+            changed(|config| config.resend_ms = u64::MAX),
+            Err(ConfigError::TooLong("resend_ms"))
+        );
+        assert_eq!(
+            changed(|config| config.audit_interval_ms = u64::MAX),
+            Err(ConfigError::TooLong("audit_interval_ms"))
+        );
     }
 
     #[test]

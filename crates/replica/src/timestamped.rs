@@ -79,7 +79,7 @@ impl TimestampedStore {
         let builder = Cluster::builder(nodes).configure(|config| {
             config.clock = ClockKind::Caller;
             config.replication_factor = owners;
-            config.partitions = 16 * nodes;
+            config.partitions = nodes.saturating_mul(16);
             (config.write_quorum, config.read_quorum) = match mode {
                 ReadMode::Quorum => (
                     owners.div_ceil(2),

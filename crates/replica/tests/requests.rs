@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use crdt::Timestamp;
 use replica::{
-    ClockKind, Cluster, ClusterError, Command, Config, ConfigError, Floor, GossipStore, Guarantees,
-    Level, MultiValue, NodeId, Outcome, Request, RequestError, Session, TimestampedStore,
+    CausalStore, ClockKind, Cluster, ClusterError, Command, Config, ConfigError, Floor,
+    GossipStore, Guarantees, Level, MultiValue, NodeId, Outcome, Request, RequestError, Session,
+    TimestampedStore,
 };
 
 fn cluster(change: impl FnOnce(&mut Config)) -> Cluster {
@@ -118,4 +119,12 @@ fn a_made_up_token_does_not_carry_the_clock_away() {
         "{error:?}"
     );
     assert_eq!(refused(&store, Request::new(put(), Level::Quorum)), None);
+}
+
+#[test]
+fn more_nodes_than_there_can_be_are_an_error() {
+    let nodes = u32::MAX;
+    let refused = Some(ClusterError::Config(ConfigError::Nodes { nodes }));
+    assert_eq!(TimestampedStore::new(nodes, None).err(), refused);
+    assert_eq!(CausalStore::new(nodes, 3).err(), refused);
 }
