@@ -329,7 +329,7 @@ fn reads_and_writes_go_on_when_nodes_fail() {
     assert!(
         matches!(
             refused,
-            Err(SessionError::Request(RequestError::NodeFailed(_)))
+            Err(SessionError::Request(RequestError::Unreachable { .. }))
         ),
         "{refused:?}"
     );

@@ -197,20 +197,21 @@ impl<P: Policy> Engine<P> {
             partition,
             may_take_effect,
         };
+        let (asked_ms, limit_ms) = (
+            self.now().elapsed_ms,
+            self.cells[0].config.request_timeout_ms,
+        );
+        let timeout_ms = request.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
         for owner in self.placement.owners(partition) {
             let is_cut = self.links.is_cut(node, owner) || self.links.is_cut(owner, node);
             let Some(cell) = self.cell(owner, partition).filter(|_| !is_cut) else {
                 continue;
             };
-            match self.execute_at(cell, request.clone()) {
-                Err(
-                    error @ (RequestError::NodeFailed(_)
-                    | RequestError::Recovering { .. }
-                    | RequestError::NoMajority {
-                        may_take_effect: false,
-                        ..
-                    }),
-                ) => refused = error,
+            let left_ms = timeout_ms.saturating_sub(self.now().elapsed_ms - asked_ms);
+            match self.execute_at(cell, request.clone().within(left_ms)) {
+                // It is not the node asked that has failed.
+                Err(RequestError::NodeFailed(_)) => {}
+                Err(error) if error.is_of_one_owner() => refused = error,
                 answer => return answer,
             }
         }

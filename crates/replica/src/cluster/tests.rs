@@ -253,3 +253,35 @@ fn a_message_that_takes_longer_is_overtaken() {
     assert!(!drawn.is_sorted(), "{drawn:?}");
     assert!(drawn.iter().all(|d| *d <= Duration::from_millis(50)));
 }
+
+/// A cluster with one partition, its three owners, and the node that owns nothing.
+fn with_a_bystander() -> (Cluster, Vec<NodeId>, NodeHandle) {
+    let builder = Cluster::builder(4).configure(|config| *config = config.clone().with_owners(3));
+    let cluster = builder.build().expect("a valid configuration");
+    let owners = cluster.placement().owners(PartitionId(0));
+    let bystander = cluster.nodes().find(|node| !owners.contains(&node.id()));
+    (cluster, owners, bystander.expect("one of four"))
+}
+
+#[test]
+fn a_session_is_forwarded_to_the_owner_that_has_what_it_has_seen() {
+    let (cluster, owners, bystander) = with_a_bystander();
+    cluster.partition(&owners[..1], &owners[1..]);
+    let written = cluster
+        .node(owners[1])
+        .execute(Request::new(put("k", "v"), Level::One));
+    let seen = written.expect("it is up").seen().clone();
+    let read = bystander.execute(Request::new(Command::get("k".into()), Level::One).after(seen));
+    assert!(read.is_ok(), "{read:?}");
+}
+
+#[test]
+fn a_node_that_forwards_does_not_say_that_it_has_failed_because_owners_have() {
+    let (cluster, owners, bystander) = with_a_bystander();
+    owners[1..].iter().for_each(|owner| cluster.fail(*owner));
+    let refused = bystander.execute(Request::new(put("k", "v"), Level::Quorum));
+    assert!(
+        matches!(refused, Err(RequestError::NoMajority { .. })),
+        "{refused:?}"
+    );
+}

@@ -212,17 +212,7 @@ impl<P: Policy> Forwards<P> {
         now: Now,
     ) -> Option<Next<P>> {
         let pending = self.pending.get_mut(&number)?;
-        let is_refusal = matches!(
-            result,
-            Err(RequestError::NodeFailed(_)
-                | RequestError::Recovering { .. }
-                | RequestError::NoRoom { .. }
-                | RequestError::ClockAhead { .. }
-                | RequestError::NoMajority {
-                    may_take_effect: false,
-                    ..
-                })
-        );
+        let is_refusal = result.as_ref().is_err_and(RequestError::is_of_one_owner);
         if is_refusal && pending.owners.get(pending.asked) != Some(&from) {
             // A late refusal of one that is no longer asked.
             return None;

@@ -257,6 +257,22 @@ pub enum RequestError {
 }
 
 impl RequestError {
+    /// Whether nothing was changed, and another owner may do better.
+    pub(crate) const fn is_of_one_owner(&self) -> bool {
+        matches!(
+            self,
+            Self::NodeFailed(_)
+                | Self::Recovering { .. }
+                | Self::NoRoom { .. }
+                | Self::ClockAhead { .. }
+                | Self::SessionUnmet { .. }
+                | Self::NoMajority {
+                    may_take_effect: false,
+                    ..
+                }
+        )
+    }
+
     /// Whether a write that failed like this may still take effect.
     pub const fn may_take_effect(&self) -> bool {
         match self {
