@@ -193,7 +193,9 @@ impl<P: Policy> Cluster<P> {
     }
 
     /// Brings a failed node back, empty. It catches up in the background, and serves once it knows all
-    /// that enough others know; [`wait_until_up`](Self::wait_until_up) waits for that.
+    /// that enough others know; [`wait_until_up`](Self::wait_until_up) waits for that. A node that gossips serves at once, and
+    /// what it writes before it has [caught up](Self::wait_until_settled) may lose to older writes. Where `W` is 1, what this node alone
+    /// held is lost and nobody is asked; where `K` is 1, its horizon too.
     ///
     /// # Errors
     /// If the node has not failed, or too few others are left to recover it from. In the second case
@@ -262,7 +264,7 @@ impl<P: Policy> Cluster<P> {
         self.inner.engine.heal();
     }
 
-    /// What an operator sees of a node, in the first partition that it owns; `None` if it has failed.
+    /// What an operator sees of a node, in the first partition that it owns; `None` if it has failed, or owns none.
     ///
     /// # Panics
     /// If the cluster has no such node.
@@ -270,12 +272,13 @@ impl<P: Policy> Cluster<P> {
         self.statuses(node)?.into_iter().next()
     }
 
-    /// The same for each partition that the node owns, ascending.
+    /// The same for each partition that the node owns, ascending; `None` if it has failed.
     ///
     /// # Panics
     /// If the cluster has no such node.
     pub fn statuses(&self, node: NodeId) -> Option<Vec<Status>> {
         let engine = &self.inner.engine;
+        engine.check_up(node).ok()?;
         let cells = engine.cells_of(node).iter();
         cells
             .map(|cell| engine.look(cell, Partition::status))
@@ -358,7 +361,7 @@ impl<P: Policy> NodeHandle<P> {
         let engine = &self.inner.engine;
         let partition = engine.placement().partition_of(key);
         let Some(cell) = engine.cell(self.node, partition) else {
-            return Ok(None);
+            return engine.check_up(self.node).map(|()| None);
         };
         let seen = engine.look(cell, see);
         seen.unwrap_or(Err(RequestError::NodeFailed(self.node)))
@@ -410,6 +413,7 @@ impl<P: Policy> NodeHandle<P> {
     /// If the node does not serve.
     pub fn snapshot(&self) -> Result<Vec<CausalMap<Bytes, P::Cell>>, RequestError> {
         let engine = &self.inner.engine;
+        engine.check_up(self.node)?;
         let cells = engine.cells_of(self.node).iter();
         cells
             .map(|cell| {

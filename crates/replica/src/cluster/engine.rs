@@ -171,6 +171,13 @@ impl<P: Policy> Engine<P> {
         )
     }
 
+    /// The same, with the error of a node that is not.
+    pub(super) fn check_up(&self, node: NodeId) -> Result<(), RequestError> {
+        self.is_up(node)
+            .then_some(())
+            .ok_or(RequestError::NodeFailed(node))
+    }
+
     /// Runs a request at the node asked, or, if it does not own the key, at an owner, and waits for the
     /// answer.
     pub(super) fn execute(&self, node: NodeId, request: Request<P::Write>) -> Answer<P::Cell> {
@@ -189,9 +196,7 @@ impl<P: Policy> Engine<P> {
         partition: PartitionId,
         request: &Request<P::Write>,
     ) -> Answer<P::Cell> {
-        if !self.is_up(node) {
-            return Err(RequestError::NodeFailed(node));
-        }
+        self.check_up(node)?;
         let may_take_effect = false;
         let mut refused = RequestError::Unreachable {
             partition,

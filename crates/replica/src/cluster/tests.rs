@@ -285,3 +285,28 @@ fn a_node_that_forwards_does_not_say_that_it_has_failed_because_owners_have() {
         "{refused:?}"
     );
 }
+
+#[test]
+fn a_node_that_owns_nothing_shows_that_it_has_failed() {
+    let (cluster, _, bystander) = with_a_bystander();
+    let serves = || {
+        [
+            cluster.statuses(bystander.id()).is_some(),
+            bystander.cell_local(b"k").is_ok(),
+            bystander.snapshot().is_ok(),
+        ]
+    };
+    assert_eq!(serves(), [true; 3]);
+    cluster.fail(bystander.id());
+    assert_eq!(serves(), [false; 3]);
+}
+
+#[test]
+fn a_node_that_gossips_is_recovered_however_few_it_has_heard_of() {
+    let (fanout, peers) = (1, vec![NodeId(1), NodeId(2)]);
+    let builder = Cluster::builder(9)
+        .configure(|config| config.gossip = Some(crate::Gossip { fanout, peers }));
+    let cluster = builder.build().expect("a valid configuration");
+    cluster.fail(NodeId(9));
+    assert_eq!(cluster.recover(NodeId(9)), Ok(()));
+}

@@ -75,7 +75,7 @@ impl<P: Policy> Engine<P> {
             .filter(|other| self.look(other, Partition::state) == Some(State::Up))
             .count();
         let needed = cell.config.sources_needed();
-        if reconciled < needed && !accepts_loss {
+        if reconciled < needed && !accepts_loss && cell.config.gossip.is_none() {
             return Err(RecoverError::TooFewSources {
                 node: cell.node,
                 reconciled,
