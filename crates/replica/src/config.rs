@@ -80,7 +80,7 @@ pub struct Config {
     /// shown that it knows all they know of what it had acknowledged: [`confirmations_needed`
     /// ](Self::confirmations_needed) of them, or all that have not lost their data. Until then it does not serve. If
     /// they cannot be reached in that time it serves with what it has, and a disk that was rolled back is
-    /// noticed at the first contact only. `u64::MAX` for no end, 0 for not waiting.
+    /// noticed at the first contact only. `u64::MAX` for no end, 0 for not waiting. A node that gossips never waits.
     pub restart_patience_ms: u64,
     /// How many writes with a name an owner remembers, the latest ones of the partition, so that a retry
     /// finds them ([`Request::retry_of`](crate::Request::retry_of)); about 100 bytes each, in memory and on

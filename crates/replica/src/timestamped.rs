@@ -60,6 +60,9 @@ impl TimestampedStore {
     /// A store of `nodes` nodes with each key on `owners` of them; a majority, `(nodes + 1) / 2`, if that
     /// is not said.
     ///
+    /// It takes three owners to outlive one, and three or four nodes have two unless told. With two a write is acknowledged by one
+    /// and may be lost with it, and a read needs both.
+    ///
     /// # Errors
     /// If there are too few nodes, or more owners than nodes.
     pub fn new(nodes: u32, owners: Option<u32>) -> Result<Self, ClusterError> {

@@ -144,7 +144,8 @@ impl<S: DotStore> CausalReplica<S> {
     }
 
     /// A replica that goes on from a stored state. The state must hold every event that `id` has
-    /// ever minted; if it may not, take a new identity.
+    /// ever minted; if it may not, take a new identity. So does a replica that sends through a
+    /// [`DeltaBuffer`](crate::DeltaBuffer): its new buffer numbers from 1, and under the old identity peers drop the packets as repeated.
     ///
     /// If the replica has ever [reported](Self::report) or [purged](Self::purge), use
     /// [`restore_with_frontier`](Self::restore_with_frontier).

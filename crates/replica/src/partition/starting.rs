@@ -40,7 +40,7 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Starts a node that has lost its data. It takes a new identity, catches up from the others, and
-    /// serves once it is reconciled.
+    /// serves once it is reconciled; at once if it gossips.
     ///
     /// # Errors
     /// If the configuration cannot work.
@@ -83,6 +83,9 @@ impl<P: Policy> Partition<P> {
     /// It serves once other owners have shown that it knows what it had acknowledged, or after
     /// [`Config::restart_patience_ms`]: its disk may have been rolled back, and what it wrote then would be taken for
     /// events that others know already. Where that shows it goes on under a new identity.
+    ///
+    /// A node that gossips has no owners to ask, and serves at once. Storage that may not be its latest MUST go to
+    /// [`recover_with`](Self::recover_with), or it differs from the others for good.
     ///
     /// # Errors
     /// If the storage cannot be read, or holds what no node can have stored.
