@@ -4,6 +4,7 @@
 //! same ports as any other client.
 
 mod cert;
+mod compact;
 mod config;
 mod dump;
 mod explain;
@@ -70,6 +71,8 @@ enum Command {
     Snapshot(snapshot::SnapshotOptions),
     /// Make the data directory of a node of a snapshot.
     Restore(snapshot::RestoreOptions),
+    /// Give back the room that the store of a stopped node does not use.
+    Compact(compact::CompactOptions),
     /// Refuse old writes at all nodes, so that what was deleted can be forgotten. Only where the caller's timestamps decide.
     Horizon(horizon::HorizonOptions),
     /// Take a node down or bring it back.
@@ -201,6 +204,7 @@ pub fn main() -> ExitCode {
                 .await
                 .map(|()| ExitCode::SUCCESS),
             Command::Restore(options) => snapshot::restore(&options).map(|()| ExitCode::SUCCESS),
+            Command::Compact(options) => compact::compact(&options).map(|()| ExitCode::SUCCESS),
             Command::Horizon(options) => horizon::horizon(&options).await,
             Command::Node(options) => node::node(&options).await.map(|()| ExitCode::SUCCESS),
             Command::Password => password::password().map(|()| ExitCode::SUCCESS),

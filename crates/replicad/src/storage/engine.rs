@@ -420,6 +420,16 @@ impl Engine {
         }
     }
 
+    pub(super) fn compact(&mut self) -> Result<(), StoreError> {
+        let (path, database) = (&self.path, &mut self.database);
+        guarded_open(path, || {
+            database
+                .compact()
+                .map(drop)
+                .map_err(|e| StoreError::engine(path, e.into()))
+        })
+    }
+
     pub(super) fn damage(&self) -> Option<&str> {
         self.damage.get().map(String::as_str)
     }

@@ -17,7 +17,7 @@ use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use super::create::{create_directory, holds_only, rename, with_suffix};
-use super::{ClusterId, OpenedStore, StoreError, StoreFile, StoreOptions, StoreOwner};
+use super::{ClusterId, OpenedStore, Store, StoreError, StoreFile, StoreOptions, StoreOwner};
 use crate::node::Offer;
 use crate::terms::{StoreTerms, TermsDifference};
 
@@ -306,6 +306,22 @@ impl NodeDir {
         configure: impl FnOnce(StoreOptions) -> StoreOptions,
     ) -> Result<OpenedStore, NodeDirError> {
         Ok(self.store_file(configure)?.open()?)
+    }
+
+    /// [Compacts](Store::compact) the store, and tells its bytes before and after.
+    ///
+    /// # Errors
+    /// If there is no store, or it cannot be used.
+    pub fn compact_store(&self) -> Result<(u64, u64), NodeDirError> {
+        let (path, owner) = (self.path.join(STORE), self.known()?.owner);
+        let bytes = || {
+            fs::metadata(&path)
+                .map(|found| found.len())
+                .map_err(|e| io_error(&path, e))
+        };
+        let before = bytes()?;
+        Store::compact(&path, StoreOptions::new(owner))?;
+        Ok((before, bytes()?))
     }
 
     /// The directory itself.

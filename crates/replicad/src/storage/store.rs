@@ -77,6 +77,17 @@ impl Store {
         Ok(Self { engine })
     }
 
+    /// Gives back to the file system the room that the store at `path` does not use. It holds and vouches for the same
+    /// afterwards, also if this is cut short. Linear in the file.
+    ///
+    /// # Errors
+    /// Those of [`open`](Self::open).
+    pub fn compact(path: &Path, options: StoreOptions) -> Result<(), StoreError> {
+        let mut store = Self::open(path, options)?;
+        let engine = Arc::get_mut(&mut store.engine).expect("it was shared with nobody yet");
+        engine.compact()
+    }
+
     /// What the node may make of what the store held when it was opened.
     #[must_use = "a node that keeps an identity which its store does not vouch for loses acknowledged writes"]
     pub fn standing(&self) -> Standing {

@@ -1,4 +1,4 @@
-//! A cluster that is gone comes back from its snapshots.
+//! What operators do with the stores of nodes that do not run.
 
 use crate::common::{complaint, run};
 use crate::dumps::on;
@@ -76,4 +76,16 @@ fn nodes_that_own_a_part_of_the_keys_are_restored_from_their_own_snapshots_only(
     }
     done(on(&cluster, 0, &["verify", "--timeout-seconds", "60"]));
     assert!(done(on(&cluster, 3, &["dump"])) == held);
+}
+
+#[test]
+fn only_the_store_of_a_stopped_node_is_compacted() {
+    let mut cluster = Cluster::begun();
+    let config = cluster.config(0);
+    let compact = || run(&["compact", "--config", utf8(&config)]);
+    refused(&compact(), "in use by another process");
+    cluster.stop(0);
+    done(compact());
+    cluster.start(0);
+    cluster.until_up();
 }

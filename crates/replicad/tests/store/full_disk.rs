@@ -1,6 +1,7 @@
 //! A disk without room.
 
-use replicad::storage::{Room, Store, StoreOptions, SyncPolicy};
+use replica::{PartitionId, Table, WriteBatch};
+use replicad::storage::{Room, Space, Store, StoreOptions, SyncPolicy};
 
 use super::{Contents, NEVER, commit, contents, medium::Medium, open, options, started};
 
@@ -87,4 +88,37 @@ fn a_store_starts_and_is_read_on_a_disk_that_is_nearly_full() {
     commit(&mut store, 5_000, &mut expected).expect("a small commit has room");
     assert_eq!(contents(&store).expect("it is read"), expected);
     assert_eq!(medium.bytes().len(), before);
+}
+
+#[test]
+fn a_compacted_store_has_given_back_what_was_deleted_and_vouches_for_no_more_than_before() {
+    for closes in [true, false] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (path, options) = (directory.path().join("store"), options(SyncPolicy::None));
+        let mut store = Store::open(&path, options).expect("it opens");
+        store.start(&[]).expect("it starts");
+        for (keys, value) in [(0..80, Some(vec![7; 100_000])), (0..78, None)] {
+            let changes = keys
+                .map(|key| (Table::Cells, vec![key], value.clone()))
+                .collect();
+            store
+                .commit([(Space::Strings, PartitionId(0), WriteBatch { changes })])
+                .expect("there is room");
+        }
+        if closes {
+            store.close().expect("it closes");
+        } else {
+            drop(store);
+        }
+        let found = || {
+            let store = Store::open(&path, options).expect("it opens");
+            (store.standing(), contents(&store).expect("it is read"))
+        };
+        let bytes = || std::fs::metadata(&path).expect("it is there").len();
+        let (held, before) = (found(), bytes());
+        Store::compact(&path, options).expect("it is compacted");
+        // Else the deletions are still in the journal.
+        assert!(!closes || bytes() < before / 4, "{} of {before}", bytes());
+        assert!(found() == held);
+    }
 }

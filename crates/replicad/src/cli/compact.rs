@@ -1,0 +1,31 @@
+//! `replicad compact`: gives back the room that the store of a stopped node does not use.
+
+use clap::Args;
+
+use super::{CliError, print_json, say};
+use crate::config::ConfigArgs;
+use crate::storage::NodeDir;
+
+#[derive(Debug, Args)]
+pub(super) struct CompactOptions {
+    #[command(flatten)]
+    settings: ConfigArgs,
+    /// Print JSON instead of a sentence.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn compact(options: &CompactOptions) -> Result<(), CliError> {
+    let settings = options.settings.load().map_err(CliError::other)?;
+    settings.check().map_err(CliError::other)?;
+    let dir = NodeDir::open(&settings.node.data_dir, settings.strings().node);
+    let (before, after) = dir
+        .and_then(|dir| dir.compact_store())
+        .map_err(CliError::other)?;
+    match options.json {
+        true => print_json(&serde_json::json!({ "bytes_before": before, "bytes": after })),
+        false => say(format_args!(
+            "the store has {after} bytes, and had {before}"
+        )),
+    }
+}
