@@ -17,12 +17,7 @@ use super::starting::{Origin, SpaceConfigs, Unprepared, prepare};
 use super::wire::{RequestName, SpaceMessage};
 use crate::backend::{AdminError, Backend, NodeState};
 use crate::limits::Limits;
-use crate::storage::{
-    ClusterId, Standing, StoreError, StoreFile, StoreOptions, StoreOwner, StoreReader,
-};
-
-/// The cluster of a store here: it is told from others by its directory, and never meets them.
-const LOCAL: ClusterId = ClusterId(0);
+use crate::storage::{Standing, StoreError, StoreFile, StoreOptions, StoreOwner, StoreReader};
 
 /// How far ahead of a node's physical clock a timestamp may lie, in milliseconds: more than clocks
 /// drift that are looked after, less than a day that was set wrongly.
@@ -247,7 +242,7 @@ impl Shared {
     ) -> Result<(Actor<Lww>, Mailbox<Lww>), StartError> {
         let path = self.dir.store(node)?;
         let options = StoreOptions::new(StoreOwner {
-            cluster: LOCAL,
+            cluster: self.dir.cluster(),
             node,
         });
         let file = StoreFile::new(&path, options);
@@ -385,6 +380,8 @@ impl Shared {
                 mailbox.insist(Input::AcceptLoss);
                 Ok(())
             }
+            // It has recovered from those at which the loss was accepted before.
+            Some(mailbox) if accept_loss && mailbox.state() == NodeState::Up => Ok(()),
             _ => Err(AdminError::NotFailed(node)),
         }
     }

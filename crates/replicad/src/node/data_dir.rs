@@ -14,6 +14,9 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use super::forming::new_cluster;
+use crate::storage::ClusterId;
+
 /// Version of the layout; another one is refused.
 const FORMAT: u32 = 1;
 
@@ -74,19 +77,23 @@ const MANIFEST: &str = "cluster.json";
 #[derive(Debug, Clone)]
 pub(super) struct DataDir {
     path: PathBuf,
+    cluster: ClusterId,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Manifest {
     format: u32,
     nodes: u32,
+    /// Early directories name none, and their stores are all of cluster 0.
+    cluster: Option<ClusterId>,
 }
 
 impl DataDir {
     /// Opens the directory; true beside it if it has never held a cluster.
     pub(super) fn open(path: &Path, nodes: u32) -> Result<(Self, bool), DataDirError> {
-        let dir = Self {
+        let mut dir = Self {
             path: path.to_owned(),
+            cluster: new_cluster(),
         };
         fs::create_dir_all(path).map_err(|e| io_error(path, e))?;
         let manifest = dir.manifest();
@@ -115,7 +122,13 @@ impl DataDir {
                 asked: nodes,
             });
         }
+        dir.cluster = held.cluster.unwrap_or(ClusterId(0));
         Ok((dir, false))
+    }
+
+    /// What tells its stores from those of another directory, which snapshots may bring here.
+    pub(super) const fn cluster(&self) -> ClusterId {
+        self.cluster
     }
 
     /// Says durably that a first start is under way. Until it is [established](Self::establish) a start
@@ -140,7 +153,8 @@ impl DataDir {
     pub(super) fn establish(&self, nodes: u32) -> Result<(), DataDirError> {
         let text = serde_json::json!(Manifest {
             format: FORMAT,
-            nodes
+            nodes,
+            cluster: Some(self.cluster),
         })
         .to_string();
         let (manifest, mark) = (self.manifest(), self.starting());

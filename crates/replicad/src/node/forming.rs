@@ -112,7 +112,7 @@ fn show<S: StringPolicy>(network: &Network<S>, formation: &Formation) {
     }
 }
 
-fn new_cluster() -> ClusterId {
+pub(super) fn new_cluster() -> ClusterId {
     let word = || u128::from(RandomState::new().build_hasher().finish());
     ClusterId(word() << 64 | word())
 }

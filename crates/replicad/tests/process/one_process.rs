@@ -154,6 +154,27 @@ fn a_restored_node_of_one_process_takes_a_new_identity_and_catches_up() {
     });
 }
 
+#[test]
+fn a_cluster_in_one_process_refuses_the_snapshot_of_another() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let [ours, theirs, copy] = ["ours", "theirs", "copy"].map(|name| directory.path().join(name));
+    let process = Process::start(&theirs);
+    json(&ask(&process, 1, &["snapshot", utf8(&copy), "--json"]));
+    Process::start(&ours).stop();
+    let node = ours.join("node-1");
+    fs::remove_dir_all(&node).expect("it was there");
+    json(&run(&[
+        "restore",
+        utf8(&copy),
+        "--data-dir",
+        utf8(&node),
+        "--json",
+    ]));
+    let started = replicad::node::LocalCluster::start(&ours, 3, 1, Default::default());
+    let refused = started.map(drop).expect_err("it is another's").to_string();
+    assert!(refused.contains("cluster"), "{refused}");
+}
+
 /// A read asks other nodes, and a write behind it in the pipeline does not.
 #[test]
 fn a_read_does_not_show_what_is_written_behind_it_in_the_pipeline() {
