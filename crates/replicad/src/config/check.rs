@@ -221,8 +221,8 @@ impl Settings {
         let interval = self.storage.interval_ms;
         match self.storage.sync {
             SyncMode::Always => {}
-            SyncMode::Interval => said.push(format!("storage.sync: acknowledged writes of the last {interval} ms may be lost if the machines of a write quorum fail at once")),
-            SyncMode::None => said.push("storage.sync: acknowledged writes that the system has not yet written may be lost if the machines of a write quorum fail at once".into()),
+            SyncMode::Interval => said.push(format!("storage.sync: acknowledged writes of the last {interval} ms may be lost if the machines of a write quorum fail at once; if so many processes are killed, they wait for `replicad node recover --accept-loss`")),
+            SyncMode::None => said.push("storage.sync: acknowledged writes that the system has not yet written may be lost if the machines of a write quorum fail at once; if so many processes are killed, they wait for `replicad node recover --accept-loss`".into()),
         }
         for (key, address, is_encrypted, certificates) in self.ports() {
             if is_loopback(address) {

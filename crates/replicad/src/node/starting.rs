@@ -78,6 +78,14 @@ pub(super) fn prepare<S: StringPolicy>(
         let reader = store.reader();
         let origin = origin(store.standing());
         tracing::info!(node = configs.strings.node.0, ?origin, "the node begins");
+        if let Standing::HeadStart(why) = store.standing() {
+            tracing::warn!(
+                node = configs.strings.node.0,
+                ?why,
+                "the store may lack what this node has acknowledged: it serves once it has caught up with enough \
+                 others. If they wait too, `replicad node recover N --accept-loss` is the way out"
+            );
+        }
         let (mut spaces, turn) = match first_turn(configs, origin, &mut store, now, &change) {
             Ok(first) => first,
             Err(error) => {
