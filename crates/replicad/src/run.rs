@@ -136,8 +136,17 @@ fn announce(cluster: &LocalCluster, data_dir: &str, first: u16, last: u16) {
     tell(format_args!(
         "connect with any Redis client:   redis-cli -p {first}"
     ));
-    tell("look at the nodes:               replicad status");
-    tell("take one down and bring it back: replicad node fail 3; replicad node recover 3");
+    // Without it they would ask whatever cluster has the usual port.
+    let port = match first {
+        crate::cli::DEFAULT_PORT => String::new(),
+        _ => format!(" --port {first}"),
+    };
+    tell(format_args!(
+        "look at the nodes:               replicad status{port}"
+    ));
+    tell(format_args!(
+        "take one down and bring it back: replicad node fail 3{port}; replicad node recover 3{port}"
+    ));
     tell("stop with Ctrl-C");
 }
 

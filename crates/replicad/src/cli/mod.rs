@@ -34,7 +34,7 @@ use crate::output;
 pub use run::RunOptions;
 
 /// The first port of a cluster, and the one that subcommands ask.
-const DEFAULT_PORT: u16 = 7001;
+pub(crate) const DEFAULT_PORT: u16 = 7001;
 
 /// A replicated store that speaks the Redis protocol. Without a subcommand: runs a cluster of nodes
 /// on this machine.
