@@ -202,18 +202,19 @@ impl<P: Policy> Engine<P> {
             partition,
             may_take_effect,
         };
-        let (asked_ms, limit_ms) = (
-            self.now().elapsed_ms,
-            self.cells[0].config.request_timeout_ms,
-        );
-        let timeout_ms = request.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
-        for owner in self.placement.owners(partition) {
-            let is_cut = self.links.is_cut(node, owner) || self.links.is_cut(owner, node);
-            let Some(cell) = self.cell(owner, partition).filter(|_| !is_cut) else {
-                continue;
-            };
-            let left_ms = timeout_ms.saturating_sub(self.now().elapsed_ms - asked_ms);
-            match self.execute_at(cell, request.clone().within(left_ms)) {
+        let owners = self.placement.owners(partition);
+        let is_cut = |owner| self.links.is_cut(node, owner) || self.links.is_cut(owner, node);
+        let reached = owners.iter().filter(|owner| !is_cut(**owner));
+        let cells = reached.filter_map(|owner| self.cell(*owner, partition));
+        // Before one of them waits for what a session has seen: another may have it.
+        if let (Level::One, Command::Get { key }) = (request.level, &request.command) {
+            let read = |cell| self.look(cell, |p| p.read_one(key, &request.floor))?.ok()?;
+            if let Some(outcome) = cells.clone().find_map(read) {
+                return Ok(outcome);
+            }
+        }
+        for cell in cells {
+            match self.execute_at(cell, request.clone()) {
                 // It is not the node asked that has failed.
                 Err(RequestError::NodeFailed(_)) => {}
                 Err(error) if error.is_of_one_owner() => refused = error,

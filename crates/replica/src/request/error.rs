@@ -265,7 +265,6 @@ impl RequestError {
                 | Self::Recovering { .. }
                 | Self::NoRoom { .. }
                 | Self::ClockAhead { .. }
-                | Self::SessionUnmet { .. }
                 | Self::NoMajority {
                     may_take_effect: false,
                     ..
