@@ -76,7 +76,8 @@ pub enum Command<W = LwwWrite> {
         /// It MUST be what a *read* of *this* key has [seen](crate::Outcome::seen). That of a write, or of another key, names
         /// values that the author was never shown, and they would be replaced.
         ///
-        /// At `Quorum` and `All` the coordinator fetches first what it lacks of it, and fails as with a session if it cannot. At
+        /// At `Quorum` and `All` the coordinator fetches first what it lacks of it, and fails as with a session if it cannot
+        /// (`SessionUnmet`, `SessionLost`), also for events of other keys in it: then read again. At
         /// `One` what it lacks stays, unless the request comes [`after`](Request::after) the read too.
         context: Option<CausalContext>,
     },

@@ -578,9 +578,10 @@ fn the_context_of_a_write_hides_nothing_that_its_coordinator_has_not_seen() {
     if let Command::Write { context, .. } = &mut command {
         *context = Some(made_up(&bench, B, 2));
     }
+    let waits = bench.ask(A, Request::new(command.clone(), Level::Quorum));
     let write = bench.ask(A, Request::new(command, Level::One));
     bench.run(|_| true);
-    assert!(bench.is_written(write));
+    assert!(bench.is_written(write) && !bench.is_written(waits));
     let later = bench.ask(B, Request::new(sibling("later"), Level::Quorum));
     bench.run(|_| true);
     assert!(bench.is_written(later));
