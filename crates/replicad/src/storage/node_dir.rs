@@ -6,6 +6,7 @@
 //!   offer.json        the new cluster that the node has agreed to, before it is part of one
 //!   lock              held by the process that uses it
 //!   store             the store
+//!   store.partial     the store of a snapshot, while it is restored
 //!   store.reserve     room that is put by for when the disk is full
 //!   store.damaged-1   a damaged store that was put aside; what was sound in it is in the store
 //! ```
@@ -31,7 +32,7 @@ const MANIFEST: &str = "node.json";
 const OFFER: &str = "offer.json";
 
 /// The name of the file that is locked.
-const LOCK: &str = "lock";
+pub(super) const LOCK: &str = "lock";
 
 /// The name of the store.
 pub(super) const STORE: &str = "store";
@@ -425,7 +426,7 @@ fn holds_nothing(path: &Path) -> Result<bool, NodeDirError> {
     holds_only(path, &passing).map_err(|e| io_error(path, e))
 }
 
-fn lock(directory: &Path) -> Result<File, NodeDirError> {
+pub(super) fn lock(directory: &Path) -> Result<File, NodeDirError> {
     let path = directory.join(LOCK);
     let file = File::options()
         .write(true)

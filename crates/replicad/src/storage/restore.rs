@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 
 use super::create::{create_directory, holds_only, rename};
 use super::engine::guarded_open;
-use super::node_dir::{self, NodeDirError, STORE};
+use super::node_dir::{self, LOCK, NodeDirError, STORE};
 use super::record::note_life;
-use super::snapshot::{SnapshotManifest, copy_bytes, read_snapshot_manifest, remove_leftover};
+use super::snapshot::{SnapshotManifest, copy_bytes, read_snapshot_manifest};
 use super::state::Life;
 use super::{Standing, Store, StoreError, StoreOptions, StoreOwner};
 
 /// Where in a data directory its store is until it is complete.
-const PARTIAL: &str = "restore.partial";
+const PARTIAL: &str = "store.partial";
 
 /// Why a snapshot cannot be restored. The snapshot is as it was, and the target fit for another attempt.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +46,7 @@ pub enum RestoreError {
 }
 
 /// Restores a snapshot into a new data directory, for the node that it was made of, or for `owner`: another
-/// node, or a node of a new cluster. The manifest comes last, and no node starts with a store that has none.
+/// node, or a node of a new cluster. The store gets its name once it is complete, and the manifest comes last.
 ///
 /// The node does not go on as the incarnation that it was: it has shown others what the snapshot does not
 /// hold. The snapshot is a head start, and the rest comes from the other nodes:
@@ -72,41 +72,43 @@ pub fn restore_snapshot(
     let manifest = read_snapshot_manifest(snapshot)?;
     let owner = owner.unwrap_or(manifest.owner);
     check_fits(&manifest, owner.node)?;
-    let (is_new, partial) = (!data_dir.exists(), data_dir.join(PARTIAL));
-    let io = |e| StoreError::io(data_dir, e);
+    let is_new = !data_dir.exists();
+    create_directory(data_dir).map_err(|e| StoreError::io(data_dir, e))?;
+    let _lock = node_dir::lock(data_dir)?;
+    // Whoever held the lock until now may have filled it.
+    check_empty(data_dir)?;
     // Within the directory: it may be a disk of its own, in whose place nothing can be put.
-    create_directory(&partial).map_err(io)?;
-    let restore = || -> Result<(), RestoreError> {
-        copy_store(&partial, snapshot, &manifest, owner)?;
-        rename(&partial.join(STORE), &data_dir.join(STORE)).map_err(io)?;
+    let (partial, store) = (data_dir.join(PARTIAL), data_dir.join(STORE));
+    let restored = copy_store(&partial, snapshot, &manifest, owner).and_then(|()| {
+        rename(&partial, &store).map_err(|e| StoreError::io(&store, e))?;
         Ok(node_dir::write_restored(data_dir, owner, manifest.terms)?)
-    };
-    let restored = restore();
-    // A store without a manifest is known for a leftover by the directory beside it. What cannot be removed does no harm.
-    if restored.is_ok() || !data_dir.join(STORE).exists() {
-        let _left = remove_leftover(&partial);
-    }
-    if restored.is_err() && is_new {
-        let _left = fs::remove_dir(data_dir);
+    });
+    if restored.is_err() {
+        // What cannot be removed does no harm.
+        let _left = [partial, store].map(fs::remove_file);
+        if is_new {
+            let _left =
+                fs::remove_file(data_dir.join(LOCK)).and_then(|()| fs::remove_dir(data_dir));
+        }
     }
     restored.map(|()| manifest)
 }
 
-/// Copies the store of a snapshot into a directory, checks it, and gives it to its owner.
+/// Copies the store of a snapshot, checks it, and gives it to its owner.
 fn copy_store(
-    partial: &Path,
+    to: &Path,
     snapshot: &Path,
     manifest: &SnapshotManifest,
     owner: StoreOwner,
 ) -> Result<(), RestoreError> {
-    let (from, to) = (snapshot.join(super::snapshot::STORE), partial.join(STORE));
+    let from = snapshot.join(super::snapshot::STORE);
     let mut source = File::open(&from).map_err(|e| StoreError::io(&from, e))?;
-    let copied = File::create(&to).and_then(|mut target| {
+    let copied = File::create(to).and_then(|mut target| {
         let copied = copy_bytes(&mut source, &mut target)?;
         target.sync_all()?;
         Ok(copied)
     });
-    let (bytes, checksum) = copied.map_err(|e| StoreError::io(&to, e))?;
+    let (bytes, checksum) = copied.map_err(|e| StoreError::io(to, e))?;
     if (bytes, &checksum) != (manifest.bytes, &manifest.checksum) {
         let cause = format!(
             "{bytes} bytes with checksum {checksum} instead of {} with {}",
@@ -114,13 +116,13 @@ fn copy_store(
         );
         return Err(StoreError::damaged(&from, cause).into());
     }
-    let store = Store::open(&to, StoreOptions::new(manifest.owner))?;
+    let store = Store::open(to, StoreOptions::new(manifest.owner))?;
     if !matches!(store.standing(), Standing::HeadStart(_)) {
         return Err(StoreError::damaged(&from, "it is a store and not the copy of one").into());
     }
     drop(store);
     if owner != manifest.owner {
-        give_to(&to, owner)?;
+        give_to(to, owner)?;
     }
     Ok(())
 }
@@ -146,11 +148,7 @@ fn check_fits(manifest: &SnapshotManifest, meant_for: NodeId) -> Result<(), Rest
 
 /// Checks that nothing is there but what a new file system has, or a restore has left that was cut short.
 fn check_empty(path: &Path) -> Result<(), RestoreError> {
-    let passing: &[&str] = match path.join(PARTIAL).exists() {
-        true => &["lost+found", PARTIAL, STORE, "node.json.new"],
-        false => &["lost+found"],
-    };
-    match holds_only(path, passing) {
+    match holds_only(path, &["lost+found", LOCK, PARTIAL, "node.json.new"]) {
         Ok(true) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) if error.kind() != io::ErrorKind::NotADirectory => {

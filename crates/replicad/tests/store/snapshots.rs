@@ -178,22 +178,21 @@ fn a_snapshot_is_restored_onto_a_new_disk() {
 
 #[test]
 fn what_an_interrupted_restore_has_left_starts_no_node_and_makes_room_for_the_next() {
-    for left in ["restore.partial/store", "store"] {
-        let place = Place::new();
-        let (store, expected) = place.store(SyncPolicy::Always);
-        let [snapshot, data] = ["snapshot", "data"].map(|name| place.path(name));
-        store.snapshot(&snapshot).expect("it is made");
-        fs::create_dir_all(data.join("restore.partial")).expect("made");
-        fs::write(data.join(left), "half").expect("written");
-        assert!(NodeDir::open(&data, OWNER.node).is_err());
-        restore_snapshot(&snapshot, &data, None).expect("it is restored");
-        assert_eq!(contents(&restored(&data, OWNER.node).1), Ok(expected));
-        for name in ["node.json", "lock"] {
-            fs::remove_file(data.join(name)).expect("removed");
-        }
-        let refused = restore_snapshot(&snapshot, &data, None);
-        assert!(refused.is_err(), "a store alone is no leftover");
-    }
+    let place = Place::new();
+    let (store, expected) = place.store(SyncPolicy::Always);
+    let [snapshot, data] = ["snapshot", "data"].map(|name| place.path(name));
+    store.snapshot(&snapshot).expect("it is made");
+    let restore = || restore_snapshot(&snapshot, &data, None);
+    let running = NodeDir::open(&data, OWNER.node).expect("a new directory");
+    assert!(matches!(restore(), Err(RestoreError::NodeDir(_))), "in use");
+    drop(running);
+    fs::write(data.join("store.partial"), "half").expect("written");
+    assert!(NodeDir::open(&data, OWNER.node).is_err());
+    restore().expect("it is restored");
+    assert_eq!(contents(&restored(&data, OWNER.node).1), Ok(expected));
+    fs::remove_file(data.join("node.json")).expect("removed");
+    fs::write(data.join("store.partial"), "half").expect("written");
+    assert!(restore().is_err(), "a store is never taken for a leftover");
 }
 
 #[test]
