@@ -18,7 +18,14 @@ pub(super) struct CompactOptions {
 pub(super) fn compact(options: &CompactOptions) -> Result<(), CliError> {
     let settings = options.settings.load().map_err(CliError::other)?;
     settings.check().map_err(CliError::other)?;
-    let dir = NodeDir::open(&settings.node.data_dir, settings.strings().node);
+    let path = &settings.node.data_dir;
+    if !path.is_dir() {
+        return Err(CliError::Other(format!(
+            "{} is no directory",
+            path.display()
+        )));
+    }
+    let dir = NodeDir::open(path, settings.strings().node);
     let (before, after) = dir
         .and_then(|dir| dir.compact_store())
         .map_err(CliError::other)?;

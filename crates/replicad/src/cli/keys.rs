@@ -14,7 +14,7 @@ use crate::client::{Client, ClientError, Value};
 /// Keys asked for at a time.
 const PAGE_KEYS: &[u8] = b"256";
 
-/// How long a node may take to be connected to and to list its first keys.
+/// How long a node that has answered may take to list its first keys.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The keys of one node.
@@ -84,9 +84,11 @@ impl Keys {
                 true => target.clone(),
                 false => target.at(node.node, node.address.clone()),
             };
-            let begin = async { Ok(Scan::begin(there.connect().await?).await?) };
-            let begun = time::timeout(PATIENCE, begin).await;
-            match begun.unwrap_or_else(|_| Err(CliError::Other("it does not answer".into()))) {
+            let begin = async {
+                let begun = time::timeout(PATIENCE, Scan::begin(there.connect().await?)).await;
+                Ok::<_, CliError>(begun.map_err(|_| CliError::other("it does not answer"))??)
+            };
+            match begin.await {
                 Ok(scan) => {
                     scans.push(scan);
                     scanned.insert(node.node);

@@ -79,9 +79,10 @@ pub(super) fn table(status: &ClusterStatus) -> String {
     let recovering = states
         .filter(|state| *state == NodeState::Recovering)
         .count();
-    if recovering + write_quorum > status.replication_factor as usize {
+    // One alone has all others to recover from.
+    if recovering > 1 && recovering + write_quorum > status.replication_factor as usize {
         text.push_str(
-            "so many may wait for each other: if they stay so, `replicad node recover N --accept-loss`, asked of \
+            "so many may wait for each other: if their keys stop growing, `replicad node recover N --accept-loss`, asked of \
              node N, goes on without what only lost nodes had\n",
         );
     }

@@ -252,9 +252,12 @@ impl<S: StringPolicy> Backend for NetworkNode<S> {
                 Ok(Err(_)) => Err(busy()),
                 Err(_) => {
                     let missing = network.peers().filter(|peer| !network.reaches(*peer));
-                    Err(AdminError::NodesMissing(
-                        missing.map(|peer| peer.0).collect(),
-                    ))
+                    let missing: Vec<u32> = missing.map(|peer| peer.0).collect();
+                    Err(if missing.is_empty() {
+                        busy()
+                    } else {
+                        AdminError::NodesMissing(missing)
+                    })
                 }
             }
         })

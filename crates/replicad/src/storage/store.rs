@@ -78,7 +78,7 @@ impl Store {
     }
 
     /// Gives back to the file system the room that the store at `path` does not use. It holds and vouches for the same
-    /// afterwards, also if this is cut short. Linear in the file.
+    /// afterwards. Linear in the file.
     ///
     /// # Errors
     /// Those of [`open`](Self::open).

@@ -159,7 +159,7 @@ fn a_cluster_in_one_process_refuses_the_snapshot_of_another() {
     let directory = tempfile::tempdir().expect("a directory");
     let [ours, theirs, copy] = ["ours", "theirs", "copy"].map(|name| directory.path().join(name));
     let process = Process::start(&theirs);
-    json(&ask(&process, 1, &["snapshot", utf8(&copy), "--json"]));
+    let made = json(&ask(&process, 1, &["snapshot", utf8(&copy), "--json"]));
     Process::start(&ours).stop();
     let node = ours.join("node-1");
     fs::remove_dir_all(&node).expect("it was there");
@@ -172,7 +172,10 @@ fn a_cluster_in_one_process_refuses_the_snapshot_of_another() {
     ]));
     let started = replicad::node::LocalCluster::start(&ours, 3, 1, Default::default());
     let refused = started.map(drop).expect_err("it is another's").to_string();
-    assert!(refused.contains("cluster"), "{refused}");
+    assert!(
+        refused.contains(made["cluster"].as_str().expect("an id")),
+        "{refused}"
+    );
 }
 
 /// A read asks other nodes, and a write behind it in the pipeline does not.
