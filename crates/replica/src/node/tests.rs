@@ -548,3 +548,24 @@ fn an_owner_that_begins_no_write_serves_a_forwarded_read() {
     assert!(replies[&1].is_ok());
     assert_eq!(kinds, ["answer"], "no other owner is asked");
 }
+
+#[test]
+fn what_a_stranger_forwards_or_what_others_own_is_not_taken_up() {
+    let mut node = node(config(1));
+    let (owned, other) = owned_and_not(&node);
+    for (from, partition, answers) in [(2, owned[0], 1), (9, owned[0], 0), (2, other, 0)] {
+        let request = put(&key_of(&node.placement(), partition), Level::One);
+        let forward = NodeMessage::Forward {
+            number: 1,
+            asker: 1,
+            life: None,
+            request,
+        };
+        node.handle_message(NodeId(from), forward, at(0));
+        assert_eq!(
+            node.take_ready().outputs.len(),
+            answers,
+            "{from}, {partition}"
+        );
+    }
+}
