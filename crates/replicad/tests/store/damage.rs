@@ -67,15 +67,19 @@ impl Tally {
     }
 }
 
-/// Positions in the header, and all over the rest: every fifth of them, unless a longer run sets the variable.
+/// Every fifth position is tried, unless a longer run sets the variable.
+fn stride() -> u32 {
+    std::env::var_os("REPLICAD_ALL_DAMAGE").map_or(5, |_| 1)
+}
+
+/// Positions in the header, and all over the rest.
 fn positions(length: usize) -> impl Iterator<Item = usize> {
-    let stride = std::env::var_os("REPLICAD_ALL_DAMAGE").map_or(5, |_| 1);
     let step = (length - HEADER_BYTES) / POSITIONS;
     // Every page has its own structure at its beginning: positions differ within their pages.
     let spread = move |n: usize| HEADER_BYTES + (n * step + n * n % step) % (length - HEADER_BYTES);
     (0..HEADER_BYTES)
         .chain((0..POSITIONS).map(spread))
-        .step_by(stride)
+        .step_by(stride() as usize)
 }
 
 #[test]
@@ -88,7 +92,8 @@ fn a_flipped_bit_in_a_closed_store_is_found_or_changes_nothing() {
         let what = format!("bit {} of byte {position}", n % 8);
         tally.look(&what, &altered, &expected, None);
     }
-    assert!(tally.refused > 20 && tally.harmless > 20, "{tally:?}");
+    let least = 100 / stride();
+    assert!(tally.refused > least && tally.harmless > least, "{tally:?}");
 }
 
 /// After an unclean stop, damage in what the last commit wrote looks like a commit that was never finished.
@@ -102,7 +107,8 @@ fn a_flipped_bit_in_a_store_that_was_not_closed_costs_the_last_commit_at_most() 
         let what = format!("bit {} of byte {position}", n % 8);
         tally.look(&what, &altered, &expected, Some(&before));
     }
-    assert!(tally.refused > 20 && tally.harmless > 20, "{tally:?}");
+    let least = 100 / stride();
+    assert!(tally.refused > least && tally.harmless > least, "{tally:?}");
 }
 
 #[test]
