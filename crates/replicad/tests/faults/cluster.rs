@@ -52,7 +52,7 @@ pub(crate) struct Plan {
     pub(crate) has_tls: bool,
     /// Whether their clocks can be set.
     pub(crate) has_clocks: bool,
-    /// Whether they reach each other through relays. Then no packet tells who has sent it, so nothing can be cut.
+    /// Whether they reach each other through relays. Then no packet tells who has sent it, and only relays can lose anything.
     pub(crate) has_relays: bool,
     /// Size of a file system of its own for each node, in MiB.
     pub(crate) disk_mib: Option<u32>,
@@ -411,7 +411,8 @@ impl Cluster {
         });
     }
 
-    fn is_equal(&self, last: &mut Option<serde_json::Value>) -> bool {
+    /// Whether all nodes know and show the same; `last` is what they have said.
+    pub(crate) fn is_equal(&self, last: &mut Option<serde_json::Value>) -> bool {
         if self.plan.owners.is_some() {
             return self.owners_are_equal(last);
         }

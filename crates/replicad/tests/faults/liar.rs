@@ -7,12 +7,13 @@ use redis::Value;
 use replica::NodeId;
 use replicad::transport::{Handler, Transport, TransportOptions};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::cluster::{Cluster, Plan, ip, until};
 use crate::metrics::counted;
 use crate::talk::{Shown, get, put};
+use crate::world::lock;
 
 /// The node that lies.
 const LIAR: u32 = 3;
@@ -28,10 +29,6 @@ const MEMORY_KIB: u64 = 1 << 20;
 struct Heard {
     frames: Mutex<Vec<(NodeId, Bytes)>>,
     reached: Mutex<BTreeSet<NodeId>>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Handler for Heard {

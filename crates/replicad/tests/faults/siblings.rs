@@ -1,27 +1,24 @@
 //! The scenarios of stores that keep siblings, played on processes.
 
-use system_tests::siblings::{Driver, Scenario, Step, Values, all, play};
+use system_tests::siblings::{Driver, Values, all, play};
 
 use crate::cluster::{Cluster, Plan, until};
 use crate::talk::{Shown, get, put};
 
-/// Whether TCP can do what it asks. It sends again what was lost as soon as the network is mended, and a cut stops it both ways.
-fn can_be_played(scenario: &Scenario) -> bool {
-    scenario.steps.windows(2).all(|steps| match steps {
-        [Step::Cut(..), _] => false,
-        [Step::Heal, next] => *next == Step::Settle,
-        _ => true,
-    })
-}
+/// Longer than any scenario takes, in milliseconds: nothing is sent again, and nothing compared, by itself.
+const NEVER_MS: u64 = 3_600_000;
 
 /// Plays each on a cluster of its own.
 pub(crate) fn play_all() {
-    for scenario in all().into_iter().filter(can_be_played) {
+    for scenario in all() {
         println!("{}", scenario.name);
+        let patient = Plan::patient();
         let mut cluster = Cluster::begun(Plan {
             nodes: scenario.nodes,
             store: "conflict = \"siblings\"\npartitions = 1".into(),
-            ..Plan::patient()
+            timeouts: format!("{}\nsync_interval_ms = {NEVER_MS}", patient.timeouts),
+            has_relays: true,
+            ..patient
         });
         play(&mut cluster, &scenario).unwrap_or_else(|error| panic!("{error}"));
     }
@@ -35,6 +32,8 @@ impl Driver for Cluster {
     fn put(&mut self, node: u32, key: &str, value: &str) {
         let written = self.ask::<i64>(node, &put(key, value, "ONE"));
         written.expect("one node is enough");
+        // Its question goes behind the write: when all have answered, that has arrived or is lost.
+        self.until_up();
     }
 
     fn get(&mut self, node: u32, key: &str) -> Values {
@@ -43,15 +42,20 @@ impl Driver for Cluster {
     }
 
     fn cut(&mut self, from: u32, to: u32) {
-        Self::cut(self, from, to);
+        self.relay(to).lose_messages_of(from);
     }
 
     fn heal(&mut self) {
-        Self::heal(self);
+        self.nodes().for_each(|node| self.relay(node).heal());
     }
 
     fn settle(&mut self) -> bool {
-        self.until_equal();
+        // What nodes say when they meet again may be lost with the next connection that ends.
+        until("the nodes are equal", || {
+            self.nodes().for_each(|node| self.relay(node).hang_up());
+            self.until_up();
+            self.is_equal(&mut None)
+        });
         true
     }
 

@@ -6,7 +6,7 @@
 
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Set in the process that runs inside.
 const INSIDE: &str = "REPLICAD_FAULTS_INSIDE";
@@ -29,7 +29,7 @@ pub(crate) fn isolated(test: &str, body: impl FnOnce()) {
         build();
         return body();
     }
-    let _one = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let _one = lock(&ONE_AT_A_TIME);
     let namespaces = match namespaces() {
         Ok(namespaces) => namespaces,
         Err(cause) => return skip(test, &format!("no namespaces here: {cause}")),
@@ -98,4 +98,9 @@ pub(crate) fn skip(test: &str, cause: &str) {
     writeln!(std::io::stderr(), "\n!! SKIPPED {test}: {cause}\n").expect("standard error");
     let is_required = std::env::var_os(REQUIRED).is_some();
     assert!(!is_required, "{test} cannot run here: {cause}");
+}
+
+/// Takes a lock, also of a thread that has failed: that says so itself.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
