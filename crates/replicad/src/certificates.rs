@@ -1,7 +1,10 @@
 //! A private authority for one cluster, and the certificates that it signs.
 //!
 //! The authority is two files, `ca.pem` and `ca-key.pem`. Whoever has the key can make a node: it belongs on no
-//! node, and in no backup of one. All keys are ECDSA on the curve P-256.
+//! node, and in no backup of one. All keys are ECDSA on the curve P-256. Beside them `revoked.pem` lists the certificates that it has
+//! taken back.
+
+mod revocation;
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -14,6 +17,7 @@ use std::path::{Path, PathBuf};
 use time::{Duration, OffsetDateTime};
 
 use crate::transport::tls::node_name;
+pub use revocation::revoke;
 
 /// Domain of the names of nodes, which no host may have.
 const NODE_DOMAIN: &str = ".replicad";
@@ -45,6 +49,14 @@ pub enum CertificateError {
     /// The certificate would be valid for longer than can be written.
     #[error("{0} days: a certificate ends before the year 9999")]
     Days(u32),
+    /// A file is not what it was taken for.
+    #[error("{path} is no {what} of this authority", path = path.display())]
+    Foreign {
+        /// The file.
+        path: PathBuf,
+        /// What it should have been.
+        what: &'static str,
+    },
 }
 
 /// The files of a certificate and its key, which were written.

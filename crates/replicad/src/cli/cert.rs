@@ -5,7 +5,7 @@ use replica::{MAX_NODES, NodeId};
 use std::path::PathBuf;
 
 use super::{CliError, say};
-use crate::certificates::{Authority, CertificateError, Written, make_authority};
+use crate::certificates::{Authority, CertificateError, make_authority, revoke};
 use crate::config::is_label;
 
 #[derive(Debug, Args)]
@@ -50,6 +50,14 @@ enum What {
         #[command(flatten)]
         common: Common,
     },
+    /// Take a certificate back: add it to revoked.pem, which every node gets (tls.peers.revoked, tls.clients.revoked).
+    Revoke {
+        /// Directory with ca.pem and ca-key.pem. The list is kept there.
+        #[arg(long)]
+        ca: PathBuf,
+        /// The certificate of a node or a client.
+        certificate: PathBuf,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -71,15 +79,16 @@ struct Common {
 
 pub(super) fn cert(options: &CertOptions) -> Result<(), CliError> {
     let written = make(&options.what).map_err(|error| CliError::Other(error.to_string()))?;
-    say(format_args!(
-        "certificate  {}",
-        written.certificate.display()
-    ))?;
-    say(format_args!("private key  {}", written.key.display()))
+    let mut written = written.iter();
+    written.try_for_each(|(what, path)| say(format_args!("{what}  {}", path.display())))
 }
 
-fn make(what: &What) -> Result<Written, CertificateError> {
-    match what {
+/// The files that were written, each with what it holds.
+fn make(what: &What) -> Result<Vec<(&'static str, PathBuf)>, CertificateError> {
+    let written = match what {
+        What::Revoke { ca, certificate } => {
+            return Ok(vec![("revocation list", revoke(ca, certificate)?)]);
+        }
         What::Ca { name, common } => make_authority(&common.out, &name.cluster, common.days),
         What::Node {
             ca,
@@ -97,7 +106,11 @@ fn make(what: &What) -> Result<Written, CertificateError> {
         What::Client { ca, name, common } => {
             Authority::load(ca)?.make_client(&common.out, name, common.days)
         }
-    }
+    }?;
+    Ok(vec![
+        ("certificate", written.certificate),
+        ("private key", written.key),
+    ])
 }
 
 fn label(text: &str) -> Result<String, String> {

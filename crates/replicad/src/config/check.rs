@@ -74,7 +74,7 @@ impl Settings {
 
     fn check_certificates(&self, errors: &mut Vec<SettingsError>) {
         let (peers, clients) = (&self.tls.peers, &self.tls.clients);
-        let peers = [
+        let nodes = [
             ("tls.peers.ca", peers.ca.is_some()),
             ("tls.peers.cert", peers.cert.is_some()),
             ("tls.peers.key", peers.key.is_some()),
@@ -83,19 +83,23 @@ impl Settings {
             ("tls.clients.cert", clients.cert.is_some()),
             ("tls.clients.key", clients.key.is_some()),
         ];
-        let asked = [
-            ("tls.clients.ca", clients.ca.is_some()),
-            ("tls.clients.cert", clients.cert.is_some()),
+        let asked = ("tls.clients.ca", clients.ca.is_some());
+        let optional = [
+            [asked, shown[0]],
+            [("tls.clients.revoked", clients.revoked.is_some()), asked],
+            [("tls.peers.revoked", peers.revoked.is_some()), nodes[0]],
         ];
-        for group in [&peers[..], &shown[..]] {
+        for group in [&nodes[..], &shown[..]] {
             let there = group.iter().find(|(_, is_there)| *is_there);
             let missing = group.iter().find(|(_, is_there)| !is_there);
             if let (Some((key, _)), Some((needs, _))) = (there, missing) {
                 errors.push(SettingsError::Half { key, needs });
             }
         }
-        if let [(key, true), (needs, false)] = asked {
-            errors.push(SettingsError::Half { key, needs });
+        for pair in optional {
+            if let [(key, true), (needs, false)] = pair {
+                errors.push(SettingsError::Half { key, needs });
+            }
         }
     }
 

@@ -9,7 +9,7 @@ use tokio_rustls::rustls::ServerConfig;
 use super::settings::{Conflict, Settings};
 use crate::limits::Limits;
 use crate::node::InboxLimits;
-use crate::transport::tls::{PeerTls, TlsError, client_facing};
+use crate::transport::tls::{PeerTls, TlsError, Trust, client_facing};
 use crate::transport::{TransportLimits, TransportOptions, TransportTimeouts, VERSIONS};
 
 impl Settings {
@@ -124,8 +124,10 @@ impl Settings {
     /// If a certificate cannot be used.
     pub fn client_tls(&self) -> Result<Option<Arc<ServerConfig>>, TlsError> {
         let files = &self.tls.clients;
+        let (authority, revoked) = (files.ca.as_deref(), files.revoked.as_deref());
+        let trust = authority.map(|authority| Trust { authority, revoked });
         match (&files.cert, &files.key) {
-            (Some(cert), Some(key)) => client_facing(cert, key, files.ca.as_deref()).map(Some),
+            (Some(cert), Some(key)) => client_facing(cert, key, trust).map(Some),
             _ => Ok(None),
         }
     }
@@ -139,8 +141,9 @@ impl Settings {
         let node = self.node_id();
         let files = &self.tls.peers;
         let tls = match (&files.ca, &files.cert, &files.key) {
-            (Some(ca), Some(cert), Some(key)) => {
-                let tls = PeerTls::load(ca, cert, key)?;
+            (Some(authority), Some(cert), Some(key)) => {
+                let revoked = files.revoked.as_deref();
+                let tls = PeerTls::load(Trust { authority, revoked }, cert, key)?;
                 tls.check(node, &self.cluster.name)?;
                 Some(tls)
             }

@@ -139,6 +139,9 @@ pub struct PeerTlsFiles {
     /// Certificate of the cluster's authority.
     #[serde(default)]
     pub ca: Option<PathBuf>,
+    /// Its list of revoked certificates, if there is one.
+    #[serde(default)]
+    pub revoked: Option<PathBuf>,
     /// This node's certificate.
     #[serde(default)]
     pub cert: Option<PathBuf>,
@@ -154,6 +157,9 @@ pub struct ClientTlsFiles {
     /// The authority whose certificates clients must show; none are asked for if not set.
     #[serde(default)]
     pub ca: Option<PathBuf>,
+    /// Its list of revoked certificates, if there is one.
+    #[serde(default)]
+    pub revoked: Option<PathBuf>,
     /// The certificate that clients are shown.
     #[serde(default)]
     pub cert: Option<PathBuf>,

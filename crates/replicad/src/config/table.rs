@@ -122,9 +122,11 @@ pub(super) const SETTINGS: &[Setting] = &[
     unset("tls.peers.ca", Path, "\"ca.pem\"", "Certificate of the cluster's own authority."),
     unset("tls.peers.cert", Path, "\"node-1.pem\"", "This node's certificate."),
     unset("tls.peers.key", Path, "\"node-1-key.pem\"", "Its private key."),
+    unset("tls.peers.revoked", Path, "\"revoked.pem\"", "The authority's list of certificates that are believed no longer (`replicad cert revoke`). Not part of the group."),
     unset("tls.clients.cert", Path, "\"node-1.pem\"", "The certificate that clients are shown. It may be the same."),
     unset("tls.clients.key", Path, "\"node-1-key.pem\"", "Its private key."),
     unset("tls.clients.ca", Path, "\"ca.pem\"", "Authority whose certificates clients must show. Not set: none are asked for. Not part of the group."),
+    unset("tls.clients.revoked", Path, "\"revoked.pem\"", "Its list of certificates that are believed no longer. Not part of the group."),
 
     unset("auth.password_hash", Hash, "\"$argon2id$...\"", "Hash of the password that clients give with AUTH. Not set: no password."),
 

@@ -339,6 +339,14 @@ fn settings_that_do_not_fit_together_are_refused() {
             "tls.clients.ca is set and tls.clients.cert is not",
         ),
         (
+            "[tls.clients]\nrevoked = \"revoked.pem\"",
+            "tls.clients.revoked is set and tls.clients.ca is not",
+        ),
+        (
+            "[tls.peers]\nrevoked = \"revoked.pem\"",
+            "tls.peers.revoked is set and tls.peers.ca is not",
+        ),
+        (
             "[limits]\npeer_frame_bytes = 100000",
             "limits.peer_frame_bytes is 100000: it must be at least",
         ),

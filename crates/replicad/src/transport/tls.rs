@@ -3,12 +3,13 @@
 //! A node's certificate, signed by the cluster's own authority, carries the name `node-3.demo.replicad` for node 3
 //! of the cluster named `demo`. Whoever dials checks it as the name of a server; whoever is dialled checks it against
 //! the number in the handshake. So a certificate of node 2 cannot speak as node 3, and a certificate for
-//! clients, which has no such name, not as any node.
+//! clients, which has no such name, not as any node. Neither side talks to a certificate that the authority has revoked, where it is
+//! given the list of those.
 
 use replica::NodeId;
-use rustls::client::verify_server_name;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, version};
@@ -25,9 +26,9 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, rustls, server};
 #[non_exhaustive]
 pub enum TlsError {
     /// A file is missing or not PEM.
-    #[error("cannot read {what} from {path}: {cause}", path = path.display())]
+    #[error("cannot read a {what} from {path}: {cause}", path = path.display())]
     File {
-        /// Certificate or key.
+        /// What was looked for.
         what: &'static str,
         /// The file.
         path: PathBuf,
@@ -35,7 +36,7 @@ pub enum TlsError {
         cause: String,
     },
     /// The files do not fit together.
-    #[error("the certificate {certificate} and its key or authority cannot be used: {cause}", certificate = certificate.display())]
+    #[error("the certificate {certificate} and its key, authority or revocation list cannot be used: {cause}", certificate = certificate.display())]
     Unusable {
         /// The file of the certificate.
         certificate: PathBuf,
@@ -68,6 +69,49 @@ pub(crate) fn cluster_of(name: &str) -> Option<&str> {
     rest.strip_suffix(".replicad")
 }
 
+/// Whose certificates are believed, as PEM files.
+#[derive(Debug, Clone, Copy)]
+pub struct Trust<'a> {
+    /// The certificate of their authority.
+    pub authority: &'a Path,
+    /// Its list of those that are believed no longer (RFC 5280, section 5). With the list of another authority nobody is believed.
+    pub revoked: Option<&'a Path>,
+}
+
+impl Trust<'_> {
+    fn read(self) -> Result<Trusted, TlsError> {
+        let revoked = self.revoked.map(|path| read_all(path, "revocation list"));
+        Ok(Trusted {
+            roots: certificates(self.authority)?,
+            revoked: revoked.transpose()?.unwrap_or_default(),
+        })
+    }
+}
+
+/// What is in those files.
+struct Trusted {
+    roots: Vec<CertificateDer<'static>>,
+    revoked: Vec<CertificateRevocationListDer<'static>>,
+}
+
+impl Trusted {
+    /// What checks those who connect.
+    fn of_clients(&self) -> Result<Arc<dyn ClientCertVerifier>, String> {
+        WebPkiClientVerifier::builder_with_provider(root_store(&self.roots)?, provider())
+            .with_crls(self.revoked.clone())
+            .build()
+            .map_err(|error| error.to_string())
+    }
+
+    /// What checks those who are connected to.
+    fn of_servers(&self) -> Result<Arc<WebPkiServerVerifier>, String> {
+        WebPkiServerVerifier::builder_with_provider(root_store(&self.roots)?, provider())
+            .with_crls(self.revoked.clone())
+            .build()
+            .map_err(|error| error.to_string())
+    }
+}
+
 /// What a node needs to speak TLS with its peers.
 #[derive(Clone)]
 pub struct PeerTls {
@@ -78,15 +122,14 @@ pub struct PeerTls {
 }
 
 impl PeerTls {
-    /// Reads the certificate of the cluster's authority, and this node's certificate and key, from PEM files.
+    /// Reads whom the cluster believes, and this node's certificate and key, from PEM files.
     ///
     /// # Errors
     /// If a file cannot be read or the key is not that of the certificate.
-    pub fn load(authority: &Path, certificate: &Path, key: &Path) -> Result<Self, TlsError> {
+    pub fn load(trust: Trust<'_>, certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let chain = certificates(certificate)?;
         let own = Identity(chain[0].clone());
-        let (roots, key) = (certificates(authority)?, private_key(key)?);
-        let configs = peer_configs(roots, chain, key);
+        let configs = peer_configs(&trust.read()?, chain, private_key(key)?);
         let (client, server) = configs.map_err(|cause| TlsError::Unusable {
             certificate: certificate.to_owned(),
             cause,
@@ -166,18 +209,18 @@ impl Identity {
     }
 }
 
-/// What a node needs to speak TLS 1.2 and 1.3 with clients: certificate and key, from PEM files. With `authority`
-/// clients must show a certificate of that authority, otherwise they show none.
+/// What a node needs to speak TLS 1.2 and 1.3 with clients: certificate and key, from PEM files. With `trust`
+/// clients must show a certificate that is believed, otherwise they show none.
 ///
 /// # Errors
 /// If a file cannot be read or the key is not that of the certificate.
 pub fn client_facing(
     certificate: &Path,
     key: &Path,
-    authority: Option<&Path>,
+    trust: Option<Trust<'_>>,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let (chain, key) = (certificates(certificate)?, private_key(key)?);
-    let roots = authority.map(certificates).transpose()?;
+    let trusted = trust.map(Trust::read).transpose()?;
     let unusable = |cause: String| TlsError::Unusable {
         certificate: certificate.to_owned(),
         cause,
@@ -185,10 +228,8 @@ pub fn client_facing(
     let builder = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| unusable(error.to_string()))?;
-    let builder = match roots {
-        Some(roots) => builder.with_client_cert_verifier(
-            verifier(root_store(roots).map_err(unusable)?).map_err(unusable)?,
-        ),
+    let builder = match trusted {
+        Some(trusted) => builder.with_client_cert_verifier(trusted.of_clients().map_err(unusable)?),
         None => builder.with_no_client_auth(),
     };
     let config = builder.with_single_cert(chain, key);
@@ -212,7 +253,7 @@ pub fn for_clients(
             .to_owned(),
         cause,
     };
-    let roots = root_store(certificates(authority)?).map_err(unusable)?;
+    let roots = root_store(&certificates(authority)?).map_err(unusable)?;
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| unusable(error.to_string()))?
@@ -226,38 +267,31 @@ pub fn for_clients(
     ))
 }
 
-fn root_store(authority: Vec<CertificateDer<'static>>) -> Result<Arc<RootCertStore>, String> {
+fn root_store(authority: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, String> {
     let mut roots = RootCertStore::empty();
     for root in authority {
-        roots.add(root).map_err(|error| error.to_string())?;
+        roots.add(root.clone()).map_err(|error| error.to_string())?;
     }
     Ok(Arc::new(roots))
 }
 
-fn verifier(roots: Arc<RootCertStore>) -> Result<Arc<dyn ClientCertVerifier>, String> {
-    WebPkiClientVerifier::builder_with_provider(roots, provider())
-        .build()
-        .map_err(|error| error.to_string())
-}
-
 fn peer_configs(
-    authority: Vec<CertificateDer<'static>>,
+    trusted: &Trusted,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<(ClientConfig, ServerConfig), String> {
-    let roots = root_store(authority)?;
-    let verifier = verifier(Arc::clone(&roots))?;
+    let (of_clients, of_servers) = (trusted.of_clients()?, trusted.of_servers()?);
     let server = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&version::TLS13])
         .and_then(|config| {
-            let config = config.with_client_cert_verifier(verifier);
+            let config = config.with_client_cert_verifier(of_clients);
             config.with_single_cert(chain.clone(), key.clone_key())
         })
         .map_err(|error| error.to_string())?;
     let client = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&version::TLS13])
         .and_then(|config| {
-            let config = config.with_root_certificates(roots);
+            let config = config.with_webpki_verifier(of_servers);
             config.with_client_auth_cert(chain, key)
         })
         .map_err(|error| error.to_string())?;
@@ -270,16 +304,21 @@ fn provider() -> Arc<CryptoProvider> {
 
 /// At least one certificate.
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    read_all(path, "certificate")
+}
+
+/// All there is of a kind in a file: at least one.
+fn read_all<T: PemObject>(path: &Path, what: &'static str) -> Result<Vec<T>, TlsError> {
     let error = |cause: String| TlsError::File {
-        what: "certificates",
+        what,
         path: path.to_owned(),
         cause,
     };
-    let found: Result<Vec<_>, _> = CertificateDer::pem_file_iter(path)
+    let found: Result<Vec<_>, _> = T::pem_file_iter(path)
         .map_err(|e| error(e.to_string()))?
         .collect();
     match found {
-        Ok(found) if found.is_empty() => Err(error("there is no certificate in it".into())),
+        Ok(found) if found.is_empty() => Err(error(format!("there is no {what} in it"))),
         Ok(found) => Ok(found),
         Err(e) => Err(error(e.to_string())),
     }
@@ -287,7 +326,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
 
 fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     PrivateKeyDer::from_pem_file(path).map_err(|error| TlsError::File {
-        what: "a private key",
+        what: "private key",
         path: path.to_owned(),
         cause: error.to_string(),
     })

@@ -1,7 +1,9 @@
 //! TLS and the password, over the network.
 
 use super::*;
+use crate::certificates::{Authority, make_authority, revoke};
 use crate::password;
+use crate::transport::tls::{Trust, client_facing, for_clients};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -92,6 +94,38 @@ async fn a_stranger_who_does_not_finish_the_handshake_is_cut_off() {
     }
     let mut stream = connect(&served, &connector).await;
     assert_eq!(answer(&mut stream, b"PING\r\n", 7).await, b"+PONG\r\n");
+}
+
+#[tokio::test]
+async fn a_client_whose_certificate_is_revoked_gets_no_answer() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path();
+    let ca = make_authority(path, "demo", 1).expect("an authority");
+    let authority = Authority::load(path).expect("it was just made");
+    let hosts = ["localhost".into()];
+    let node = authority.make_node(path, "demo", replica::NodeId(1), &hosts, 1);
+    let node = node.expect("a certificate");
+    let made = |name| authority.make_client(path, name, 1).expect("a certificate");
+    let (stolen, other) = (made("stolen"), made("other"));
+    let list = revoke(path, &stolen.certificate).expect("a list");
+    let trust = Trust {
+        authority: &ca.certificate,
+        revoked: Some(&list),
+    };
+    let tls = client_facing(&node.certificate, &node.key, Some(trust)).expect("they fit");
+    let access = Access {
+        tls: Some(tls.into()),
+        password: None,
+    };
+    let served = Served::guarded(Limits::default(), access).await;
+    for (client, is_served) in [(stolen, false), (other, true)] {
+        let tls = for_clients(&ca.certificate, Some((&client.certificate, &client.key)));
+        let mut stream = connect(&served, &tls.expect("they fit").into()).await;
+        // Under TLS 1.3 a client hears of its refusal when it reads.
+        let _refused = stream.write_all(b"PING\r\n").await;
+        let read = within(stream.read_exact(&mut [0; 7])).await;
+        assert_eq!(read.is_ok(), is_served, "{read:?}");
+    }
 }
 
 fn secret() -> Password {

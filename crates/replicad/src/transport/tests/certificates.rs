@@ -1,8 +1,8 @@
 //! Who can speak with which certificate.
 
 use super::*;
-use crate::certificates::{Authority, make_authority};
-use crate::transport::tls::{PeerTls, TlsError};
+use crate::certificates::{Authority, CertificateError, make_authority, revoke};
+use crate::transport::tls::{PeerTls, TlsError, Trust};
 use std::path::Path;
 use tempfile::TempDir;
 
@@ -30,12 +30,28 @@ impl Files {
         self.0.path()
     }
 
-    /// What whoever has these files speaks with.
+    fn revoke(&self, stem: &str) {
+        let certificate = self.path().join(format!("{stem}.pem"));
+        revoke(self.path(), &certificate).expect("it is the authority's");
+    }
+
+    /// What whoever has these files speaks with, the list of what is revoked among them if there is one by now.
     fn load(&self, stem: &str) -> PeerTls {
         let file = |name: String| self.path().join(name);
         let (certificate, key) = (file(format!("{stem}.pem")), file(format!("{stem}-key.pem")));
-        PeerTls::load(&file("ca.pem".into()), &certificate, &key).expect("they fit together")
+        let (authority, list) = (file("ca.pem".into()), file("revoked.pem".into()));
+        let trust = Trust {
+            revoked: list.exists().then_some(&*list),
+            ..of(&authority)
+        };
+        PeerTls::load(trust, &certificate, &key).expect("they fit together")
     }
+}
+
+/// Whoever has a certificate of an authority.
+const fn of(authority: &Path) -> Trust<'_> {
+    let revoked = None;
+    Trust { authority, revoked }
 }
 
 /// Node 1 with its certificate, and node `id` with some other or none; what becomes of them.
@@ -131,12 +147,54 @@ async fn certificates_of_strangers_and_clients_and_none_at_all_are_refused() {
     }
 }
 
+#[tokio::test]
+async fn a_revoked_certificate_is_refused_both_ways_and_its_successor_is_not() {
+    let files = Files::new();
+    let stolen = files.load("node-2");
+    // The list keeps what was revoked before.
+    ["node-2", "client-app", "client-app"].map(|stem| files.revoke(stem));
+    let ([one, _two], [at_one, _]) = meet(files.load("node-1"), 2, Some(stolen)).await;
+    until("it is refused", || one.counters().refused.load(Relaxed) > 0).await;
+    until("it is not dialled", || {
+        one.trouble(NodeId(2))
+            .is_some_and(|trouble| trouble.contains("Revoked"))
+    })
+    .await;
+    assert!(at_one.reachable.try_recv().is_err());
+    let authority = Authority::load(files.path()).expect("an authority");
+    let made = authority.make_node(&files.path().join("new"), "demo", NodeId(2), &[], 10);
+    made.expect("a certificate");
+    let (_both, [at_one, _]) = meet(files.load("node-1"), 2, Some(files.load("new/node-2"))).await;
+    assert_eq!(next(&at_one.reachable).await, (NodeId(2), true));
+}
+
+#[test]
+fn an_authority_revokes_only_what_it_has_given_out_and_adds_only_to_its_own_list() {
+    let (ours, theirs) = (Files::new(), Files::new());
+    let refused = |certificate: std::path::PathBuf| match revoke(ours.path(), &certificate) {
+        Err(CertificateError::Foreign { path, .. }) => path,
+        other => panic!("{other:?}"),
+    };
+    for certificate in [
+        theirs.path().join("node-2.pem"),
+        ours.path().join("ca.pem"),
+        ours.path().join("node-2-key.pem"),
+    ] {
+        assert_eq!(refused(certificate.clone()), certificate);
+    }
+    theirs.revoke("node-2");
+    let list = ours.path().join("revoked.pem");
+    assert!(!list.exists());
+    std::fs::copy(theirs.path().join("revoked.pem"), &list).expect("a copy");
+    assert_eq!(refused(ours.path().join("node-2.pem")), list);
+}
+
 #[test]
 fn files_that_do_not_fit_together_are_errors_that_name_them() {
     let files = Files::new();
     let file = |name: &str| files.path().join(name);
     let load = |ca: &str, certificate: &str, key: &str| {
-        let loaded = PeerTls::load(&file(ca), &file(certificate), &file(key));
+        let loaded = PeerTls::load(of(&file(ca)), &file(certificate), &file(key));
         loaded.expect_err("they do not fit").to_string()
     };
     assert!(load("none.pem", "node-1.pem", "node-1-key.pem").contains("none.pem"));
@@ -155,7 +213,7 @@ fn clients_are_shown_a_certificate_and_may_be_asked_for_one() {
     let file = |name: &str| files.path().join(name);
     let (certificate, key) = (file("node-1.pem"), file("node-1-key.pem"));
     assert!(tls::client_facing(&certificate, &key, None).is_ok());
-    assert!(tls::client_facing(&certificate, &key, Some(&file("ca.pem"))).is_ok());
-    assert!(tls::client_facing(&certificate, &key, Some(&file("none.pem"))).is_err());
+    assert!(tls::client_facing(&certificate, &key, Some(of(&file("ca.pem")))).is_ok());
+    assert!(tls::client_facing(&certificate, &key, Some(of(&file("none.pem")))).is_err());
     assert!(tls::client_facing(&certificate, &file("node-2-key.pem"), None).is_err());
 }

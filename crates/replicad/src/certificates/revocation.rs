@@ -1,0 +1,96 @@
+//! Taking certificates back: the revocation list of an authority (RFC 5280, section 5).
+
+use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, SerialNumber};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use time::OffsetDateTime;
+use x509_parser::pem::{Pem, parse_x509_pem};
+use x509_parser::prelude::X509Certificate;
+
+use super::{Authority, BACKDATED, CertificateError, create, paths, read};
+
+/// When each certificate was revoked, by its serial number.
+type Revoked = BTreeMap<Vec<u8>, OffsetDateTime>;
+
+/// Adds a certificate to the list of those that the authority in a directory has taken back, and says where the list is. It
+/// holds as long as the authority does.
+///
+/// # Errors
+/// If a file cannot be read or written, or the certificate or the list that is there is another authority's. The list is as
+/// it was then.
+pub fn revoke(directory: &Path, certificate: &Path) -> Result<PathBuf, CertificateError> {
+    let (own, list) = (paths(directory, "ca").0, directory.join("revoked.pem"));
+    let pem = open(&own, "certificate", |pem| Some(pem.clone()))?;
+    let authority = pem.parse_x509().map_err(|_| foreign(&own, "certificate"))?;
+    let serial = open(certificate, "certificate", |pem| serial(pem, &authority))?;
+    let mut revoked = match list.exists() {
+        true => open(&list, "revocation list", |pem| listed(pem, &authority))?,
+        false => Revoked::new(),
+    };
+    let now = OffsetDateTime::now_utc() - BACKDATED;
+    revoked.entry(serial).or_insert(now);
+    let entry = |(serial, revocation_time)| RevokedCertParams {
+        serial_number: SerialNumber::from(serial),
+        revocation_time,
+        reason_code: None,
+        invalidity_date: None,
+    };
+    let params = CertificateRevocationListParams {
+        this_update: now,
+        next_update: authority.validity().not_after.to_datetime(),
+        crl_number: SerialNumber::from(revoked.len() as u64),
+        issuing_distribution_point: None,
+        revoked_certs: revoked.into_iter().map(entry).collect(),
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    let text = params.signed_by(&Authority::load(directory)?.0)?.pem()?;
+    replace(&list, &text)?;
+    Ok(list)
+}
+
+/// What is found in a PEM file, which is no `what` of the authority if nothing is.
+fn open<T>(
+    path: &Path,
+    what: &'static str,
+    find: impl FnOnce(&Pem) -> Option<T>,
+) -> Result<T, CertificateError> {
+    let text = read(path)?;
+    let pem = parse_x509_pem(text.as_bytes()).ok();
+    let found = pem.and_then(|(_, pem)| find(&pem));
+    found.ok_or_else(|| foreign(path, what))
+}
+
+fn foreign(path: &Path, what: &'static str) -> CertificateError {
+    let path = path.to_owned();
+    CertificateError::Foreign { path, what }
+}
+
+/// The serial number of a certificate that the authority has given out.
+fn serial(pem: &Pem, authority: &X509Certificate<'_>) -> Option<Vec<u8>> {
+    let certificate = pem.parse_x509().ok().filter(|found| !found.is_ca())?;
+    let signed = certificate.verify_signature(Some(authority.public_key()));
+    signed.ok().map(|()| certificate.raw_serial().to_vec())
+}
+
+/// What is in a list that the authority has signed.
+fn listed(pem: &Pem, authority: &X509Certificate<'_>) -> Option<Revoked> {
+    let (_, list) = x509_parser::parse_x509_crl(&pem.contents).ok()?;
+    list.verify_signature(authority.public_key()).ok()?;
+    let entries = list.iter_revoked_certificates();
+    let entries = entries.map(|e| (e.raw_serial().to_vec(), e.revocation_date.to_datetime()));
+    Some(entries.collect())
+}
+
+/// Puts a whole file in the place of another.
+fn replace(path: &Path, text: &str) -> Result<(), CertificateError> {
+    let new = path.with_extension("new");
+    // An attempt that was cut short may have left one.
+    let _none = fs::remove_file(&new);
+    let replaced = create(&new, text, false).and_then(|()| fs::rename(&new, path));
+    replaced.map_err(|cause| CertificateError::File {
+        action: "write",
+        path: path.to_owned(),
+        cause,
+    })
+}
