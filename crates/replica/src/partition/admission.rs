@@ -1,11 +1,12 @@
 //! Whom a node listens to: what travels beside each message, and the dead.
 
-use crdt::{Lattice as _, OwnerView, ReplicaId, Timestamp};
+use crdt::{CausalContext, Claim, DotStore as _, Lattice as _, Listing};
+use crdt::{OwnerView, ReplicaId, Timestamp};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
 use super::{Partition, Phase};
-use crate::message::{Envelope, Message};
+use crate::message::{Envelope, Message, StoreListing};
 use crate::{NodeId, Policy};
 
 /// The lives of a node that others are believed to have heard of. Later ones it has to name itself: otherwise one
@@ -16,12 +17,16 @@ const TOLD_BY_OTHERS: u16 = 0x7fff;
 const MAX_LIVES: usize = 1_024;
 
 impl<P: Policy> Partition<P> {
-    /// Merges what travels beside a message; false if the sender is fenced.
+    /// Merges what travels beside a message; false if the sender is fenced, or says what cannot be true.
     pub(super) fn admit(&mut self, from: NodeId, envelope: &Envelope<P::Cell>) -> bool {
         if self.config.gossip.is_some() {
             // Nobody knows all members, so there is no view to merge, and nobody to be fenced.
             self.observe(envelope.clock);
             return envelope.from.is_some_and(|id| crate::node_of(id) == from);
+        }
+        let listings = envelope.message.listings();
+        if !listings.iter().all(|listing| self.is_of_owners(listing)) {
+            return false;
         }
         if !self.includes_view(&envelope.view) {
             if !self.may_be_true(from, &envelope.view) {
@@ -58,13 +63,34 @@ impl<P: Policy> Partition<P> {
         self.counters.times_ahead += u64::from(is_ahead);
     }
 
+    fn is_owner(&self, node: NodeId) -> bool {
+        node == self.config.node || self.peers.contains(node)
+    }
+
+    /// Whether all events that a listing names are of owners. Nobody else writes, and a writer that is no owner would never be
+    /// closed: it would stay in what every node knows, and in every token.
+    fn is_of_owners(&self, listing: &StoreListing<P::Cell>) -> bool {
+        let may_write = |writer| self.is_owner(crate::node_of(writer));
+        let all_may = |known: &CausalContext| known.ranges().all(|run| may_write(run.replica));
+        match listing {
+            Listing::Interval(listing) => all_may(listing.known()),
+            Listing::Key(listing) => match listing.claim() {
+                Claim::Context(known) => all_may(known),
+                Claim::Itself => {
+                    let mut named = listing.covered().iter().copied().chain(listing.cell().dots());
+                    named.all(|dot| may_write(dot.replica))
+                }
+            },
+        }
+    }
+
     /// Whether a view that came from a node can be one: what is joined to the own view stays there, and goes to all.
     fn may_be_true(&self, from: NodeId, view: &OwnerView) -> bool {
         let may_have_lived = |(position, id): (u32, ReplicaId)| {
             let (node, own) = (NodeId(position), self.config.node);
             let is_said_by_itself = node == from || (node == own && !self.is_confirmed);
             crate::node_of(id) == node
-                && (node == own || self.peers.contains(node))
+                && self.is_owner(node)
                 && (crate::incarnation_number(id) <= TOLD_BY_OTHERS
                     || is_said_by_itself
                     || self.view.current(position) >= Some(id))

@@ -16,7 +16,7 @@ pub struct Counters {
     pub superseded_answers: u64,
     /// Replicas repaired after a read.
     pub read_repairs: u64,
-    /// Messages refused because a later incarnation took the sender's place.
+    /// Messages refused because a later incarnation took the sender's place, or because they cannot be true.
     pub fenced_messages: u64,
     /// Answers that the log could not give.
     pub truncated_answers: u64,

@@ -2,7 +2,8 @@
 //! takes them out for good.
 
 use bytes::Bytes;
-use crdt::{Claim, Closed, Dot, KeyListing, Listing, OwnerView, ReplicaId, Timestamp};
+use crdt::{CausalContext, Claim, Closed, Dot, Interval, IntervalListing, KeyListing, Listing};
+use crdt::{OwnerView, ReplicaId, Timestamp};
 use replica::{
     ClockKind, Envelope, Extent, Message, NodeId, State, StoredCell, SyncAnswer, incarnation,
     incarnation_number,
@@ -144,6 +145,59 @@ fn a_view_that_cannot_be_true_is_refused() {
     assert_eq!(bench.node(A).view(), &before);
     assert_eq!(bench.node(A).state(), State::Up);
     assert_eq!(bench.settled("k"), Some("v"));
+}
+
+/// Each of them would also take the value away.
+#[test]
+fn a_context_with_a_writer_that_is_no_owner_is_refused() {
+    let mut bench = begun();
+    let known = bench.node(A).replica().knowledge().clone();
+    let stranger = Dot::new(incarnation(NodeId(9), 0, 1), 1);
+    let own = Dot::new(identity(&bench, C), 1);
+    let mut context = known.base().clone();
+    context.insert(stranger);
+    let context = Arc::new(context);
+    let of_key = |cell, claim, covered: &[Dot]| {
+        let listing = KeyListing::new("k".into(), cell, claim, covered.iter().copied());
+        Listing::Key(listing.expect("a valid one"))
+    };
+    let deleted = |dot| StoredCell::entry(dot, Timestamp(u64::MAX), None);
+    let of_all = IntervalListing::new(Interval::all(), Vec::new(), Arc::clone(&context));
+    for listing in [
+        of_key(deleted(stranger), Claim::Itself, &[]),
+        of_key(deleted(own), Claim::Itself, &[stranger]),
+        of_key(StoredCell::default(), Claim::Context(context), &[]),
+        Listing::Interval(of_all.expect("a valid one")),
+    ] {
+        let (view, listing) = (bench.node(C).view().clone(), Arc::new(listing));
+        say(&mut bench, A, view, Message::Repair { listing });
+        assert_eq!(bench.node(A).replica().knowledge(), &known);
+    }
+    assert_eq!(bench.node(A).counters().fenced_messages, 4);
+    assert_eq!(bench.settled("k"), Some("v"));
+}
+
+/// Why a context that may be true has to be believed. In one world C has deleted a key and forgotten the tombstone, in the other
+/// it has not and lies. It says the same in both: who keeps the value in the second brings it back in the first.
+#[test]
+fn a_wrong_context_of_owners_is_what_a_deletion_looks_like() {
+    let mut honest = begun();
+    honest.write_one(C, "k", None);
+    honest.settle();
+    let replica = honest.node(C).replica();
+    assert_eq!(replica.map().entry_count(), 0, "the tombstone is gone");
+    let truth = replica.list_key("k".into());
+
+    let mut lying = begun();
+    let mut context: CausalContext = lying.node(C).replica().knowledge().base().clone();
+    context.insert(Dot::new(identity(&lying, C), 1));
+    let claim = Claim::Context(Arc::new(context));
+    let lie = KeyListing::new("k".into(), StoredCell::default(), claim, []);
+    let listing = Arc::new(Listing::Key(lie.expect("a valid one")));
+    assert_eq!(*listing, truth);
+    let view = lying.node(C).view().clone();
+    say(&mut lying, A, view, Message::Repair { listing });
+    assert_eq!(lying.node(A).replica().map().entry_count(), 0);
 }
 
 /// A writer that is closed has nothing to say any more, so nobody may be told so of one that lives.

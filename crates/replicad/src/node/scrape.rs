@@ -192,7 +192,7 @@ const PROTOCOL: [ProtocolCounter; 26] = [
     ),
     (
         "protocol_fenced_messages",
-        "Messages refused because a later incarnation took the sender's place",
+        "Messages refused because a later incarnation took the sender's place, or because they cannot be true",
         |c| c.fenced_messages,
     ),
     (

@@ -1,10 +1,12 @@
 //! A peer that lies: a node of the cluster is replaced by one that sends what it likes.
 
 use bytes::Bytes;
+use crdt::{CausalContext, Cut, DotRange, Interval, IntervalListing, Listing, ReplicaId};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
 use redis::Value;
-use replica::NodeId;
+use replica::{Envelope, Lww, Message, NodeId, NodeMessage, PartitionId, incarnation};
+use replicad::node::wire::{SpaceMessage, WireMessage};
 use replicad::transport::{Handler, Transport, TransportOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -99,6 +101,48 @@ impl Liar {
         }
     }
 
+    /// A question of node 1 in a synchronisation of strings: its partition, what travelled beside it, and what it knows.
+    fn question(&self) -> Option<(PartitionId, Envelope, CausalContext)> {
+        self.said_by(1).iter().find_map(|frame| {
+            let Ok(WireMessage::<Lww>::Space(SpaceMessage::Strings(NodeMessage::Partition {
+                partition,
+                envelope,
+            }))) = WireMessage::decode(frame)
+            else {
+                return None;
+            };
+            let Message::SyncRequest { knowledge, .. } = &envelope.message else {
+                return None;
+            };
+            let known = knowledge.base().clone();
+            Some((partition, envelope, known))
+        })
+    }
+
+    /// Says, as the node whose place it has, that some keys are absent, under all that node 1 knows and a million events of
+    /// a writer.
+    fn claim(&self, keys: Interval<Bytes>, writer: impl Fn(&Envelope) -> ReplicaId) {
+        until("node 1 asks the liar", || self.question().is_some());
+        let (partition, asked, mut known) = self.question().expect("it has asked");
+        known.insert_range(DotRange {
+            replica: writer(&asked),
+            first: 1,
+            last: 1_000_000,
+        });
+        let listing = IntervalListing::new(keys, Vec::new(), Arc::new(known));
+        let listing = Arc::new(Listing::Interval(listing.expect("it is well formed")));
+        let envelope = Envelope {
+            from: asked.view.current(LIAR),
+            message: Message::Repair { listing },
+            ..asked
+        };
+        let message = SpaceMessage::Strings(NodeMessage::Partition {
+            partition,
+            envelope,
+        });
+        self.say(&WireMessage::<Lww>::Space(message).encode());
+    }
+
     /// Bytes that are no message.
     fn babble(&mut self) {
         let length = self.rng.random_range(1..2_000);
@@ -146,14 +190,32 @@ pub(crate) fn garbage_harms_nobody() {
         }
         write(&cluster, n % 2 + 1, 100 + n).expect("two honest nodes are a quorum");
     }
-    for n in 0..50 {
-        let read: Value = cluster
-            .ask(n % 2 + 1, &get(&format!("k{n}"), "QUORUM"))
-            .expect("a quorum");
-        let shown = Shown::read(read).expect("an answer of R.GET");
-        assert_eq!(shown.values, [n.to_string()], "k{n}");
+    check_held(&cluster, 0..50);
+    end(&mut cluster, liar);
+}
+
+/// A context that cannot be true is refused. One with events that a node has never minted costs that node its name, so that what
+/// it writes later is not taken for known.
+pub(crate) fn invented_events_lose_nothing() {
+    let (mut cluster, liar) = begun();
+    let fenced = || [1, 2].map(|node| counted(node, "protocol_fenced_messages"));
+    liar.claim(Interval::all(), |_| incarnation(NodeId(9), 0, 1));
+    until("it is refused", || fenced() == [1, 1]);
+    check_held(&cluster, 0..50);
+    // Where nothing is yet, and the later keys will be.
+    let (from, to) = (Cut::Before("k100".into()), Cut::After("k109~".into()));
+    let unused = Interval::new(from, to).expect("in order");
+    liar.claim(unused, |asked| asked.from.expect("it has a name"));
+    until("node 1 gives up its name", || {
+        counted(1, "protocol_names_given_up") == 1
+    });
+    cluster.until_up();
+    let later = 1_000..1_100;
+    for n in later.clone() {
+        write(&cluster, 1, n).expect("two honest nodes are a quorum");
     }
     end(&mut cluster, liar);
+    check_held(&cluster, (0..50).chain(later));
 }
 
 /// While one of three sends what looks like messages, the others go on running within their memory; with an
@@ -262,6 +324,15 @@ fn end(cluster: &mut Cluster, liar: Liar) {
     }
     cluster.until_equal();
     cluster.check_health();
+}
+
+/// Checks that these keys are as they were written.
+fn check_held(cluster: &Cluster, keys: impl Iterator<Item = u32>) {
+    for n in keys {
+        let read = cluster.ask(n % 2 + 1, &get(&format!("k{n}"), "QUORUM"));
+        let shown = read.and_then(Shown::read).expect("a quorum");
+        assert_eq!(shown.values, [n.to_string()], "k{n}");
+    }
 }
 
 fn write(cluster: &Cluster, node: u32, n: u32) -> redis::RedisResult<i64> {

@@ -324,6 +324,15 @@ fn garbage_of_a_peer_harms_nobody() {
 
 #[test]
 #[ignore = "long: `tests/faults` runs it"]
+fn contexts_with_invented_events_lose_nothing() {
+    isolated(
+        "contexts_with_invented_events_lose_nothing",
+        liar::invented_events_lose_nothing,
+    );
+}
+
+#[test]
+#[ignore = "long: `tests/faults` runs it"]
 fn a_former_life_is_refused() {
     isolated("a_former_life_is_refused", liar::a_former_life_is_refused);
 }
