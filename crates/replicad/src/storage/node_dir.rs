@@ -26,7 +26,7 @@ use crate::terms::{StoreTerms, TermsDifference};
 const FORMAT: u32 = 1;
 
 /// The name of the manifest.
-const MANIFEST: &str = "node.json";
+pub(super) const MANIFEST: &str = "node.json";
 
 /// The name of the offer.
 const OFFER: &str = "offer.json";

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::create::{create_directory, holds_only, rename};
 use super::engine::guarded_open;
-use super::node_dir::{self, LOCK, NodeDirError, STORE};
+use super::node_dir::{self, LOCK, MANIFEST, NodeDirError, STORE};
 use super::record::note_life;
 use super::snapshot::{SnapshotManifest, copy_bytes, read_snapshot_manifest};
 use super::state::Life;
@@ -84,8 +84,8 @@ pub fn restore_snapshot(
         Ok(node_dir::write_restored(data_dir, owner, manifest.terms)?)
     });
     if restored.is_err() {
-        // What cannot be removed does no harm.
-        let _left = [partial, store].map(fs::remove_file);
+        // What cannot be removed does no harm. The manifest is there if only the sync of its name has failed.
+        let _left = [data_dir.join(MANIFEST), partial, store].map(fs::remove_file);
         if is_new {
             let _left =
                 fs::remove_file(data_dir.join(LOCK)).and_then(|()| fs::remove_dir(data_dir));
