@@ -306,13 +306,19 @@ impl Session {
         is_write: bool,
     ) -> Result<(), TokenTooLarge> {
         let partition = self.placement.partition_of(key);
-        let position = self.token.partitions.entry(partition).or_default();
-        let (context, time) = match is_write {
-            true => (&mut position.written, &mut self.token.written),
-            false => (&mut position.read, &mut self.token.read),
+        let time = match is_write {
+            true => &mut self.token.written,
+            false => &mut self.token.read,
         };
-        context.join(&seen.context);
         *time = seen.time.max(*time);
+        // Otherwise all of it would leave the token again.
+        if !stable.includes(&seen.context) {
+            let position = self.token.partitions.entry(partition).or_default();
+            match is_write {
+                true => position.written.join(&seen.context),
+                false => position.read.join(&seen.context),
+            };
+        }
         self.token.prune(partition, stable);
         self.check_size()
     }
