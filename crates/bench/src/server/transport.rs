@@ -1,6 +1,6 @@
 //! Our transport between two nodes beside plain blocking TCP, both in this process on loopback.
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use replica::NodeId;
 use replicad::transport::{Handler, Transport, TransportOptions};
 use std::io::{Read as _, Write as _};
@@ -54,35 +54,41 @@ pub fn rows(report: &mut Report) {
     );
 }
 
-/// A node that tells a thread of each message, or sends it back.
-#[derive(Default)]
+/// A node that counts messages, and sends each back as often as it says. It does so on the task that has read it, as the floor
+/// does on its thread.
 struct Node {
     back: OnceLock<Arc<Transport>>,
     received: AtomicU64,
-    told: OnceLock<SyncSender<()>>,
+    arrived: SyncSender<()>,
+}
+
+/// A message that is to be sent back so many times; `None` if nobody waits for it.
+fn message(returns: Option<u32>) -> Bytes {
+    let mut message = vec![u8::from(returns.is_some()); MESSAGE_BYTES];
+    message[1..5].copy_from_slice(&returns.unwrap_or(0).to_be_bytes());
+    message.into()
 }
 
 impl Handler for Node {
     fn message(&self, from: NodeId, frame: Bytes) {
         self.received.fetch_add(1, Relaxed);
-        if frame[0] == 1 {
+        if frame[0] == 0 {
             return;
         }
-        match (self.told.get(), self.back.get()) {
+        match ((&frame[1..]).get_u32().checked_sub(1), self.back.get()) {
+            (Some(returns), Some(back)) => back.send(from, message(Some(returns))),
             // Whoever waits has one message under way.
-            (Some(told), _) => drop(told.try_send(())),
-            (None, Some(back)) => back.send(from, Bytes::copy_from_slice(&frame)),
-            (None, None) => {}
+            _ => drop(self.arrived.try_send(())),
         }
     }
 
     fn reachable(&self, _: NodeId, _: bool) {}
 }
 
-/// Two nodes that are connected, each with threads of its own.
+/// Two nodes that are connected, each with a thread of its own, as a node has on two cores.
 struct Pair {
     first: Arc<Transport>,
-    told: Receiver<()>,
+    arrived: Receiver<()>,
     second: Arc<Node>,
     _runtimes: [tokio::runtime::Runtime; 2],
 }
@@ -91,14 +97,20 @@ fn pair() -> Result<Pair, String> {
     let runtime = || {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         builder
+            .worker_threads(1)
             .enable_all()
             .build()
             .map_err(|error| error.to_string())
     };
     let runtimes = [runtime()?, runtime()?];
-    let (sender, told) = sync_channel(1);
-    let nodes = [Arc::new(Node::default()), Arc::new(Node::default())];
-    let _new = nodes[0].told.set(sender);
+    let (sender, arrived) = sync_channel(1);
+    let nodes = [sender.clone(), sender].map(|arrived| {
+        Arc::new(Node {
+            back: OnceLock::new(),
+            received: AtomicU64::new(0),
+            arrived,
+        })
+    });
     let listeners = [listener()?, listener()?];
     let addresses = [address(&listeners[0])?, address(&listeners[1])?];
     let mut transports = Vec::new();
@@ -112,8 +124,8 @@ fn pair() -> Result<Pair, String> {
             Transport::start_on(listener, options, handler).map_err(|error| error.to_string())
         });
         transports.push(Arc::new(started?));
+        let _new = nodes[i].back.set(Arc::clone(&transports[i]));
     }
-    let _new = nodes[1].back.set(Arc::clone(&transports[1]));
     let start = Instant::now();
     while !(transports[0].is_reachable(NodeId(2)) && transports[1].is_reachable(NodeId(1))) {
         if start.elapsed() > PATIENCE {
@@ -123,7 +135,7 @@ fn pair() -> Result<Pair, String> {
     }
     Ok(Pair {
         first: Arc::clone(&transports[0]),
-        told,
+        arrived,
         second: Arc::clone(&nodes[1]),
         _runtimes: runtimes,
     })
@@ -148,20 +160,16 @@ fn address(listener: &TcpListener) -> Result<String, String> {
 impl Pair {
     /// Microseconds.
     fn round_trip(&self, trips: u32) -> Result<f64, String> {
-        let message = Bytes::from(vec![0; MESSAGE_BYTES]);
         let start = Instant::now();
-        for _ in 0..trips {
-            self.first.send(NodeId(2), message.clone());
-            self.told
-                .recv_timeout(PATIENCE)
-                .map_err(|error| error.to_string())?;
-        }
+        self.first.send(NodeId(2), message(Some(2 * trips - 1)));
+        let arrived = self.arrived.recv_timeout(PATIENCE);
+        arrived.map_err(|error| error.to_string())?;
         Ok(start.elapsed().as_secs_f64() * 1e6 / f64::from(trips))
     }
 
     /// Messages per second.
     fn stream(&self, messages: u64) -> Result<f64, String> {
-        let message = Bytes::from(vec![1; MESSAGE_BYTES]);
+        let message = message(None);
         let begun = self.second.received.load(Relaxed);
         let received = || self.second.received.load(Relaxed) - begun;
         let start = Instant::now();
