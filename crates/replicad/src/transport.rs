@@ -9,7 +9,7 @@
 //! it only reads. So nobody has to decide which of two connections stays, and each direction is mended by
 //! the side that wants to send. The two connections are *lanes*: frames below
 //! [`TransportLimits::large_frame_bytes`] take the small lane, all others the large one, so a value of
-//! 1 MiB never stands before a small message. Order between lanes is not kept. A peer can be *reached* while both sides
+//! 1 MiB never stands before a small message, and the tasks of that lane let others run after each read or write. Order between lanes is not kept. A peer can be *reached* while both sides
 //! have connected both lanes: its answers come on its own.
 //!
 //! **Frames.** Four bytes of length, big-endian, and as many bytes. An empty frame is a heartbeat; the receiver

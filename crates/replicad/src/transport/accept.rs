@@ -296,6 +296,7 @@ impl Reader {
             let answered = time::timeout(dead, answer).await;
             answered.map_err(|_| LinkError::Dead(dead))??;
         }
+        self.lane.lane.give_way().await;
         Ok(())
     }
 }

@@ -233,6 +233,14 @@ impl Versions {
 }
 
 impl Lane {
+    /// After a read or a write of long frames, lets all else run that is ready. The runtime would allow a task a hundred of them in
+    /// a row, and short frames would wait for those though they have a connection of their own.
+    pub(super) async fn give_way(self) {
+        if self == Self::Large {
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Both lanes.
     pub const ALL: [Self; 2] = [Self::Small, Self::Large];
 }

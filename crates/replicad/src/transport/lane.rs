@@ -303,6 +303,7 @@ impl<'a> Writer<'a> {
         counters.frames_sent.fetch_add(count as u64, Relaxed);
         let with_lengths = (bytes + 4 * count) as u64;
         counters.bytes_sent.fetch_add(with_lengths, Relaxed);
+        self.lane.give_way().await;
         Ok(true)
     }
 

@@ -160,6 +160,26 @@ async fn what_was_sent_before_a_stop_arrives() {
     drop(b);
 }
 
+/// All of it runs on one thread, as in a node of two cores.
+#[tokio::test]
+async fn other_tasks_run_between_any_two_long_frames() {
+    const FRAMES: usize = 200;
+    let ([a, _b], [_, at_b]) = pair_with(|options| options.timeouts.dead = LIMIT).await;
+    let (_, counted) = a.peers().next().expect("a peer");
+    let frame = Bytes::from(vec![1; 256 << 10]);
+    (0..FRAMES).for_each(|_| a.send(NodeId(2), frame.clone()));
+    let (mut sent, mut received, started) = (0, 0, std::time::Instant::now());
+    while received < FRAMES {
+        assert!(started.elapsed() < LIMIT, "only {received} have come");
+        tokio::task::yield_now().await;
+        let before = std::mem::replace(&mut sent, counted.large.frames_sent.load(Relaxed));
+        let came = at_b.messages.try_iter().count();
+        // This task may be the first of one round and the last of the next.
+        assert!(sent - before <= 2 && came <= 2, "{before}, {sent}; {came}");
+        received += came;
+    }
+}
+
 #[tokio::test]
 async fn frames_that_cannot_be_sent_are_counted() {
     let ([a, b], _) = pair_with(|options| options.limits.max_frame_bytes = 1_000).await;
