@@ -307,9 +307,8 @@ fn an_actor_that_has_panicked_shows_as_failed_and_is_read_no_more() {
         assert!(Instant::now() < deadline, "it is never read");
     }
     assert_eq!(running.mailbox.state(), NodeState::Up);
-    let _never = running
-        .mailbox
-        .inspect::<()>(|_| panic!("a bug, as far as the actor can tell"));
+    let bug = Box::new(|_: &_| panic!("a bug, as far as the actor can tell"));
+    running.mailbox.insist(Input::Inspect(bug));
     assert!(running.thread.join().is_err());
     assert_eq!(running.mailbox.state(), NodeState::Failed);
     assert_eq!(running.mailbox.read_here(&get), None);
@@ -327,6 +326,21 @@ fn a_save_is_not_lost_where_the_inbox_is_full() {
     let saved = pin!(mailbox.save());
     let mut context = Context::from_waker(Waker::noop());
     assert!(saved.poll(&mut context).is_pending());
+}
+
+#[tokio::test]
+async fn a_node_whose_inbox_is_full_does_not_pass_for_failed() {
+    let limits = InboxLimits {
+        inputs: 1,
+        ..InboxLimits::default()
+    };
+    let (actor, mailbox, _disk) = made(false, limits);
+    let _full = mailbox.submit(put("a"));
+    let mut scan = pin!(mailbox.clone().scan(None, 10));
+    let mut context = Context::from_waker(Waker::noop());
+    assert!(scan.as_mut().poll(&mut context).is_pending());
+    tokio::spawn(actor.run());
+    assert_eq!(scan.await.map(|page| page.keys.len()), Ok(1));
 }
 
 #[test]

@@ -256,31 +256,32 @@ impl<S: StringPolicy> Mailbox<S> {
     pub(super) async fn leave(&self) {
         loop {
             self.insist_here(Input::Leave).await;
-            if !matches!(self.inspect(Spaces::is_awaited).await, Ok(true)) {
+            if self.inspect(Spaces::is_awaited).await != Some(true) {
                 return;
             }
             time::sleep(LEAVE_INTERVAL).await;
         }
     }
 
-    /// The answer of the node to a question, asked once all before it is durable; an error if the node
-    /// has stopped.
-    pub(super) fn inspect<T: Send + 'static>(
+    /// The answer of the node to a question, asked once all before it is durable; `None` if the node has stopped. It waits
+    /// while the inbox is full: a node that is busy must not pass for one that has failed.
+    pub(super) async fn inspect<T: Send + 'static>(
         &self,
         question: impl FnOnce(&Spaces<S>) -> T + Send + 'static,
-    ) -> oneshot::Receiver<T> {
+    ) -> Option<T> {
         let (reply, answer) = oneshot::channel();
-        self.offer(Input::Inspect(Box::new(move |spaces| {
+        let inspection = Input::Inspect(Box::new(move |spaces| {
             // Whoever asked may have gone.
             let _gone = reply.send(question(spaces));
-        })));
-        answer
+        }));
+        self.insist_here(inspection).await;
+        answer.await.ok()
     }
 
     /// Raises the horizon of the strings. `None` if the node has stopped before that was durable.
     pub(super) async fn raise_horizon(self, horizon: Timestamp) -> Option<()> {
         self.insist_here(Input::RaiseHorizon(horizon)).await;
-        self.inspect(|_| ()).await.ok()
+        self.inspect(|_| ()).await
     }
 
     /// Ends once the disk has been handed all that the node holds, or the node has stopped, which has done so.
@@ -304,7 +305,7 @@ impl<S: StringPolicy> Mailbox<S> {
     /// What is known of a key, once all before it is durable.
     pub(super) async fn explain(self, key: Bytes) -> Result<String, RequestError> {
         let told = self.inspect(move |spaces| spaces.explain(&key)).await;
-        told.map_err(|_| RequestError::NodeFailed(self.node))
+        told.ok_or(RequestError::NodeFailed(self.node))
     }
 
     /// Answers a read at level `One` from what is durable here. `None` if it has to go through the inbox; it never

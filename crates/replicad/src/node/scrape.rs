@@ -67,7 +67,7 @@ pub(super) async fn scrape<S: StringPolicy>(network: &Network<S>) -> String {
     network.metrics.show(&mut figures);
     if let Some(mailbox) = network.mailbox() {
         let held = time::timeout(PATIENCE, mailbox.inspect(held)).await;
-        if let Ok(Ok(held)) = held {
+        if let Ok(Some(held)) = held {
             show_held(&mut figures, &held);
         }
     }

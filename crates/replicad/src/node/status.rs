@@ -76,7 +76,7 @@ pub(super) async fn status<S: StringPolicy>(
     address: String,
     mailbox: Mailbox<S>,
 ) -> Option<NodeStatus> {
-    let report = mailbox.inspect(report).await.ok()?;
+    let report = mailbox.inspect(report).await?;
     let sums = report.sums;
     // Hashing every entry takes a while: not on a thread that serves clients.
     let sum = move || {

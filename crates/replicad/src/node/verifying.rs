@@ -22,7 +22,7 @@ pub(super) async fn verification<S: StringPolicy>(
     mailbox: Mailbox<S>,
     store: Option<StoreReader>,
 ) -> Option<NodeVerification> {
-    let sums = mailbox.inspect(sums).await.ok()?;
+    let sums = mailbox.inspect(sums).await?;
     // Not on a thread that serves clients.
     let work = move || {
         let partitions = sums.into_iter().map(|sum| sum()).collect();
