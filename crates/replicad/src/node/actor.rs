@@ -102,10 +102,9 @@ pub(super) fn now(started: Instant) -> Now {
     let unix = SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap_or_default();
-    let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     Now {
-        elapsed_ms: ms(started.elapsed()),
-        unix_ms: ms(unix),
+        elapsed_ms: milliseconds(started.elapsed()),
+        unix_ms: milliseconds(unix),
     }
 }
 
@@ -318,7 +317,7 @@ impl<S: StringPolicy> Actor<S> {
 
     fn handle(&mut self, spaces: &mut Spaces<S>, input: Input<S>, now: Now) {
         match input {
-            Input::Request { request, reply } => self.handle_request(spaces, request, reply, now),
+            Input::Request { request, reply, arrived } => self.handle_request(spaces, (request, arrived), reply, now),
             Input::Message {
                 from,
                 message,
@@ -344,16 +343,14 @@ impl<S: StringPolicy> Actor<S> {
     fn handle_request(
         &mut self,
         spaces: &mut Spaces<S>,
-        mut request: StoreRequest,
+        (mut request, arrived): (StoreRequest, Instant),
         reply: Reply,
         now: Now,
     ) {
         let share = std::mem::take(&mut request.share);
         let allowance = std::mem::take(&mut request.allowance);
-        if request.operation.is_write()
-            && let Some(refusal) = self.no_room()
-            && spaces.owns(request.operation.space(), &request.key)
-        {
+        request.timeout_ms = Some(time_left_ms(spaces, &request, arrived));
+        if let Some(refusal) = self.refusal(spaces, &request) {
             // A client that is gone needs no answer.
             let _gone = reply.send(Err(refusal));
             return;
@@ -378,6 +375,20 @@ impl<S: StringPolicy> Actor<S> {
         if refusal.is_none() || !message.brings_entries() {
             spaces.handle_message(from, message, refusal, now);
         }
+    }
+
+    /// Why a request is not begun, if it is not.
+    fn refusal(&self, spaces: &Spaces<S>, request: &StoreRequest) -> Option<RequestError> {
+        if request.timeout_ms == Some(0) {
+            return Some(RequestError::Deadline {
+                answered: 0,
+                needed: 1,
+                may_take_effect: false,
+            });
+        }
+        let (operation, key) = (&request.operation, &request.key);
+        let is_made_here = |_: &_| operation.is_write() && spaces.owns(operation.space(), key);
+        self.no_room().filter(is_made_here)
     }
 
     /// Why writes are refused, if they are.
@@ -462,6 +473,18 @@ impl<S: StringPolicy> Actor<S> {
             }
         }
     }
+}
+
+/// What the inbox has left of the time for a request.
+fn time_left_ms<S: StringPolicy>(spaces: &Spaces<S>, request: &StoreRequest, arrived: Instant) -> u64 {
+    // Both spaces have the same.
+    let limit_ms = spaces.strings.config().request_timeout_ms;
+    let allowed_ms = request.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
+    allowed_ms.saturating_sub(milliseconds(arrived.elapsed()))
+}
+
+fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Runs an actor on this thread, which it has for itself, until it is told to stop.

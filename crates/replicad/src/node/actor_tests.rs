@@ -343,6 +343,19 @@ async fn a_node_whose_inbox_is_full_does_not_pass_for_failed() {
     assert_eq!(scan.await.map(|page| page.keys.len()), Ok(1));
 }
 
+#[tokio::test]
+async fn the_time_of_a_request_runs_while_it_waits_in_the_inbox() {
+    let (actor, mailbox, _disk) = made(false, InboxLimits::default());
+    let mut request = put("a").at(Level::One);
+    request.timeout_ms = Some(10);
+    let late = mailbox.submit(request);
+    time::sleep(Duration::from_millis(20)).await;
+    tokio::spawn(actor.run());
+    let refused = late.await.expect("an answer").expect_err("it is too late");
+    assert!(matches!(refused, RequestError::Deadline { .. }), "{refused}");
+    assert!(!refused.may_take_effect() && mailbox.contents(b"a").is_empty());
+}
+
 #[test]
 fn a_refused_commit_releases_nothing_and_both_spaces_stop_serving() {
     let running = start(true);

@@ -5,7 +5,7 @@ use crdt::Timestamp;
 use replica::{NodeId, RequestError, State};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Permit, Sender};
 use tokio::sync::oneshot;
@@ -52,6 +52,8 @@ pub(super) enum Input<S: StringPolicy> {
     Request {
         request: StoreRequest,
         reply: Reply,
+        /// When its time has begun.
+        arrived: Instant,
     },
     Message {
         from: NodeId,
@@ -218,7 +220,7 @@ impl<S: StringPolicy> Mailbox<S> {
 
     pub(super) fn submit(&self, request: StoreRequest) -> PendingAnswer {
         let (reply, answer) = oneshot::channel();
-        let input = Input::Request { request, reply };
+        let input = Input::Request { request, reply, arrived: Instant::now() };
         match self.place_for(input.bytes()) {
             Ok(place) => place.send(input),
             Err(refusal) => {
