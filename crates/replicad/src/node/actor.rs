@@ -317,7 +317,11 @@ impl<S: StringPolicy> Actor<S> {
 
     fn handle(&mut self, spaces: &mut Spaces<S>, input: Input<S>, now: Now) {
         match input {
-            Input::Request { request, reply, arrived } => self.handle_request(spaces, (request, arrived), reply, now),
+            Input::Request {
+                request,
+                reply,
+                arrived,
+            } => self.handle_request(spaces, (request, arrived), reply, now),
             Input::Message {
                 from,
                 message,
@@ -476,7 +480,11 @@ impl<S: StringPolicy> Actor<S> {
 }
 
 /// What the inbox has left of the time for a request.
-fn time_left_ms<S: StringPolicy>(spaces: &Spaces<S>, request: &StoreRequest, arrived: Instant) -> u64 {
+fn time_left_ms<S: StringPolicy>(
+    spaces: &Spaces<S>,
+    request: &StoreRequest,
+    arrived: Instant,
+) -> u64 {
     // Both spaces have the same.
     let limit_ms = spaces.strings.config().request_timeout_ms;
     let allowed_ms = request.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));

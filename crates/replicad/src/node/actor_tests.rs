@@ -352,7 +352,10 @@ async fn the_time_of_a_request_runs_while_it_waits_in_the_inbox() {
     time::sleep(Duration::from_millis(20)).await;
     tokio::spawn(actor.run());
     let refused = late.await.expect("an answer").expect_err("it is too late");
-    assert!(matches!(refused, RequestError::Deadline { .. }), "{refused}");
+    assert!(
+        matches!(refused, RequestError::Deadline { .. }),
+        "{refused}"
+    );
     assert!(!refused.may_take_effect() && mailbox.contents(b"a").is_empty());
 }
 

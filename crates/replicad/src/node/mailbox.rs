@@ -220,7 +220,11 @@ impl<S: StringPolicy> Mailbox<S> {
 
     pub(super) fn submit(&self, request: StoreRequest) -> PendingAnswer {
         let (reply, answer) = oneshot::channel();
-        let input = Input::Request { request, reply, arrived: Instant::now() };
+        let input = Input::Request {
+            request,
+            reply,
+            arrived: Instant::now(),
+        };
         match self.place_for(input.bytes()) {
             Ok(place) => place.send(input),
             Err(refusal) => {

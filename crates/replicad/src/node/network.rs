@@ -14,9 +14,8 @@ use tokio::task::JoinHandle;
 use super::actor::{Actor, Router};
 use super::formation::ClusterStanding;
 use super::mailbox::{Input, Mailbox};
-use super::questions::Questions;
+use super::questions::{Askers, Questions};
 use super::starting::{SpaceConfigs, random};
-use super::status::StatusMessage;
 use super::suspects::Suspects;
 use super::wire::{RequestName, SpaceMessage, WireMessage};
 use crate::backend::NodeState;
@@ -106,6 +105,7 @@ pub(super) struct Network<S: StringPolicy> {
     reachable: Mutex<BTreeSet<NodeId>>,
     suspects: Mutex<Suspects>,
     pub(super) questions: Mutex<Questions>,
+    pub(super) askers: Askers,
     /// What was sent last: most is sent to several nodes, one after the other, and encoded once.
     last: Mutex<Option<(WireMessage<S>, Frame)>>,
     /// The store beside the actor that writes it, once the node has begun.
@@ -140,6 +140,7 @@ impl<S: StringPolicy> Network<S> {
             forming,
             reachable: Mutex::default(),
             questions: Mutex::new(Questions::new(random())),
+            askers: Askers::default(),
             last: Mutex::new(None),
             store: Mutex::default(),
             metrics: Arc::default(),
@@ -377,44 +378,7 @@ impl<S: StringPolicy> Handler for Arrivals<S> {
                 // Shown again and again until this node belongs to a cluster.
                 let _full = network.forming.try_send(Forming::Shown(from, standing));
             }
-            WireMessage::Status(StatusMessage::Ask { number }) => {
-                let network = Arc::clone(network);
-                tokio::spawn(async move {
-                    let status = Box::new(network.own_status().await);
-                    let answer = StatusMessage::Answer { number, status };
-                    network.send(from, &WireMessage::Status(answer));
-                });
-            }
-            WireMessage::Status(StatusMessage::Answer { number, status }) => {
-                network.note_status(from, number, *status);
-            }
-            WireMessage::Status(StatusMessage::Verify { number, store }) => {
-                let network = Arc::clone(network);
-                tokio::spawn(async move {
-                    let verification = Box::new(network.own_verification(store).await);
-                    let answer = StatusMessage::Verified {
-                        number,
-                        verification,
-                    };
-                    network.send(from, &WireMessage::Status(answer));
-                });
-            }
-            WireMessage::Status(StatusMessage::Verified {
-                number,
-                verification,
-            }) => network.note_verification(from, number, *verification),
-            WireMessage::Status(StatusMessage::RaiseHorizon { number, horizon }) => {
-                let network = Arc::clone(network);
-                tokio::spawn(async move {
-                    if network.raise_own_horizon(horizon).await.is_some() {
-                        let answer = StatusMessage::HorizonRaised { number };
-                        network.send(from, &WireMessage::Status(answer));
-                    }
-                });
-            }
-            WireMessage::Status(StatusMessage::HorizonRaised { number }) => {
-                network.note_horizon(from, number);
-            }
+            WireMessage::Status(message) => network.handle_status(from, message),
         }
     }
 

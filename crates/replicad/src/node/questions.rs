@@ -3,19 +3,22 @@
 use crdt::Timestamp;
 use replica::NodeId;
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
-use tokio::sync::oneshot;
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::{mpsc, oneshot};
 
 use super::network::Network;
 use super::status::{StatusMessage, status, without_data};
 use super::verifying::{unsaid, verification};
 use super::wire::WireMessage;
-use crate::backend::{NodeState, NodeStatus};
+use crate::backend::{BoxFuture, NodeState, NodeStatus};
 use crate::policies::StringPolicy;
 use crate::verification::{NodeVerification, StoreVerdict};
 
 /// Questions to other nodes that are waited for at once.
 const STATUS_QUESTIONS: usize = 1 << 12;
+
+/// Questions of one other node that wait for their turn.
+const WAITING_QUESTIONS: usize = 64;
 
 /// Questions to other nodes that wait for their answers.
 #[derive(Debug)]
@@ -50,7 +53,68 @@ impl Questions {
     }
 }
 
+/// The questions of other nodes. One of a few bytes may have this node hash all that it holds, so those of each node are answered
+/// one after the other, and who asks too much holds up nobody but itself.
+#[derive(Debug, Default)]
+pub(super) struct Askers(Mutex<BTreeMap<NodeId, mpsc::Sender<BoxFuture<()>>>>);
+
+impl Askers {
+    /// Answers when it is that node's turn, or not at all if too many of its questions wait.
+    fn answer(&self, from: NodeId, answer: impl Future<Output = ()> + Send + 'static) {
+        let mut askers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = askers.entry(from).or_insert_with(|| {
+            let (sender, mut waiting) = mpsc::channel::<BoxFuture<()>>(WAITING_QUESTIONS);
+            tokio::spawn(async move {
+                while let Some(answer) = waiting.recv().await {
+                    answer.await;
+                }
+            });
+            sender
+        });
+        let _full = waiting.try_send(Box::pin(answer));
+    }
+}
+
 impl<S: StringPolicy> Network<S> {
+    /// A question of another node, or its answer to one of this.
+    pub(super) fn handle_status(self: &Arc<Self>, from: NodeId, message: StatusMessage) {
+        let network = Arc::clone(self);
+        match message {
+            StatusMessage::Ask { number } => self.askers.answer(from, async move {
+                let status = Box::new(network.own_status().await);
+                network.tell(from, StatusMessage::Answer { number, status });
+            }),
+            // It may take an hour, and is refused at once beside another.
+            StatusMessage::Verify { number, store } => drop(tokio::spawn(async move {
+                let verification = Box::new(network.own_verification(store).await);
+                network.tell(
+                    from,
+                    StatusMessage::Verified {
+                        number,
+                        verification,
+                    },
+                );
+            })),
+            StatusMessage::RaiseHorizon { number, horizon } => {
+                self.askers.answer(from, async move {
+                    if network.raise_own_horizon(horizon).await.is_some() {
+                        network.tell(from, StatusMessage::HorizonRaised { number });
+                    }
+                })
+            }
+            StatusMessage::Answer { number, status } => self.note_status(from, number, *status),
+            StatusMessage::Verified {
+                number,
+                verification,
+            } => self.note_verification(from, number, *verification),
+            StatusMessage::HorizonRaised { number } => self.note_horizon(from, number),
+        }
+    }
+
+    fn tell(&self, to: NodeId, message: StatusMessage) {
+        self.send(to, &WireMessage::Status(message));
+    }
+
     /// How this node is.
     pub(super) async fn own_status(&self) -> NodeStatus {
         let (node, address) = (self.node, self.address_of(self.node));
@@ -79,7 +143,7 @@ impl<S: StringPolicy> Network<S> {
     pub(super) fn ask_status(&self, to: NodeId) -> oneshot::Receiver<NodeStatus> {
         let (sender, receiver) = oneshot::channel();
         let number = self.note_question(to, Waiting::Status(sender));
-        self.send(to, &WireMessage::Status(StatusMessage::Ask { number }));
+        self.tell(to, StatusMessage::Ask { number });
         receiver
     }
 
@@ -91,8 +155,7 @@ impl<S: StringPolicy> Network<S> {
     ) -> oneshot::Receiver<NodeVerification> {
         let (sender, receiver) = oneshot::channel();
         let number = self.note_question(to, Waiting::Verification(sender));
-        let question = StatusMessage::Verify { number, store };
-        self.send(to, &WireMessage::Status(question));
+        self.tell(to, StatusMessage::Verify { number, store });
         receiver
     }
 
@@ -105,8 +168,7 @@ impl<S: StringPolicy> Network<S> {
     pub(super) fn ask_for_horizon(&self, to: NodeId, horizon: Timestamp) -> oneshot::Receiver<()> {
         let (sender, receiver) = oneshot::channel();
         let number = self.note_question(to, Waiting::Horizon(sender));
-        let question = StatusMessage::RaiseHorizon { number, horizon };
-        self.send(to, &WireMessage::Status(question));
+        self.tell(to, StatusMessage::RaiseHorizon { number, horizon });
         receiver
     }
 
@@ -148,7 +210,7 @@ impl<S: StringPolicy> Network<S> {
         }
     }
 
-    pub(super) fn note_status(&self, from: NodeId, number: u64, status: NodeStatus) {
+    fn note_status(&self, from: NodeId, number: u64, status: NodeStatus) {
         if status.node == from
             && let Some(Waiting::Status(waiting)) = self.asker(from, number)
         {
@@ -157,17 +219,47 @@ impl<S: StringPolicy> Network<S> {
         }
     }
 
-    pub(super) fn note_horizon(&self, from: NodeId, number: u64) {
+    fn note_horizon(&self, from: NodeId, number: u64) {
         if let Some(Waiting::Horizon(waiting)) = self.asker(from, number) {
             let _gone = waiting.send(());
         }
     }
 
-    pub(super) fn note_verification(&self, from: NodeId, number: u64, held: NodeVerification) {
+    fn note_verification(&self, from: NodeId, number: u64, held: NodeVerification) {
         if held.node == from
             && let Some(Waiting::Verification(waiting)) = self.asker(from, number)
         {
             let _gone = waiting.send(held);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::sync::Semaphore;
+
+    #[tokio::test]
+    async fn a_node_that_asks_without_end_holds_up_nobody_but_itself() {
+        let (askers, hashing) = (Askers::default(), Arc::new(Semaphore::new(0)));
+        let (begun, mut all_begun) = mpsc::unbounded_channel();
+        for number in 0..10 * WAITING_QUESTIONS {
+            let (begun, hashing) = (begun.clone(), Arc::clone(&hashing));
+            askers.answer(NodeId(3), async move {
+                begun.send(number).expect("the test listens");
+                let _closed = hashing.acquire().await;
+            });
+        }
+        let (answer, answered) = oneshot::channel();
+        askers.answer(NodeId(2), async { answer.send(()).expect("it waits") });
+        answered.await.expect("the other node is answered");
+        assert_eq!(all_begun.len(), 1, "one at a time");
+        hashing.close();
+        drop(begun);
+        let mut count = 0;
+        while all_begun.recv().await.is_some() {
+            count += 1;
+        }
+        assert_eq!(count, WAITING_QUESTIONS);
     }
 }
