@@ -2,6 +2,8 @@
 
 #[path = "process/backups.rs"]
 mod backups;
+#[path = "process/certificates.rs"]
+mod certificates;
 #[path = "process/clients.rs"]
 mod clients;
 mod common;

@@ -170,7 +170,7 @@ impl Cluster {
     }
 
     /// How many nodes are up, as one node sees it.
-    fn up_at(&self, i: usize) -> usize {
+    pub(crate) fn up_at(&self, i: usize) -> usize {
         let Some(Value::Bytes(status)) = self.ask(i, &[b"REPLICAD", b"STATUS"]) else {
             return 0;
         };
