@@ -238,7 +238,7 @@ pub(crate) fn the_last_writer_wins_whatever_the_clocks_say() {
     cluster.check_health();
 }
 
-/// C5: values of 1 MiB, larger ones refused with the limit, and 1,000 clients at once.
+/// C5: values of 1 MiB, larger ones refused with the limit, and 1,000 clients with one each at once.
 pub(crate) fn large_values_and_a_thousand_clients() {
     const CLIENTS: usize = 1_000;
     const MIB: usize = 1 << 20;
@@ -252,10 +252,10 @@ pub(crate) fn large_values_and_a_thousand_clients() {
         let pong = client.ask(&[b"PING"]).await.expect("the connection stays");
         assert_eq!(pong, Answer::Line("+PONG".into()));
         let mut clients = JoinSet::new();
-        for n in 0..CLIENTS {
+        for (n, letter) in (0..CLIENTS).zip((b'a'..=b'z').cycle()) {
             clients.spawn(async move {
-                let length = if n % 20 == 0 { MIB } else { 1_000 };
-                let (key, value) = (format!("k{n}"), vec![b'a' + (n % 26) as u8; length]);
+                // Clients share keys, so that nodes hold megabytes and not a gigabyte each.
+                let (key, value) = (format!("k{letter}"), vec![letter; MIB]);
                 let node = n as u32 % 3 + 1;
                 let mut writer = Raw::connect(node).await.expect("the node takes it");
                 let mut reader = Raw::connect(node % 3 + 1).await.expect("the node takes it");
