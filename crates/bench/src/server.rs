@@ -1,5 +1,6 @@
 //! The rows of "Server": three processes of ours beside redis-server and etcd on loopback, under the same load.
 
+mod commits;
 mod control;
 mod large;
 mod load;
@@ -20,6 +21,7 @@ pub fn rows(report: &mut Report) {
     };
     throughput::in_memory(report, &program);
     throughput::durable(report, &program);
+    commits::rows(report);
     large::rows(report, &program);
     outage::rows(report, &program);
     transport::rows(report);

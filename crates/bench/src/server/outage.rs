@@ -1,4 +1,5 @@
-//! A node that is killed under load, one that starts with its data, and one that comes back without.
+//! A node that is killed under load, one that starts with its data, and one that comes back without. All under the default
+//! policy, `always`.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -23,7 +24,7 @@ pub fn rows(report: &mut Report, program: &Path) {
     let stall = "one of three killed under load: longest stall of the others' clients";
     let recovery = format!("recovery of a node without data, {recovered} keys of 100 B");
     let start = format!("start of a node with {started} keys of 100 B, after a stop");
-    let crash = format!("start of a node with {started} keys of 100 B, after kill -9");
+    let crash = format!("start of a node with {started} keys of 100 B, after kill -9 under load");
     if [stall, &recovery, &start, &crash]
         .iter()
         .any(|name| report.wants(name))
@@ -41,7 +42,7 @@ fn run_rows(
     (stall, recovery, starts): (&str, &str, [&str; 2]),
     (recovered, started): (u64, u64),
 ) -> Result<(), String> {
-    let mut ours = System::ours(program, "sync = \"interval\"")?;
+    let mut ours = System::ours(program, "sync = \"always\"")?;
     if report.wants(stall) {
         let row = Row::new(stall, Unit::Milliseconds).target(Target::AtMost(1000.0));
         let longest = longest_stall(&mut ours)?;
@@ -63,7 +64,8 @@ fn run_rows(
             .map_err(|error| error.to_string())?;
         let time = time_to_start(&mut ours)?;
         report.add(&Row::new(starts[0], Unit::Milliseconds).with(Side::Ours, time));
-        ours.processes[LOST].kill();
+        // It has a journal to read then, and writes to catch up with.
+        longest_stall(&mut ours)?;
         let time = time_to_start(&mut ours)?;
         report.add(&Row::new(starts[1], Unit::Milliseconds).with(Side::Ours, time));
     }
