@@ -18,6 +18,7 @@ use crate::policies::{StorePolicy, StringPolicy, Types};
 use crate::resp::admit::{Admitted, Admitter, ProtocolError};
 use crate::resp::reply::Protocol;
 use crate::store::{ConflictPolicy, Operation, StoreRequest};
+use crate::transport::check_first_frame;
 
 /// Bytes of a client: the commands that are admitted are the same however the bytes are cut into pieces, and
 /// none is over the limits. The first byte says where the cuts are.
@@ -175,8 +176,9 @@ fn after_reply(bytes: &[u8], protocol: Protocol) -> Result<&[u8], String> {
 }
 
 /// A frame of a peer: refused, or a message that comes back as it went and that no node minds, the same however much of
-/// it is copied. The first byte chooses the conflict policy.
+/// it is copied. The first byte chooses the conflict policy. The same bytes are read as a handshake too.
 pub fn peer(input: &[u8]) {
+    check_first_frame(input.get(1..).unwrap_or_default());
     match input.split_first() {
         Some((first, frame)) if first % 2 == 0 => peer_of::<Lww>(frame),
         Some((_, frame)) => peer_of::<MultiValue>(frame),

@@ -60,6 +60,7 @@ pub use crate::storage::ClusterId;
 pub use counters::{Counters, LaneCounters, PeerCounters};
 pub use error::TransportError;
 pub use frame::{Frame, LEAST_PIECE_BYTES};
+pub(crate) use handshake::check_first_frame;
 pub use handshake::{Lane, VERSIONS, Versions};
 pub use options::{TransportLimits, TransportOptions, TransportTimeouts};
 use peer::Peer;

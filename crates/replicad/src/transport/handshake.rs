@@ -198,6 +198,26 @@ pub(super) const fn same_cluster(
     }
 }
 
+/// Reads the first frame of a connection as either side would, for the fuzzer: it is refused in words that are fit for a log, or
+/// comes back as it went.
+///
+/// # Panics
+/// If that is not so.
+pub(crate) fn check_first_frame(frame: &[u8]) {
+    if let Ok(hello) = Hello::decode(frame, VERSIONS) {
+        let again = Hello::decode(&hello.encode(VERSIONS), VERSIONS);
+        assert_eq!(again.ok(), Some(hello));
+    }
+    match Answer::decode(frame, VERSIONS) {
+        Ok((welcome, _)) => {
+            let again =
+                Answer::decode(&Answer::Welcome(welcome.clone()).encode(VERSIONS), VERSIONS);
+            assert_eq!(again.ok().map(|(again, _)| again), Some(welcome));
+        }
+        Err(error) => assert!(!error.to_string().contains(char::is_control), "{error:?}"),
+    }
+}
+
 fn encode(versions: Versions, message: &impl Serialize) -> Vec<u8> {
     let magic = MAGIC;
     postcard::to_stdvec(&(Prefix { magic, versions }, message))
