@@ -77,7 +77,11 @@ impl<P: Policy> Partition<P> {
             Listing::Key(listing) => match listing.claim() {
                 Claim::Context(known) => all_may(known),
                 Claim::Itself => {
-                    let mut named = listing.covered().iter().copied().chain(listing.cell().dots());
+                    let mut named = listing
+                        .covered()
+                        .iter()
+                        .copied()
+                        .chain(listing.cell().dots());
                     named.all(|dot| may_write(dot.replica))
                 }
             },

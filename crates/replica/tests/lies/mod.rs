@@ -206,7 +206,7 @@ fn nobody_closes_a_writer_that_lives() {
     let mut bench = begun();
     let lives = identity(&bench, A);
     let mut closed = Closed::default();
-    closed.record(lives, &crdt::CausalContext::default());
+    closed.record(lives, &CausalContext::default());
     let answer = SyncAnswer {
         to: identity(&bench, B),
         life: bench.life(B),

@@ -100,7 +100,7 @@ impl<S: StringPolicy> Network<S> {
                     if network.raise_own_horizon(horizon).await.is_some() {
                         network.tell(from, StatusMessage::HorizonRaised { number });
                     }
-                })
+                });
             }
             StatusMessage::Answer { number, status } => self.note_status(from, number, *status),
             StatusMessage::Verified {

@@ -152,7 +152,9 @@ async fn a_revoked_certificate_is_refused_both_ways_and_its_successor_is_not() {
     let files = Files::new();
     let stolen = files.load("node-2");
     // The list keeps what was revoked before.
-    ["node-2", "client-app", "client-app"].map(|stem| files.revoke(stem));
+    for stem in ["node-2", "client-app", "client-app"] {
+        files.revoke(stem);
+    }
     let ([one, _two], [at_one, _]) = meet(files.load("node-1"), 2, Some(stolen)).await;
     until("it is refused", || one.counters().refused.load(Relaxed) > 0).await;
     until("it is not dialled", || {
