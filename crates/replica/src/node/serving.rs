@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Answer, Node, NodeMessage, NodeOutput, Origin};
-use crate::{NodeId, Now, Policy, Request, RequestError};
+use crate::{NodeId, Now, Policy, Request, RequestError, State};
 
 /// A forwarded request: who asks, in which life, and the number in that life.
 pub(super) type Asked = (NodeId, u64, u64);
@@ -85,7 +85,11 @@ impl<P: Policy> Node<P> {
         if !is_new {
             return;
         }
-        match refusal.filter(|_| request.command.is_write()) {
+        // The partition would say that its storage has failed, which leaves a write undecided. This one is not begun, and
+        // another owner may do better.
+        let has_failed = self.partitions[&partition].state() == State::StorageFailed;
+        let failure = has_failed.then_some(RequestError::NodeFailed(self.config.node));
+        match failure.or_else(|| refusal.filter(|_| request.command.is_write())) {
             Some(refusal) => self.answer_peer(asked, Err(refusal)),
             None => self.ask_partition(partition, Origin::Peer(asked), request, now),
         }

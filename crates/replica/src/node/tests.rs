@@ -465,6 +465,35 @@ fn a_partition_whose_storage_fails_takes_back_what_it_has_said_and_the_others_go
 }
 
 #[test]
+fn requests_go_around_an_owner_whose_storage_has_failed() {
+    let mut nodes: Vec<Node> = (1..=4).map(|number| node(config(number))).collect();
+    let (partition, placement) = (owned_and_not(&nodes[0]).1, nodes[0].placement());
+    let first = &mut nodes[placement.owners(partition)[0].0 as usize - 1];
+    first.handle_storage_failure(
+        partition,
+        &StorageError::new("writing", "broken"),
+        Vec::new(),
+    );
+    let key = key_of(&placement, partition);
+    for request in [put(&key, Level::Quorum), get(&key, Level::Quorum)] {
+        nodes[0].handle_request(RequestId(1), request, at(0));
+        let mut answers = Vec::new();
+        for from in (0..4).cycle().take(100) {
+            for output in nodes[from].take_ready().outputs {
+                match output {
+                    NodeOutput::Send { to, message } => {
+                        let from = NodeId(from as u32 + 1);
+                        nodes[to.0 as usize - 1].handle_message(from, message, at(0));
+                    }
+                    NodeOutput::Reply { result, .. } => answers.push(result),
+                }
+            }
+        }
+        assert!(matches!(answers[..], [Ok(_)]), "{answers:?}");
+    }
+}
+
+#[test]
 fn a_message_tells_whose_request_it_is_about() {
     let mut nodes: Vec<Node> = (1..=4).map(|number| node(config(number))).collect();
     let (owned, other) = owned_and_not(&nodes[0]);
