@@ -60,7 +60,7 @@ struct Pending<P: Policy> {
     asked: usize,
     /// The life of that owner that it was sent to; a write is carried out in no other.
     life: Option<u64>,
-    /// How often another owner was tried after a refusal.
+    /// How many owners have refused one after the other, without a silent one between them.
     refusals: usize,
     /// Whether an owner that was asked before, or another life of it, may have carried out the write.
     is_doubtful: bool,
@@ -295,6 +295,7 @@ impl<P: Policy> Forwards<P> {
                 let is_write = pending.forwarded.command.is_write();
                 if !is_write || pending.become_retry() {
                     pending.is_doubtful |= is_write;
+                    pending.refusals = 0;
                     pending.ask_next(&self.lives, &self.avoided);
                 }
                 next.push(pending.send(*number, self.life, now));

@@ -140,6 +140,18 @@ fn a_refusal_turns_to_the_next_owner_until_all_have_refused() {
     assert!(refuse(&mut forwards, OWNERS[2]).is_none(), "it is answered");
 }
 
+#[test]
+fn one_owner_that_refuses_again_and_again_does_not_speak_for_a_slow_one() {
+    let mut forwards = Forwards::new(1);
+    forwards.set_reachable(OWNERS[1], false);
+    let (_, number, ..) = sent(ask(&mut forwards, 1, get()));
+    for now in [200, 400, 800].map(at) {
+        let next = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), now);
+        assert_eq!(sent(next).0, OWNERS[2]);
+        assert_eq!(sent(forwards.expire(now).pop()).0, OWNERS[0]);
+    }
+}
+
 /// Found by seed 105813 of system C: the first owner had carried out the write and was cut off.
 #[test]
 fn owners_that_refuse_do_not_speak_for_one_that_was_asked_before() {
