@@ -4,14 +4,15 @@
 //! is the sum as the node that made the increment has it.
 
 use bytes::Bytes;
+use replica::Level;
 
 use super::ask::Asker;
-use super::errors::wrong_type;
+use super::errors::{although, wrong_type};
 use super::keys::KeyRead;
 use super::table::{Keys, Spec, WRITE, command};
 use super::{Session, Started};
 use crate::resp::reply::Reply;
-use crate::store::{Contents, Operation};
+use crate::store::{Contents, Operation, StoreRequest};
 
 pub(super) static COMMANDS: &[Spec] = &[
     command(
@@ -104,8 +105,15 @@ fn increment(asker: Asker, key: Bytes, by: i64) -> Started {
             if let Some(effect) = written.effect {
                 return Ok(effect.counter);
             }
-            let look = asker.ask_after(&key, Operation::Look, written.seen);
-            Ok(look.record().await?.0.counter)
+            // Another node has made it. Any owner that has it can tell the sum.
+            let look = StoreRequest::new(key, Operation::Look).at(Level::One);
+            match asker.send(look.after(written.seen)).record().await {
+                Ok((record, _)) => Ok(record.counter),
+                Err(error) => Err(although(
+                    error,
+                    "the increment was made; its sum is not known",
+                )),
+            }
         };
         match sum.await {
             Ok(sum) => Reply::Integer(sum.unwrap_or(0)),

@@ -77,10 +77,15 @@ pub(super) fn siblings(count: usize) -> Reply {
     ))
 }
 
-/// An error reply that says how far a command with several keys got.
-pub(super) fn partly(error: Reply, verb: &str, done: usize, total: usize) -> Reply {
+/// An error reply that says what was done all the same, so that its client does not do it again.
+pub(super) fn although(error: Reply, done: &str) -> Reply {
     match error {
-        Reply::Error(message) => Reply::Error(format!("{message} ({done} of {total} keys {verb})")),
+        Reply::Error(message) => Reply::Error(format!("{message} ({done})")),
         other => other,
     }
+}
+
+/// An error reply that says how far a command with several keys got.
+pub(super) fn partly(error: Reply, verb: &str, done: usize, total: usize) -> Reply {
+    although(error, &format!("{done} of {total} keys {verb}"))
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use replica::{Floor, Level, RequestError};
 
 use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
-use super::errors::{partly, request_error, siblings, wrong_type};
+use super::errors::{although, partly, request_error, siblings, wrong_type};
 use super::table::{Keys, READ, Spec, WRITE, command};
 use super::{Session, Started, quoted, refused, wrong_arity};
 use crate::resp::reply::Reply;
@@ -309,12 +309,11 @@ impl Put {
         if !self.asked.written().await?.took_effect {
             return Ok(false);
         }
-        match self.replaced.remove().await {
-            Err(Reply::Error(why)) => Err(Reply::Error(format!(
-                "{why} (the value was written; a counter or set may be left under its key)"
-            ))),
-            removed => removed.map(|()| true),
-        }
+        let done = "the value was written; a counter or set may be left under its key";
+        let removed = self.replaced.remove().await;
+        removed
+            .map(|()| true)
+            .map_err(|error| although(error, done))
     }
 }
 

@@ -247,6 +247,30 @@ fn a_value_that_was_written_is_said_to_be_though_the_owner_could_not_be_asked() 
 }
 
 #[test]
+fn an_increment_that_was_made_is_said_to_be_though_its_sum_could_not_be_read() {
+    let mut c = Connection::new();
+    c.fake.state().forwards = true;
+    let Started::Held(mut checked) = c.start("INCR n") else {
+        panic!("an owner is asked what the key holds")
+    };
+    let Some(Started::Waiting(mut reply)) = poll(&mut checked) else {
+        panic!("the increment is made")
+    };
+    c.fake.state().holding = true;
+    assert_eq!(poll(&mut reply), None);
+    let level = c.fake.state().submitted.last().map(|look| look.level);
+    assert_eq!(level, Some(Level::One), "it takes no quorum");
+    let (pending, limit) = (1, 1);
+    c.fake.state().held[0].1 = Err(RequestError::Overloaded { pending, limit });
+    assert!(c.fake.release());
+    let reply = poll(&mut reply);
+    assert!(
+        matches!(&reply, Some(Reply::Error(why)) if why.contains("the increment was made")),
+        "{reply:?}"
+    );
+}
+
+#[test]
 fn a_node_that_forwards_lets_no_command_overtake_another_of_the_same_key() {
     let mut c = Connection::new();
     c.fake.state().forwards = true;
