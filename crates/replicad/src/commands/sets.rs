@@ -73,7 +73,7 @@ pub(super) static COMMANDS: &[Spec] = &[
 ];
 
 /// The refusal of a key that the local replica shows to hold something else. Of a key that this node does not own an owner
-/// is asked for a string, which is for [`no_string`]; not for a counter by itself, as the answer would bring a whole set.
+/// is asked for a string, which is for [`no_string`]; a counter shows when the set is read.
 fn not_a_set(session: &Session, key: &Bytes) -> Result<Option<Asked>, Reply> {
     if !session.backend().owns(key) {
         return Ok(Some(session.asker().ask_owner(key, Operation::Get)));
@@ -120,24 +120,33 @@ fn sadd(session: &mut Session, arguments: &[Bytes]) -> Started {
     let (asker, key) = (session.asker(), Bytes::copy_from_slice(&arguments[0]));
     let members = members(&arguments[1..]);
     if string.is_none() {
-        return add(&asker, &key, members);
+        return add(&asker, &key, members, 0);
     }
+    let look = asker.ask_owner(&key, Operation::Look);
     Started::held(async move {
-        match no_string(string).await {
-            Ok(()) => add(&asker, &key, members),
-            Err(refusal) => refusal.into(),
+        if let Err(refusal) = no_string(string).await {
+            return refusal.into();
+        }
+        match looked_at(look).await {
+            Ok((record, _)) => {
+                let new = members
+                    .iter()
+                    .filter(|member| !record.members.contains(*member));
+                let new = new.collect::<BTreeSet<_>>().len();
+                add(&asker, &key, members, new)
+            }
+            Err(error) => error.into(),
         }
     })
 }
 
-fn add(asker: &Asker, key: &Bytes, members: Vec<Bytes>) -> Started {
-    // Without the word of the node that made the write, all of them count as new.
-    let distinct = members.iter().collect::<BTreeSet<_>>().len();
+/// An owner to which the write is forwarded does not say what it did: `new` is how many of the members it had lacked before.
+fn add(asker: &Asker, key: &Bytes, members: Vec<Bytes>, new: usize) -> Started {
     let asked = asker.ask(key, Operation::Add { members });
     Started::waiting(async move {
         match asked.written().await {
             Ok(written) if !written.took_effect => too_large(),
-            Ok(written) => Reply::count(written.effect.map_or(distinct, |effect| effect.added)),
+            Ok(written) => Reply::count(written.effect.map_or(new, |effect| effect.added)),
             Err(error) => error,
         }
     })

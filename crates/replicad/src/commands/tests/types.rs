@@ -195,6 +195,7 @@ fn a_node_that_forwards_asks_again_for_the_sum() {
     c.fake.state().forwards = true;
     c.expect("INCR n", &Reply::Integer(1));
     c.expect("SADD s a b a", &Reply::Integer(2));
+    c.expect("SADD s a b c", &Reply::Integer(1));
     c.expect("SREM s a x", &Reply::Integer(1));
 }
 
@@ -213,6 +214,7 @@ fn a_node_that_forwards_asks_an_owner_what_the_key_holds() {
         ),
         ("INCR s", "a set"),
         ("SADD v a", "a string"),
+        ("SADD n a", "a counter"),
         ("SREM v a", "a string"),
         ("SREM n a", "a counter"),
         ("SMEMBERS v", "a string"),
