@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use twox_hash::XxHash3_128;
 
-use super::create::{rename, sync_directory, with_suffix};
+use super::create::{holds_only, rename, sync_directory, with_suffix};
 use super::engine::Engine;
 use super::entry::{CHECKSUM_BYTES, TableName};
 use super::record::note_life;
@@ -238,10 +238,15 @@ pub(super) fn copy_bytes(
     Ok((bytes, format!("{:032x}", hasher.finish_128())))
 }
 
-/// Removes what an interrupted run has left.
-pub(super) fn remove_leftover(directory: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(directory) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
+/// Removes what an interrupted run has left, and nothing else: clients choose the name.
+fn remove_leftover(directory: &Path) -> io::Result<()> {
+    match holds_only(directory, &[STORE, MANIFEST]) {
+        Ok(true) => fs::remove_dir_all(directory),
+        Ok(false) => Err(io::Error::other(format!(
+            "{} is in the way, and is not what a snapshot has left",
+            directory.display()
+        ))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
     }
 }

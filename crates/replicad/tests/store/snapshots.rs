@@ -208,6 +208,20 @@ fn what_an_interrupted_snapshot_has_left_is_no_snapshot_and_makes_room_for_the_n
 }
 
 #[test]
+fn a_directory_of_somebody_else_is_not_taken_for_what_a_snapshot_has_left() {
+    let place = Place::new();
+    let (store, _) = place.store(SyncPolicy::Always);
+    let theirs = place.path("snapshot.partial/theirs");
+    fs::create_dir_all(&theirs).expect("made");
+    let refused = store.snapshot(&place.path("snapshot"));
+    let refused = refused.expect_err("it is in the way").to_string();
+    assert!(
+        refused.contains("snapshot.partial") && theirs.exists(),
+        "{refused}"
+    );
+}
+
+#[test]
 fn a_damaged_snapshot_is_refused_and_nothing_is_left() {
     let place = Place::new();
     let (store, _) = place.store(SyncPolicy::Always);
