@@ -37,6 +37,14 @@ pub enum RestoreError {
         /// Whose it was to become.
         meant_for: NodeId,
     },
+    /// The node that it is meant for is none of its cluster.
+    #[error("there is no {meant_for}: the cluster of the snapshot has the nodes 1 to {nodes}")]
+    NoSuchNode {
+        /// Whose it was to become.
+        meant_for: NodeId,
+        /// How many nodes there are.
+        nodes: u32,
+    },
     /// The snapshot cannot be used, or not be copied.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -139,6 +147,10 @@ fn give_to(path: &Path, owner: StoreOwner) -> Result<(), StoreError> {
 fn check_fits(manifest: &SnapshotManifest, meant_for: NodeId) -> Result<(), RestoreError> {
     let made_of = manifest.owner.node;
     match manifest.terms {
+        Some(terms) if !(1..=terms.nodes).contains(&meant_for.0) => {
+            let nodes = terms.nodes;
+            Err(RestoreError::NoSuchNode { meant_for, nodes })
+        }
         Some(terms) if terms.replication_factor < terms.nodes && meant_for != made_of => {
             Err(RestoreError::OtherKeys { made_of, meant_for })
         }
