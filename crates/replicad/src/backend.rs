@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::limits::Limits;
 use crate::metrics::RequestMetrics;
-use crate::storage::SnapshotReport;
+use crate::storage::{ClusterId, SnapshotReport};
 use crate::store::{
     ConflictPolicy, Contents, PendingAnswer, ScannedPage, Space, StoreAnswer, StoreRequest,
 };
@@ -54,6 +54,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Whether the node belongs to a cluster. Before, it holds nothing and refuses all requests.
     fn has_cluster(&self) -> bool {
         true
+    }
+
+    /// The id of its cluster, if it knows one.
+    fn cluster(&self) -> Option<ClusterId> {
+        None
     }
 
     /// What the strings of the store do with concurrent writes.

@@ -268,12 +268,32 @@ fn token(session: &Session) -> Started {
         return Reply::error("there is no session: R.SESSION ON starts one").into();
     };
     let guarantees = Arc::clone(guarantees);
-    Started::waiting(async move { Reply::text(lock(&guarantees).session.to_text()) })
+    let mark = cluster_mark(session).unwrap_or_default();
+    Started::waiting(async move { Reply::text(lock(&guarantees).session.to_text() + &mark) })
+}
+
+/// What the tokens of this cluster end with: a point, and the last digits of its id. The events in that of another cluster would be
+/// waited for at every request, and never come.
+fn cluster_mark(session: &Session) -> Option<String> {
+    let cluster = session.backend().cluster()?;
+    Some(format!(".{:08x}", cluster.0 as u32))
+}
+
+/// A token without its mark, if it has one: that is what begins with its second point.
+fn unmarked<'t>(session: &Session, token: &'t [u8]) -> Result<&'t [u8], Reply> {
+    let second = (0..token.len()).filter(|at| token[*at] == b'.').nth(1);
+    let (text, mark) = token.split_at(second.unwrap_or(token.len()));
+    match cluster_mark(session) {
+        Some(ours) if !mark.is_empty() && mark != ours.as_bytes() => Err(Reply::error(
+            "the token is of another cluster; R.SESSION ON starts a new session",
+        )),
+        _ => Ok(text),
+    }
 }
 
 /// Takes over what another session has seen, and starts one if there is none.
 fn resume(session: &mut Session, text: &[u8]) -> Result<(), Reply> {
-    let backend = session.backend();
+    let (backend, text) = (session.backend(), unmarked(session, text)?);
     let (strings, types) = (
         backend.placement(Space::Strings),
         backend.placement(Space::Types),

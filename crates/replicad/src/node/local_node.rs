@@ -14,7 +14,7 @@ use super::status::{status, without_data};
 use super::verifying::{compare, unsaid, verification};
 use crate::backend::{AdminError, Backend, BoxFuture, ClusterStatus, NodeInfo, NodeState};
 use crate::limits::Limits;
-use crate::storage::SnapshotReport;
+use crate::storage::{ClusterId, SnapshotReport};
 use crate::store::{ConflictPolicy, Contents, PendingAnswer, ScannedPage, Space, StoreRequest};
 use crate::verification::{ClusterVerification, StoreVerdict};
 
@@ -40,6 +40,10 @@ impl Backend for LocalNode {
                 answer
             }
         }
+    }
+
+    fn cluster(&self) -> Option<ClusterId> {
+        Some(self.shared.dir.cluster())
     }
 
     fn placement(&self, space: Space) -> Placement {

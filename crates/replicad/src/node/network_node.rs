@@ -21,7 +21,7 @@ use crate::backend::{
 use crate::limits::Limits;
 use crate::metrics::RequestMetrics;
 use crate::policies::StringPolicy;
-use crate::storage::SnapshotReport;
+use crate::storage::{ClusterId, SnapshotReport};
 use crate::store::{
     ConflictPolicy, Contents, PendingAnswer, ScannedPage, Space, StoreAnswer, StoreRequest,
 };
@@ -107,6 +107,10 @@ impl<S: StringPolicy> Backend for NetworkNode<S> {
 
     fn has_cluster(&self) -> bool {
         self.0.mailbox().is_some()
+    }
+
+    fn cluster(&self) -> Option<ClusterId> {
+        *self.0.cluster().borrow()
     }
 
     fn conflict(&self) -> ConflictPolicy {

@@ -12,6 +12,19 @@ fn connect(process: &Process, node: u16, protocol: u8) -> Connection {
 }
 
 #[test]
+fn the_token_of_another_cluster_is_refused() -> RedisResult<()> {
+    let directories = [(); 2].map(|()| crate::temporary());
+    let clusters = directories.each_ref().map(|dir| Process::start(dir.path()));
+    let [mut ours, mut theirs] = clusters.each_ref().map(|process| connect(process, 1, 2));
+    cmd("R.SESSION").arg("ON").exec(&mut theirs)?;
+    let token: String = cmd("R.SESSION").arg("TOKEN").query(&mut theirs)?;
+    let refused = cmd("R.SESSION").arg("TOKEN").arg(token).exec(&mut ours);
+    let refused = refused.expect_err("it would wait for what never comes");
+    assert!(refused.to_string().contains("another cluster"), "{refused}");
+    Ok(())
+}
+
+#[test]
 fn the_redis_crate_works_with_a_cluster() -> RedisResult<()> {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let process = Process::start(directory.path());
