@@ -209,6 +209,9 @@ impl Dialler {
                 () = stopped(stop) => {
                     while writer.write_some(stream).await? {}
                     stream.shutdown().await?;
+                    // The peer closes when it has read all. An answer to a heartbeat that met a closed socket would reset the
+                    // connection, and what was on its way would be lost.
+                    while matches!(stream.read(&mut echo).await, Ok(1..)) {}
                     return Ok(End::Stopped);
                 }
                 _ = self.cluster.changed() => return Ok(End::ClusterChanged),
