@@ -46,7 +46,7 @@ fn per_second(puts: u64) -> Result<f64, Box<dyn Error>> {
         let number = (number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) % KEYS;
         let row = (
             Table::Cells,
-            key(number).to_vec(),
+            key(number).into_bytes(),
             Some(vec![7; VALUE_BYTES]),
         );
         let partition = PartitionId((number % PARTITIONS) as u32);
