@@ -41,6 +41,12 @@ impl Bites {
         bitten.effects += effects;
     }
 
+    /// Whether a kind of fault has struck and never taken effect.
+    pub(crate) fn was_harmless(&self, fault: Fault) -> bool {
+        let bitten = self.0.get(&format!("{fault:?}"));
+        bitten.is_some_and(|bitten| bitten.effective == 0)
+    }
+
     /// Fails if a kind of fault has struck and never taken effect.
     ///
     /// # Panics

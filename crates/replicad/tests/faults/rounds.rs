@@ -22,6 +22,9 @@ const WRITERS: u32 = 3;
 /// After how many rounds it is settled what became of requests without an answer.
 const SETTLED_EVERY: u64 = 5;
 
+/// How many rounds are added for faults that have not taken effect: a bit may be flipped where nothing is stored.
+const MORE_ROUNDS: u64 = 20;
+
 /// Plays rounds on a new cluster, each with one of the faults at one of the nodes.
 ///
 /// # Panics
@@ -41,8 +44,12 @@ pub(crate) fn play(name: &str, plan: Plan, work: Work, faults: &[Fault], rounds:
     };
     let (mut completed, mut unknown, mut damaged) = ([0; 3], 0, 0);
     let (started, mut bites) = (Instant::now(), Bites::default());
-    for round in 1..=rounds {
+    for round in 1..=rounds + MORE_ROUNDS {
         let fault = match faults.get(round as usize - 1) {
+            _ if round > rounds => match faults.iter().find(|fault| bites.was_harmless(**fault)) {
+                Some(fault) => *fault,
+                None => break,
+            },
             // Each of them at least once, if there are rounds enough.
             Some(fault) => *fault,
             None => faults[rng.random_range(0..faults.len())],
@@ -74,7 +81,7 @@ pub(crate) fn play(name: &str, plan: Plan, work: Work, faults: &[Fault], rounds:
             *sum += completed;
         }
         unknown += seen.unknown;
-        if round % 10 == 0 || round == rounds {
+        if round % 10 == 0 || round >= rounds {
             let written: u64 = ledgers.iter().map(|ledger| ledger.acknowledged).sum();
             let undecided: u64 = ledgers.iter().map(|ledger| ledger.undecided).sum();
             let seconds = started.elapsed().as_secs();
