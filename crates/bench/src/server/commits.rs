@@ -3,10 +3,12 @@
 use replica::{NodeId, PartitionId, Table, WriteBatch};
 use replicad::storage::{ClusterId, Space, Store, StoreOptions, StoreOwner};
 use std::error::Error;
+use std::io::Write as _;
 use std::time::Instant;
 
 use super::throughput::{KEYS, VALUE_BYTES};
 use super::wire::key;
+use crate::measure::median;
 use crate::report::Report;
 use crate::row::{Row, Side, Target, Unit};
 
@@ -23,13 +25,18 @@ pub fn rows(report: &mut Report) {
         true => (1, 200_000),
         false => (3, 1_500_000),
     };
+    let round = |_| Ok::<_, Box<dyn Error>>((per_second(puts)?, appended_per_second(puts)?));
     match (0..rounds)
-        .map(|_| per_second(puts))
-        .collect::<Result<Vec<f64>, _>>()
+        .map(round)
+        .collect::<Result<(Vec<_>, Vec<_>), _>>()
     {
-        Ok(mut rates) => report.add(
+        Ok((mut ours, mut floor)) => report.add(
             &Row::new(name, Unit::PerSecond)
-                .with(Side::Ours, crate::measure::median(&mut rates))
+                .with(Side::Ours, median(&mut ours))
+                .with(
+                    Side::Floor("a file that is appended to"),
+                    median(&mut floor),
+                )
                 .target(Target::AtLeast(100_000.0)),
         ),
         Err(error) => eprintln!("left out: {name}: {error}"),
@@ -57,5 +64,17 @@ fn per_second(puts: u64) -> Result<f64, Box<dyn Error>> {
         store.commit((commit * TOGETHER..(commit + 1) * TOGETHER).map(put))?;
     }
     store.close()?;
+    Ok(puts as f64 / start.elapsed().as_secs_f64())
+}
+
+/// What the disk allows: the same keys and values, appended to a file that is synced as often.
+fn appended_per_second(puts: u64) -> std::io::Result<f64> {
+    let mut file = tempfile::tempfile()?;
+    let commit = vec![7; (key(0).len() + VALUE_BYTES) * TOGETHER as usize];
+    let start = Instant::now();
+    for _ in 0..puts / TOGETHER {
+        file.write_all(&commit)?;
+        file.sync_data()?;
+    }
     Ok(puts as f64 / start.elapsed().as_secs_f64())
 }
