@@ -435,6 +435,35 @@ async fn a_peer_that_never_reads_costs_no_more_than_its_queue() {
     drop(held);
 }
 
+/// A socket that is closed takes such an answer for an error, and throws away what it has not sent yet.
+#[tokio::test]
+async fn a_late_answer_to_a_heartbeat_costs_nothing_that_was_sent_before_a_stop() {
+    // More than the receiver's socket takes, and less than both do.
+    const FRAMES: usize = 500;
+    const FRAME: usize = 2_000;
+    let (one, _records, peers) = node_one(|options| {
+        (options.timeouts.dead, options.timeouts.stop) = (LIMIT, LIMIT);
+    })
+    .await;
+    let held = play_both_lanes(&one, &peers[0]).await;
+    let (_, counted) = one.peers().next().expect("a peer");
+    (0..FRAMES).for_each(|_| one.send(NodeId(2), vec![1; FRAME]));
+    let peer = async {
+        let small = held
+            .into_iter()
+            .find(|(_, hello)| hello.lane == Lane::Small);
+        let (mut stream, _) = small.expect("one of two");
+        // Where sockets are smaller the node is still writing after this time.
+        let is_written = || counted.small.frames_sent.load(Relaxed) == FRAMES as u64;
+        let _late = time::timeout(Duration::from_secs(1), until("written", is_written)).await;
+        stream.write_all(&[0; 4]).await.expect("it is open");
+        let mut all = Vec::new();
+        stream.read_to_end(&mut all).await.expect("no reset");
+        all.into_iter().filter(|byte| *byte == 1).count()
+    };
+    assert_eq!(tokio::join!(one.stop(), peer).1, FRAMES * FRAME);
+}
+
 #[tokio::test]
 async fn a_peer_that_answers_no_heartbeat_is_given_up() {
     let (one, _records, peers) = node_one(|options| {
