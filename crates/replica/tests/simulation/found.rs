@@ -109,3 +109,62 @@ fn seed_487_of_sessions_finds_a_disk_that_was_given_up() {
     assert!(report.violations.is_empty(), "{report}");
     assert_eq!(report.counters.old_disks_given_up, 1);
 }
+
+/// Found a fault of the simulator: it damaged a disk while an owner still asked about the key, for a client that had its answer.
+#[test]
+fn seed_1458_of_sessions_damages_a_disk_only_when_nobody_asks_for_the_key() {
+    let mut node = Config::new(NodeId(1), 5);
+    (node.replication_factor, node.partitions) = (3, 4);
+    (node.write_quorum, node.read_quorum) = (2, 2);
+    (node.audit_interval_ms, node.restart_patience_ms) = (1000, 1000);
+    (node.durable, node.chunk_keys) = (true, 1);
+    let mut schedule = Schedule::new(System::Causal, 1458, node);
+    schedule.network.loss = 0.05;
+    schedule.network.duplication = 0.2;
+    schedule.network.straggler = 0.1;
+    schedule.mixes = true;
+    schedule.steps = vec![
+        (114, write(4, "a", Some("v4"))),
+        (343, Step::Fail(NodeId(3))),
+        (2033, Step::Run { ms: 40 }),
+        (
+            2339,
+            Step::WriteOne {
+                node: NodeId(1),
+                key: "a".into(),
+                value: Some("same".into()),
+            },
+        ),
+        (2527, Step::Fail(NodeId(1))),
+        (
+            2538,
+            Step::Read {
+                node: NodeId(4),
+                key: "a".into(),
+            },
+        ),
+        (2713, Step::Run { ms: 5 }),
+        (2737, Step::Restart(NodeId(1))),
+        (
+            2828,
+            Step::WriteNamed {
+                node: NodeId(5),
+                key: "a".into(),
+                value: Some("n35".into()),
+                name: 35,
+            },
+        ),
+        (3600, Step::Restart(NodeId(3))),
+        (3672, Step::Run { ms: 40 }),
+        (
+            6675,
+            Step::Damage {
+                node: NodeId(3),
+                key: "a".into(),
+            },
+        ),
+    ];
+    let report = schedule.run();
+    assert!(report.violations.is_empty(), "{report}");
+    assert_eq!(report.counters.damages_given_up, 1);
+}

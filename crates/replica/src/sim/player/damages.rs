@@ -4,9 +4,9 @@ use bytes::Bytes;
 use crdt::Cell as _;
 
 use super::Player;
-use crate::NodeId;
 use crate::sim::oracle::Simulated;
 use crate::sim::workload::Workload;
+use crate::{Node, NodeId};
 
 impl<P: Simulated, W: Workload<P>> Player<P, W> {
     /// Takes an entry from the disk of a node, and waits until the node has found out. It recovers under whatever faults follow.
@@ -20,11 +20,15 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
 
     fn damage_at_rest(&mut self, node: NodeId, key: &Bytes) {
         let limit_ms = self.schedule.settle_ms;
+        // Whoever reads the key takes the damage for a deletion, and an owner may go on asking when its client has been answered.
+        let has_ended = self.run_until(limit_ms, Self::is_nothing_pending);
+        let under_way_ms = self.simulation.network.longest_ms();
+        self.simulation.run_for(under_way_ms + 1);
         // Whoever lacks something may fetch the damage with it.
         let (_, is_settled) = self.simulation.run_rounds(limit_ms);
         let mut held = self.simulation.held(key).into_iter();
         let shows = held.any(|(owner, cell)| owner == node && cell.is_visible());
-        if !is_settled || !shows || !self.may_lose_data(node) {
+        if !has_ended || !is_settled || !shows || !self.may_lose_data(node) {
             return;
         }
         let before = self.simulation.counters();
@@ -33,12 +37,18 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             self.violation(&format!("{node} has lost {key:?} and has not noticed"));
         }
         // What it has shown to others arrives.
-        let under_way_ms = self.simulation.network.longest_ms();
         self.simulation.run_for(under_way_ms + 1);
         let after = self.simulation.counters();
         self.audits_of_damages += after.audits_failed - before.audits_failed;
         if after.damages_given_up > before.damages_given_up + 1 {
             self.violation(&format!("others give up their data for a damage at {node}"));
         }
+    }
+
+    fn is_nothing_pending(&self) -> bool {
+        let nodes = self.simulation.node_ids();
+        let nodes = nodes.filter_map(|node| self.simulation.node(node));
+        let mut partitions = nodes.flat_map(Node::partitions);
+        partitions.all(|(_, partition)| partition.status().pending == 0)
     }
 }
