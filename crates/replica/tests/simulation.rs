@@ -137,12 +137,12 @@ fn the_fixed_seeds_of_the_timestamped_store_pass_and_reach_every_rare_path() {
 
 #[test]
 fn the_fixed_seeds_of_the_causal_store_pass_and_reach_every_rare_path() {
-    run_fixed(System::Causal, 0..150);
+    run_fixed(System::Causal, 350..500);
 }
 
 #[test]
 fn the_fixed_seeds_of_the_sibling_store_pass_and_reach_every_rare_path() {
-    run_fixed(System::Siblings, 0..100);
+    run_fixed(System::Siblings, 150..250);
 }
 
 #[test]
