@@ -254,8 +254,7 @@ pub(crate) fn large_values_and_a_thousand_clients() {
         let mut clients = JoinSet::new();
         for (n, letter) in (0..CLIENTS).zip((b'a'..=b'z').cycle()) {
             clients.spawn(async move {
-                // Clients share keys, so that nodes hold megabytes and not a gigabyte each.
-                let (key, value) = (format!("k{letter}"), vec![letter; MIB]);
+                let (key, value) = (format!("k{n}"), vec![letter; MIB]);
                 let node = n as u32 % 3 + 1;
                 let mut writer = Raw::connect(node).await.expect("the node takes it");
                 let mut reader = Raw::connect(node % 3 + 1).await.expect("the node takes it");
@@ -266,6 +265,11 @@ pub(crate) fn large_values_and_a_thousand_clients() {
                     got.expect("an answer") == Answer::Bulk(Some(value)),
                     "{key}"
                 );
+                // Most go again, so that nodes do not end with a gigabyte each.
+                if n % 20 != 0 {
+                    let deleted = writer.ask(&[b"DEL", key.as_bytes()]).await;
+                    assert_eq!(deleted.expect("an answer"), Answer::Line(":1".into()));
+                }
             });
         }
         let all = tokio::time::timeout(PATIENCE + Duration::from_secs(30), clients.join_all());
