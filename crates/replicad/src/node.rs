@@ -13,6 +13,8 @@ mod network;
 mod network_node;
 mod process_node;
 mod questions;
+mod room;
+mod saving;
 mod scrape;
 mod snapshots;
 mod spaces;

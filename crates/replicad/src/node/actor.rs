@@ -8,12 +8,7 @@
 //! waits for the disk, the actor has a thread of its own: to leave those threads at every turn costs more than to hand
 //! over, and more arrives while it waits. A single commit that has to wait does so off those threads.
 //!
-//! **A disk that falls behind** what may stay in memory would in the end stop the actor, and every request with it. Before that,
-//! long commands do not give back their room when they are answered: so those wait who bring most.
-//!
-//! **Little room on the disk.** Writes of clients are refused before they are made, forwarded ones too, and
-//! messages of peers that bring entries are dropped, as if they were lost. Reads go on. When there is room
-//! again, what was missed comes by synchronisation.
+//! [`Saving`] says when changes that may stay in memory go to the disk, and [`KnownRoom`] whether that takes any.
 
 use replica::{NodeId, Now, RequestError, RequestId, StorageError};
 use std::collections::BTreeMap;
@@ -27,12 +22,13 @@ use tokio::time::{self, Sleep};
 
 use super::disk::Disk;
 use super::mailbox::{InboxLimits, Input, Inspection, Mailbox, Reply, Shown};
+use super::room::KnownRoom;
+use super::saving::Saving;
 use super::spaces::{Effectuated, Spaces, Turn};
 use super::trails::{self, Trails};
 use super::watch::Watch;
 use super::wire::{RequestName, SpaceMessage};
 use crate::policies::StringPolicy;
-use crate::storage::Room;
 use crate::store::{Allowance, Share, StoreRequest};
 
 /// Inputs handled in one commit at most, so that those that came first are not kept waiting for ever.
@@ -47,12 +43,6 @@ const BATCH_BYTES: usize = 8 << 20;
 /// How long inputs are taken into one turn at most. Whatever else runs on the thread waits meanwhile, the signs of life
 /// that peers wait for among it.
 const TURN: Duration = Duration::from_millis(10);
-
-/// How often the system is asked how much room there is: a disk takes less in that time than is kept in reserve.
-const ROOM_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The same while there is too little.
-const LITTLE_ROOM_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Where a node's messages go.
 pub(super) trait Router<S: StringPolicy>: Send + Sync {
@@ -80,18 +70,9 @@ pub(super) struct Actor<S: StringPolicy> {
     first: Vec<Effectuated<S>>,
     next_request: u64,
     started: Instant,
-    room: Room,
-    room_asked: Instant,
+    room: KnownRoom,
+    saving: Saving,
     trails: Trails,
-    /// How long changes may stay in memory, when they were last handed to the disk, and whether there are any since.
-    interval: Option<Duration>,
-    saved: Instant,
-    is_unsaved: bool,
-    is_asked_to_save: bool,
-    /// Bytes of values that have come since then.
-    unsaved_bytes: usize,
-    /// The room of long commands that were answered while the disk was behind.
-    withheld: Vec<Share>,
     watch: Watch,
     stopping: bool,
     failed: bool,
@@ -126,15 +107,9 @@ impl<S: StringPolicy> Actor<S> {
         let actor = Self {
             node,
             shown,
-            room: disk.room(),
-            room_asked: Instant::now(),
+            room: KnownRoom::new(node, disk.room()),
+            saving: Saving::new(disk.interval()),
             trails: Trails::default(),
-            interval: disk.interval(),
-            saved: Instant::now(),
-            is_unsaved: false,
-            is_asked_to_save: false,
-            unsaved_bytes: 0,
-            withheld: Vec::new(),
             watch: Watch::new(),
             disk,
             router,
@@ -202,7 +177,7 @@ impl<S: StringPolicy> Actor<S> {
 
     /// Takes all that has arrived.
     fn take_inputs(&mut self, first: Option<Input<S>>, turn: &mut Turn<S>) {
-        self.look_for_room();
+        self.room.look(&*self.disk);
         if self.watch.is_due() {
             self.watch.look(&self.shown.read());
         }
@@ -218,7 +193,7 @@ impl<S: StringPolicy> Actor<S> {
                 let held = input.bytes();
                 shown.taken(held);
                 bytes += held;
-                self.unsaved_bytes = self.unsaved_bytes.saturating_add(held);
+                self.saving.note_bytes(held);
                 self.handle(&mut spaces, input, now);
                 let goes_on = inputs < BATCH && bytes < BATCH_BYTES && !self.stopping;
                 if goes_on && began.elapsed() < TURN {
@@ -232,11 +207,12 @@ impl<S: StringPolicy> Actor<S> {
                 spaces.handle_timeout(now);
             }
             spaces.add_to(turn);
-            if self.interval.is_none() || next.is_none() && self.is_saving_due() {
+            let is_deferred = self.saving.is_deferred();
+            if !is_deferred || next.is_none() && (self.saving.is_due() || self.stopping) {
                 spaces.add_strings_to(turn);
             }
             // Before the lock is given back: readers must not take what they find there for durable.
-            if self.interval.is_none() && !turn.batches.is_empty() {
+            if !is_deferred && !turn.batches.is_empty() {
                 shown.set_settled(false);
             }
             if next.is_none() {
@@ -265,54 +241,12 @@ impl<S: StringPolicy> Actor<S> {
         let deadline = self.shown.read().deadline();
         let wait_ms = deadline.map_or(1_000, |due| due.saturating_sub(elapsed_ms));
         let wait = Duration::from_millis(wait_ms);
-        match self.saving_interval() {
-            Some(interval) if (self.is_unsaved || !self.withheld.is_empty()) && !self.failed => {
-                interval.saturating_sub(self.saved.elapsed()).min(wait)
-            }
-            _ => wait,
-        }
-    }
-
-    /// The time from one saving to the next. It is short while long commands wait for the disk to take more.
-    fn saving_interval(&self) -> Option<Duration> {
-        match self.withheld.is_empty() {
-            true => self.interval,
-            false => self.interval.min(Some(TURN)),
-        }
-    }
-
-    /// Whether changes have been in memory as long as they may, or are as many as one turn should encode.
-    fn is_saving_due(&self) -> bool {
-        let is_due =
-            |interval| self.saved.elapsed() >= interval || self.unsaved_bytes >= BATCH_BYTES;
-        self.saving_interval().is_some_and(is_due) || self.stopping || self.is_asked_to_save
+        let saving = self.saving.patience().filter(|_| !self.failed);
+        saving.map_or(wait, |saving| saving.min(wait))
     }
 
     fn is_disk_behind(&self) -> bool {
-        self.interval.is_some() && !self.failed && self.disk.waits()
-    }
-
-    fn look_for_room(&mut self) {
-        let interval = match self.room {
-            Room::Enough => ROOM_INTERVAL,
-            Room::Low { .. } => LITTLE_ROOM_INTERVAL,
-        };
-        if self.room_asked.elapsed() < interval {
-            return;
-        }
-        self.room_asked = Instant::now();
-        let room = self.disk.room();
-        let node = self.node;
-        match (self.room, room) {
-            (Room::Enough, Room::Low { free, reserve }) => {
-                tracing::error!(%node, free, reserve, "the disk is nearly full: no writes are taken");
-            }
-            (Room::Low { .. }, Room::Enough) => {
-                tracing::info!(%node, "the disk has room again: writes are taken");
-            }
-            _ => {}
-        }
-        self.room = room;
+        self.saving.is_deferred() && !self.failed && self.disk.waits()
     }
 
     fn handle(&mut self, spaces: &mut Spaces<S>, input: Input<S>, now: Now) {
@@ -333,7 +267,7 @@ impl<S: StringPolicy> Actor<S> {
             Input::RaiseHorizon(horizon) => spaces.strings.handle_horizon(horizon, now),
             Input::Inspect(inspection) => self.inspections.push(inspection),
             Input::Save(reply) => {
-                self.is_asked_to_save = true;
+                self.saving.ask();
                 self.inspections.push(Box::new(|_| {
                     // Whoever asked may have gone.
                     let _gone = reply.send(());
@@ -375,7 +309,7 @@ impl<S: StringPolicy> Actor<S> {
     ) {
         self.trails
             .received(self.node, from, &message, request, spaces);
-        let refusal = self.no_room();
+        let refusal = self.room.refusal();
         if refusal.is_none() || !message.brings_entries() {
             spaces.handle_message(from, message, refusal, now);
         }
@@ -392,19 +326,7 @@ impl<S: StringPolicy> Actor<S> {
         }
         let (operation, key) = (&request.operation, &request.key);
         let is_made_here = |_: &_| operation.is_write() && spaces.owns(operation.space(), key);
-        self.no_room().filter(is_made_here)
-    }
-
-    /// Why writes are refused, if they are.
-    const fn no_room(&self) -> Option<RequestError> {
-        match self.room {
-            Room::Enough => None,
-            Room::Low { free, reserve } => Some(RequestError::NoRoom {
-                node: self.node,
-                free,
-                reserve,
-            }),
-        }
+        self.room.refusal().filter(is_made_here)
     }
 
     /// Commits once for everything that was taken, then releases what follows from it.
@@ -429,18 +351,14 @@ impl<S: StringPolicy> Actor<S> {
                 refusals.into_iter().for_each(|effect| self.release(effect));
             }
         }
-        if !self.withheld.is_empty() && !self.is_disk_behind() {
-            self.withheld.clear();
+        if self.saving.is_withholding() && !self.is_disk_behind() {
+            self.saving.give_back();
         }
     }
 
     fn commit(&mut self, turn: &mut Turn<S>) -> Result<(), StorageError> {
-        let saves = self.interval.is_some() && turn.has_strings && !self.failed;
-        if saves {
-            (self.saved, self.is_asked_to_save) = (Instant::now(), false);
-            self.unsaved_bytes = 0;
-        }
-        self.is_unsaved = !saves;
+        let saves = self.saving.is_deferred() && turn.has_strings && !self.failed;
+        self.saving.note_turn(saves);
         if turn.batches.is_empty() && !saves {
             return Ok(());
         }
@@ -467,9 +385,7 @@ impl<S: StringPolicy> Actor<S> {
             Effectuated::Reply { request, result } => {
                 trails::answered(self.node, request, &result);
                 if let Some((reply, share, allowance)) = self.replies.remove(&request) {
-                    if !share.is_empty() {
-                        self.withheld.push(share);
-                    }
+                    self.saving.withhold(share);
                     let result = result.map(|answer| answer.within(&allowance));
                     // A client that is gone needs no answer.
                     let _gone = reply.send(result);

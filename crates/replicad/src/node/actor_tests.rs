@@ -10,9 +10,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Waker};
 
 use super::super::disk::Batches;
+use super::super::saving::{EARLY_BYTES, SHORT_INTERVAL};
 use super::super::starting::{Origin, SpaceConfigs, prepare};
 use crate::backend::NodeState;
-use crate::storage::{ClusterId, StoreFile, StoreOptions, StoreOwner};
+use crate::storage::{ClusterId, Room, StoreFile, StoreOptions, StoreOwner};
 
 /// What happened, in order.
 #[derive(Debug, Clone, Default)]
@@ -240,14 +241,14 @@ async fn long_values_are_saved_early_and_keep_their_room_while_the_disk_is_behin
     let (mut actor, mailbox, _disk) = made(false, InboxLimits::default());
     let (is_behind, diary) = (Arc::new(AtomicBool::new(false)), Diary::default());
     actor.disk = Box::new(Behind(Arc::clone(&is_behind), diary.clone()));
-    actor.interval = actor.disk.interval();
+    actor.saving = Saving::new(actor.disk.interval());
     let mut take_turn = || {
         let mut turn = Turn::default();
         actor.take_inputs(None, &mut turn);
         actor.commit_and_release(&mut turn);
     };
-    let bound = Bound::new(BATCH_BYTES);
-    for left in (0..BATCH_BYTES / MIB).rev() {
+    let bound = Bound::new(EARLY_BYTES);
+    for left in (0..EARLY_BYTES / MIB).rev() {
         is_behind.store(left == 0, Ordering::Relaxed);
         assert!(diary.entries().is_empty());
         let put = Operation::put(vec![0; MIB].into());
@@ -257,14 +258,14 @@ async fn long_values_are_saved_early_and_keep_their_room_while_the_disk_is_behin
         take_turn();
         assert!(matches!(answer.try_recv(), Ok(Ok(_))));
     }
-    let mut next = pin!(Share::take(BATCH_BYTES, &bound));
+    let mut next = pin!(Share::take(EARLY_BYTES, &bound));
     let mut has_room = || {
         next.as_mut()
             .poll(&mut Context::from_waker(Waker::noop()))
             .is_ready()
     };
     assert_eq!(diary.entries(), ["saved"]);
-    time::sleep(TURN).await;
+    time::sleep(SHORT_INTERVAL).await;
     take_turn();
     assert_eq!(diary.entries(), ["saved"; 2], "not only in an hour");
     assert!(!has_room());
@@ -443,10 +444,8 @@ fn a_disk_that_is_nearly_full_takes_no_writes_and_serves_reads_until_there_is_ro
 #[test]
 fn a_disk_that_is_nearly_full_takes_no_forwarded_write() {
     let (mut actor, _mailbox, _disk) = made(false, InboxLimits::default());
-    actor.room = Room::Low {
-        free: 10,
-        reserve: 20,
-    };
+    let (free, reserve) = (10, 20);
+    actor.room = KnownRoom::new(NodeId(1), Room::Low { free, reserve });
     let shown = Arc::clone(&actor.shown);
     let mut forward = |life| {
         let request = Request::new(Command::put(Bytes::new(), Bytes::new()), Level::One);
@@ -470,7 +469,7 @@ fn a_disk_that_is_nearly_full_takes_no_forwarded_write() {
         panic!("it does not tell its life");
     };
     let answer = forward(Some(life));
-    let result = Err(actor.no_room().expect("a refusal"));
+    let result = Err(actor.room.refusal().expect("a refusal"));
     assert_eq!(answer, NodeMessage::Answer { number: 1, result });
 }
 
