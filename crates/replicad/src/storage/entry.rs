@@ -11,7 +11,7 @@ use twox_hash::XxHash3_64;
 use super::Space;
 
 /// Bytes of the checksum behind each value.
-pub(super) const CHECKSUM_BYTES: usize = 8;
+const CHECKSUM_BYTES: usize = 8;
 
 /// A table of the engine.
 pub(super) type Entries<'n> = TableDefinition<'n, &'static [u8], &'static [u8]>;
@@ -68,11 +68,9 @@ impl TableName {
         TableDefinition::new(&self.name)
     }
 
-    /// Writes a value and its checksum into the space of both.
-    pub(super) fn seal(&self, key: &[u8], value: &[u8], into: &mut [u8]) {
-        let (bytes, checksum) = into.split_at_mut(value.len());
-        bytes.copy_from_slice(value);
-        checksum.copy_from_slice(&self.checksum(key, value).to_le_bytes());
+    /// A value as it is stored: with its checksum.
+    pub(super) fn seal(&self, key: &[u8], value: &[u8]) -> Vec<u8> {
+        [value, &self.checksum(key, value).to_le_bytes()].concat()
     }
 
     /// The value of a stored entry; `None` if it is not what was stored.
@@ -120,8 +118,7 @@ mod tests {
         assert_eq!(name.as_str(), "strings/3/cells");
         for (key, value) in [("", ""), ("key", ""), ("", "value"), ("key", "value")] {
             let (key, value) = (key.as_bytes(), value.as_bytes());
-            let mut stored = vec![0; value.len() + CHECKSUM_BYTES];
-            name.seal(key, value, &mut stored);
+            let stored = name.seal(key, value);
             assert_eq!(name.open(key, &stored), Some(value));
             assert_eq!(name.open(b"another", &stored), None);
             let other = TableName::new(Space::Types, PartitionId(3), Table::Cells);

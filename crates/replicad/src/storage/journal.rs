@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use super::Space;
 use super::changes::{Changes, Place};
-use super::entry::{CHECKSUM_BYTES, TableName};
+use super::entry::TableName;
 use super::tables::{ReadError, put_changes};
 
 /// The table of the journal.
@@ -131,8 +131,7 @@ impl Backlog {
             self.next.to_be_bytes(),
         );
         let mut journal = transaction.open_table(JOURNAL)?;
-        let mut into = journal.insert_reserve(key.as_slice(), bytes.len() + CHECKSUM_BYTES)?;
-        name.seal(&key, &bytes, into.as_mut());
+        journal.insert(key.as_slice(), name.seal(&key, &bytes).as_slice())?;
         self.written = bytes;
         self.next += 1;
         Ok(())

@@ -3,7 +3,7 @@
 use redb::{Database, ReadableDatabase as _, TableDefinition, TableError, WriteTransaction};
 use std::path::Path;
 
-use super::entry::{CHECKSUM_BYTES, TableName};
+use super::entry::TableName;
 use super::state::{FORMAT, Life, StoreState};
 use super::{StoreError, StoreOwner};
 
@@ -42,8 +42,7 @@ pub(super) fn put_state(
         postcard::to_stdvec(&state).expect("the record serialises into memory without fail");
     let name = TableName::of(RECORD_TABLE.to_owned());
     let mut table = transaction.open_table(RECORD)?;
-    let mut into = table.insert_reserve(STATE_KEY, bytes.len() + CHECKSUM_BYTES)?;
-    name.seal(STATE_KEY, &bytes, into.as_mut());
+    table.insert(STATE_KEY, name.seal(STATE_KEY, &bytes).as_slice())?;
     Ok(())
 }
 

@@ -21,7 +21,7 @@ use std::path::Path;
 
 use super::changes::Changes;
 use super::engine::guarded_open;
-use super::entry::{CHECKSUM_BYTES, TableName};
+use super::entry::TableName;
 use super::journal::{JOURNAL_TABLE, replay};
 use super::record::{RECORD_TABLE, STATE_KEY, put_state, read_life};
 use super::state::Life;
@@ -311,10 +311,9 @@ impl Visit for TableCopy<'_, '_> {
     type Stop = Stop;
 
     fn entry(&mut self, key: &[u8], stored: &[u8]) -> Result<(), Stop> {
-        let value = self.name.open(key, stored).ok_or(Stop::Damaged)?;
-        let room = self.table.insert_reserve(key, value.len() + CHECKSUM_BYTES);
-        let mut into = room.map_err(|e| Stop::Target(e.into()))?;
-        self.name.seal(key, value, into.as_mut());
+        self.name.open(key, stored).ok_or(Stop::Damaged)?;
+        let put = self.table.insert(key, stored);
+        put.map_err(|e| Stop::Target(e.into()))?;
         self.entries += 1;
         Ok(())
     }

@@ -17,7 +17,7 @@ use twox_hash::XxHash3_128;
 
 use super::create::{holds_only, rename, sync_directory, with_suffix};
 use super::engine::Engine;
-use super::entry::{CHECKSUM_BYTES, TableName};
+use super::entry::TableName;
 use super::record::note_life;
 use super::state::Life;
 use super::tables::{ReadError, View};
@@ -200,8 +200,8 @@ fn copy_table(from: &View, to: &WriteTransaction, name: &TableName) -> Result<u6
     let (mut entries, mut refused) = (0, None);
     let scanned = from.scan(name, &mut |key, value| {
         let put = table
-            .insert_reserve(key, value.len() + CHECKSUM_BYTES)
-            .map(|mut into| name.seal(key, value, into.as_mut()));
+            .insert(key, name.seal(key, value).as_slice())
+            .map(drop);
         entries += 1;
         put.map_err(|error| {
             let stop = StorageError::new("snapshot", &error);

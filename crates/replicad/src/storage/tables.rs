@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::changes::{Changes, Place, RowKey, Rows};
-use super::entry::{CHECKSUM_BYTES, TableName};
+use super::entry::TableName;
 use super::journal::JOURNAL_TABLE;
 use super::record::RECORD_TABLE;
 
@@ -132,13 +132,9 @@ pub(super) fn put_rows(
     let mut table = transaction.open_table(name.definition())?;
     for (key, value) in rows {
         match value {
-            Some(value) => {
-                let length = value.len() + CHECKSUM_BYTES;
-                let mut into = table.insert_reserve(key.as_slice(), length)?;
-                name.seal(key, value, into.as_mut());
-            }
-            None => drop(table.remove(key.as_slice())?),
-        }
+            Some(value) => table.insert(key.as_slice(), name.seal(key, value).as_slice())?,
+            None => table.remove(key.as_slice())?,
+        };
     }
     Ok(())
 }

@@ -413,11 +413,7 @@ fn a_table_with_fewer_entries_than_it_should_have_loses_its_partition() {
     let before = file_with(&[b"a", b"b", b"c"], text);
     let bytes = file_with(&[b"d"], "the newest value");
     let name = TableName::new(place.0, place.1, Table::Cells);
-    let stored = |key: &[u8], value: &str| {
-        let mut stored = vec![0; value.len() + CHECKSUM_BYTES];
-        name.seal(key, value.as_bytes(), &mut stored);
-        stored
-    };
+    let stored = |key: &[u8], value: &str| name.seal(key, value.as_bytes());
     // The journal has the values too, and not as the table stores them.
     let page_with = |bytes: &[u8], stored: &[u8]| {
         let mut pages = bytes.chunks(PAGE);
