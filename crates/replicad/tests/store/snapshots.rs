@@ -196,6 +196,25 @@ fn what_an_interrupted_restore_has_left_starts_no_node_and_makes_room_for_the_ne
 }
 
 #[test]
+fn a_restore_that_fails_at_its_last_step_leaves_no_store_in_the_way_of_the_next() {
+    let place = Place::new();
+    let (store, expected) = place.store(SyncPolicy::Always);
+    let (snapshot, data) = (place.path("snapshot"), place.path("data"));
+    store.snapshot(&snapshot).expect("it is made");
+    let in_the_way = data.join("node.json.new");
+    fs::create_dir_all(&in_the_way).expect("it is made");
+    let failed = restore_snapshot(&snapshot, &data, None);
+    assert!(
+        matches!(failed, Err(RestoreError::NodeDir(_))),
+        "{failed:?}"
+    );
+    fs::remove_dir(&in_the_way).expect("it is removed");
+    restore_snapshot(&snapshot, &data, None).expect("it is restored");
+    let (_dir, store) = restored(&data, OWNER.node);
+    assert_eq!(contents(&store).expect("it is read"), expected);
+}
+
+#[test]
 fn what_an_interrupted_snapshot_has_left_is_no_snapshot_and_makes_room_for_the_next() {
     let place = Place::new();
     let (store, _) = place.store(SyncPolicy::Always);
