@@ -7,7 +7,8 @@
 //! those of the commands, and counted for themselves those of the answers that have come and wait for their turn; an answer
 //! that finds no room is dropped, and asked for again at its turn.
 //! Long commands of all connections together are bounded too: where there is no room a connection waits and is not
-//! read, until the node has answered enough of those before. Those who read long commands or write long replies take turns ([`crate::rota`]).
+//! read, until the node has answered enough of those before. Those who read long commands take turns ([`crate::rota`]), and
+//! long commands and replies slow down for short ones ([`crate::throttle`]).
 //!
 //! A connection that stands still in the middle of a command or of a reply is cut off after a while. Where the replies that
 //! clients have not read take too much room in all connections together, that while is short. Nobody waits for others to
@@ -44,7 +45,15 @@ struct Pending {
     protocol: Protocol,
     watch: Watch,
     /// The share that the command or its reply has of the bytes that may be in flight.
-    _permit: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Pending {
+    /// Whether it answers short commands.
+    fn is_of_short(&self) -> bool {
+        let bytes = self.permit.as_ref().map(OwnedSemaphorePermit::num_permits);
+        matches!(self.reply, Replying::Encoded(_)) || bytes < Some(LONG_BYTES)
+    }
 }
 
 enum Replying {
@@ -90,7 +99,7 @@ pub(crate) async fn run(
         &unanswered,
         unread,
     );
-    let replies = send_replies(output, pending, &unanswered, &shared.rota);
+    let replies = send_replies(output, pending, &unanswered, &shared.throttle);
     let (reader, ()) = tokio::try_join!(reading.run(), replies)?;
     let _in_time = time::timeout(LINGER, skip_all(reader)).await;
     Ok(())

@@ -32,5 +32,6 @@ pub mod start;
 pub mod storage;
 pub mod store;
 pub mod terms;
+mod throttle;
 pub mod transport;
 pub mod verification;

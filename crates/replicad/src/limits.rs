@@ -51,6 +51,9 @@ pub struct Limits {
     /// Bytes of the commands of 64 KiB and longer that are in progress in all connections together. Connections with
     /// more wait and are not read meanwhile, so that long values do not pile up in front of short ones.
     pub max_long_bytes: usize,
+    /// The longest pause after a command or a reply of 64 KiB and longer, before the next one of any connection goes on.
+    /// Pauses are made while short requests wait for the processor beside those. Zero for none.
+    pub max_long_pause: Duration,
     /// Bytes that have come of commands of 64 KiB and longer which have not started, in all connections together. A command that finds no
     /// room is refused, and its bytes dropped: if it waited, commands that are half there could wait for each other.
     pub max_unfinished_bytes: usize,
@@ -82,6 +85,7 @@ impl Default for Limits {
             max_pipeline: 4096,
             max_pipeline_bytes: 16 * MIB,
             max_long_bytes: 16 * MIB,
+            max_long_pause: Duration::from_millis(50),
             max_unfinished_bytes: 2048 * MIB,
             max_unread_bytes: 256 * MIB,
             output_buffer_bytes: MIB,

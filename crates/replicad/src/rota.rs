@@ -1,4 +1,4 @@
-//! Connections that move long values take turns.
+//! Connections that read long commands take turns.
 //!
 //! The runtime runs all tasks that are ready, one after the other. With a thousand connections that each have a megabyte to copy, one
 //! such round takes a second, and a short request needs several. So only one of them for each thread goes on in a round.

@@ -32,6 +32,7 @@ use crate::resp::admit::Refusal;
 use crate::resp::reply::{Protocol, Reply};
 use crate::rota::Rota;
 use crate::store::{Allowance, Bound, Share, Unread};
+use crate::throttle::Throttle;
 
 use ask::{Asker, Guarantees};
 use cursors::Cursors;
@@ -54,8 +55,10 @@ pub(crate) struct Shared {
     pub(crate) unfinished: Bound,
     /// Bytes of long answers that their clients have not read.
     pub(crate) unread: Unread,
-    /// Whose turn it is to read a long command, or to write a long reply.
+    /// Whose turn it is to read more of a long command.
     pub(crate) rota: Rota,
+    /// Whose turn it is to start a long command, or to write a long reply.
+    pub(crate) throttle: Throttle,
     next_client: AtomicU64,
     /// Reads that were answered without the node's inbox, as far as they were logged.
     reads_here: AtomicU64,
@@ -74,6 +77,7 @@ impl Shared {
             unfinished: Bound::new(backend.limits().max_unfinished_bytes),
             unread: Unread::new(backend.limits().max_unread_bytes),
             rota: Rota::default(),
+            throttle: Throttle::new(backend.limits().max_long_pause),
             backend,
             connections: AtomicUsize::new(0),
             metrics,

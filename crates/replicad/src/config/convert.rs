@@ -97,6 +97,7 @@ impl Settings {
             max_pipeline: limits.max_pipeline,
             max_pipeline_bytes: limits.max_pipeline_bytes,
             max_long_bytes: limits.max_long_bytes,
+            max_long_pause: Duration::from_millis(limits.max_long_pause_ms),
             max_unfinished_bytes: limits.max_unfinished_bytes,
             max_unread_bytes: limits.max_unread_bytes,
             output_buffer_bytes: limits.output_buffer_bytes,

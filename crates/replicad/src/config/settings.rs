@@ -228,6 +228,7 @@ pub struct SizeLimits {
     pub max_pipeline: usize,
     pub max_pipeline_bytes: usize,
     pub max_long_bytes: usize,
+    pub max_long_pause_ms: u64,
     pub max_unfinished_bytes: usize,
     pub max_unread_bytes: usize,
     pub output_buffer_bytes: usize,

@@ -149,6 +149,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("limits.max_pipeline", Integer(1, 1_000_000, "commands"), "4096", "Commands of one connection that are started and not answered."),
     setting("limits.max_pipeline_bytes", Integer(1024, 4 * GIB, "bytes"), "16777216", "Their bytes; and as many again for the answers that wait for the client to read others first."),
     setting("limits.max_long_bytes", Integer(1024, 4 * GIB - 1, "bytes"), "16777216", "Bytes of commands of 64 KiB and longer that are in progress in all connections together; more wait."),
+    setting("limits.max_long_pause_ms", Integer(0, 1000, "milliseconds"), "50", "Longest pause after a command or a reply of 64 KiB and longer, before the next such one goes on. Pauses are made\nwhile short requests wait for the processor beside them. 0: none, and long values take all there is."),
     setting("limits.max_unfinished_bytes", Integer(1024, 4 * GIB - 1, "bytes"), "2147483648", "Bytes of such commands that are half sent or wait, in all connections together; more are refused.\nEnough for 2,000 clients that each send 1 MiB at once."),
     setting("limits.max_unread_bytes", Integer(1024, 64 * GIB, "bytes"), "268435456", "Bytes of answers that clients have not read, in all connections together, beside 64 KiB of each. Beyond it\nclients that read nothing for 2 s are cut off; those that read do not wait."),
     setting("limits.output_buffer_bytes", Integer(1024, GIB, "bytes"), "1048576", "Encoded replies that wait for a client to read them."),

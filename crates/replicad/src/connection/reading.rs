@@ -226,7 +226,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         let Some(permit) = self.permit(size).await else {
             return false;
         };
-        if size >= LONG_BYTES && !self.hold_share(size).await {
+        if size >= LONG_BYTES && !(self.pass_throttle(size).await && self.hold_share(size).await) {
             return false;
         }
         self.session
@@ -264,6 +264,15 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                 }
             }
         }
+    }
+
+    /// Waits until a long command may start. False if the writing half is gone.
+    async fn pass_throttle(&mut self, size: usize) -> bool {
+        let is_there = self.hand_over().await;
+        if is_there {
+            self.shared.throttle.pass(size).await;
+        }
+        is_there
     }
 
     /// Holds a share of the bytes that all connections may have in progress for a long command, when there is room.
@@ -370,7 +379,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                 reply,
                 protocol,
                 watch,
-                _permit: permit,
+                permit,
             })
             .await
             .is_ok()

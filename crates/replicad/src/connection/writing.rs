@@ -14,8 +14,8 @@ use super::{LONG_BYTES, Pending, Replying};
 use crate::commands::Shared;
 use crate::metrics::{RequestMetrics, Watch};
 use crate::resp::reply::{Protocol, Reply};
-use crate::rota::Rota;
 use crate::store::Counted;
+use crate::throttle::Throttle;
 
 /// How long a client may read nothing of more than that, while the replies of all take too much room.
 const CROWDED_PATIENCE: Duration = Duration::from_secs(2);
@@ -25,21 +25,25 @@ pub(super) async fn send_replies<W: AsyncWrite + Unpin>(
     mut output: Output<W>,
     mut queue: mpsc::Receiver<Pending>,
     unanswered: &AtomicUsize,
-    rota: &Rota,
+    throttle: &Throttle,
 ) -> io::Result<()> {
     while let Some(pending) = output.meanwhile(queue.recv()).await? {
         let (protocol, watch) = (pending.protocol, pending.watch);
+        let mut is_short = pending.is_of_short();
         match pending.reply {
             Replying::Ready(reply) | Replying::Long { reply, .. } => {
-                output.encode(reply, protocol, watch, rota).await?;
+                is_short &= output.encode(reply, protocol, watch, throttle).await?;
             }
             Replying::Waiting(reply) => {
                 let reply = output.meanwhile(reply).await?;
                 unanswered.fetch_sub(1, Ordering::Relaxed);
-                output.encode(reply, protocol, watch, rota).await?;
+                is_short &= output.encode(reply, protocol, watch, throttle).await?;
             }
             // Counted when they were encoded.
             Replying::Encoded(encoded) => output.append(encoded),
+        }
+        if is_short {
+            throttle.note_short();
         }
         output.count();
         if output.is_full() {
@@ -95,20 +99,22 @@ impl<W: AsyncWrite + Unpin> Output<W> {
         bytes >= self.limit_bytes || bytes >= LONG_BYTES && self.unread.is_in_the_way()
     }
 
-    /// Puts a reply into the buffer; a long one when it is its turn.
+    /// Puts a reply into the buffer; a long one when it is its turn. Tells whether it was short.
     async fn encode(
         &mut self,
         reply: Reply,
         protocol: Protocol,
         watch: Watch,
-        rota: &Rota,
-    ) -> io::Result<()> {
-        if reply.bytes() >= LONG_BYTES {
-            self.meanwhile(rota.turn()).await?;
+        throttle: &Throttle,
+    ) -> io::Result<bool> {
+        let bytes = reply.bytes();
+        if bytes >= LONG_BYTES {
+            self.meanwhile(throttle.pass(bytes)).await?;
         }
         self.metrics.answered(watch, &reply);
         let encoded = reply.encode(protocol, &mut self.buffer);
-        encoded.map_err(io::Error::other)
+        encoded.map_err(io::Error::other)?;
+        Ok(bytes < LONG_BYTES)
     }
 
     fn append(&mut self, encoded: BytesMut) {

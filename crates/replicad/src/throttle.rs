@@ -1,0 +1,205 @@
+//! Long commands and replies slow down while short ones wait for the processor beside them.
+//!
+//! A long value makes far more work than its connection shows: it goes to the other owners, and to the disk of each.
+//! Clients that send such values as fast as they are answered keep all processors busy, and a short request then waits
+//! at each of its steps, in whatever order a thread does its tasks. So long ones pass one at a time, and each is followed by
+//! a pause in proportion to the *lag*: how long a task that is ready has to wait until it runs. The lag grows with the
+//! load and the load falls with the pauses, so they settle, on a fast machine as on a slow one. As with LEDBAT (RFC 6817),
+//! bulk gives way to delay before anything is lost.
+//!
+//! Lag counts only while there are short requests: without them long values may take all there is.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::{self, Instant};
+
+/// The pause after a MiB, in lags. With more, short requests are answered sooner and long ones later.
+const LAGS_PER_MIB: f64 = 32.0;
+
+/// A sample of the lag counts for one part in this many.
+const WEIGHT: u32 = 8;
+
+/// The timers of the runtime know no shorter time. Pauses add up until they are as long.
+const TICK: Duration = Duration::from_millis(1);
+
+/// The queue of long commands and replies of a node.
+#[derive(Debug)]
+pub(crate) struct Throttle {
+    /// Held by the one whose turn it is.
+    pauses: Mutex<Pauses>,
+    /// Whether a short request was answered since the last long one has passed.
+    has_short: AtomicBool,
+}
+
+impl Throttle {
+    /// No pause is longer than this.
+    pub(crate) fn new(longest: Duration) -> Self {
+        let pauses = Pauses {
+            longest,
+            lag: Duration::ZERO,
+            began: Instant::now(),
+            length: Duration::ZERO,
+        };
+        Self {
+            pauses: Mutex::new(pauses),
+            has_short: AtomicBool::new(false),
+        }
+    }
+
+    /// A short command has got a short reply.
+    pub(crate) fn note_short(&self) {
+        // Threads that only read it do not take it from each other.
+        if !self.has_short.load(Ordering::Relaxed) {
+            self.has_short.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Waits for those who came before and their pauses, and for whatever else is ready to run. Nothing is held
+    /// afterwards, so a client that is slow keeps nobody waiting.
+    pub(crate) async fn pass(&self, bytes: usize) {
+        let mut pauses = self.pauses.lock().await;
+        let left = pauses.left(Instant::now());
+        if left >= TICK {
+            time::sleep(left).await;
+        }
+        let ready = Instant::now();
+        tokio::task::yield_now().await;
+        let now = Instant::now();
+        let lag = match self.has_short.swap(false, Ordering::Relaxed) {
+            true => now - ready,
+            false => Duration::ZERO,
+        };
+        pauses.note(bytes, lag, now);
+    }
+}
+
+/// The usual lag, and the pause that it has caused last.
+#[derive(Debug)]
+struct Pauses {
+    longest: Duration,
+    lag: Duration,
+    began: Instant,
+    length: Duration,
+}
+
+impl Pauses {
+    fn left(&self, now: Instant) -> Duration {
+        self.length.saturating_sub(now - self.began)
+    }
+
+    /// So many bytes have passed, at this lag.
+    fn note(&mut self, bytes: usize, lag: Duration, now: Instant) {
+        self.lag = self.lag - self.lag / WEIGHT + lag / WEIGHT;
+        let lags = LAGS_PER_MIB * bytes as f64 / f64::from(1 << 20);
+        let length = self.left(now) + self.lag.mul_f64(lags);
+        (self.began, self.length) = (now, length.min(self.longest));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::Shared;
+    use crate::fake::Fake;
+    use crate::limits::Limits;
+    use crate::password::Queue;
+    use std::sync::Arc;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+    use tokio::sync::watch;
+
+    const MIB: usize = 1 << 20;
+    const LONGEST: Duration = Duration::from_millis(50);
+
+    /// The pause after many that have passed at one lag, each when the pause before it was over.
+    fn settled(pauses: &mut Pauses, bytes: usize, lag_us: u64) -> u128 {
+        for _ in 0..200 {
+            let now = pauses.began + pauses.length;
+            pauses.note(bytes, Duration::from_micros(lag_us), now);
+        }
+        pauses.length.as_micros()
+    }
+
+    #[test]
+    fn a_pause_follows_the_lag_and_the_bytes_and_is_bounded() {
+        let pauses = &mut Throttle::new(LONGEST).pauses.into_inner();
+        assert_eq!(settled(pauses, MIB, 1_000), 32_000);
+        assert_eq!(settled(pauses, MIB / 4, 2_000), 16_000);
+        assert_eq!(settled(pauses, 256 * MIB, 2_000), LONGEST.as_micros());
+        assert_eq!(settled(pauses, MIB, 0), 0);
+        let none = &mut Throttle::new(Duration::ZERO).pauses.into_inner();
+        assert_eq!(settled(none, MIB, 1_000_000), 0);
+    }
+
+    #[test]
+    fn pauses_that_are_too_short_to_be_kept_add_up() {
+        let pauses = &mut Throttle::new(LONGEST).pauses.into_inner();
+        assert_eq!(settled(pauses, MIB / 32, 400), 400);
+        let now = pauses.began;
+        (0..2).for_each(|_| pauses.note(MIB / 32, Duration::from_micros(400), now));
+        assert_eq!(pauses.left(now).as_micros(), 1_200);
+        assert!(pauses.left(now + LONGEST).is_zero());
+    }
+
+    #[tokio::test]
+    async fn lag_counts_only_where_a_short_request_was_answered_meanwhile() {
+        const BUSY: Duration = Duration::from_millis(4);
+        let throttle = Throttle::new(Duration::ZERO);
+        let lag_beside_a_busy_task = async || {
+            tokio::spawn(async { std::thread::sleep(BUSY) });
+            throttle.pass(MIB).await;
+            throttle.pauses.lock().await.lag
+        };
+        assert!(lag_beside_a_busy_task().await.is_zero());
+        throttle.note_short();
+        let lag = lag_beside_a_busy_task().await;
+        assert!(lag >= BUSY / WEIGHT);
+        assert!(lag_beside_a_busy_task().await < lag);
+    }
+
+    /// A connection on which a command has been sent.
+    async fn sending(shared: &Arc<Shared>, command: &str) -> DuplexStream {
+        let (mut client, server) = tokio::io::duplex(MIB);
+        let shared = Arc::clone(shared);
+        tokio::spawn(async move {
+            let ((reader, writer), (_stop, stop)) =
+                (tokio::io::split(server), watch::channel(false));
+            crate::connection::run(reader, writer, shared, Queue::default(), stop).await
+        });
+        client.write_all(command.as_bytes()).await.expect("sent");
+        client
+    }
+
+    /// The first byte of the reply, if it comes without anybody waiting for a time.
+    async fn reply(client: &mut DuplexStream) -> Option<u8> {
+        for _ in 0..100 {
+            tokio::select! {
+                biased;
+                byte = client.read_u8() => return Some(byte.expect("it is open")),
+                () = tokio::task::yield_now() => {}
+            }
+        }
+        None
+    }
+
+    #[tokio::test]
+    async fn long_commands_and_long_replies_wait_and_neither_counts_as_short() {
+        let shared = Arc::new(Shared::new(Arc::new(Fake::new(Limits::default())), None));
+        let throttle = &shared.throttle;
+        let was_short = || throttle.has_short.swap(false, Ordering::Relaxed);
+        let value = "v".repeat(100_000);
+        let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$100000\r\n{value}\r\n");
+        for (long, first) in [(&set[..], b'+'), ("GET k\r\n", b'$')] {
+            let another = throttle.pauses.lock().await;
+            let mut long = sending(&shared, long).await;
+            assert_eq!(reply(&mut long).await, None);
+            for short in ["PING\r\n", "SET short v\r\n"] {
+                assert_eq!(reply(&mut sending(&shared, short).await).await, Some(b'+'));
+                assert!(was_short(), "{short}");
+            }
+            drop(another);
+            assert_eq!(reply(&mut long).await, Some(first));
+            assert!(!was_short());
+        }
+    }
+}
