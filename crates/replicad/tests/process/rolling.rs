@@ -267,8 +267,19 @@ fn restart_under_load(mut cluster: Cluster, victims: [usize; 4]) {
             })
         })
         .collect();
+    let done = || {
+        let counts = [&shared.written, &shared.read[0], &shared.read[1]];
+        counts.map(|count| count.load(Ordering::Relaxed))
+    };
     for i in victims {
+        // Each client is at work when a node goes, however slow the machine is.
+        let before = done();
         std::thread::sleep(Duration::from_millis(300));
+        until(|| {
+            let mut counts = done().into_iter().zip(before);
+            let is_wrong = !shared.wrong.lock().expect("not poisoned").is_empty();
+            is_wrong || counts.all(|(now, before)| now >= before + 15)
+        });
         cluster.stop(i);
         std::thread::sleep(Duration::from_millis(100));
         cluster.start(i);
@@ -281,12 +292,6 @@ fn restart_under_load(mut cluster: Cluster, victims: [usize; 4]) {
         .for_each(|client| client.join().expect("no panic"));
     let wrong = shared.wrong.lock().expect("not poisoned");
     assert!(wrong.is_empty(), "{wrong:#?}");
-    let [at_majority, in_session] = shared.read.each_ref().map(|n| n.load(Ordering::Relaxed));
-    let written = shared.written.load(Ordering::Relaxed);
-    assert!(
-        written.min(at_majority).min(in_session) > 50,
-        "hardly anything was done: {written}, {at_majority}, {in_session}"
-    );
     let acknowledged = shared.acknowledged.lock().expect("not poisoned");
     for (key, value) in &*acknowledged {
         for i in 0..cluster.clients.len() {
