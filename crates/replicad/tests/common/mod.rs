@@ -1,7 +1,10 @@
 //! A `replicad` process of a test: started on free ports, killed at the end.
 
+mod ports;
+
+pub(crate) use ports::free_ports;
+
 use replicad::client::{Client, Value};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -30,20 +33,6 @@ pub(crate) fn run(arguments: &[&str]) -> Output {
 /// What a run printed to standard error.
 pub(crate) fn complaint(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
-}
-
-/// The first of three neighbouring ports that are free now.
-pub(crate) fn free_ports() -> u16 {
-    for _ in 0..1_000 {
-        let probe = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-        let port = probe.local_addr().expect("an address").port();
-        drop(probe);
-        let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        if port < 65_000 && (port..port + 3).all(is_free) {
-            return port;
-        }
-    }
-    panic!("no three neighbouring ports are free");
 }
 
 impl Process {

@@ -9,11 +9,13 @@ use replicad::storage::{NodeDir, Standing, SyncPolicy};
 use replicad::store::{ConflictPolicy, Operation, StoreAnswer, StoreRequest};
 use replicad::transport::{Handler, Transport, TransportOptions, TransportTimeouts};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+
+use crate::ports::free_ports;
 
 /// How long anything may take; far more than it needs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -103,12 +105,7 @@ pub(crate) async fn until(deadline: Instant, mut holds: impl FnMut() -> bool) {
 impl Cluster {
     /// A cluster none of whose nodes runs.
     pub(crate) fn new(configure: impl Fn(&mut NetworkOptions) + Send + Sync + 'static) -> Self {
-        // All are held until all are known, so that they differ.
-        let bind = |_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-        let listeners: Vec<TcpListener> = (1..=3).map(bind).collect();
-        let address =
-            |listener: &TcpListener| listener.local_addr().expect("an address").to_string();
-        let addresses = listeners.iter().map(address);
+        let addresses = (free_ports()..).map(|port| format!("127.0.0.1:{port}"));
         Self {
             directory: tempfile::tempdir().expect("a temporary directory"),
             peers: (1..=3).map(NodeId).zip(addresses).collect(),

@@ -2,6 +2,8 @@
 
 mod cluster;
 mod damage;
+#[path = "../common/ports.rs"]
+mod ports;
 mod proxy;
 mod silence;
 

@@ -1,11 +1,11 @@
 //! A cluster whose nodes are processes, as an operator and a client see it.
 
-use crate::common::{complaint, replicad, run, runtime};
+use crate::common::{complaint, free_ports, replicad, run, runtime};
 use replicad::client::{Client, Value};
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::Write as _;
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -30,11 +30,7 @@ impl Cluster {
     /// So many nodes, with more settings.
     pub(crate) fn of(count: usize, more: &str) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let bind = |_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-        // All are held until all are known, so that they differ.
-        let listeners: Vec<TcpListener> = (0..2 * count).map(bind).collect();
-        let port = |listener: &TcpListener| listener.local_addr().expect("an address").port();
-        let ports: Vec<u16> = listeners.iter().map(port).collect();
+        let ports: Vec<u16> = (0..2 * count).map(|_| free_ports()).collect();
         let cluster = Self {
             clients: ports[..count].to_vec(),
             directory,
