@@ -45,15 +45,9 @@ struct Pending {
     protocol: Protocol,
     watch: Watch,
     /// The share that the command or its reply has of the bytes that may be in flight.
-    permit: Option<OwnedSemaphorePermit>,
-}
-
-impl Pending {
-    /// Whether it answers short commands.
-    fn is_of_short(&self) -> bool {
-        let bytes = self.permit.as_ref().map(OwnedSemaphorePermit::num_permits);
-        matches!(self.reply, Replying::Encoded(_)) || bytes < Some(LONG_BYTES)
-    }
+    _permit: Option<OwnedSemaphorePermit>,
+    /// Whether long commands slow down for this one, if its reply is short too.
+    is_short: bool,
 }
 
 enum Replying {

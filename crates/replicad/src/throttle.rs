@@ -23,9 +23,17 @@ const WEIGHT: u32 = 8;
 /// The timers of the runtime know no shorter time. Pauses add up until they are as long.
 const TICK: Duration = Duration::from_millis(1);
 
-/// The queue of long commands and replies of a node.
+/// After so long without long values the lag of earlier times says nothing.
+const MEMORY: Duration = Duration::from_secs(1);
+
+/// Lengths at which the next queue begins. The queues take turns, so that a page of keys does not wait for all values of a MiB.
+const CLASSES: [usize; 2] = [256 << 10, 2 << 20];
+
+/// The queues of long commands and replies of a node.
 #[derive(Debug)]
 pub(crate) struct Throttle {
+    /// Each is held by the first of a queue.
+    queues: [Mutex<()>; CLASSES.len() + 1],
     /// Held by the one whose turn it is.
     pauses: Mutex<Pauses>,
     /// Whether a short request was answered since the last long one has passed.
@@ -42,6 +50,7 @@ impl Throttle {
             length: Duration::ZERO,
         };
         Self {
+            queues: Default::default(),
             pauses: Mutex::new(pauses),
             has_short: AtomicBool::new(false),
         }
@@ -58,6 +67,8 @@ impl Throttle {
     /// Waits for those who came before and their pauses, and for whatever else is ready to run. Nothing is held
     /// afterwards, so a client that is slow keeps nobody waiting.
     pub(crate) async fn pass(&self, bytes: usize) {
+        let class = CLASSES.partition_point(|least| *least <= bytes);
+        let _first = self.queues[class].lock().await;
         let mut pauses = self.pauses.lock().await;
         let left = pauses.left(Instant::now());
         if left >= TICK {
@@ -90,6 +101,9 @@ impl Pauses {
 
     /// So many bytes have passed, at this lag.
     fn note(&mut self, bytes: usize, lag: Duration, now: Instant) {
+        if now - self.began > self.length + MEMORY {
+            self.lag = Duration::ZERO;
+        }
         self.lag = self.lag - self.lag / WEIGHT + lag / WEIGHT;
         let lags = LAGS_PER_MIB * bytes as f64 / f64::from(1 << 20);
         let length = self.left(now) + self.lag.mul_f64(lags);
@@ -103,7 +117,7 @@ mod tests {
     use crate::commands::Shared;
     use crate::fake::Fake;
     use crate::limits::Limits;
-    use crate::password::Queue;
+    use crate::password::{self, Password, Queue};
     use std::sync::Arc;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
     use tokio::sync::watch;
@@ -139,6 +153,29 @@ mod tests {
         (0..2).for_each(|_| pauses.note(MIB / 32, Duration::from_micros(400), now));
         assert_eq!(pauses.left(now).as_micros(), 1_200);
         assert!(pauses.left(now + LONGEST).is_zero());
+    }
+
+    #[test]
+    fn the_lag_of_earlier_times_is_forgotten() {
+        let pauses = &mut Throttle::new(LONGEST).pauses.into_inner();
+        settled(pauses, MIB, 20_000);
+        pauses.note(MIB, Duration::ZERO, pauses.began + 2 * MEMORY);
+        assert!(pauses.length.is_zero());
+    }
+
+    #[tokio::test]
+    async fn a_shorter_one_does_not_wait_for_all_that_are_far_longer() {
+        let throttle = Arc::new(Throttle::new(LONGEST));
+        let mut passing = tokio::task::JoinSet::new();
+        for bytes in std::iter::repeat_n(MIB, 100).chain([MIB / 10]) {
+            let throttle = Arc::clone(&throttle);
+            passing.spawn(async move {
+                throttle.pass(bytes).await;
+                bytes
+            });
+        }
+        let order = passing.join_all().await;
+        assert!(order[..5].contains(&(MIB / 10)), "{order:?}");
     }
 
     #[tokio::test]
@@ -189,7 +226,8 @@ mod tests {
         let was_short = || throttle.has_short.swap(false, Ordering::Relaxed);
         let value = "v".repeat(100_000);
         let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$100000\r\n{value}\r\n");
-        for (long, first) in [(&set[..], b'+'), ("GET k\r\n", b'$')] {
+        let unknown = set.replace("SET", "TES");
+        for (long, first) in [(&set[..], b'+'), ("GET k\r\n", b'$'), (&unknown, b'-')] {
             let another = throttle.pauses.lock().await;
             let mut long = sending(&shared, long).await;
             assert_eq!(reply(&mut long).await, None);
@@ -201,5 +239,23 @@ mod tests {
             assert_eq!(reply(&mut long).await, Some(first));
             assert!(!was_short());
         }
+    }
+
+    #[tokio::test]
+    async fn a_stranger_neither_queues_nor_counts() {
+        let hash = password::hash(b"secret").expect("a hash");
+        let password = Some(Password::from_hash(&hash).expect("a hash"));
+        let shared = Arc::new(Shared::new(
+            Arc::new(Fake::new(Limits::default())),
+            password,
+        ));
+        let _another = shared.throttle.pauses.lock().await;
+        for command in [format!("DEL{}\r\n", " k".repeat(2_000)), "PING\r\n".into()] {
+            assert_eq!(
+                reply(&mut sending(&shared, &command).await).await,
+                Some(b'-')
+            );
+        }
+        assert!(!shared.throttle.has_short.load(Ordering::Relaxed));
     }
 }

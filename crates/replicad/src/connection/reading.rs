@@ -45,6 +45,8 @@ pub(super) struct Reading<R> {
     encoded_permit: Option<OwnedSemaphorePermit>,
     /// What a long command in the buffer has of the room for those of all connections.
     unfinished: Share,
+    /// Whether the command that is being started is short, and of a client that is let in.
+    is_short: bool,
     unread: Arc<Unread>,
     pipeline: Arc<Semaphore>,
     pipeline_bytes: u32,
@@ -86,6 +88,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
             encoded: BytesMut::new(),
             encoded_permit: None,
             unfinished: Share::default(),
+            is_short: false,
             unread,
             pipeline,
             pipeline_bytes,
@@ -193,6 +196,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                 self.introduction = Instant::now().checked_add(patience);
             }
             was_stranger = is_stranger;
+            self.is_short = false;
             self.admitter.set_stranger(is_stranger);
             match self.admitter.next(buffer) {
                 Ok(None) => return true,
@@ -226,7 +230,11 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         let Some(permit) = self.permit(size).await else {
             return false;
         };
-        if size >= LONG_BYTES && !(self.pass_throttle(size).await && self.hold_share(size).await) {
+        // Strangers are refused at once, and nobody waits behind them or for them.
+        let is_let_in = !self.session.is_stranger();
+        let is_long = is_let_in && size >= LONG_BYTES;
+        self.is_short = is_let_in && !is_long;
+        if is_long && !(self.pass_throttle(size).await && self.hold_share(size).await) {
             return false;
         }
         self.session
@@ -253,7 +261,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                     // It may wait for replies that the client has to read first.
                     self.session.set_share(Share::default());
                     let resume = rest.await;
-                    if size >= LONG_BYTES && !self.hold_share(size).await {
+                    if is_long && !self.hold_share(size).await {
                         return false;
                     }
                     started = resume(&mut self.session);
@@ -320,6 +328,9 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                     && self.queue.capacity() == self.queue.max_capacity() =>
             {
                 self.metrics.answered(watch, &reply);
+                if self.is_short {
+                    self.shared.throttle.note_short();
+                }
                 if reply.encode(protocol, &mut self.encoded).is_err() {
                     return false;
                 }
@@ -374,12 +385,14 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         permit: Option<OwnedSemaphorePermit>,
     ) -> bool {
         let protocol = self.session.protocol();
+        let is_short = self.is_short && !matches!(reply, Replying::Encoded(_));
         self.queue
             .send(Pending {
                 reply,
                 protocol,
                 watch,
-                permit,
+                _permit: permit,
+                is_short,
             })
             .await
             .is_ok()

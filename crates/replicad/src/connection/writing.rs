@@ -29,7 +29,7 @@ pub(super) async fn send_replies<W: AsyncWrite + Unpin>(
 ) -> io::Result<()> {
     while let Some(pending) = output.meanwhile(queue.recv()).await? {
         let (protocol, watch) = (pending.protocol, pending.watch);
-        let mut is_short = pending.is_of_short();
+        let mut is_short = pending.is_short;
         match pending.reply {
             Replying::Ready(reply) | Replying::Long { reply, .. } => {
                 is_short &= output.encode(reply, protocol, watch, throttle).await?;
