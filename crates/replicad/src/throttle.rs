@@ -164,6 +164,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_next_one_waits_while_a_pause_lasts() {
+        let throttle = Throttle::new(LONGEST);
+        throttle.pauses.lock().await.length = Duration::from_secs(3_600);
+        let others = async {
+            for _ in 0..100 {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = throttle.pass(MIB) => panic!("it has not waited"),
+            () = others => {}
+        }
+    }
+
+    #[tokio::test]
     async fn a_shorter_one_does_not_wait_for_all_that_are_far_longer() {
         let throttle = Arc::new(Throttle::new(LONGEST));
         let mut passing = tokio::task::JoinSet::new();
