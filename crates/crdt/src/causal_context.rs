@@ -113,7 +113,7 @@ impl CausalContext {
     /// The events of runs that share none; `None` if two of them share one.
     pub(crate) fn of_disjoint(runs: impl Iterator<Item = DotRange>) -> Option<Self> {
         let mut runs: Vec<DotRange> = runs.collect();
-        runs.sort_unstable_by_key(|run| (run.replica, run.first));
+        sort_ranges(&mut runs);
         let overlap =
             |pair: &[DotRange]| pair[0].replica == pair[1].replica && pair[0].last >= pair[1].first;
         (!runs.windows(2).any(overlap)).then(|| runs.into_iter().collect())
@@ -337,13 +337,18 @@ impl FromIterator<DotRange> for CausalContext {
     /// In `n log n` for `n` ranges in any order, linear if they are ascending.
     fn from_iter<I: IntoIterator<Item = DotRange>>(iter: I) -> Self {
         let mut ranges: Vec<DotRange> = iter.into_iter().collect();
-        ranges.sort_unstable_by_key(|range| (range.replica, range.first));
+        sort_ranges(&mut ranges);
         let mut context = Self::default();
         for range in ranges {
             context.insert_range(range);
         }
         context
     }
+}
+
+/// By writer and first event. Within a generic function the sort would be compiled anew for each kind of iterator, 15 KB each time.
+fn sort_ranges(ranges: &mut [DotRange]) {
+    ranges.sort_unstable_by_key(|range| (range.replica, range.first));
 }
 
 impl Extend<Dot> for CausalContext {
