@@ -61,6 +61,10 @@ pub struct Config {
     pub max_key_bytes: usize,
     /// Longest value, in bytes.
     pub max_value_bytes: usize,
+    /// Most bytes that a write may make of one key where concurrent writes are kept side by side or merged, as
+    /// [`Policy::weight`](crate::Policy::weight) counts them. Owners that do not hear of each other may each come up to it,
+    /// and a key travels in one message: a transport has to carry `replication_factor` times as much.
+    pub max_cell_bytes: usize,
     /// How far above a node's Lamport clock the time of a session's token may lie. No token that came from
     /// the store is so far ahead; one that was made up would carry all clocks away.
     pub max_token_lead: u64,
@@ -210,6 +214,7 @@ impl Config {
             durable: false,
             max_key_bytes: 64 << 10,
             max_value_bytes: 1 << 20,
+            max_cell_bytes: 16 << 20,
             max_token_lead: 1 << 40,
             max_pending: 1 << 16,
             request_timeout_ms: 5_000,

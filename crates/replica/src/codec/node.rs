@@ -83,7 +83,8 @@ impl<P: Policy, C: Codec<MessageOf<P>>> CodedNode<P, C> {
     }
 
     /// The same, with another limit on the length of a message that comes in. It must leave room for a
-    /// value of [`Config::max_value_bytes`](crate::Config::max_value_bytes) and for a chunk of
+    /// value of [`Config::max_value_bytes`](crate::Config::max_value_bytes), or what all owners may make of a key
+    /// ([`Config::max_cell_bytes`](crate::Config::max_cell_bytes)), and for a chunk of
     /// [`Config::chunk_bytes`](crate::Config::chunk_bytes), each in this format.
     #[must_use]
     pub const fn with_limit(mut self, max_bytes: usize) -> Self {

@@ -117,3 +117,18 @@ pub(super) fn clock_error(error: crdt::ClockError) -> RequestError {
         },
     }
 }
+
+/// Refuses a write that has made a cell grow beyond the limit. A cell that concurrent writes have taken beyond it must be able to
+/// shrink. By time it holds one value, which has its own limit.
+pub(super) fn check_growth<P: Policy>(
+    before: usize,
+    cell: &P::Cell,
+    limit: usize,
+) -> Result<(), RequestError> {
+    match P::weight(cell) {
+        size if !P::BY_TIME && size > limit.max(before) => {
+            Err(RequestError::CellTooLarge { size, limit })
+        }
+        _ => Ok(()),
+    }
+}

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::Partition;
 use super::due::Due;
-use super::limits::clock_error;
+use super::limits::{check_growth, clock_error};
 use super::pending_writes::{Attempt, Pending, Stand};
 use crate::message::{Message, StoreListing};
 use crate::{
@@ -212,7 +212,8 @@ impl<P: Policy> Partition<P> {
         let (clock, now) = (&mut self.clock, self.now);
         // What asks for the cell of the key does so where it is changed: one look-up serves all.
         let mut time = given.ok_or(RequestError::TimestampNeeded);
-        let (mut held, mut took_effect) = (None, false);
+        let (mut held, mut took_effect, mut fits) = (None, false, Ok(()));
+        let limit = self.config.max_cell_bytes;
         let write = |edit: &mut crdt::Edit<'_, P::Cell>| {
             if given.is_none() {
                 let held = P::time_of(edit).unwrap_or_default();
@@ -223,7 +224,12 @@ impl<P: Policy> Partition<P> {
             let Ok(time) = &time else {
                 return false;
             };
+            let before = P::weight(edit);
             took_effect = P::apply(edit, &start.write, *time);
+            fits = check_growth::<P>(before, edit, limit);
+            if fits.is_err() {
+                return false;
+            }
             held = P::time_of(edit);
             let is_named = start.operation.is_some();
             took_effect
@@ -237,6 +243,7 @@ impl<P: Policy> Partition<P> {
             .replica
             .edit(start.key.clone(), start.context.clone(), write);
         let timestamp = time?;
+        fits?;
         let Some(written) = written else {
             return Ok(self.stand_in(start, timestamp, held));
         };

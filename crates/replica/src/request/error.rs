@@ -254,6 +254,17 @@ pub enum RequestError {
         /// The drift bound, in milliseconds.
         bound_ms: u64,
     },
+    /// The key would hold more than [`Config::max_cell_bytes`](crate::Config::max_cell_bytes): siblings that nobody has
+    /// replaced, or a value that has grown. Writes that add nothing to its size are still taken. Nothing was changed.
+    #[error(
+        "the key would hold {size} bytes with what this write does not replace, the limit is {limit}"
+    )]
+    CellTooLarge {
+        /// What it would hold, in bytes.
+        size: usize,
+        /// The configured limit in bytes.
+        limit: usize,
+    },
 }
 
 impl RequestError {

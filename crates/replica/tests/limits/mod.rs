@@ -1,7 +1,7 @@
 //! Requests at their limits: what just fits is carried out, and what does not is refused by name.
 
 use bytes::Bytes;
-use crdt::Timestamp;
+use crdt::{CausalContext, Timestamp};
 use replica::{
     ClockKind, Command, Config, Envelope, Floor, Gossip, Level, LwwWrite, Message, MultiValue,
     NodeId, Request, RequestError, SiblingWrite,
@@ -202,4 +202,59 @@ fn a_delete_needs_no_room_for_a_value() {
     let command = Command::write(Bytes::from_static(b"k"), delete);
     let deleted = bench.ask(A, Request::new(command, Level::One));
     assert!(bench.is_written(deleted));
+}
+
+/// A value that takes 20 bytes in a cell, by an author who has read so much; `None` for all that the node has.
+fn sibling(context: Option<CausalContext>) -> Request<SiblingWrite> {
+    let (key, write) = (K.into(), SiblingWrite::Put("four".into()));
+    Request::new(
+        Command::Write {
+            key,
+            write,
+            context,
+        },
+        Level::One,
+    )
+}
+
+fn siblings_at(bench: &Bench<MultiValue>, node: u32) -> usize {
+    let cell = bench.node(node).cell_local(K.as_bytes());
+    cell.expect("it serves")
+        .map_or(0, |cell| cell.values().count())
+}
+
+#[test]
+fn siblings_pile_up_to_their_limit_and_can_be_replaced_beyond_it() {
+    let mut bench = Bench::<MultiValue>::with_policy(3, |config| config.max_cell_bytes = 40);
+    let blind = || sibling(Some(CausalContext::default()));
+    for node in [A, A, B, B] {
+        let fits = bench.ask(node, blind());
+        assert!(bench.is_written(fits));
+    }
+    let known = bench.node(A).replica().knowledge().clone();
+    let refused = bench.ask(A, blind());
+    let (size, limit) = (60, 40);
+    assert_eq!(
+        bench.failure(refused),
+        &RequestError::CellTooLarge { size, limit }
+    );
+    assert!(!bench.failure(refused).may_take_effect());
+    assert_eq!(bench.node(A).replica().knowledge(), &known, "no event");
+    let own = bench.node(A).replica().events_of_key(&K.into());
+
+    bench.settle();
+    assert_eq!(siblings_at(&bench, A), 4, "what both have taken is kept");
+    let smaller = bench.ask(A, sibling(Some(own)));
+    assert!(bench.is_written(smaller));
+    assert_eq!(siblings_at(&bench, A), 3, "still beyond the limit");
+    let resolved = bench.ask(A, sibling(None));
+    assert!(bench.is_written(resolved));
+    assert_eq!(siblings_at(&bench, A), 1);
+}
+
+#[test]
+fn a_value_by_time_has_its_own_limit_alone() {
+    let mut bench = bench(|config| config.max_cell_bytes = 1);
+    let taken = bench.ask(A, write(b"key", b"value"));
+    assert!(bench.is_written(taken));
 }

@@ -18,7 +18,7 @@ use crate::store::StoreAnswer;
 /// | `NOROOM` | the disk under the node asked is nearly full; it still answers reads | ask another node |
 /// | `TRYAGAIN` | too many requests are pending, or the owners reached lack what the session has seen | repeat later |
 /// | `WRONGTYPE` | the key holds something that the command does not work on | use another command, or `DEL` the key |
-/// | `SIBLINGS` | the key holds several concurrent values and the command answers one | `R.GET`, then `R.SET` |
+/// | `SIBLINGS` | the key holds several concurrent values and the command answers one, or it has no room for another | `R.GET`, then `R.SET` |
 /// | `SESSIONFULL` | what the session has seen takes too much room | `R.SESSION ON` |
 /// | `SESSIONLOST` | the session has seen writes that were lost with the nodes that held them | `R.SESSION ON` |
 /// | `CLOCKAHEAD` | the node's clock is ahead of most others', or behind what the session has seen | ask another node; look at clocks |
@@ -38,6 +38,7 @@ pub(super) fn request_error(error: &RequestError) -> Reply {
         RequestError::ClockAhead { .. }
         | RequestError::TimestampAhead { .. }
         | RequestError::ClockExhausted { .. } => "CLOCKAHEAD",
+        RequestError::CellTooLarge { .. } => "SIBLINGS",
         _ => "ERR",
     };
     Reply::Error(format!("{code} {error}"))

@@ -155,12 +155,11 @@ impl Settings {
         let (limits, times) = (&self.limits, &self.timeouts);
         let one_of_each = limits.max_key_bytes + limits.max_value_bytes;
         let largest = limits.max_value_bytes.max(MAX_SET_BYTES);
-        let of_peers = limits.max_key_bytes + largest + limits.chunk_bytes;
         let checks = [
             (
                 "limits.peer_frame_bytes",
                 limits.peer_frame_bytes as u64,
-                (of_peers + limits.max_exception_bytes + (64 << 10)) as u64,
+                (largest + self.bytes_beside_values()) as u64,
                 "so that a message holds max_key_bytes, max_value_bytes or a set of 1 MiB, chunk_bytes and \
                  max_exception_bytes, and 64 KiB more",
             ),

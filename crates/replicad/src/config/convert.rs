@@ -12,6 +12,9 @@ use crate::node::InboxLimits;
 use crate::transport::tls::{PeerTls, TlsError, Trust, client_facing};
 use crate::transport::{TransportLimits, TransportOptions, TransportTimeouts, VERSIONS};
 
+/// What a sibling takes beside its own bytes, at most.
+const SIBLING_BYTES: usize = 64;
+
 impl Settings {
     /// This node; node 1 if that is not set, which [`check`](Self::check) refuses.
     pub fn node_id(&self) -> NodeId {
@@ -31,7 +34,23 @@ impl Settings {
 
     /// The configuration of the space of counters and sets, which need no time.
     pub fn types(&self) -> Config {
-        self.config(ClockKind::Lamport)
+        Config {
+            // Sets have a limit of their own.
+            max_cell_bytes: usize::MAX,
+            ..self.config(ClockKind::Lamport)
+        }
+    }
+
+    /// Bytes of a message between nodes that are left for the values of one key.
+    pub(crate) const fn carried_bytes(&self) -> usize {
+        let frame = self.limits.peer_frame_bytes;
+        frame.saturating_sub(self.bytes_beside_values())
+    }
+
+    /// What else such a message may have to hold.
+    pub(super) const fn bytes_beside_values(&self) -> usize {
+        let limits = &self.limits;
+        limits.max_key_bytes + limits.chunk_bytes + limits.max_exception_bytes + (64 << 10)
     }
 
     fn config(&self, clock: ClockKind) -> Config {
@@ -44,7 +63,10 @@ impl Settings {
             false => store.write_quorum.unwrap_or(defaults.write_quorum),
         };
         let meets_every_write = owners.saturating_sub(write_quorum) + 1;
+        // A message holds what all owners have taken while they did not hear of each other; one value is always taken.
+        let of_each = self.carried_bytes() / owners.max(1) as usize;
         Config {
+            max_cell_bytes: of_each.max(limits.max_value_bytes + SIBLING_BYTES),
             write_quorum,
             read_quorum: store.read_quorum.unwrap_or(meets_every_write),
             partitions: store.partitions,

@@ -164,7 +164,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("limits.max_log_events", Integer(1, 1 << 32, "events"), "1048576", "Events in the log of a partition. A peer that lacks older ones needs a transfer of the whole partition."),
     setting("limits.max_exceptions", Integer(1, 1 << 24, "intervals"), "4096", "Parts of a partition about which this node knows more than about the rest; above it the rest is fetched."),
     setting("limits.max_exception_bytes", Integer(1024, GIB, "bytes"), "4194304", "Bytes of such parts, most of them keys; above it the rest is fetched too."),
-    setting("limits.peer_frame_bytes", Integer(65_536, 4 * GIB - 1, "bytes"), "67108864", "Longest message between nodes."),
+    setting("limits.peer_frame_bytes", Integer(65_536, 4 * GIB - 1, "bytes"), "67108864", "Longest message between nodes; the same on all. A key travels in one message, so the siblings of a key may take this, less max_key_bytes, chunk_bytes, max_exception_bytes and 64 KiB, divided by store.replication_factor."),
     setting("limits.peer_large_bytes", Integer(1024, GIB, "bytes"), "65536", "Messages of this length and longer take a connection of their own, so that the others need not wait."),
     setting("limits.peer_queue_frames", Integer(1, 10_000_000, "messages"), "65536", "Messages that wait for one connection to one peer. More are dropped, and sent again later."),
     setting("limits.peer_queue_bytes", Integer(1024, 64 * GIB, "bytes"), "67108864", "Their bytes."),

@@ -59,12 +59,22 @@ fn the_defaults_of_the_protocol_are_those_of_its_crate() {
         partitions: 16,
         durable: true,
         audit_interval_ms: 600_000,
+        max_cell_bytes: usize::MAX,
         ..Config::new(NodeId(2), 3)
     };
     assert_eq!(settings.types(), expected);
     let drift_bound_ms = 60_000;
     let clock = ClockKind::Hybrid { drift_bound_ms };
-    assert_eq!(settings.strings(), Config { clock, ..expected });
+    // A third of what is left of a message.
+    let max_cell_bytes = ((59 << 20) - (128 << 10)) / 3;
+    assert_eq!(
+        settings.strings(),
+        Config {
+            clock,
+            max_cell_bytes,
+            ..expected
+        }
+    );
     let transport = settings.transport().expect("no certificates are needed");
     let peers = [(NodeId(1), "a:1".into()), (NodeId(3), "[::1]:3".into())];
     assert_eq!(transport.peers, peers);

@@ -311,6 +311,10 @@ fn errors() -> Vec<RequestError> {
             ahead_ms: 300,
             bound_ms: 200,
         },
+        RequestError::CellTooLarge {
+            size: 300,
+            limit: 200,
+        },
     ];
     check_all_kinds(&errors);
     errors
@@ -356,7 +360,10 @@ fn node_messages<P: Frozen>() -> Vec<MessageOf<P>> {
             .zip(results)
             .map(|(number, result)| NodeMessage::Answer { number, result }),
     );
+    // Rows are named by their place, so what came later stands behind.
+    let later = all.pop();
     all.extend([NodeMessage::Leaving, NodeMessage::Farewell]);
+    all.extend(later);
     check_all_kinds(&all);
     all
 }

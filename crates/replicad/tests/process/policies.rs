@@ -211,3 +211,25 @@ fn a_store_of_siblings_keeps_what_nobody_has_seen() {
     assert_eq!(shown(&cluster, 1, "k").0, [text("one"), text("two")]);
     cluster.until_equal();
 }
+
+#[test]
+fn siblings_are_refused_before_their_key_is_too_long_for_a_message() {
+    let settings = "[store]\nconflict = \"siblings\"\n[limits]\npeer_frame_bytes = 1500000\n\
+        max_value_bytes = 100000\nchunk_bytes = 65536\nmax_exception_bytes = 65536\n";
+    let cluster = Cluster::of(3, settings).begin();
+    let (.., stale) = shown(&cluster, 0, "k");
+    let set = format!("R.SET k {} CONTEXT {stale}", "v".repeat(100_000));
+    for _ in 0..4 {
+        assert_eq!(ask(&cluster, 0, &set), Value::Integer(1));
+    }
+    let refused = refusal(ask(&cluster, 0, &set));
+    assert!(
+        refused.starts_with("SIBLINGS") && refused.contains("the limit is 412618"),
+        "{refused}"
+    );
+    let (values, _, all) = shown(&cluster, 1, "k");
+    assert_eq!(values.len(), 4);
+    let resolved = ask(&cluster, 1, &format!("R.SET k one CONTEXT {all}"));
+    assert_eq!(resolved, Value::Integer(1));
+    cluster.until_equal();
+}

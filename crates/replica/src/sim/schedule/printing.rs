@@ -22,6 +22,7 @@ fn config_lines(config: &Config) -> Vec<String> {
         durable,
         max_key_bytes,
         max_value_bytes,
+        max_cell_bytes,
         max_token_lead,
         max_pending,
         request_timeout_ms,
@@ -50,7 +51,7 @@ fn config_lines(config: &Config) -> Vec<String> {
     numbers!(request_timeout_ms, resend_ms, sync_interval_ms);
     numbers!(audit_interval_ms, restart_patience_ms, operation_memory);
     numbers!(max_key_bytes, max_value_bytes, max_token_lead, max_pending);
-    numbers!(max_kept_answers, chunk_keys, chunk_bytes);
+    numbers!(max_cell_bytes, max_kept_answers, chunk_keys, chunk_bytes);
     numbers!(max_log_events, max_exceptions, max_exception_bytes, durable);
     match clock {
         ClockKind::Lamport => {}
