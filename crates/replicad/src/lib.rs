@@ -28,6 +28,7 @@ mod resp;
 mod rota;
 pub mod run;
 pub mod server;
+mod spool;
 pub mod start;
 pub mod storage;
 pub mod store;

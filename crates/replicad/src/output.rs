@@ -11,11 +11,6 @@ pub(crate) fn say(line: impl Display) -> io::Result<()> {
     say_to(io::stdout(), line)
 }
 
-/// The same for a node that tells what it does: it goes on whether anybody reads that or not.
-pub(crate) fn tell(line: impl Display) {
-    let _unread = say(line);
-}
-
 fn say_to(mut output: impl Write, line: impl Display) -> io::Result<()> {
     match writeln!(output, "{line}").and_then(|()| output.flush()) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error),

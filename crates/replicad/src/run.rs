@@ -11,8 +11,8 @@ use crate::cli::RunOptions;
 use crate::config::{Log, LogFormat, LogLevel};
 use crate::descriptors;
 use crate::logs;
+use crate::logs::tell;
 use crate::node::{LocalCluster, StartError};
-use crate::output::tell;
 use crate::server::{self, Access, BindError};
 
 /// How long the process waits for what is not needed any more.
@@ -46,10 +46,11 @@ pub enum RunError {
 /// # Errors
 /// If a port is in use, the data directory or a store cannot be used, or the system refuses.
 pub fn run(options: RunOptions) -> Result<(), RunError> {
-    logs::install(&Log {
+    let _logging = logs::install(&Log {
         format: LogFormat::Text,
         level: LogLevel::Warn,
-    });
+        buffer_bytes: 1 << 20,
+    })?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;

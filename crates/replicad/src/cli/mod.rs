@@ -29,7 +29,7 @@ use std::fmt::Display;
 use std::process::ExitCode;
 
 use crate::client::{Client, ClientError, Value};
-use crate::output;
+use crate::{logs, output};
 
 pub use run::RunOptions;
 
@@ -215,12 +215,8 @@ pub fn main() -> ExitCode {
     result.unwrap_or_else(failure)
 }
 
-#[expect(
-    clippy::print_stderr,
-    reason = "this is where the program reports that it failed"
-)]
 fn failure(error: impl Display) -> ExitCode {
-    eprintln!("error: {error}");
+    logs::tell_failure(error);
     ExitCode::FAILURE
 }
 

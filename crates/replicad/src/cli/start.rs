@@ -42,7 +42,7 @@ pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
     let settings = arguments.settings.load().map_err(|e| other(&e))?;
     settings.check().map_err(|e| other(&e))?;
     let options = options(&settings, arguments.bootstrap)?;
-    logs::install(&settings.log);
+    let _logging = logs::install(&settings.log).map_err(|e| other(&e))?;
     start::start(options).map_err(|e| other(&e))
 }
 

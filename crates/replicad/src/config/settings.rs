@@ -308,6 +308,8 @@ pub struct Log {
     pub format: LogFormat,
     /// The least important events that are logged.
     pub level: LogLevel,
+    /// Bytes of lines that wait for whoever reads them; more are dropped.
+    pub buffer_bytes: usize,
 }
 
 /// Figures for Prometheus.

@@ -191,6 +191,7 @@ pub(super) const SETTINGS: &[Setting] = &[
 
     setting("log.format", Choice(&["text", "json"]), "\"text\"", "Lines for people, or a JSON object a line."),
     setting("log.level", Choice(&["error", "warn", "info", "debug", "trace"]), "\"info\"", "The least important events that are logged."),
+    setting("log.buffer_bytes", Integer(4096, GIB, "bytes"), "4194304", "Lines that wait for whoever reads them. More are dropped and counted: the node never waits for its log."),
 
     unset("metrics.listen", Address, "\"127.0.0.1:7201\"", "Where figures can be fetched, unencrypted and without a password. Not set: nowhere."),
 ];

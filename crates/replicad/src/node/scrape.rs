@@ -64,6 +64,11 @@ pub(super) async fn scrape<S: StringPolicy>(network: &Network<S>) -> String {
         "Frames from other nodes that were no messages",
         network.invalid_messages(),
     );
+    figures.counter(
+        "log_lines_dropped",
+        "Lines of the log that found no room or could not be written",
+        crate::logs::dropped_lines(),
+    );
     network.metrics.show(&mut figures);
     if let Some(mailbox) = network.mailbox() {
         let held = time::timeout(PATIENCE, mailbox.inspect(held)).await;

@@ -309,3 +309,26 @@ fn a_subcommand_names_the_password_and_speaks_tls_and_no_secret_is_logged() {
         assert!(!log.contains(secret), "{secret} is in the log");
     }
 }
+
+#[test]
+fn a_node_serves_and_stops_whatever_becomes_of_its_log() {
+    let (mut cluster, metrics) = watched("[log]\nlevel = \"debug\"\nbuffer_bytes = 4096");
+    let [(_stalled, never_read), (gone, broken)] =
+        [(); 2].map(|()| std::io::pipe().expect("a pipe"));
+    drop(gone);
+    cluster.start_with(0, never_read.into());
+    cluster.start_with(1, broken.into());
+    cluster.start_with(2, Stdio::null());
+    until(|| (0..3).all(|i| cluster.ask(i, &[b"PING"]).is_some()));
+    json(&ask(&cluster, 2, &["bootstrap", "--json"]));
+    cluster.until_up();
+    for i in 0..2 {
+        let set = |_| {
+            cluster.ask(usize::from(i), &[b"SET", b"k", b"v"]) == Some(Value::Bytes("OK".into()))
+        };
+        let dropped = || figure(metrics + i, "replicad_log_lines_dropped_total");
+        // Far more than a pipe holds.
+        until(|| (0..20).all(set) && dropped() > Some(1000.0));
+    }
+    (0..2).for_each(|i| cluster.stop(i));
+}
