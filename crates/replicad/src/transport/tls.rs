@@ -8,7 +8,7 @@
 
 use replica::NodeId;
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -34,6 +34,20 @@ pub enum TlsError {
         path: PathBuf,
         /// What is wrong with it.
         cause: String,
+    },
+    /// The file of a private key is missing or not PEM. Its path is not told: it may be the key itself, given by mistake.
+    #[error("cannot read a private key for the certificate {certificate} from the file that is named for it: {cause}", certificate = certificate.display())]
+    Key {
+        /// The file of the certificate.
+        certificate: PathBuf,
+        /// What is wrong with that of the key.
+        cause: String,
+    },
+    /// What a file would hold was given in place of its path.
+    #[error("a {what} is read from a file: give its path, and not its text")]
+    NoPath {
+        /// What was looked for.
+        what: &'static str,
     },
     /// The files do not fit together.
     #[error("the certificate {certificate} and its key, authority or revocation list cannot be used: {cause}", certificate = certificate.display())]
@@ -129,7 +143,7 @@ impl PeerTls {
     pub fn load(trust: Trust<'_>, certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let chain = certificates(certificate)?;
         let own = Identity(chain[0].clone());
-        let configs = peer_configs(&trust.read()?, chain, private_key(key)?);
+        let configs = peer_configs(&trust.read()?, chain, private_key(key, certificate)?);
         let (client, server) = configs.map_err(|cause| TlsError::Unusable {
             certificate: certificate.to_owned(),
             cause,
@@ -219,7 +233,7 @@ pub fn client_facing(
     key: &Path,
     trust: Option<Trust<'_>>,
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    let (chain, key) = (certificates(certificate)?, private_key(key)?);
+    let (chain, key) = (certificates(certificate)?, private_key(key, certificate)?);
     let trusted = trust.map(Trust::read).transpose()?;
     let unusable = |cause: String| TlsError::Unusable {
         certificate: certificate.to_owned(),
@@ -261,7 +275,8 @@ pub fn for_clients(
     let Some((certificate, key)) = own else {
         return Ok(Arc::new(builder.with_no_client_auth()));
     };
-    let config = builder.with_client_auth_cert(certificates(certificate)?, private_key(key)?);
+    let config =
+        builder.with_client_auth_cert(certificates(certificate)?, private_key(key, certificate)?);
     Ok(Arc::new(
         config.map_err(|error| unusable(error.to_string()))?,
     ))
@@ -309,6 +324,10 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
 
 /// All there is of a kind in a file: at least one.
 fn read_all<T: PemObject>(path: &Path, what: &'static str) -> Result<Vec<T>, TlsError> {
+    // A key may be in the same text.
+    if path.to_string_lossy().contains("-----BEGIN") {
+        return Err(TlsError::NoPath { what });
+    }
     let error = |cause: String| TlsError::File {
         what,
         path: path.to_owned(),
@@ -324,10 +343,13 @@ fn read_all<T: PemObject>(path: &Path, what: &'static str) -> Result<Vec<T>, Tls
     }
 }
 
-fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    PrivateKeyDer::from_pem_file(path).map_err(|error| TlsError::File {
-        what: "private key",
-        path: path.to_owned(),
-        cause: error.to_string(),
+fn private_key(path: &Path, certificate: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
+    PrivateKeyDer::from_pem_file(path).map_err(|error| TlsError::Key {
+        certificate: certificate.to_owned(),
+        cause: match error {
+            pem::Error::Io(error) => error.to_string(),
+            // Others quote what they have found.
+            _ => "there is none in it, as PEM".into(),
+        },
     })
 }

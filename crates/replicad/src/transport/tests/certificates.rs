@@ -219,3 +219,20 @@ fn clients_are_shown_a_certificate_and_may_be_asked_for_one() {
     assert!(tls::client_facing(&certificate, &key, Some(of(&file("none.pem")))).is_err());
     assert!(tls::client_facing(&certificate, &file("node-2-key.pem"), None).is_err());
 }
+
+#[test]
+fn a_key_that_is_given_in_place_of_a_path_is_not_told() {
+    let files = Files::new();
+    let (certificate, key) = (
+        files.path().join("node-1.pem"),
+        files.path().join("node-1-key.pem"),
+    );
+    let text = std::fs::read_to_string(&key).expect("a key");
+    let secret = text.lines().nth(1).expect("a line");
+    let (text, bare) = (Path::new(&text), Path::new(secret));
+    for (certificate, key) in [(&*certificate, text), (&certificate, bare), (text, &key)] {
+        let error = tls::client_facing(certificate, key, None).expect_err("no file");
+        let told = format!("{error} {error:?}");
+        assert!(told.contains("file") && !told.contains(secret), "{told}");
+    }
+}
