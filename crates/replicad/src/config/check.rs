@@ -2,11 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::UNIX_EPOCH;
 
 use super::error::{SettingsError, SettingsErrors};
 use super::settings::{Conflict, Settings, SyncMode};
 use super::table;
 use crate::policies::MAX_SET_BYTES;
+
+/// Days before its end from which on a certificate is worth a word.
+const RENEWAL_DAYS: u64 = 30;
+
+const DAY_SECONDS: u64 = 24 * 60 * 60;
 
 impl Settings {
     /// Checks that the settings make a node: that everything without a default is there, and that all fit
@@ -236,6 +242,17 @@ impl Settings {
                 said.push(format!(
                     "{key}: {address} is not encrypted; set {certificates}"
                 ));
+            }
+        }
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        for (key, end) in self.expiries() {
+            match end.checked_sub(now).map(|left| left / DAY_SECONDS) {
+                None => said.push(format!("{key}: the certificate has expired")),
+                Some(days @ ..RENEWAL_DAYS) => said.push(format!(
+                    "{key}: the certificate expires within {} days",
+                    days + 1
+                )),
+                Some(_) => {}
             }
         }
         if let Some(listen) = &self.metrics.listen

@@ -51,6 +51,8 @@ pub struct NetworkOptions {
     pub liveness: Option<PhiAccrual>,
     /// How the store is kept.
     pub store: StoreSettings,
+    /// When its certificates expire, in seconds since 1970, by the name of their setting: shown among its figures.
+    pub expiries: Vec<(&'static str, u64)>,
 }
 
 /// How the store of a node is kept.

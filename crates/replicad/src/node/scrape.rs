@@ -69,6 +69,12 @@ pub(super) async fn scrape<S: StringPolicy>(network: &Network<S>) -> String {
         "Lines of the log that found no room or could not be written",
         crate::logs::dropped_lines(),
     );
+    let expiries = network.options.expiries.iter();
+    figures.gauges(
+        "certificate_expiry_seconds",
+        "When a certificate of the node expires, in seconds since 1970",
+        expiries.map(|(setting, end)| (label("setting", setting), *end)),
+    );
     network.metrics.show(&mut figures);
     if let Some(mailbox) = network.mailbox() {
         let held = time::timeout(PATIENCE, mailbox.inspect(held)).await;

@@ -8,6 +8,7 @@
 
 use replica::NodeId;
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::pki_types::UnixTime;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
@@ -52,6 +53,14 @@ pub enum TlsError {
     /// The files do not fit together.
     #[error("the certificate {certificate} and its key, authority or revocation list cannot be used: {cause}", certificate = certificate.display())]
     Unusable {
+        /// The file of the certificate.
+        certificate: PathBuf,
+        /// What rustls says.
+        cause: String,
+    },
+    /// Other nodes would refuse the certificate.
+    #[error("other nodes would refuse the certificate {certificate}, with this authority and revocation list and at this time: {cause}", certificate = certificate.display())]
+    NotBelieved {
         /// The file of the certificate.
         certificate: PathBuf,
         /// What rustls says.
@@ -117,6 +126,14 @@ impl Trusted {
             .map_err(|error| error.to_string())
     }
 
+    /// Why who connects with these certificates would be refused now.
+    fn objection_to(&self, chain: &[CertificateDer<'_>]) -> Option<String> {
+        let (own, intermediates) = chain.split_first()?;
+        let verifier = self.of_clients().ok()?;
+        let verified = verifier.verify_client_cert(own, intermediates, UnixTime::now());
+        verified.err().map(|error| error.to_string())
+    }
+
     /// What checks those who are connected to.
     fn of_servers(&self) -> Result<Arc<WebPkiServerVerifier>, String> {
         WebPkiServerVerifier::builder_with_provider(root_store(&self.roots)?, provider())
@@ -133,6 +150,8 @@ pub struct PeerTls {
     server: Arc<ServerConfig>,
     own: Identity,
     certificate: PathBuf,
+    /// Why a node that believes what this one does would refuse its certificate.
+    objection: Option<String>,
 }
 
 impl PeerTls {
@@ -143,7 +162,9 @@ impl PeerTls {
     pub fn load(trust: Trust<'_>, certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let chain = certificates(certificate)?;
         let own = Identity(chain[0].clone());
-        let configs = peer_configs(&trust.read()?, chain, private_key(key, certificate)?);
+        let trusted = trust.read()?;
+        let objection = trusted.objection_to(&chain);
+        let configs = peer_configs(&trusted, chain, private_key(key, certificate)?);
         let (client, server) = configs.map_err(|cause| TlsError::Unusable {
             certificate: certificate.to_owned(),
             cause,
@@ -152,23 +173,30 @@ impl PeerTls {
             client: Arc::new(client),
             server: Arc::new(server),
             own,
+            objection,
             certificate: certificate.to_owned(),
         })
     }
 
-    /// Checks that the certificate is that of `node`, so that a mistake shows at the start and not as peers
-    /// that refuse.
+    /// Checks that the certificate is that of `node` and was to be believed when it was read, so that a mistake shows at the
+    /// start and not as peers that refuse.
     ///
     /// # Errors
-    /// If it is for another node or cluster, or for clients.
+    /// If it is for another node or cluster, or for clients; if it has expired or is revoked; or if it or the revocation list
+    /// is another authority's.
     pub fn check(&self, node: NodeId, cluster_name: &str) -> Result<(), TlsError> {
-        if self.own.is(node, cluster_name) {
-            return Ok(());
+        let certificate = self.certificate.clone();
+        if !self.own.is(node, cluster_name) {
+            let name = node_name(node, cluster_name);
+            return Err(TlsError::AnotherNode {
+                certificate,
+                node,
+                name,
+            });
         }
-        Err(TlsError::AnotherNode {
-            certificate: self.certificate.clone(),
-            node,
-            name: node_name(node, cluster_name),
+        let objection = self.objection.clone();
+        objection.map_or(Ok(()), |cause| {
+            Err(TlsError::NotBelieved { certificate, cause })
         })
     }
 
@@ -280,6 +308,16 @@ pub fn for_clients(
     Ok(Arc::new(
         config.map_err(|error| unusable(error.to_string()))?,
     ))
+}
+
+/// When the first of the certificates in a PEM file expires, in seconds since 1970; `None` if there are none to be read.
+pub(crate) fn expiry(path: &Path) -> Option<u64> {
+    let chain = certificates(path).ok()?;
+    let parsed = chain
+        .iter()
+        .filter_map(|der| x509_parser::parse_x509_certificate(der).ok());
+    let ends = parsed.map(|(_, certificate)| certificate.validity().not_after.timestamp());
+    ends.min().map(|end| u64::try_from(end).unwrap_or(0))
 }
 
 fn root_store(authority: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, String> {

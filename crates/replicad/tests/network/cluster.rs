@@ -199,6 +199,7 @@ impl Cluster {
             ..strings.clone()
         };
         let mut options = NetworkOptions {
+            expiries: Vec::new(),
             conflict: ConflictPolicy::Hybrid,
             configs: SpaceConfigs {
                 strings,

@@ -1,7 +1,8 @@
 //! Who gets in where the files of nodes name certificates.
 
-use crate::common::{complaint, run};
+use crate::common::{complaint, free_ports, run};
 use crate::nodes::{Cluster, append, until};
+use crate::operations::figure;
 use crate::{temporary, utf8};
 use std::fs::{self, File};
 use std::process::Output;
@@ -74,9 +75,12 @@ fn a_node_with_a_foreign_certificate_a_revoked_one_or_none_stays_outside() {
         append(&cluster.config(i), &ours.revoked());
         cluster.start(i);
     }
+    // A stranger believes both authorities: itself, or it would not start, and those that it is after.
+    let authority = fs::read_to_string(ours.file("ca")).expect("a file");
+    append(theirs.file("ca").as_ref(), &authority);
     for (section, complaint) in [
         (ours.section("peers", 3, &ours), "CertificateRevoked"),
-        (theirs.section("peers", 3, &ours), "received fatal alert"),
+        (theirs.section("peers", 3, &theirs), "received fatal alert"),
         (String::new(), "not connected"),
     ] {
         fs::write(cluster.config(2), plain.clone() + &section).expect("written");
@@ -107,4 +111,46 @@ fn a_client_needs_a_certificate_that_the_node_believes() {
     for refused in [run(&ask), with(&theirs, "app"), with(&ours, "stolen")] {
         assert!(!got_in(&refused), "{}", complaint(&refused));
     }
+}
+
+#[test]
+fn the_end_of_a_certificate_is_told_before_it_comes() {
+    let (ours, mut cluster, metrics) = (Issued::new(), Cluster::new(), free_ports());
+    let (ca, new) = (utf8(ours.0.path()), Issued(temporary()));
+    cert(&[
+        "node",
+        "--ca",
+        ca,
+        "--out",
+        utf8(new.0.path()),
+        "--id",
+        "1",
+        "--days",
+        "3",
+    ]);
+    let config = cluster.config(0);
+    append(
+        &config,
+        &(new.section("peers", 1, &ours) + &ours.section("clients", 1, &ours)),
+    );
+    append(
+        &config,
+        &format!("[metrics]\nlisten = \"127.0.0.1:{metrics}\"\n"),
+    );
+    let checked = run(&["config", "--check", utf8(&config)]);
+    let said = String::from_utf8_lossy(&checked.stdout);
+    assert!(
+        said.contains("tls.peers.cert: the certificate expires within"),
+        "{said}"
+    );
+    assert!(!said.contains("tls.clients.cert: the"), "{said}");
+    cluster.start(0);
+    let name = r#"replicad_certificate_expiry_seconds{setting="tls.peers.cert"}"#;
+    until(|| figure(metrics, name).is_some());
+    let now = std::time::UNIX_EPOCH
+        .elapsed()
+        .expect("after 1970")
+        .as_secs_f64();
+    let days = (figure(metrics, name).expect("a figure") - now) / 86_400.0;
+    assert_eq!(days.round(), 3.0);
 }

@@ -38,7 +38,7 @@ fn status_of(port: u16, path: &str) -> String {
 }
 
 /// The value of a figure, by its name and labels.
-fn figure(port: u16, name: &str) -> Option<f64> {
+pub(crate) fn figure(port: u16, name: &str) -> Option<f64> {
     let (_, text) = fetch(port, "/metrics")?;
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     line?.trim().parse().ok()

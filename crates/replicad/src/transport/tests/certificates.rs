@@ -236,3 +236,37 @@ fn a_key_that_is_given_in_place_of_a_path_is_not_told() {
         assert!(told.contains("file") && !told.contains(secret), "{told}");
     }
 }
+
+#[test]
+fn a_certificate_that_peers_would_refuse_shows_at_the_start() {
+    let (ours, theirs) = (Files::new(), Files::new());
+    let objection = |stem: &str, node| match ours.load(stem).check(NodeId(node), "demo") {
+        Err(TlsError::NotBelieved { cause, .. }) => cause,
+        other => panic!("{stem}: {other:?}"),
+    };
+    let foreign = theirs.path().join("node-1");
+    objection(foreign.to_str().expect("a path in UTF-8"), 1);
+
+    let authority = Authority::load(ours.path()).expect("an authority");
+    let made = authority.make_node(ours.path(), "demo", NodeId(4), &[], 0);
+    let end = tls::expiry(&made.expect("a certificate").certificate).expect("it ends");
+    let now = || {
+        std::time::UNIX_EPOCH
+            .elapsed()
+            .expect("after 1970")
+            .as_secs()
+    };
+    assert!(end <= now(), "it ends when it is made");
+    while now() <= end {
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    assert!(objection("node-4", 4).contains("expired"));
+
+    ours.revoke("node-2");
+    assert!(objection("node-2", 2).contains("Revoked"));
+    assert!(ours.load("node-1").check(NodeId(1), "demo").is_ok());
+    theirs.revoke("node-2");
+    let [from, to] = [&theirs, &ours].map(|files| files.path().join("revoked.pem"));
+    std::fs::copy(from, to).expect("a copy");
+    objection("node-1", 1);
+}
