@@ -15,6 +15,7 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use time::{Duration, OffsetDateTime};
+use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::transport::tls::node_name;
 pub use revocation::revoke;
@@ -46,6 +47,9 @@ pub enum CertificateError {
     /// A host with the name of a node.
     #[error("the host {0} is not allowed: names that end in {NODE_DOMAIN} are those of nodes")]
     NodeName(String),
+    /// A host that no client could match.
+    #[error("the host {0} is neither a name nor an IP address; a port is no part of it")]
+    Host(String),
     /// The certificate would be valid for longer than can be written.
     #[error("{0} days: a certificate ends before the year 9999")]
     Days(u32),
@@ -118,6 +122,10 @@ impl Authority {
         };
         if let Some(host) = hosts.iter().find(is_a_nodes) {
             return Err(CertificateError::NodeName(host.clone()));
+        }
+        let is_none = |host: &&String| ServerName::try_from(host.as_str()).is_err();
+        if let Some(host) = hosts.iter().find(is_none) {
+            return Err(CertificateError::Host(host.clone()));
         }
         let name = node_name(node, cluster_name);
         let mut params = parameters(&name, days)?;
@@ -285,5 +293,22 @@ mod tests {
             Authority::load(dir.path()),
             Err(CertificateError::Refused(_))
         ));
+    }
+
+    #[test]
+    fn a_host_is_a_name_or_an_address() {
+        let directory = tempfile::tempdir().expect("a directory");
+        make_authority(directory.path(), "demo", 1).expect("an authority");
+        let authority = Authority::load(directory.path()).expect("an authority");
+        let make =
+            |hosts: &[String]| authority.make_node(directory.path(), "demo", NodeId(1), hosts, 1);
+        for host in ["127.0.0.1:7001", "db:7001", "[::1]", "a b", ""] {
+            assert!(
+                matches!(make(&[host.into()]), Err(CertificateError::Host(_))),
+                "{host}"
+            );
+        }
+        make(&["db", "db-1.example.org", "10.0.0.1", "::1"].map(String::from))
+            .expect("all are hosts");
     }
 }
