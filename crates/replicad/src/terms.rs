@@ -67,7 +67,7 @@ impl StoreTerms {
     }
 
     /// The first setting on which this node differs from what its data was written under. The quorums are not
-    /// looked at: with all nodes stopped they may be changed, and what was acknowledged keeps the promise of then.
+    /// looked at: with all nodes stopped they may be changed, unless reads [would miss](Self::misses_writes_under) writes then.
     ///
     /// # Errors
     /// If there is one.
@@ -81,6 +81,15 @@ impl StoreTerms {
             &theirs.replication_factor,
         )?;
         same("store.partitions", &self.partitions, &theirs.partitions)
+    }
+
+    /// Whether reads ask fewer nodes than they did, and promise to meet every write, but need not meet one that was
+    /// acknowledged under the earlier terms.
+    pub const fn misses_writes_under(&self, earlier: &Self) -> bool {
+        let unasked = self.replication_factor.saturating_sub(self.read_quorum);
+        self.read_quorum < earlier.read_quorum
+            && unasked < self.write_quorum
+            && unasked >= earlier.write_quorum
     }
 }
 

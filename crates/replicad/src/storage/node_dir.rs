@@ -105,6 +105,20 @@ pub enum NodeDirError {
         /// The first that differs. `theirs` is what the data was written under.
         difference: TermsDifference,
     },
+    /// Reads would ask so few nodes that they miss writes which were acknowledged before.
+    #[error(
+        "{path}: writes were acknowledged by {write_quorum} nodes, and a read of fewer than {read_quorum} may miss them. \
+         Change the quorums in two steps: start all nodes with the new store.write_quorum and store.read_quorum = \
+         {read_quorum}, wait until `replicad verify` says that all hold the same, and then lower store.read_quorum"
+    )]
+    Quorums {
+        /// The manifest.
+        path: PathBuf,
+        /// The write quorum so far.
+        write_quorum: u32,
+        /// The read quorum so far.
+        read_quorum: u32,
+    },
     /// The directory holds something else, or a node whose manifest is gone.
     #[error(
         "{path} is not empty and holds no {name}: it is not a data directory, or its {name} is lost; \
@@ -132,6 +146,9 @@ struct Manifest {
     #[serde(flatten)]
     owner: StoreOwner,
     started: bool,
+    /// Whether it was restored and has not been started since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    restored: bool,
     /// What the data was written under; until its first start a restored node has those that its snapshot says, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     terms: Option<StoreTerms>,
@@ -202,11 +219,22 @@ impl NodeDir {
                 path: self.path.join(MANIFEST),
                 difference,
             })?;
+            // What is restored is a head start, and the quorums of its time promise nothing.
+            if terms.misses_writes_under(kept) && !manifest.restored {
+                return Err(NodeDirError::Quorums {
+                    path: self.path.join(MANIFEST),
+                    write_quorum: kept.write_quorum,
+                    read_quorum: kept.read_quorum,
+                });
+            }
         }
-        if manifest.terms == Some(terms) {
+        if manifest.terms == Some(terms) && !manifest.restored {
             return Ok(());
         }
-        self.write(manifest.clone())
+        self.write(Manifest {
+            restored: false,
+            ..manifest.clone()
+        })
     }
 
     /// The cluster that the node is part of; `None` in a new directory.
@@ -265,6 +293,7 @@ impl NodeDir {
                     node: self.node,
                 },
                 started: false,
+                restored: false,
                 terms: None,
             }),
         }
@@ -356,6 +385,7 @@ pub(super) fn write_restored(
         format: FORMAT,
         owner,
         started: true,
+        restored: true,
         terms,
     };
     write_manifest(path, &manifest)

@@ -154,3 +154,31 @@ fn a_store_of_another_node_is_refused_and_not_put_aside() {
     );
     assert!(second.join(STORE).exists());
 }
+
+#[test]
+fn reads_ask_fewer_nodes_only_after_writes_have_gone_to_more() {
+    let temporary = tempfile::tempdir().expect("a directory");
+    let path = temporary.path();
+    let usual = StoreTerms::new(ConflictPolicy::Lamport, &replica::Config::new(NodeId(1), 3));
+    let start = |write_quorum, read_quorum| {
+        open(path).keep_terms(StoreTerms {
+            write_quorum,
+            read_quorum,
+            ..usual
+        })
+    };
+    open(path).join(CLUSTER).expect("it is free");
+    start(2, 2).expect("the first");
+    let refused = start(3, 1).expect_err("a write may be at two nodes only");
+    assert!(matches!(refused, NodeDirError::Quorums { .. }), "{refused}");
+    // In two steps, back in one, and to and from quorums that promise nothing.
+    for (write, read) in [(3, 2), (3, 1), (2, 2), (1, 1), (2, 2)] {
+        start(write, read).expect("no read asks fewer and promises what it cannot keep");
+    }
+    let owner = read_manifest(path).expect("whole").expect("there").owner;
+    write_restored(path, owner, Some(usual)).expect("written");
+    start(3, 1).expect("an old snapshot is a head start");
+    write_restored(path, owner, Some(usual)).expect("written");
+    start(2, 2).expect("the same");
+    start(3, 1).expect_err("it has served since");
+}
