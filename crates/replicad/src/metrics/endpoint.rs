@@ -7,25 +7,24 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
+use tokio::task::{self, JoinHandle};
 use tokio::time;
 
 use crate::backend::BoxFuture;
 use crate::server::stopped;
 
-/// Connections at a time; more wait in the queue of the system.
+/// Connections at a time. One more takes the place of the oldest that has asked nothing, or else of the oldest.
 const MAX_CONNECTIONS: usize = 16;
 
 /// How long a connection may last.
 const PATIENCE: Duration = Duration::from_secs(30);
-
-/// How long a request may take to arrive: whoever is connected and says nothing keeps a place from others.
-const REQUEST_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Bytes of the head of a request.
 const MAX_HEAD_BYTES: usize = 16 << 10;
@@ -51,11 +50,8 @@ pub async fn serve(
     watched: Arc<dyn Watched>,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let mut connections: Vec<Connection> = Vec::new();
     loop {
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else {
-            return;
-        };
         let accepted = tokio::select! {
             biased;
             () = stopped(&mut shutdown) => return,
@@ -63,14 +59,14 @@ pub async fn serve(
         };
         match accepted {
             Ok((stream, _)) => {
-                let (watched, mut shutdown) = (Arc::clone(&watched), shutdown.clone());
-                tokio::spawn(async move {
-                    tokio::select! {
-                        () = stopped(&mut shutdown) => {}
-                        _late = time::timeout(PATIENCE, converse(stream, watched)) => {}
-                    }
-                    drop(place);
-                });
+                connections.retain(|connection| !connection.task.is_finished());
+                if connections.len() >= MAX_CONNECTIONS {
+                    let silent = connections.iter().position(|c| !c.has_asked.load(Relaxed));
+                    connections.remove(silent.unwrap_or(0));
+                }
+                connections.push(Connection::start(stream, Arc::clone(&watched)));
+                // It is read before a crowd behind it takes its place.
+                task::yield_now().await;
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection for figures");
@@ -80,15 +76,37 @@ pub async fn serve(
     }
 }
 
-async fn converse(stream: TcpStream, watched: Arc<dyn Watched>) {
+/// A connection, which is closed when this is dropped.
+struct Connection {
+    task: JoinHandle<()>,
+    has_asked: Arc<AtomicBool>,
+}
+
+impl Connection {
+    fn start(stream: TcpStream, watched: Arc<dyn Watched>) -> Self {
+        let has_asked = Arc::default();
+        let conversation = converse(stream, watched, Arc::clone(&has_asked));
+        let task = tokio::spawn(async {
+            let _late = time::timeout(PATIENCE, conversation).await;
+        });
+        Self { task, has_asked }
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn converse(stream: TcpStream, watched: Arc<dyn Watched>, has_asked: Arc<AtomicBool>) {
     let service = service_fn(move |request| {
+        has_asked.store(true, Relaxed);
         let watched = Arc::clone(&watched);
         async move { Ok::<_, Infallible>(answer(&request, &*watched).await) }
     });
     let served = http1::Builder::new()
         .max_buf_size(MAX_HEAD_BYTES)
-        .timer(TokioTimer::new())
-        .header_read_timeout(REQUEST_PATIENCE)
         .keep_alive(false)
         .serve_connection(TokioIo::new(stream), service);
     if let Err(error) = served.await {
@@ -175,13 +193,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_that_say_nothing_keep_nobody_out_for_long() {
+    async fn connections_that_say_nothing_keep_nobody_out() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (_stop, shutdown) = watch::channel(false);
         tokio::spawn(serve(listener, Arc::new(Draining), shutdown));
         let mut idle = Vec::new();
-        for _ in 0..MAX_CONNECTIONS {
+        for _ in 0..5 * MAX_CONNECTIONS {
             idle.push(TcpStream::connect(address).await.expect("connected"));
         }
         let mut stream = TcpStream::connect(address).await.expect("connected");
@@ -191,5 +209,13 @@ mod tests {
         let answered = time::timeout(PATIENCE / 2, stream.read_to_string(&mut answer)).await;
         answered.expect("it gets a place").expect("text");
         assert!(answer.contains("200"), "{answer}");
+        assert_eq!(
+            idle[0].read(&mut [0]).await.ok(),
+            Some(0),
+            "the oldest has made room"
+        );
+        let youngest = idle.last_mut().expect("there are some");
+        youngest.write_all(request).await.expect("sent");
+        assert!(youngest.read(&mut [0]).await.is_ok_and(|read| read > 0));
     }
 }
