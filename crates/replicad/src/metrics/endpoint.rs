@@ -37,6 +37,12 @@ pub trait Watched: Send + Sync + 'static {
     /// The figures, as OpenMetrics text.
     fn figures(&self) -> BoxFuture<String>;
 
+    /// Whether it may go on as it is.
+    ///
+    /// # Errors
+    /// If it has to be started again, why.
+    fn health(&self) -> Result<(), String>;
+
     /// Whether clients should be sent here.
     ///
     /// # Errors
@@ -121,13 +127,14 @@ async fn answer(request: &Request<Incoming>, watched: &dyn Watched) -> Response<
         let text = "only GET is answered\n".to_owned();
         return response(StatusCode::METHOD_NOT_ALLOWED, TEXT, text);
     }
+    let verdict = |found: Result<(), String>, well: &str| match found {
+        Ok(()) => response(StatusCode::OK, TEXT, format!("{well}\n")),
+        Err(reason) => response(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{reason}\n")),
+    };
     match request.uri().path() {
         "/metrics" => response(StatusCode::OK, OPEN_METRICS, watched.figures().await),
-        "/health" => response(StatusCode::OK, TEXT, "alive\n".to_owned()),
-        "/ready" => match watched.readiness() {
-            Ok(()) => response(StatusCode::OK, TEXT, "ready\n".to_owned()),
-            Err(reason) => response(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{reason}\n")),
-        },
+        "/health" => verdict(watched.health(), "alive"),
+        "/ready" => verdict(watched.readiness(), "ready"),
         _ => {
             let text = "there are /metrics, /health and /ready\n".to_owned();
             response(StatusCode::NOT_FOUND, TEXT, text)
@@ -153,6 +160,10 @@ mod tests {
     impl Watched for Draining {
         fn figures(&self) -> BoxFuture<String> {
             Box::pin(async { "one 1\n".to_owned() })
+        }
+
+        fn health(&self) -> Result<(), String> {
+            Ok(())
         }
 
         fn readiness(&self) -> Result<(), String> {

@@ -153,6 +153,15 @@ impl<S: StringPolicy> Watched for ProcessNode<S> {
         Box::pin(async move { scrape(&network).await })
     }
 
+    fn health(&self) -> Result<(), String> {
+        match self.state() {
+            NodeState::Failed if !self.network.is_draining() => {
+                Err("the node has failed, and serves nothing until it is started again".into())
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn readiness(&self) -> Result<(), String> {
         let state = self.state();
         match state {

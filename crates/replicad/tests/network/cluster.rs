@@ -4,6 +4,7 @@ use bytes::Bytes;
 use replica::{ClockKind, Config, Level, Lww, MultiValue, NodeId, RequestError};
 use replicad::backend::{Backend, NodeState};
 use replicad::limits::Limits;
+use replicad::metrics::Watched as _;
 use replicad::node::{InboxLimits, NetworkOptions, ProcessNode, SpaceConfigs, StoreSettings};
 use replicad::storage::{NodeDir, Standing, SyncPolicy};
 use replicad::store::{ConflictPolicy, Operation, StoreAnswer, StoreRequest};
@@ -38,6 +39,13 @@ impl Running {
         match self {
             Self::Lww(node) => node.state(),
             Self::Siblings(node) => node.state(),
+        }
+    }
+
+    pub(crate) fn is_healthy(&self) -> bool {
+        match self {
+            Self::Lww(node) => node.health().is_ok(),
+            Self::Siblings(node) => node.health().is_ok(),
         }
     }
 

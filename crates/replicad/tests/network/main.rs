@@ -176,9 +176,11 @@ async fn whoever_runs_a_node_learns_that_it_has_ended() {
     let mut ended = Box::pin(node.ended());
     let early = tokio::time::timeout(Duration::from_millis(10), ended.as_mut()).await;
     assert!(early.is_err(), "it runs");
+    assert!(node.is_healthy());
     node.stop().await;
     ended.await;
     assert_eq!(node.state(), NodeState::Failed);
+    assert!(!node.is_healthy(), "nobody has said that it is to stop");
     cluster.stop_all().await;
 }
 
