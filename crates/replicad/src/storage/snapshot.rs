@@ -100,6 +100,11 @@ impl Engine {
         let failed = |cause: &dyn std::fmt::Display| {
             StorageError::new("snapshot", format!("{}: {cause}", to.display()))
         };
+        if to.extension().is_some_and(|end| end == "partial") {
+            return Err(failed(
+                &"names that end in .partial are those of unfinished snapshots, which are removed",
+            ));
+        }
         match to.try_exists() {
             Ok(false) => {}
             Ok(true) => return Err(failed(&"it exists already")),

@@ -275,3 +275,13 @@ fn a_damaged_snapshot_is_refused_and_nothing_is_left() {
     }
     assert_eq!(place.names(), ["snapshot", "store"]);
 }
+
+#[test]
+fn a_snapshot_cannot_have_the_name_of_what_another_would_remove() {
+    let place = Place::new();
+    let (store, _) = place.store(SyncPolicy::Always);
+    let refused = store.snapshot(&place.path("daily.partial"));
+    let refused = refused.expect_err("`daily` would remove it").to_string();
+    assert!(refused.contains("unfinished"), "{refused}");
+    assert_eq!(place.names(), ["store"]);
+}
