@@ -36,10 +36,10 @@ pub(super) async fn verify(options: &VerifyOptions) -> Result<ExitCode, CliError
     if options.stores {
         words.push(b"STORES");
     }
-    let deadline = Instant::now() + Duration::from_secs(options.timeout_seconds);
+    let (begun, patience) = (Instant::now(), Duration::from_secs(options.timeout_seconds));
     let verification: ClusterVerification = loop {
         let found: ClusterVerification = ask_json(&mut client, "REPLICAD VERIFY", &words).await?;
-        if found.outcome != Verdict::Behind || Instant::now() >= deadline {
+        if found.outcome != Verdict::Behind || begun.elapsed() >= patience {
             break found;
         }
         time::sleep(INTERVAL).await;

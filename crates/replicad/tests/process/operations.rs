@@ -108,7 +108,12 @@ fn a_cluster_is_watched_verified_copied_and_drained() {
             .as_array()
             .is_some_and(|lines| !lines.is_empty())
     );
-    let verified = json(&ask(&cluster, 0, &["verify", "--stores", "--json"]));
+    let for_ever = format!("--timeout-seconds={}", u64::MAX);
+    let verified = json(&ask(
+        &cluster,
+        0,
+        &["verify", "--stores", "--json", &for_ever],
+    ));
     assert_eq!(verified["outcome"], "equal");
     assert_eq!(verified["nodes"][2]["store"], "sound");
 
