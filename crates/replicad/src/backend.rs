@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::explanation::KeyExplanation;
 use crate::limits::Limits;
 use crate::metrics::RequestMetrics;
 use crate::storage::{ClusterId, SnapshotReport};
@@ -79,13 +80,13 @@ pub trait Backend: Send + Sync + 'static {
         }
     }
 
-    /// What the node knows of a key in both spaces, in lines of text for people: the local replica and what
+    /// What the node knows of a key in each space: the local replica and what
     /// is known of others, without asking them.
     ///
     /// # Errors
     ///
     /// If the node has failed.
-    fn explain(&self, key: Bytes) -> BoxFuture<Result<String, RequestError>>;
+    fn explain(&self, key: Bytes) -> BoxFuture<Result<Vec<KeyExplanation>, RequestError>>;
 
     /// Up to `limit` keys of the local replica that hold something in either space, in key order,
     /// strictly after `after`. There may be fewer, or none, and more behind them.

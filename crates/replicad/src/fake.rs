@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use crate::backend::{
     AdminError, Backend, BoxFuture, ClusterStatus, Lack, NodeInfo, NodeState, NodeStatus,
 };
+use crate::explanation::KeyExplanation;
 use crate::limits::Limits;
 use crate::policies::{MadeWrite, StoredRecord, TypedWrite};
 use crate::storage::SnapshotReport;
@@ -324,9 +325,16 @@ impl Backend for Fake {
         }
     }
 
-    fn explain(&self, key: Bytes) -> BoxFuture<Result<String, RequestError>> {
+    fn explain(&self, key: Bytes) -> BoxFuture<Result<Vec<KeyExplanation>, RequestError>> {
         let contents = self.state().contents(&key);
-        Box::pin(std::future::ready(Ok(format!("{contents:?}"))))
+        let explained = KeyExplanation {
+            space: Space::Strings,
+            partition: 0,
+            owners: Vec::new(),
+            held: None,
+            text: format!("{contents:?}"),
+        };
+        Box::pin(std::future::ready(Ok(vec![explained])))
     }
 
     fn scan(

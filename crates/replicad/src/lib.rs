@@ -12,6 +12,7 @@ mod commands;
 pub mod config;
 mod connection;
 mod descriptors;
+pub mod explanation;
 #[cfg(test)]
 mod fake;
 pub mod fuzzing;

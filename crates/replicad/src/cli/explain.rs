@@ -2,14 +2,14 @@
 
 use clap::Args;
 
-use super::{CliError, Target, print_json, say};
-use crate::client::Value;
+use super::{CliError, Target, ask_json, print_json, say};
+use crate::explanation::KeyExplanation;
 
 #[derive(Debug, Args)]
 pub(super) struct ExplainOptions {
     /// The key.
     key: String,
-    /// Print JSON: the key, and the lines as they are without it.
+    /// Print JSON instead of sentences.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -19,14 +19,12 @@ pub(super) struct ExplainOptions {
 pub(super) async fn explain(options: &ExplainOptions) -> Result<(), CliError> {
     let mut client = options.target.connect().await?;
     let key = options.key.as_bytes();
-    let reply = client.call(&[b"R.EXPLAIN", key]).await?;
-    let Value::Bytes(text) = &reply else {
-        return Err(reply.unexpected("R.EXPLAIN").into());
-    };
-    let text = String::from_utf8_lossy(text);
+    let words = [b"REPLICAD", &b"EXPLAIN"[..], key];
+    let spaces: Vec<KeyExplanation> = ask_json(&mut client, "REPLICAD EXPLAIN", &words).await?;
     if options.json {
-        let lines: Vec<&str> = text.lines().collect();
-        return print_json(&serde_json::json!({ "key": options.key, "lines": lines }));
+        return print_json(&serde_json::json!({ "key": options.key, "spaces": spaces }));
     }
-    say(text.trim_end())
+    spaces
+        .iter()
+        .try_for_each(|space| say(space.text.trim_end()))
 }

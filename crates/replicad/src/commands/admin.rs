@@ -3,6 +3,7 @@
 //! | command | reply |
 //! |---|---|
 //! | `REPLICAD STATUS` | a [`ClusterStatus`](crate::backend::ClusterStatus) as JSON |
+//! | `REPLICAD EXPLAIN key` | a [`KeyExplanation`](crate::explanation::KeyExplanation) for each space, as JSON |
 //! | `REPLICAD VERIFY [STORES]` | a [`ClusterVerification`](crate::verification::ClusterVerification) as JSON |
 //! | `REPLICAD SNAPSHOT path` | a [`SnapshotReport`](crate::storage::SnapshotReport) as JSON, once it is made |
 //! | `REPLICAD HORIZON t` | a [`HorizonReport`](crate::backend::HorizonReport) as JSON |
@@ -17,6 +18,7 @@ use serde::Serialize;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::errors::request_error;
 use super::options;
 use super::table::{ADMIN, Keys, Spec, command};
 use super::{Session, Started, is, number, quoted, unknown_subcommand, wrong_arity};
@@ -24,7 +26,7 @@ use crate::backend::AdminError;
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[command(
-    "REPLICAD STATUS|VERIFY|SNAPSHOT|HORIZON|BOOTSTRAP|FAIL|RECOVER|HELP [argument ...]",
+    "REPLICAD STATUS|EXPLAIN|VERIFY|SNAPSHOT|HORIZON|BOOTSTRAP|FAIL|RECOVER|HELP [argument ...]",
     -2,
     ADMIN,
     Keys::NONE,
@@ -36,6 +38,8 @@ pub(super) static COMMANDS: &[Spec] = &[command(
 const HELP: &[&str] = &[
     "REPLICAD STATUS",
     "    What every node holds and lacks, as JSON.",
+    "REPLICAD EXPLAIN <key>",
+    "    What this node knows of a key, as JSON.",
     "REPLICAD VERIFY [STORES]",
     "    Compares what the nodes hold, as JSON. STORES has each read its whole store too.",
     "REPLICAD SNAPSHOT <path>",
@@ -60,6 +64,12 @@ fn replicad(session: &mut Session, arguments: &[Bytes]) -> Started {
             status(session)
         } else {
             wrong_arity("replicad|status").into()
+        };
+    }
+    if is(subcommand, "explain") {
+        return match rest {
+            [key] => explain(session, key.clone()),
+            _ => wrong_arity("replicad|explain").into(),
         };
     }
     if is(subcommand, "verify") {
@@ -112,6 +122,16 @@ fn replicad(session: &mut Session, arguments: &[Bytes]) -> Started {
 fn status(session: &Session) -> Started {
     let shared = Arc::clone(&session.shared);
     Started::held(async move { json(shared.backend.status().await) })
+}
+
+fn explain(session: &Session, key: Bytes) -> Started {
+    let shared = Arc::clone(&session.shared);
+    Started::held(async move {
+        match shared.backend.explain(key).await {
+            Ok(spaces) => json(Ok(spaces)),
+            Err(error) => request_error(&error).into(),
+        }
+    })
 }
 
 fn verify(session: &Session, stores: bool) -> Started {

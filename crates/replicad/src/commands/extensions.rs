@@ -315,7 +315,12 @@ fn explain(session: &mut Session, arguments: &[Bytes]) -> Started {
     let told = session.backend().explain(arguments[0].clone());
     Started::waiting(async move {
         match told.await {
-            Ok(text) => Reply::text(text),
+            Ok(spaces) => Reply::text(
+                spaces
+                    .into_iter()
+                    .map(|space| space.text)
+                    .collect::<String>(),
+            ),
             Err(error) => request_error(&error),
         }
     })

@@ -13,6 +13,7 @@ use super::snapshots::snapshot;
 use super::status::{status, without_data};
 use super::verifying::{compare, unsaid, verification};
 use crate::backend::{AdminError, Backend, BoxFuture, ClusterStatus, NodeInfo, NodeState};
+use crate::explanation::KeyExplanation;
 use crate::limits::Limits;
 use crate::storage::{ClusterId, SnapshotReport};
 use crate::store::{ConflictPolicy, Contents, PendingAnswer, ScannedPage, Space, StoreRequest};
@@ -72,7 +73,7 @@ impl Backend for LocalNode {
         mailbox.map_or_else(Contents::default, |mailbox| mailbox.contents(key))
     }
 
-    fn explain(&self, key: Bytes) -> BoxFuture<Result<String, RequestError>> {
+    fn explain(&self, key: Bytes) -> BoxFuture<Result<Vec<KeyExplanation>, RequestError>> {
         match self.shared.inboxes.get(self.node) {
             Some(mailbox) => Box::pin(mailbox.explain(key)),
             None => Box::pin(ready(Err(RequestError::NodeFailed(self.node)))),

@@ -14,6 +14,7 @@ use tokio::time;
 use super::spaces::Spaces;
 use super::wire::{RequestName, SpaceMessage};
 use crate::backend::NodeState;
+use crate::explanation::KeyExplanation;
 use crate::policies::StringPolicy;
 use crate::store::{
     Contents, Operation, PendingAnswer, ScannedPage, Space, StoreAnswer, StoreRequest,
@@ -309,7 +310,7 @@ impl<S: StringPolicy> Mailbox<S> {
     }
 
     /// What is known of a key, once all before it is durable.
-    pub(super) async fn explain(self, key: Bytes) -> Result<String, RequestError> {
+    pub(super) async fn explain(self, key: Bytes) -> Result<Vec<KeyExplanation>, RequestError> {
         let told = self.inspect(move |spaces| spaces.explain(&key)).await;
         told.ok_or(RequestError::NodeFailed(self.node))
     }

@@ -18,6 +18,7 @@ use super::verifying::{compare, unsaid};
 use crate::backend::{
     AdminError, Backend, BoxFuture, ClusterStatus, HorizonReport, NodeInfo, NodeState,
 };
+use crate::explanation::KeyExplanation;
 use crate::limits::Limits;
 use crate::metrics::RequestMetrics;
 use crate::policies::StringPolicy;
@@ -127,7 +128,7 @@ impl<S: StringPolicy> Backend for NetworkNode<S> {
         mailbox.map_or_else(Contents::default, |mailbox| mailbox.contents(key))
     }
 
-    fn explain(&self, key: Bytes) -> BoxFuture<Result<String, RequestError>> {
+    fn explain(&self, key: Bytes) -> BoxFuture<Result<Vec<KeyExplanation>, RequestError>> {
         match self.mailbox() {
             Ok(mailbox) => Box::pin(mailbox.clone().explain(key)),
             Err(refusal) => Box::pin(ready(Err(refusal))),

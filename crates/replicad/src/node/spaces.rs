@@ -11,6 +11,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, HashSet};
 
 use super::wire::SpaceMessage;
+use crate::explanation::KeyExplanation;
 use crate::policies::{StorePolicy, StringPolicy, Told, Types};
 use crate::store::{
     Contents, Operation, ScannedKey, ScannedPage, Space, StoreAnswer, StoreRequest,
@@ -407,20 +408,12 @@ impl<S: StringPolicy> Spaces<S> {
         Ok(page)
     }
 
-    /// What is known here of a key, for people.
-    pub(super) fn explain(&self, key: &Bytes) -> String {
-        fn of<P: StorePolicy>(node: &Node<P>, key: &Bytes) -> String {
-            let owners = node.placement().owners(node.placement().partition_of(key));
-            let owners: Vec<u32> = owners.iter().map(|owner| owner.0).collect();
-            match partition_of(node, key) {
-                Some(partition) => format!("{}: {}", P::SPACE, partition.explain(key)),
-                None => format!(
-                    "{}: this node does not own the key; the nodes {owners:?} do\n",
-                    P::SPACE
-                ),
-            }
-        }
-        of(&self.strings, key) + &of(&self.types, key)
+    /// What is known here of a key.
+    pub(super) fn explain(&self, key: &Bytes) -> Vec<KeyExplanation> {
+        vec![
+            KeyExplanation::of(&self.strings, key),
+            KeyExplanation::of(&self.types, key),
+        ]
     }
 }
 

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use super::spaces::{Effectuated, Spaces};
 use super::wire::SpaceMessage;
 use crate::backend::{AdminError, Backend, BoxFuture, ClusterStatus, NodeInfo, NodeState};
+use crate::explanation::KeyExplanation;
 use crate::limits::Limits;
 use crate::policies::{StringPolicy, Types};
 use crate::storage::SnapshotReport;
@@ -205,7 +206,7 @@ impl<S: StringPolicy> Backend for Stepped<S> {
         self.world().nodes[0].contents(key)
     }
 
-    fn explain(&self, key: Bytes) -> BoxFuture<Result<String, RequestError>> {
+    fn explain(&self, key: Bytes) -> BoxFuture<Result<Vec<KeyExplanation>, RequestError>> {
         let explained = self.world().nodes[0].explain(&key);
         Box::pin(ready(Ok(explained)))
     }

@@ -53,10 +53,9 @@ fn a_cluster_in_one_process_is_explained_verified_and_copied() {
         assert_eq!(verified["nodes"][node]["store"], "sound");
     }
     let known = json(&ask(&process, 3, &["explain", "k7", "--json"]));
-    assert!(
-        known["lines"]
-            .as_array()
-            .is_some_and(|lines| !lines.is_empty())
+    assert_eq!(
+        known["spaces"][0]["owners"].as_array().map(Vec::len),
+        Some(3)
     );
     assert_eq!(
         json(&ask(&process, 1, &["status", "--json"]))["nodes"][2]["state"],

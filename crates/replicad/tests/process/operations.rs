@@ -101,12 +101,17 @@ fn a_cluster_is_watched_verified_copied_and_drained() {
         );
     }
 
+    cluster.until_equal();
     let known = json(&ask(&cluster, 2, &["explain", "k3", "--json"]));
     assert_eq!(known["key"], "k3");
+    let [string, other] = [0, 1].map(|space| &known["spaces"][space]["held"]);
     assert!(
-        known["lines"]
-            .as_array()
-            .is_some_and(|lines| !lines.is_empty())
+        string["visible"] == true && other["visible"] == false,
+        "{known}"
+    );
+    assert!(
+        string["live"][0]["node"] == 1 && string["timestamp"].is_string(),
+        "{known}"
     );
     let for_ever = format!("--timeout-seconds={}", u64::MAX);
     let verified = json(&ask(
@@ -336,4 +341,19 @@ fn a_node_serves_and_stops_whatever_becomes_of_its_log() {
         until(|| (0..20).all(set) && dropped() > Some(1000.0));
     }
     (0..2).for_each(|i| cluster.stop(i));
+}
+
+#[test]
+fn a_deletion_that_is_kept_names_the_node_that_is_away() {
+    let mut cluster = Cluster::begun();
+    assert_eq!(
+        cluster.ask(0, &[b"SET", b"k", b"v"]),
+        Some(Value::Bytes("OK".into()))
+    );
+    cluster.stop(2);
+    assert_eq!(cluster.ask(0, &[b"DEL", b"k"]), Some(Value::Integer(1)));
+    until(|| {
+        let known = json(&ask(&cluster, 0, &["explain", "k", "--json"]));
+        known["spaces"][0]["held"]["tombstone_held_back_by"] == serde_json::json!([3])
+    });
 }
