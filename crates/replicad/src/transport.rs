@@ -216,13 +216,16 @@ impl Transport {
         };
         let bytes = frame.len();
         if bytes == 0 || bytes > limits.max_frame_bytes {
-            if peer.counters.dropped_length.fetch_add(1, Relaxed) == 0 {
+            let dropped = peer.counters.dropped_length.fetch_add(1, Relaxed) + 1;
+            // It is sent again and again.
+            if dropped.is_power_of_two() {
                 let limit = limits.max_frame_bytes;
                 tracing::error!(
                     node = to.0,
                     bytes,
                     limit,
-                    "a message is too long to be sent"
+                    dropped,
+                    "a message is too long to be sent, and the node cannot catch up: raise limits.peer_frame_bytes on all nodes"
                 );
             }
             return;

@@ -42,7 +42,7 @@ impl Settings {
     }
 
     /// Bytes of a message between nodes that are left for the values of one key.
-    pub(crate) const fn carried_bytes(&self) -> usize {
+    const fn carried_bytes(&self) -> usize {
         let frame = self.limits.peer_frame_bytes;
         frame.saturating_sub(self.bytes_beside_values())
     }

@@ -12,6 +12,7 @@ use super::network_node::NetworkNode;
 use super::scrape::scrape;
 use super::suspects::LOOK_INTERVAL;
 use crate::backend::{Backend, BoxFuture, NodeState};
+use crate::logs::shown;
 use crate::metrics::Watched;
 use crate::policies::StringPolicy;
 use crate::storage::{NodeDir, NodeDirError};
@@ -61,6 +62,7 @@ impl<S: StringPolicy> ProcessNode<S> {
         let terms = StoreTerms::new(options.conflict, &options.configs.strings);
         dir.keep_terms(terms)?;
         transport.terms = Some(terms);
+        let frame_bytes = transport.limits.max_frame_bytes;
         let (network, inbox) = Network::new(options);
         let handler = Arc::new(Arrivals(Arc::clone(&network)));
         network.connect(Transport::start(transport, handler).await?);
@@ -76,7 +78,12 @@ impl<S: StringPolicy> ProcessNode<S> {
                 time::sleep(LOOK_INTERVAL).await;
             }
         });
-        let begins = bring_up(Arc::clone(&network), dir, inbox, bootstrap);
+        let begun = Arc::clone(&network);
+        let begins = async move {
+            bring_up(Arc::clone(&begun), dir, inbox, bootstrap).await?;
+            tokio::spawn(async move { tell_of_key_beyond(&begun, frame_bytes).await });
+            Ok(())
+        };
         Ok((Self { network }, begins))
     }
 
@@ -144,6 +151,26 @@ impl<S: StringPolicy> ProcessNode<S> {
         if let Some(transport) = transport {
             transport.stop().await;
         }
+    }
+}
+
+/// Says in the log if a key is stored that no message can hold, as after the limit was lowered. All is well with it until a node
+/// has to fetch it, and waits for ever.
+async fn tell_of_key_beyond<S: StringPolicy>(network: &Network<S>, limit: usize) {
+    let Some(mailbox) = network.mailbox() else {
+        return;
+    };
+    let found = mailbox
+        .inspect(move |spaces| spaces.key_beyond(limit))
+        .await;
+    if let Some((key, bytes)) = found.flatten() {
+        tracing::error!(
+            key = %shown(&key),
+            bytes,
+            limit,
+            "a stored key is too long for a message, and a node that lacks it cannot catch up: raise limits.peer_frame_bytes \
+             on all nodes, or delete the key"
+        );
     }
 }
 

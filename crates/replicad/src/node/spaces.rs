@@ -408,6 +408,19 @@ impl<S: StringPolicy> Spaces<S> {
         Ok(page)
     }
 
+    /// A key whose values take more than so many bytes, and how many. Linear in the keys.
+    pub(super) fn key_beyond(&self, limit: usize) -> Option<(Bytes, usize)> {
+        fn of<P: Policy>(node: &Node<P>, limit: usize) -> Option<(Bytes, usize)> {
+            let held = node
+                .partitions()
+                .flat_map(|(_, held)| held.replica().map().iter());
+            let mut weighed = held.map(|(key, cell)| (key, P::weight(cell)));
+            let (key, bytes) = weighed.find(|(_, bytes)| *bytes > limit)?;
+            Some((key.clone(), bytes))
+        }
+        of(&self.strings, limit).or_else(|| of(&self.types, limit))
+    }
+
     /// What is known here of a key.
     pub(super) fn explain(&self, key: &Bytes) -> Vec<KeyExplanation> {
         vec![

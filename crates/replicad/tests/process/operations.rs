@@ -357,3 +357,22 @@ fn a_deletion_that_is_kept_names_the_node_that_is_away() {
         known["spaces"][0]["held"]["tombstone_held_back_by"] == serde_json::json!([3])
     });
 }
+
+#[test]
+fn a_stored_key_that_no_message_holds_any_more_is_named_at_the_start() {
+    let mut cluster = Cluster::of(3, "[limits]\nmax_value_bytes = 1600000\n").begin();
+    let set = cluster.ask(0, &[b"SET", b"long", &vec![0; 1_600_000]]);
+    assert_eq!(set, Some(Value::Bytes("OK".into())));
+    cluster.stop(0);
+    let lower = "max_value_bytes = 9\npeer_frame_bytes = 1500000\nchunk_bytes = 65536\nmax_exception_bytes = 65536";
+    let settings = fs::read_to_string(cluster.config(0)).expect("a file");
+    fs::write(
+        cluster.config(0),
+        settings.replace("max_value_bytes = 1600000", lower),
+    )
+    .expect("written");
+    cluster.start_with(0, File::create(cluster.log(0)).expect("a file").into());
+    until(|| {
+        fs::read_to_string(cluster.log(0)).is_ok_and(|log| log.contains("delete the key key=long"))
+    });
+}
