@@ -41,7 +41,7 @@ pub struct Limits {
     /// in Redis, for any time: pools of clients keep connections in reserve.
     pub idle_timeout: Option<Duration>,
     /// Commands of one connection that are started and not answered. The connection is not read
-    /// further until one is.
+    /// further until one is. The keys of commands with many are bounded by the same number.
     pub max_pipeline: usize,
     /// Bytes of the started and unanswered commands of one connection, with the same effect; replies that are known at
     /// once count with them. As many again may be taken by the answers of the node that wait for the client to read those

@@ -278,6 +278,19 @@ pub(crate) fn start(session: &mut Session, words: &[Bytes]) -> Started {
     }
 }
 
+/// How many keys of a command are under way at a time, if it has more than two arguments and may have any number of keys; else none.
+pub(crate) fn many_keys(words: &[Bytes]) -> usize {
+    // Most commands are told from these without a look-up.
+    let spec = words
+        .first()
+        .filter(|_| words.len() > 3)
+        .and_then(|name| table::find(name));
+    let keys = spec
+        .filter(|spec| spec.keys.last < 0)
+        .map(|spec| (words.len() - 1) / spec.keys.step);
+    keys.unwrap_or(0).min(ask::KEYS_AT_A_TIME)
+}
+
 /// The reply to a command that was not admitted.
 pub(crate) fn not_admitted(session: &Session, refusal: &Refusal) -> Reply {
     if session.is_stranger {

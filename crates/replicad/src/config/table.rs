@@ -146,7 +146,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("limits.max_connections", Integer(1, 1_000_000, "connections"), "10000", "Connections of clients."),
     setting("limits.max_connections_per_address", Integer(1, 1_000_000, "connections"), "10000", "Connections of clients from one address."),
     setting("limits.max_guesses_per_address", Integer(1, 1_000_000, "passwords"), "16", "Wrong passwords from one address that wait for their check before its other clients have to wait too."),
-    setting("limits.max_pipeline", Integer(1, 1_000_000, "commands"), "4096", "Commands of one connection that are started and not answered."),
+    setting("limits.max_pipeline", Integer(1, 1_000_000, "commands"), "4096", "Commands of one connection that are started and not answered; and keys of those that have many."),
     setting("limits.max_pipeline_bytes", Integer(1024, 4 * GIB, "bytes"), "16777216", "Their bytes; and as many again for the answers that wait for the client to read others first."),
     setting("limits.max_long_bytes", Integer(1024, 4 * GIB - 1, "bytes"), "16777216", "Bytes of commands of 64 KiB and longer that are in progress in all connections together; more wait."),
     setting("limits.max_long_pause_ms", Integer(0, 1000, "milliseconds"), "50", "Longest pause after a command or a reply of 64 KiB and longer, before the next such one goes on. Pauses are made\nwhile short requests wait for the processor beside them. 0: none, and long values take all there is."),

@@ -50,6 +50,8 @@ pub(super) struct Reading<R> {
     unread: Arc<Unread>,
     pipeline: Arc<Semaphore>,
     pipeline_bytes: u32,
+    /// What each key of a command with many counts of them, so that no more keys than commands are in flight.
+    key_bytes: usize,
     /// When a client that has to name a password must have done so.
     introduction: Option<Instant>,
     stall_timeout: Duration,
@@ -92,6 +94,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
             unread,
             pipeline,
             pipeline_bytes,
+            key_bytes: (pipeline_bytes as usize).div_ceil(limits.max_pipeline.max(1)),
             stall_timeout: limits.stall_timeout,
             idle_timeout: limits.idle_timeout,
             metrics: Arc::clone(&shared.metrics),
@@ -227,7 +230,8 @@ impl<R: AsyncRead + Unpin> Reading<R> {
             .iter()
             .map(|word| word.len() + WORD_OVERHEAD_BYTES)
             .sum();
-        let Some(permit) = self.permit(size).await else {
+        let of_keys = commands::many_keys(words).saturating_mul(self.key_bytes);
+        let Some(permit) = self.permit(size.max(of_keys)).await else {
             return false;
         };
         // Strangers are refused at once, and nobody waits behind them or for them.

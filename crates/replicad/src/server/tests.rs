@@ -307,6 +307,24 @@ async fn a_client_that_never_reads_is_not_read_and_hurts_nobody() {
 }
 
 #[tokio::test]
+async fn a_connection_has_no_more_keys_in_flight_than_it_may_have_commands() {
+    let limits = Limits {
+        max_pipeline: 8,
+        ..Limits::default()
+    };
+    let served = Served::new(limits).await;
+    served.fake.state().holding = true;
+    let mut client = served.raw().await;
+    let commands: String = (0..5)
+        .map(|n| format!("MSET a{n} v b{n} v c{n} v d{n} v\r\n"))
+        .collect();
+    client.write_all(commands.as_bytes()).await.unwrap();
+    until(|| served.fake.state().submitted.len() >= 8).await;
+    assert_eq!(served.fake.state().submitted.len(), 8);
+    until(|| !served.fake.release() && served.fake.state().submitted.len() == 20).await;
+}
+
+#[tokio::test]
 async fn long_commands_of_all_connections_wait_for_each_other_and_short_ones_do_not() {
     let limits = Limits {
         max_long_bytes: 150_000,
