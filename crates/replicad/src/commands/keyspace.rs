@@ -150,8 +150,13 @@ fn scan_options(words: &[Bytes]) -> Result<ScanOptions, Reply> {
 }
 
 fn dbsize(session: &mut Session, _: &[Bytes]) -> Started {
-    match session.backend().key_count() {
-        Ok(keys) => Reply::count(keys).into(),
-        Err(error) => request_error(&error).into(),
-    }
+    let (shared, under_way) = (Arc::clone(&session.shared), Arc::clone(&session.under_way));
+    // The count is not asked in turn with the writes before it.
+    Started::held(async move {
+        under_way.idle().await;
+        match shared.backend.key_count() {
+            Ok(keys) => Reply::count(keys).into(),
+            Err(error) => request_error(&error).into(),
+        }
+    })
 }

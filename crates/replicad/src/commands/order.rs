@@ -146,7 +146,7 @@ impl UnderWay {
     }
 
     /// Completes when no command is under way.
-    async fn idle(&self) {
+    pub(super) async fn idle(&self) {
         self.until(Self::is_idle).await;
     }
 
@@ -239,9 +239,12 @@ pub(super) fn start(session: &mut Session, spec: &'static Spec, words: &[Bytes])
     let keys = keys_of(spec, words);
     let is_alone = keys.is_empty() || session.guarantees.is_some();
     let under_way = Arc::clone(&session.under_way);
-    let waits = match is_alone {
-        true => !under_way.is_idle(),
-        false => under_way.touches(&keys),
+    let is_free = {
+        let keys = keys.clone();
+        move |under_way: &UnderWay| match is_alone {
+            true => under_way.is_idle(),
+            false => !under_way.touches(&keys),
+        }
     };
     let words = words.to_vec();
     let begin = move |session: &mut Session| {
@@ -251,13 +254,13 @@ pub(super) fn start(session: &mut Session, spec: &'static Spec, words: &[Bytes])
             false => guarded(started, session.under_way.begin(Kind::of(spec), keys)),
         }
     };
-    match waits {
-        true => Started::resumed(async move {
-            under_way.idle().await;
-            begin
-        }),
-        false => begin(session),
+    if is_free(&under_way) {
+        return begin(session);
     }
+    Started::resumed(async move {
+        under_way.until(is_free).await;
+        begin
+    })
 }
 
 /// The same, under way until the reply is known.

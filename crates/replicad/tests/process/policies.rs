@@ -1,11 +1,11 @@
 //! What a store makes of concurrent writes, by its setting, with three processes and through the clients' protocol.
 
-use crate::common::{complaint, run};
+use crate::common::{complaint, run, runtime};
 use crate::dumps::on;
 use crate::nodes::{Cluster, append, text, until};
 use crate::utf8;
 use replicad::backend::ClusterStatus;
-use replicad::client::Value;
+use replicad::client::{Client, Value};
 
 /// A new cluster whose strings are kept by this policy.
 fn begun(conflict: &str) -> Cluster {
@@ -232,4 +232,22 @@ fn siblings_are_refused_before_their_key_is_too_long_for_a_message() {
     let resolved = ask(&cluster, 1, &format!("R.SET k one CONTEXT {all}"));
     assert_eq!(resolved, Value::Integer(1));
     cluster.until_equal();
+}
+
+#[test]
+fn a_count_of_keys_comes_behind_the_writes_that_were_sent_before_it() {
+    let cluster = Cluster::begun();
+    runtime().block_on(async {
+        let mut client = Client::connect(cluster.clients[0])
+            .await
+            .expect("connected");
+        for key in 0..20_u8 {
+            client.queue(&[b"SET", &[key], b"v"]);
+            client.queue(&[b"DBSIZE"]);
+        }
+        for keys in 1..=20 {
+            assert_eq!(client.receive().await.ok(), Some(text("OK")));
+            assert_eq!(client.receive().await.ok(), Some(Value::Integer(keys)));
+        }
+    });
 }

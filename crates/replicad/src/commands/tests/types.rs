@@ -289,12 +289,14 @@ fn a_node_that_forwards_lets_no_command_overtake_another_of_the_same_key() {
     assert!(poll(&mut behind).is_none());
     // Each is written, and an owner is asked what it replaces.
     assert_eq!(c.fake.state().submitted.len(), 4);
+    let mut resume = None;
     for reply in [&mut first, &mut other] {
         assert!(poll(reply).is_none());
         assert!(c.fake.release() && c.fake.release());
         assert_eq!(poll(reply), Some(Reply::OK));
+        resume.get_or_insert_with(|| poll(&mut behind).expect("it waits for its own key alone"));
     }
-    let resume = poll(&mut behind).expect("nothing is under way");
+    let resume = resume.expect("it may go on");
     let Started::Waiting(mut read) = resume(&mut c.session) else {
         panic!("it asks now")
     };
