@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use crate::backend::{Backend, BoxFuture};
+use crate::limits::Limits;
 use crate::metrics::RequestMetrics;
 use crate::password::{Password, Queue};
 use crate::resp::admit::Refusal;
@@ -319,27 +320,32 @@ pub(crate) fn not_admitted(session: &Session, refusal: &Refusal) -> Reply {
         }
         Refusal::Argument { name, index, size } => match table::find(name) {
             None => unknown_command(name, &[]),
-            Some(spec) if spec.is_key(*index) => over("key", *size, limits.max_key_bytes),
-            Some(_) => over("value", *size, limits.max_value_bytes),
+            Some(spec) => over(limit_of(limits, spec, *index), *size),
         },
     }
 }
 
-/// The error for a key or value among the words that is over its limit, if there is one. Other
-/// arguments are bounded as values are.
+/// What a word of a command is, and how long it may be.
+fn limit_of(limits: &Limits, spec: &Spec, index: usize) -> (&'static str, usize) {
+    if spec.is_key(index) {
+        ("key", limits.max_key_bytes)
+    } else if spec.is_value(index) {
+        ("value", limits.max_value_bytes)
+    } else {
+        ("argument", limits.max_argument_bytes())
+    }
+}
+
+/// The error for a word that is over its limit, if there is one.
 fn over_limit(backend: &dyn Backend, spec: &Spec, words: &[Bytes]) -> Option<Reply> {
     let limits = backend.limits();
     words.iter().enumerate().find_map(|(index, word)| {
-        let (what, limit) = if spec.is_key(index) {
-            ("key", limits.max_key_bytes)
-        } else {
-            ("value", limits.max_value_bytes)
-        };
-        (word.len() > limit).then(|| over(what, word.len(), limit))
+        let (what, limit) = limit_of(limits, spec, index);
+        (word.len() > limit).then(|| over((what, limit), word.len()))
     })
 }
 
-fn over(what: &str, size: usize, limit: usize) -> Reply {
+fn over((what, limit): (&str, usize), size: usize) -> Reply {
     Reply::error(format!(
         "{what} of {size} bytes is over the limit of {limit}"
     ))

@@ -121,6 +121,15 @@ impl Spec {
             && (index - first).is_multiple_of(step)
     }
 
+    /// Whether that word is stored: a value, or a member of a set.
+    pub(super) fn is_value(&self, index: usize) -> bool {
+        match self.name {
+            "SET" | "R.PUT" | "R.SET" => index == 2,
+            "MSET" | "SADD" | "SREM" => index > 0 && !self.is_key(index),
+            _ => false,
+        }
+    }
+
     /// Whether it reads or changes what the cluster holds.
     pub(super) fn is_about_data(&self) -> bool {
         self.keys.first > 0 || ["SCAN", "DBSIZE"].contains(&self.name)

@@ -328,3 +328,16 @@ fn the_family_is_found_by_clients() {
         assert!(fields.contains(&(Reply::text("group"), Reply::text("replicad"))));
     }
 }
+
+#[test]
+fn a_low_limit_of_values_is_none_of_other_words() {
+    let mut c = Connection::with(Limits {
+        max_value_bytes: 1,
+        ..Limits::default()
+    });
+    c.expect("R.PUT key v LEVEL QUORUM", &Reply::Integer(1));
+    c.expect("ECHO message", &Reply::text("message"));
+    for line in ["R.PUT k vv", "MSET a v b vv", "SADD s m mm"] {
+        assert_eq!(c.error(line), "ERR value of 2 bytes is over the limit of 1");
+    }
+}
