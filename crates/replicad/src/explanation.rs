@@ -55,7 +55,17 @@ impl KeyExplanation {
         let (space, partition) = (P::SPACE, node.placement().partition_of(key));
         let owners = node.placement().owners(partition).to_vec();
         let explained = node.partition(partition).map(|held| held.explain(key));
+        // The protocol takes the counts of a removed counter for a value.
+        let is_removed = |e: &Explanation<P::Cell>| e.is_visible && P::contents(&e.cell).is_empty();
+        let is_removed = explained.as_ref().is_some_and(is_removed);
+        let explained = explained.map(|mut explained| {
+            explained.is_visible &= !is_removed;
+            explained
+        });
         let text = match &explained {
+            Some(explained) if is_removed => {
+                format!("{space}: {explained}the counts of the deleted counter stay\n")
+            }
             Some(explained) => format!("{space}: {explained}"),
             None => {
                 let owners: Vec<u32> = owners.iter().map(|owner| owner.0).collect();

@@ -35,6 +35,7 @@ struct SpaceFigures {
 #[derive(Debug)]
 struct Held {
     keys: usize,
+    removed_counters: usize,
     spaces: [(Space, SpaceFigures); 2],
     lacks: BTreeMap<NodeId, u64>,
 }
@@ -107,6 +108,7 @@ fn held<S: StringPolicy>(spaces: &Spaces<S>) -> Held {
     let types = of_space(&spaces.types, &mut lacks);
     Held {
         keys: spaces.key_count(),
+        removed_counters: spaces.removed_counters(),
         spaces: [(Space::Strings, strings), (Space::Types, types)],
         lacks,
     }
@@ -138,6 +140,11 @@ fn show_held(figures: &mut Figures, held: &Held) {
         "keys",
         "Keys that hold something; one in both spaces counts twice",
         held.keys as u64,
+    );
+    figures.gauge(
+        "removed_counters",
+        "Keys of which only the counts of a deleted counter are kept",
+        held.removed_counters as u64,
     );
     let mut gauge = |name, help, of: fn(&SpaceFigures) -> usize| {
         let spaces = held.spaces.iter();

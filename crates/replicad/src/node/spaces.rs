@@ -324,6 +324,11 @@ impl<S: StringPolicy> Spaces<S> {
         partitions.flat_map(|(_, p)| p.clocks_ahead()).collect()
     }
 
+    /// Keys of which only the counts of a removed counter are kept.
+    pub(super) fn removed_counters(&self) -> usize {
+        self.removed.len()
+    }
+
     /// Keys that hold something; one that is in both spaces counts twice.
     pub(super) fn key_count(&self) -> usize {
         fn live<P: Policy>(node: &Node<P>) -> usize {

@@ -113,6 +113,12 @@ fn a_cluster_is_watched_verified_copied_and_drained() {
         string["live"][0]["node"] == 1 && string["timestamp"].is_string(),
         "{known}"
     );
+    for command in [&b"INCR"[..], b"DEL"] {
+        assert_eq!(cluster.ask(0, &[command, b"n"]), Some(Value::Integer(1)));
+    }
+    assert_eq!(figure(metrics, "replicad_removed_counters"), Some(1.0));
+    let removed = json(&ask(&cluster, 0, &["explain", "n", "--json"]));
+    assert_eq!(removed["spaces"][1]["held"]["visible"], false);
     let for_ever = format!("--timeout-seconds={}", u64::MAX);
     let verified = json(&ask(
         &cluster,
