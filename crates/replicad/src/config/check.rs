@@ -12,6 +12,9 @@ use crate::policies::MAX_SET_BYTES;
 /// Days before its end from which on a certificate is worth a word.
 const RENEWAL_DAYS: u64 = 30;
 
+/// Partitions that a node compares in a second with a seventh of a slow processor.
+const EASY_COMPARISONS: u64 = 2_048;
+
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 
 impl Settings {
@@ -226,6 +229,11 @@ impl Settings {
         }
         if r == k && k > 1 {
             said.push(format!("store: a read of a key fails while any of the {k} nodes that hold it is down (R = K)"));
+        }
+        let owned = u64::from(config.partitions) * u64::from(k) / u64::from(config.nodes.max(1));
+        let enough_ms = owned * 1000 / EASY_COMPARISONS;
+        if config.sync_interval_ms < enough_ms {
+            said.push(format!("timeouts.sync_interval_ms: comparing {owned} partitions so often may leave no time for clients; take {enough_ms} or more, or fewer store.partitions"));
         }
         let interval = self.storage.interval_ms;
         match self.storage.sync {

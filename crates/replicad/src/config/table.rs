@@ -112,7 +112,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     unset("store.write_quorum", MAX_QUORUM, "2", "W, how many of those must hold a write at level quorum. Not set: a majority of K."),
     unset("store.read_quorum", MAX_QUORUM, "2", "R, how many of those a read at level quorum joins. Not set: K - W + 1, so that it meets every write."),
     setting("store.read_optimised", Boolean, "false", "Chooses W = K and R = 1: a read costs no messages where the node asked holds the key, and a write fails\nwhile a node that holds the key is down."),
-    setting("store.partitions", Integer(1, replica::MAX_PARTITIONS as i64, "partitions"), "16", "Parts of the key space; each is synchronised, checked and recovered by itself. Where nodes own a part of the keys, take twenty or more for each node: with few, their shares are uneven."),
+    setting("store.partitions", Integer(1, replica::MAX_PARTITIONS as i64, "partitions"), "16", "Parts of the key space; each is synchronised, checked and recovered by itself. Where nodes own a part of the keys, take twenty or more for each node: with few, their shares are uneven. Where a node holds more than a thousand, raise timeouts.sync_interval_ms in step."),
     setting("store.drift_bound_ms", Integer(1, 24 * HOUR_MS, "milliseconds"), "60000", "How far a node's clock may be ahead of most others. Beyond that it takes no writes of strings (hybrid)."),
 
     setting("listen.clients", Address, "\"127.0.0.1:7001\"", "Where clients connect."),

@@ -445,3 +445,18 @@ fn read_optimised_stores_write_everywhere_and_read_once() {
     assert_eq!(config.clock, ClockKind::Caller);
     assert!(settings.gives_up()[0].contains("W = K"));
 }
+
+#[test]
+fn many_partitions_that_are_compared_often_are_worth_a_word() {
+    let is_told = |more: &str| {
+        let said = read(&format!("{SMALL}{more}"))
+            .expect("it is valid")
+            .gives_up();
+        said.iter()
+            .any(|sentence| sentence.contains("take 2000 or more"))
+    };
+    assert!(is_told("[store]\npartitions = 4096"));
+    assert!(!is_told(
+        "[store]\npartitions = 4096\n[timeouts]\nsync_interval_ms = 2000"
+    ));
+}
