@@ -27,6 +27,7 @@ mod entry;
 mod error;
 mod hold;
 mod journal;
+mod long_values;
 mod metrics;
 mod node_dir;
 mod options;

@@ -16,6 +16,18 @@ const CHECKSUM_BYTES: usize = 8;
 /// A table of the engine.
 pub(super) type Entries<'n> = TableDefinition<'n, &'static [u8], &'static [u8]>;
 
+/// What follows the name of a table in that of the table with the rests of its [long values](super::long_values).
+const RESTS: &str = "/rests";
+
+/// What a stored entry holds.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Piece<'v> {
+    /// The beginning of a value that goes on.
+    Head(&'v [u8]),
+    /// A whole value, or the rest of one.
+    Last(&'v [u8]),
+}
+
 /// The name of a table of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TableName {
@@ -47,7 +59,8 @@ impl TableName {
             _ => return None,
         };
         let partition = PartitionId(partition.parse().ok()?);
-        let is_one = |table| Self::new(space, partition, table).name == self.name;
+        let name = self.name.strip_suffix(RESTS).unwrap_or(&self.name);
+        let is_one = |table| Self::new(space, partition, table).name == name;
         Table::ALL
             .into_iter()
             .any(is_one)
@@ -58,6 +71,15 @@ impl TableName {
     pub(super) fn of(name: String) -> Self {
         let seed = XxHash3_64::oneshot(name.as_bytes());
         Self { name, seed }
+    }
+
+    /// The table with the rests of its long values.
+    pub(super) fn of_rests(&self) -> Self {
+        Self::of(self.name.clone() + RESTS)
+    }
+
+    pub(super) fn is_of_rests(&self) -> bool {
+        self.name.ends_with(RESTS)
     }
 
     pub(super) fn as_str(&self) -> &str {
@@ -73,10 +95,27 @@ impl TableName {
         [value, &self.checksum(key, value).to_le_bytes()].concat()
     }
 
-    /// The value of a stored entry; `None` if it is not what was stored.
+    /// The head of a value as it is stored: all bits of its checksum are inverted.
+    pub(super) fn seal_head(&self, key: &[u8], head: &[u8]) -> Vec<u8> {
+        [head, &(!self.checksum(key, head)).to_le_bytes()].concat()
+    }
+
+    /// The whole value in a stored entry; `None` if it is not what was stored.
     pub(super) fn open<'v>(&self, key: &[u8], stored: &'v [u8]) -> Option<&'v [u8]> {
-        let (value, checksum) = stored.split_last_chunk::<CHECKSUM_BYTES>()?;
-        (u64::from_le_bytes(*checksum) == self.checksum(key, value)).then_some(value)
+        match self.open_piece(key, stored)? {
+            Piece::Last(value) => Some(value),
+            Piece::Head(_) => None,
+        }
+    }
+
+    /// What is in a stored entry; `None` if it is not what was stored.
+    pub(super) fn open_piece<'v>(&self, key: &[u8], stored: &'v [u8]) -> Option<Piece<'v>> {
+        let (bytes, checksum) = stored.split_last_chunk::<CHECKSUM_BYTES>()?;
+        match u64::from_le_bytes(*checksum) ^ self.checksum(key, bytes) {
+            0 => Some(Piece::Last(bytes)),
+            u64::MAX => Some(Piece::Head(bytes)),
+            _ => None,
+        }
     }
 
     fn checksum(&self, key: &[u8], value: &[u8]) -> u64 {
@@ -96,7 +135,8 @@ mod tests {
             (Space::Types, PartitionId(4095)),
         ] {
             for table in Table::ALL {
-                assert_eq!(TableName::new(place.0, place.1, table).place(), Some(place));
+                let name = TableName::new(place.0, place.1, table);
+                assert_eq!([name.place(), name.of_rests().place()], [Some(place); 2]);
             }
         }
         for name in [

@@ -197,9 +197,8 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
 
     /// Whether the name of a table of this partition may be among those that are not known.
     fn may_have_more_tables(&self, (space, partition): Place) -> bool {
-        let mut names = Table::ALL
-            .into_iter()
-            .map(|table| TableName::new(space, partition, table));
+        let names = Table::ALL.map(|table| TableName::new(space, partition, table));
+        let mut names = names.into_iter().flat_map(|name| [name.of_rests(), name]);
         names.any(|name| self.gaps.iter().any(|gap| gap.covers(&name)))
     }
 
@@ -311,7 +310,7 @@ impl Visit for TableCopy<'_, '_> {
     type Stop = Stop;
 
     fn entry(&mut self, key: &[u8], stored: &[u8]) -> Result<(), Stop> {
-        self.name.open(key, stored).ok_or(Stop::Damaged)?;
+        self.name.open_piece(key, stored).ok_or(Stop::Damaged)?;
         let put = self.table.insert(key, stored);
         put.map_err(|e| Stop::Target(e.into()))?;
         self.entries += 1;

@@ -18,6 +18,7 @@ use twox_hash::XxHash3_128;
 use super::create::{holds_only, rename, sync_directory, with_suffix};
 use super::engine::Engine;
 use super::entry::TableName;
+use super::long_values::TableWriter;
 use super::record::note_life;
 use super::state::Life;
 use super::tables::{ReadError, View};
@@ -199,23 +200,18 @@ fn copy(from: &View, to: &Path, owner: StoreOwner) -> Result<u64, CopyError> {
 const COPY_CACHE_BYTES: usize = 16 << 20;
 
 fn copy_table(from: &View, to: &WriteTransaction, name: &TableName) -> Result<u64, CopyError> {
-    let mut table = to
-        .open_table(name.definition())
-        .map_err(|e| CopyError::Target(e.into()))?;
+    let mut table = TableWriter::open(to, name).map_err(CopyError::Target)?;
     let (mut entries, mut refused) = (0, None);
     let scanned = from.scan(name, &mut |key, value| {
-        let put = table
-            .insert(key, name.seal(key, value).as_slice())
-            .map(drop);
         entries += 1;
-        put.map_err(|error| {
+        table.put(key, Some(value)).map_err(|error| {
             let stop = StorageError::new("snapshot", &error);
             refused = Some(error);
             stop
         })
     });
     match (scanned, refused) {
-        (_, Some(error)) => Err(CopyError::Target(error.into())),
+        (_, Some(error)) => Err(CopyError::Target(error)),
         (Err(error), None) => Err(CopyError::Source(error)),
         (Ok(()), None) => Ok(entries),
     }

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{StoreOwner, SyncPolicy};
 
-/// Version of the layout of the tables. Later ones are refused; version 1 had no journal.
-pub(super) const FORMAT: u32 = 2;
+/// Version of the layout of the tables. Later ones are refused; version 1 had no journal, and 2 no values in pieces.
+pub(super) const FORMAT: u32 = 3;
 
 /// What the node may make of what its store holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

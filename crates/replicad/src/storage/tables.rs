@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::changes::{Changes, Place, RowKey, Rows};
-use super::entry::TableName;
+use super::entry::{Piece, TableName};
 use super::journal::JOURNAL_TABLE;
+use super::long_values::{TableWriter, with_rest};
 use super::record::RECORD_TABLE;
 
 /// Why a read ended early.
@@ -49,7 +50,8 @@ impl View {
             .tables()
             .map(|(place, _)| name_of(place).as_str().to_owned());
         let names: BTreeSet<String> = names.chain(later).collect();
-        Ok(names.into_iter().map(TableName::of).collect())
+        let names = names.into_iter().map(TableName::of);
+        Ok(names.filter(|name| !name.is_of_rests()).collect())
     }
 
     /// Visits the entries of a table; checks each, their order and their number.
@@ -100,10 +102,12 @@ fn scan(
         if last.as_deref().is_some_and(|last| last >= key) {
             return Err(damaged("an entry is out of order"));
         }
-        let value = name
-            .open(key, stored)
-            .ok_or_else(|| damaged("the checksum of an entry does not match"))?;
-        visit(key, value).map_err(ReadError::Visitor)?;
+        let taken = match name.open_piece(key, stored) {
+            Some(Piece::Last(value)) => visit(key, value),
+            Some(Piece::Head(head)) => visit(key, &with_rest(transaction, name, key, head)?),
+            None => return Err(damaged("the checksum of an entry does not match")),
+        };
+        taken.map_err(ReadError::Visitor)?;
         let last = last.get_or_insert_default();
         last.clear();
         last.extend_from_slice(key);
@@ -129,14 +133,9 @@ pub(super) fn put_rows(
     rows: &Rows,
 ) -> Result<(), redb::Error> {
     let name = name_of(place);
-    let mut table = transaction.open_table(name.definition())?;
-    for (key, value) in rows {
-        match value {
-            Some(value) => table.insert(key.as_slice(), name.seal(key, value).as_slice())?,
-            None => table.remove(key.as_slice())?,
-        };
-    }
-    Ok(())
+    let mut table = TableWriter::open(transaction, &name)?;
+    rows.iter()
+        .try_for_each(|(key, value)| table.put(key, value.as_deref()))
 }
 
 /// Removes all entries of all partitions.

@@ -5,6 +5,7 @@ mod conformance;
 mod damage;
 mod full_disk;
 mod journal;
+mod long_values;
 mod medium;
 mod policies;
 mod snapshots;

@@ -66,7 +66,7 @@ impl Visit for Entries<'_> {
     fn entry(&mut self, key: &[u8], stored: &[u8]) -> Result<(), Stop> {
         self.count += 1;
         self.name
-            .open(key, stored)
+            .open_piece(key, stored)
             .map_or(Err(Stop::Damaged), |_| Ok(()))
     }
 

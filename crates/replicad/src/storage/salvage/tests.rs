@@ -31,11 +31,14 @@ fn places() -> impl Iterator<Item = Place> {
         .flat_map(|space| (0..PARTITIONS).map(move |id| (space, PartitionId(id))))
 }
 
-/// A commit that gives one partition so many entries that they take several pages, and another a value that takes
+/// A commit that gives one partition so many entries that they take several pages, and another values that take
 /// several.
 fn commit_much(store: &mut Store, contents: &mut Contents) {
     let many = (0..250_u32).map(|n| (format!("many {n:04}"), 90));
-    let large = [("large".to_owned(), 30_000)];
+    let large = [
+        ("large".to_owned(), 30_000),
+        ("in pieces".to_owned(), 17_000),
+    ];
     let much: [(Place, Vec<(String, usize)>); 2] = [
         ((Space::Strings, PartitionId(5)), many.collect()),
         ((Space::Types, PartitionId(6)), large.into()),

@@ -1,0 +1,117 @@
+//! Long values lie in two pieces.
+//!
+//! The engine gives a long entry a page of its own, whose size is a power of two, and fills, writes and reads all of that: 2 MiB for
+//! a value of 1 MiB with its key. So a value that is less than half above such a size is cut. Its *head* fills the smaller
+//! page, and its checksum says that it goes on. Its *rest* is an entry under the same key in a table beside it.
+
+use redb::{ReadTransaction, TableError, WriteTransaction};
+
+use super::entry::{Piece, TableName};
+use super::tables::ReadError;
+
+/// The smallest page that a head fills. Below it a second entry costs more than it saves.
+const LEAST_PAGE_BYTES: usize = 16 << 10;
+
+/// What a page holds beside key and value, at most: the engine's header and lengths, and the checksum.
+const FRAME_BYTES: usize = 32;
+
+type Table<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
+
+/// The length of the head of a value, if it takes less room in two pieces.
+fn head_bytes(key: usize, value: usize) -> Option<usize> {
+    let around = key + FRAME_BYTES;
+    let page = (around + value).next_power_of_two() / 2;
+    let head = page.checked_sub(around)?;
+    (page >= LEAST_PAGE_BYTES && around + (value - head) <= page / 2).then_some(head)
+}
+
+/// Writes the entries of a table of a partition.
+pub(super) struct TableWriter<'t> {
+    transaction: &'t WriteTransaction,
+    name: &'t TableName,
+    table: Table<'t>,
+}
+
+impl<'t> TableWriter<'t> {
+    pub(super) fn open(
+        transaction: &'t WriteTransaction,
+        name: &'t TableName,
+    ) -> Result<Self, redb::Error> {
+        let table = transaction.open_table(name.definition())?;
+        Ok(Self {
+            transaction,
+            name,
+            table,
+        })
+    }
+
+    /// Puts a value in the place of what is there, or with `None` removes that.
+    pub(super) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), redb::Error> {
+        let cut = value.and_then(|value| Some(value.split_at(head_bytes(key.len(), value.len())?)));
+        let replaced = match (cut, value) {
+            (Some((head, _)), _) => self.table.insert(key, &*self.name.seal_head(key, head))?,
+            (None, Some(value)) => self.table.insert(key, &*self.name.seal(key, value))?,
+            (None, None) => self.table.remove(key)?,
+        };
+        let may_have_rest =
+            replaced.is_some_and(|stored| stored.value().len() >= LEAST_PAGE_BYTES / 2);
+        if cut.is_none() && !may_have_rest {
+            return Ok(());
+        }
+        let name = self.name.of_rests();
+        let mut rests = self.transaction.open_table(name.definition())?;
+        match cut {
+            Some((_, rest)) => rests.insert(key, &*name.seal(key, rest))?,
+            None => rests.remove(key)?,
+        };
+        Ok(())
+    }
+}
+
+/// The value of which this is the head.
+pub(super) fn with_rest(
+    transaction: &ReadTransaction,
+    name: &TableName,
+    key: &[u8],
+    head: &[u8],
+) -> Result<Vec<u8>, ReadError> {
+    let name = name.of_rests();
+    let damaged = || {
+        ReadError::Damaged(format!(
+            "an entry is missing or altered in table {}",
+            name.as_str()
+        ))
+    };
+    let stored = match transaction.open_table(name.definition()) {
+        Err(TableError::TableDoesNotExist(_)) => None,
+        rests => rests?.get(key)?,
+    };
+    match name.open_piece(key, stored.ok_or_else(damaged)?.value()) {
+        Some(Piece::Last(rest)) => Ok([head, rest].concat()),
+        _ => Err(damaged()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_cut_only_where_that_saves_a_quarter_of_its_room() {
+        let room = |key: usize, value: usize| (key + value + FRAME_BYTES).next_power_of_two();
+        for key in [0, 16, 9_000, 64 << 10] {
+            for value in (0..300_000).step_by(7) {
+                let Some(head) = head_bytes(key, value) else {
+                    continue;
+                };
+                assert!(
+                    (LEAST_PAGE_BYTES / 2..value).contains(&head),
+                    "{key} {value}"
+                );
+                let both = room(key, head) + room(key, value - head);
+                assert!(4 * both <= 3 * room(key, value), "{key} {value}");
+            }
+        }
+        assert_eq!(head_bytes(16, 1 << 20), Some((1 << 20) - 48));
+    }
+}
