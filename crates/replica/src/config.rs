@@ -63,7 +63,8 @@ pub struct Config {
     pub max_value_bytes: usize,
     /// Most bytes that a write may make of one key where concurrent writes are kept side by side or merged, as
     /// [`Policy::weight`](crate::Policy::weight) counts them. Owners that do not hear of each other may each come up to it,
-    /// and a key travels in one message: a transport has to carry `replication_factor` times as much.
+    /// and a key travels in one message: a transport has to carry `replication_factor` times as much. One value of
+    /// `max_value_bytes` always fits.
     pub max_cell_bytes: usize,
     /// How far above a node's Lamport clock the time of a session's token may lie. No token that came from
     /// the store is so far ahead; one that was made up would carry all clocks away.
@@ -291,6 +292,14 @@ impl Config {
             return Err(ConfigError::Zero(name));
         }
         self.validate_intervals()
+    }
+
+    /// What a write may make of a cell, in bytes.
+    pub(crate) fn cell_limit(&self) -> usize {
+        let one_value = self
+            .max_value_bytes
+            .saturating_add(crate::MultiValue::SIBLING_BYTES);
+        self.max_cell_bytes.max(one_value)
     }
 
     fn validate_intervals(&self) -> Result<(), ConfigError> {

@@ -139,6 +139,11 @@ impl Policy for Lww {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MultiValue;
 
+impl MultiValue {
+    /// What a sibling weighs beside its own bytes.
+    pub const SIBLING_BYTES: usize = 16;
+}
+
 /// A write of a store that keeps siblings.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, serde::Deserialize)]
 pub enum SiblingWrite {
@@ -170,7 +175,9 @@ impl Policy for MultiValue {
     }
 
     fn weight(cell: &Self::Cell) -> usize {
-        cell.values().map(|value| value.len() + 16).sum()
+        cell.values()
+            .map(|value| value.len() + Self::SIBLING_BYTES)
+            .sum()
     }
 
     fn size(write: &SiblingWrite) -> usize {

@@ -213,7 +213,7 @@ impl<P: Policy> Partition<P> {
         // What asks for the cell of the key does so where it is changed: one look-up serves all.
         let mut time = given.ok_or(RequestError::TimestampNeeded);
         let (mut held, mut took_effect, mut fits) = (None, false, Ok(()));
-        let limit = self.config.max_cell_bytes;
+        let limit = self.config.cell_limit();
         let write = |edit: &mut crdt::Edit<'_, P::Cell>| {
             if given.is_none() {
                 let held = P::time_of(edit).unwrap_or_default();

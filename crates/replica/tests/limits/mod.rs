@@ -225,7 +225,9 @@ fn siblings_at(bench: &Bench<MultiValue>, node: u32) -> usize {
 
 #[test]
 fn siblings_pile_up_to_their_limit_and_can_be_replaced_beyond_it() {
-    let mut bench = Bench::<MultiValue>::with_policy(3, |config| config.max_cell_bytes = 40);
+    let mut bench = Bench::<MultiValue>::with_policy(3, |config| {
+        (config.max_cell_bytes, config.max_value_bytes) = (40, 4);
+    });
     let blind = || sibling(Some(CausalContext::default()));
     for node in [A, A, B, B] {
         let fits = bench.ask(node, blind());
@@ -253,8 +255,10 @@ fn siblings_pile_up_to_their_limit_and_can_be_replaced_beyond_it() {
 }
 
 #[test]
-fn a_value_by_time_has_its_own_limit_alone() {
-    let mut bench = bench(|config| config.max_cell_bytes = 1);
-    let taken = bench.ask(A, write(b"key", b"value"));
+fn one_value_fits_a_key_whatever_the_limit_of_cells() {
+    let mut bench = Bench::<MultiValue>::with_policy(3, |config| {
+        (config.max_cell_bytes, config.max_value_bytes) = (1, 4);
+    });
+    let taken = bench.ask(A, sibling(None));
     assert!(bench.is_written(taken));
 }

@@ -1,5 +1,6 @@
 //! Whether settings fit together, and what they give up.
 
+use replica::MultiValue;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::UNIX_EPOCH;
@@ -163,14 +164,21 @@ impl Settings {
     fn check_sizes(&self, errors: &mut Vec<SettingsError>) {
         let (limits, times) = (&self.limits, &self.timeouts);
         let one_of_each = limits.max_key_bytes + limits.max_value_bytes;
-        let largest = limits.max_value_bytes.max(MAX_SET_BYTES);
+        let owners = self.strings().replication_factor as usize;
+        let of_a_key = match self.store.conflict {
+            Conflict::Siblings => {
+                owners.saturating_mul(limits.max_value_bytes + MultiValue::SIBLING_BYTES)
+            }
+            _ => limits.max_value_bytes,
+        };
+        let largest = of_a_key.max(MAX_SET_BYTES);
         let checks = [
             (
                 "limits.peer_frame_bytes",
                 limits.peer_frame_bytes as u64,
                 (largest + self.bytes_beside_values()) as u64,
-                "so that a message holds max_key_bytes, max_value_bytes or a set of 1 MiB, chunk_bytes and \
-                 max_exception_bytes, and 64 KiB more",
+                "so that a message holds max_key_bytes, max_value_bytes (with siblings: of each owner) or a set of 1 MiB, \
+                 chunk_bytes and max_exception_bytes, and 64 KiB more",
             ),
             (
                 "limits.max_frame_bytes",

@@ -12,9 +12,6 @@ use crate::node::InboxLimits;
 use crate::transport::tls::{PeerTls, TlsError, Trust, client_facing, expiry};
 use crate::transport::{TransportLimits, TransportOptions, TransportTimeouts, VERSIONS};
 
-/// What a sibling takes beside its own bytes, at most.
-const SIBLING_BYTES: usize = 64;
-
 impl Settings {
     /// This node; node 1 if that is not set, which [`check`](Self::check) refuses.
     pub fn node_id(&self) -> NodeId {
@@ -63,10 +60,10 @@ impl Settings {
             false => store.write_quorum.unwrap_or(defaults.write_quorum),
         };
         let meets_every_write = owners.saturating_sub(write_quorum) + 1;
-        // A message holds what all owners have taken while they did not hear of each other; one value is always taken.
-        let of_each = self.carried_bytes() / owners.max(1) as usize;
+        // A message holds what all owners have taken while they did not hear of each other.
+        let max_cell_bytes = self.carried_bytes() / owners.max(1) as usize;
         Config {
-            max_cell_bytes: of_each.max(limits.max_value_bytes + SIBLING_BYTES),
+            max_cell_bytes,
             write_quorum,
             read_quorum: store.read_quorum.unwrap_or(meets_every_write),
             partitions: store.partitions,

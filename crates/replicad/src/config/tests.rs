@@ -460,3 +460,16 @@ fn many_partitions_that_are_compared_often_are_worth_a_word() {
         "[store]\npartitions = 4096\n[timeouts]\nsync_interval_ms = 2000"
     ));
 }
+
+#[test]
+fn a_message_has_to_hold_a_sibling_of_each_owner() {
+    let long = "[limits]\nmax_value_bytes = 30000000\n";
+    assert_eq!(
+        read(&format!("{SMALL}{long}"))
+            .expect("it is valid")
+            .check(),
+        Ok(())
+    );
+    let error = wrong_with(&format!("{long}[store]\nconflict = \"siblings\""));
+    assert!(error.contains("limits.peer_frame_bytes"), "{error}");
+}
