@@ -421,12 +421,13 @@ impl<S: StringPolicy> Router<S> for Network<S> {
         &self,
         _: NodeId,
         to: NodeId,
-        message: SpaceMessage<S>,
+        mut message: SpaceMessage<S>,
         request: Option<RequestName>,
     ) {
         let Some(transport) = self.transport() else {
             return;
         };
+        message.fit_to(|| transport.version(to));
         let message = WireMessage::space(message, request);
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let frame = match &*last {

@@ -15,14 +15,15 @@
 //! **Versions.** The handshake of the transport agrees on a version for each connection
 //! ([`VERSIONS`](crate::transport::VERSIONS), [`Transport::version`](crate::transport::Transport::version)). A later version
 //! has more kinds of messages and changes none: so all are decoded in one way, and who encodes leaves out what the
-//! version does not have. So far there is one. `tests/golden` freezes the bytes.
+//! version does not have. Version 5 has the refusal `CellTooLarge`. `tests/golden` freezes the bytes.
 
 mod pieces;
 mod slices;
 
 use bytes::Bytes;
 use replica::{
-    Message, MessageOf, NodeId, NodeMessage, Outcome, Policy, RequestId, StoreListing, visit_values,
+    Message, MessageOf, NodeId, NodeMessage, Outcome, Policy, RequestError, RequestId,
+    StoreListing, visit_values,
 };
 use serde::{Deserialize, Serialize};
 
@@ -169,6 +170,19 @@ impl<S: StringPolicy> WireMessage<S> {
 }
 
 impl<S: StringPolicy> SpaceMessage<S> {
+    /// Says it so that a peer of a version understands it. `version` is asked only where that matters.
+    pub(super) fn fit_to(&mut self, version: impl FnOnce() -> u16) {
+        // Sets are never refused so.
+        if let Self::Strings(NodeMessage::Answer {
+            result: Err(error), ..
+        }) = self
+            && let RequestError::CellTooLarge { size, limit } = *error
+            && version() < 5
+        {
+            *error = RequestError::ValueTooLarge { size, limit };
+        }
+    }
+
     /// Whether it brings entries to be kept, which take room on the disk. The answers to this node's own
     /// reads are not counted: without them it would not answer any.
     pub(super) fn brings_entries(&self) -> bool {
@@ -259,5 +273,30 @@ fn listing_weight<P: Policy>(listing: &StoreListing<P::Cell>) -> usize {
             let cells = listing.cells().iter();
             cells.map(|(key, cell)| key.len() + P::weight(cell)).sum()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use replica::MultiValue;
+
+    #[test]
+    fn a_peer_of_version_4_is_refused_in_words_that_it_knows() {
+        let refusal = |error| {
+            SpaceMessage::<MultiValue>::Strings(NodeMessage::Answer {
+                number: 1,
+                result: Err(error),
+            })
+        };
+        let (size, limit) = (2, 1);
+        let mut message = refusal(RequestError::CellTooLarge { size, limit });
+        message.fit_to(|| 5);
+        assert_eq!(message, refusal(RequestError::CellTooLarge { size, limit }));
+        message.fit_to(|| 4);
+        assert_eq!(
+            message,
+            refusal(RequestError::ValueTooLarge { size, limit })
+        );
     }
 }

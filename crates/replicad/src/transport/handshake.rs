@@ -16,7 +16,7 @@ use crate::terms::{StoreTerms, TermsDifference};
 
 /// The versions of the wire protocol that this program speaks: of the messages, and of all below them. Those before 4
 /// were never released.
-pub const VERSIONS: Versions = Versions { min: 4, max: 4 };
+pub const VERSIONS: Versions = Versions { min: 4, max: 5 };
 
 /// Longest frame of a handshake.
 pub(super) const MAX_BYTES: usize = 1024;
@@ -296,22 +296,21 @@ mod tests {
         }
     }
 
+    const FOURTH: Versions = Versions { min: 4, max: 4 };
+
     #[test]
     fn the_bytes_of_a_handshake_are_frozen() {
         let greeting: &[u8] = b"replicad\x04\x04\x03\x01\x01\x04demo\x01\xb4\x24\x05\xac\x02";
         let terms: &[u8] = b"\x01\x02\x03\x03\x10\x02\xc8\x01";
-        assert_eq!(hello().encode(VERSIONS), [greeting, terms].concat());
+        assert_eq!(hello().encode(FOURTH), [greeting, terms].concat());
         let welcome = Answer::Welcome(Welcome {
             node: NodeId(1),
             cluster: None,
             nonce: 5,
         });
-        assert_eq!(
-            welcome.encode(VERSIONS),
-            b"replicad\x04\x04\x00\x01\x00\x05"
-        );
+        assert_eq!(welcome.encode(FOURTH), b"replicad\x04\x04\x00\x01\x00\x05");
         let refused = Answer::Refused("no".into());
-        assert_eq!(refused.encode(VERSIONS), b"replicad\x04\x04\x01\x02no");
+        assert_eq!(refused.encode(FOURTH), b"replicad\x04\x04\x01\x02no");
     }
 
     #[test]
@@ -319,7 +318,7 @@ mod tests {
         let later = Versions { min: 4, max: 5 };
         let mut bytes = hello().encode(later);
         bytes.extend_from_slice(b"more");
-        assert_eq!(Hello::decode(&bytes, VERSIONS).ok(), Some(hello()));
+        assert_eq!(Hello::decode(&bytes, FOURTH).ok(), Some(hello()));
     }
 
     #[test]
@@ -331,10 +330,10 @@ mod tests {
         };
         let mut bytes = postcard::to_stdvec(&prefix).expect("numbers");
         bytes.extend_from_slice(&[0xff; 40]);
-        let error = Hello::decode(&bytes, VERSIONS).expect_err("no common version");
+        let error = Hello::decode(&bytes, FOURTH).expect_err("no common version");
         let text = "this node speaks versions 4 to 4 of the protocol, you speak 5 to 6";
         assert_eq!(error.to_string(), format!("refused: {text}"));
-        let answer = Answer::Refused(text.into()).encode(VERSIONS);
+        let answer = Answer::Refused(text.into()).encode(FOURTH);
         let error = Answer::decode(&answer, theirs).expect_err("refused");
         assert_eq!(error.to_string(), format!("the peer refused: {text}"));
     }

@@ -538,7 +538,8 @@ fn what_nodes_say_to_each_other_is_frozen() {
     check_all_kinds(&messages);
     let mut rows_of_all = rows(all);
     rows_of_all.extend(rows(of_strings::<MultiValue>("siblings")));
-    let file = format!("wire-{}.txt", replicad::transport::VERSIONS.max);
+    // Later versions that talk to this one only add rows.
+    let file = format!("wire-{}.txt", replicad::transport::VERSIONS.min);
     files::check_none_changed(&file, &rows_of_all);
     files::check(&file, &rows_of_all);
 }

@@ -93,11 +93,11 @@ async fn whoever_does_not_belong_is_told_why() {
             "{reason}"
         );
     }
-    let later = Versions { min: 5, max: 6 };
+    let later = Versions { min: 50, max: 60 };
     let reason = greet(&one, &hello(), later).await.expect_err("refused");
     assert_eq!(
         reason,
-        "the peer refused: this node speaks versions 4 to 4 of the protocol, you speak 5 to 6"
+        "the peer refused: this node speaks versions 4 to 5 of the protocol, you speak 50 to 60"
     );
     assert_eq!(one.counters().refused.load(Relaxed), 6);
     let both = Versions { min: 4, max: 5 };
@@ -178,7 +178,7 @@ async fn a_mixed_pair_says_why_it_does_not_talk() {
     let own = listeners.remove(0);
     let one = Transport::start_on(own, options(1, &nodes), handler).expect("it starts");
     let mut later = options(2, &nodes);
-    later.versions = Versions { min: 5, max: 6 };
+    later.versions = Versions { min: 50, max: 60 };
     let (handler, _records) = recorder();
     let two = Transport::start_on(listeners.remove(0), later, handler).expect("it starts");
     let says = |transport: &Transport, node, text: &str| {
@@ -190,11 +190,11 @@ async fn a_mixed_pair_says_why_it_does_not_talk() {
         says(
             &one,
             2,
-            "this node speaks versions 5 to 6 of the protocol, you speak 4 to 4",
+            "this node speaks versions 50 to 60 of the protocol, you speak 4 to 5",
         ) && says(
             &two,
             1,
-            "this node speaks versions 4 to 4 of the protocol, you speak 5 to 6",
+            "this node speaks versions 4 to 5 of the protocol, you speak 50 to 60",
         )
     })
     .await;
