@@ -146,7 +146,6 @@ impl<S: StringPolicy> Actor<S> {
             self.commit_and_release(&mut turn);
             turn.clear();
             self.inspect();
-            self.shown.publish();
         }
         let node = self.node;
         let disk = self.disk;
@@ -334,6 +333,8 @@ impl<S: StringPolicy> Actor<S> {
         match self.commit(turn) {
             Ok(()) => {
                 self.shown.set_settled(true);
+                // Whoever is answered may ask for the count of keys.
+                self.shown.publish();
                 for effect in turn.strings() {
                     self.release(effect);
                 }
@@ -348,6 +349,7 @@ impl<S: StringPolicy> Actor<S> {
                 tracing::error!(%node, %error, "storage failed; the node stops serving");
                 let turn = std::mem::take(turn);
                 let refusals = self.shown.write().handle_storage_failure(&error, turn);
+                self.shown.publish();
                 refusals.into_iter().for_each(|effect| self.release(effect));
             }
         }

@@ -241,6 +241,8 @@ fn a_count_of_keys_comes_behind_the_writes_that_were_sent_before_it() {
         let mut client = Client::connect(cluster.clients[0])
             .await
             .expect("connected");
+        // Answered in the very turn in which it is made.
+        client.call(&[b"R.LEVEL", b"ONE"]).await.expect("it is set");
         for key in 0..20_u8 {
             client.queue(&[b"SET", &[key], b"v"]);
             client.queue(&[b"DBSIZE"]);
