@@ -28,9 +28,14 @@ pub struct Logging(());
 
 impl Drop for Logging {
     fn drop(&mut self) {
-        if let Some(spool) = SPOOL.get() {
-            spool.flush(LAST_LINES_PATIENCE);
-        }
+        flush();
+    }
+}
+
+/// Has the lines that wait written, if that does not take long.
+pub(crate) fn flush() {
+    if let Some(spool) = SPOOL.get() {
+        spool.flush(LAST_LINES_PATIENCE);
     }
 }
 
@@ -70,8 +75,8 @@ pub(crate) fn tell(line: impl fmt::Display) {
 
 /// Writes the last line, which says why the process has failed, to standard error.
 pub(crate) fn tell_failure(error: impl fmt::Display) {
-    let _last = Logging(());
     write(Stream::Error, format!("error: {error}\n").as_bytes());
+    flush();
 }
 
 /// Lines that were dropped since the process was started.

@@ -25,6 +25,8 @@ pub(crate) fn log_panics() {
     panic::set_hook(Box::new(|panic| {
         if !IS_CAUGHT.get() {
             log(panic);
+            // The process may end with it.
+            crate::logs::flush();
         }
     }));
 }
