@@ -109,7 +109,8 @@ pub enum NodeDirError {
     #[error(
         "{path}: writes were acknowledged by {write_quorum} nodes, and a read of fewer than {read_quorum} may miss them. \
          Change the quorums in two steps: start all nodes with the new store.write_quorum and store.read_quorum = \
-         {read_quorum}, wait until `replicad verify` says that all hold the same, and then lower store.read_quorum"
+         {read_quorum}, wait until `replicad verify` says that all hold the same, and then lower store.read_quorum. If \
+         this node alone had those quorums, by mistake, the two starts are needed of it alone"
     )]
     Quorums {
         /// The manifest.
