@@ -3,7 +3,7 @@
 use redb::{
     Database, ReadableDatabase as _, ReadableTable as _, TableDefinition, TableHandle as _,
 };
-use replica::{Command, Level};
+use replica::{Command, Level, PartitionId, Table, WriteBatch};
 use replica::{Config, Lww, MultiValue, Node, NodeId, Now, OperationId, Request, RequestId};
 use replicad::node::Offer;
 use replicad::policies::Types;
@@ -121,6 +121,34 @@ fn the_rows_of_a_store_are_frozen() {
         assert!(is_there, "no row of {part}");
     }
     check("store.txt", &rows);
+}
+
+#[test]
+fn the_pieces_of_a_long_value_are_frozen() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path().join("store");
+    let mut store = Store::open(&path, StoreOptions::new(OWNER)).expect("a new store");
+    let mut batch = WriteBatch::default();
+    batch.changes.push((
+        Table::Cells,
+        b"long".into(),
+        Some((0..16 << 10).map(|n| n as u8).collect()),
+    ));
+    store
+        .start(&[(Space::Strings, PartitionId(0), batch)])
+        .expect("it starts");
+    store.close().expect("it is closed");
+    // Of each piece its length, and its end with the checksum.
+    let pieces = rows("lww", &path)
+        .into_iter()
+        .filter(|(name, _)| name.ends_with("/long"));
+    let ends = pieces.map(|(name, stored)| {
+        (
+            format!("{name}/{}", stored.len()),
+            stored[stored.len() - 16..].to_vec(),
+        )
+    });
+    check("pieces.txt", &ends.collect::<Vec<_>>());
 }
 
 #[test]
