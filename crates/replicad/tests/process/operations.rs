@@ -317,6 +317,7 @@ fn a_subcommand_names_the_password_and_speaks_tls_and_no_secret_is_logged() {
     );
     let plain = ask(&cluster, 0, &["status", "--password-file", &password]);
     assert!(!plain.status.success(), "the port speaks TLS only");
+    cluster.stop(0);
     let log = fs::read_to_string(cluster.log(0)).expect("a log");
     let key = fs::read_to_string(at("node/node-1-key.pem")).expect("a key");
     let body = key.lines().nth(1).expect("its first line of base 64");

@@ -47,7 +47,7 @@ fn distinct(log: &str, message: &str) -> BTreeSet<String> {
 fn a_request_has_one_name_in_the_logs_of_all_nodes_that_serve_a_part_of_it() {
     // Of each key two nodes are owners, and each request needs both: all three nodes have to do with a request
     // to the one that is not.
-    let cluster = logging(2, ["json"; 3]);
+    let mut cluster = logging(2, ["json"; 3]);
     for n in 0..20 {
         let (key, counter) = (format!("key-{n}"), format!("counter-{n}"));
         assert!(
@@ -59,6 +59,8 @@ fn a_request_has_one_name_in_the_logs_of_all_nodes_that_serve_a_part_of_it() {
         let linearizable: [&[u8]; 4] = [b"R.GET", key.as_bytes(), b"LEVEL", b"LINEARIZABLE"];
         assert!(cluster.ask(0, &linearizable).is_some());
     }
+    // Its log is whole once it has ended.
+    cluster.stop(0);
     let first = log(&cluster, 0);
     assert!(
         first
@@ -105,7 +107,7 @@ fn a_request_has_one_name_in_the_logs_of_all_nodes_that_serve_a_part_of_it() {
 #[test]
 fn logs_name_requests_in_text_too_and_hold_no_values_and_no_whole_keys() {
     // The last one writes text.
-    let cluster = logging(1, ["json", "json", "text"]);
+    let mut cluster = logging(1, ["json", "json", "text"]);
     for n in 0..30 {
         let key = format!("key-{n}-{}", "x".repeat(100));
         let set = cluster.ask(0, &[b"SET", key.as_bytes(), b"a secret value"]);
@@ -115,6 +117,7 @@ fn logs_name_requests_in_text_too_and_hold_no_values_and_no_whole_keys() {
         let one: [&[u8]; 4] = [b"R.GET", key.as_bytes(), b"LEVEL", b"ONE"];
         assert!(cluster.ask(0, &one).is_some());
     }
+    (0..3).for_each(|i| cluster.stop(i));
     let logs = [0, 1, 2].map(|i| log(&cluster, i));
     let mut asked = names(&logs[0], "a client asks");
     // Two for each key, and a third where node 1 asks an owner what `SET` replaces.
