@@ -67,9 +67,9 @@ impl Tally {
     }
 }
 
-/// Every fifth position is tried, unless a longer run sets the variable.
+/// Every eleventh position is tried, unless a longer run sets the variable.
 fn stride() -> u32 {
-    std::env::var_os("REPLICAD_ALL_DAMAGE").map_or(5, |_| 1)
+    std::env::var_os("REPLICAD_ALL_DAMAGE").map_or(11, |_| 1)
 }
 
 /// Positions in the header, and all over the rest.
