@@ -238,28 +238,24 @@ fn noted(
 pub(super) fn start(session: &mut Session, spec: &'static Spec, words: &[Bytes]) -> Started {
     let keys = keys_of(spec, words);
     let is_alone = keys.is_empty() || session.guarantees.is_some();
-    let under_way = Arc::clone(&session.under_way);
-    let is_free = {
-        let keys = keys.clone();
-        move |under_way: &UnderWay| match is_alone {
-            true => under_way.is_idle(),
-            false => !under_way.touches(&keys),
-        }
+    let is_free = move |under_way: &UnderWay, keys: &[Bytes]| match is_alone {
+        true => under_way.is_idle(),
+        false => !under_way.touches(keys),
     };
-    let words = words.to_vec();
-    let begin = move |session: &mut Session| {
+    let begin = move |session: &mut Session, words: &[Bytes], keys| {
         let started = (spec.start)(session, &words[1..]);
         match is_alone {
             true => started.awaited(),
             false => guarded(started, session.under_way.begin(Kind::of(spec), keys)),
         }
     };
-    if is_free(&under_way) {
-        return begin(session);
+    if is_free(&session.under_way, &keys) {
+        return begin(session, words, keys);
     }
+    let (under_way, words) = (Arc::clone(&session.under_way), words.to_vec());
     Started::resumed(async move {
-        under_way.until(is_free).await;
-        begin
+        under_way.until(|under_way| is_free(under_way, &keys)).await;
+        move |session: &mut Session| begin(session, &words, keys)
     })
 }
 
