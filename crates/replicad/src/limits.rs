@@ -22,7 +22,7 @@ pub struct Limits {
     /// Bytes of one refused command that are dropped to keep the connection usable. A client that
     /// announces more is disconnected.
     pub max_skipped_bytes: usize,
-    /// Bytes of one reply. `MGET` of many large values is refused above it instead of being built in
+    /// Bytes of one reply of `MGET` or `SMEMBERS`, which is refused above it instead of being built in
     /// memory.
     pub max_reply_bytes: usize,
     /// Client connections of one node. Each holds two buffers and one task.
