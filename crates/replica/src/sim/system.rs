@@ -1,6 +1,6 @@
 //! The systems that are simulated.
 
-/// Which system is simulated: the letters are those of `docs/systems.md`.
+/// Which system is simulated: the letters are those of `tests/REQUIREMENTS.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum System {
     /// A: the majority store.
