@@ -4,7 +4,6 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::fmt::{self, Debug};
 use core::hash::{Hash, Hasher};
-use core::sync::atomic::{AtomicU32, Ordering};
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 
@@ -28,8 +27,7 @@ use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Times
 /// **Invariants.** No dot is live twice.
 ///
 /// **Cost.** Look-up, add and remove take constant time, by an index of hashes that is made when it is first
-/// needed: by an edit, by [`len`](Self::len) or [`iter`](Self::iter), or by the ninth look-up, while the first eight look at
-/// every add. An edit looks at each live add of its element. A join that changes more than an eighth of the set drops the
+/// needed: by an edit, a look-up, [`len`](Self::len) or [`iter`](Self::iter). An edit looks at each live add of its element. A join that changes more than an eighth of the set drops the
 /// index. Joining takes a few operations for each 64 consecutive events of a writer and what differs; a delta what it
 /// touches.
 /// Each live add takes the element, a bit and 8 to 18 bytes of index; what was removed leaves nothing.
@@ -60,12 +58,7 @@ pub struct AddWinsSet<E> {
     live_digest: u128,
     /// Made when first needed, and again after a join that brought much.
     lookup: Lazy<Lookup>,
-    /// How often all adds were looked at while there was no look-up.
-    scans: AtomicU32,
 }
-
-/// Making the look-up costs about as much as looking at all adds so often.
-const SCANS: u32 = 8;
 
 impl<E: Hash + Eq> AddWinsSet<E> {
     /// Whether `element` is present.
@@ -74,13 +67,7 @@ impl<E: Hash + Eq> AddWinsSet<E> {
         E: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
-        let lookup = match self.lookup.get() {
-            Some(lookup) => lookup,
-            None if self.scans_first() => {
-                return self.adds.values().any(|held| held.borrow() == element);
-            }
-            None => self.lookup(),
-        };
+        let lookup = self.lookup();
         lookup.contains(&self.adds, &lookup.wanted(element))
     }
 
@@ -107,14 +94,6 @@ impl<E: Hash + Eq> AddWinsSet<E> {
 
     fn lookup(&self) -> &Lookup {
         self.lookup.get_or_make(|| Lookup::of(&self.adds))
-    }
-
-    /// Whether to look at all adds instead of making the look-up that is not there. The first few times, so that
-    /// who asks rarely never pays for it; who asks often pays at most twice.
-    fn scans_first(&self) -> bool {
-        !Lookup::is_small(self.adds.len())
-            && self.scans.load(Ordering::Relaxed) < SCANS
-            && self.scans.fetch_add(1, Ordering::Relaxed) < SCANS
     }
 }
 
@@ -224,7 +203,6 @@ impl<E: Eq + Clone + Debug + Hash> AddWinsSet<E> {
             live_digest: adds.iter().map(|(dot, _)| dot).fold(0, digest),
             adds,
             lookup: Lazy::new(),
-            scans: AtomicU32::new(0),
         }
     }
 
@@ -304,9 +282,6 @@ impl<E: Eq + Clone + Debug + Hash> DotStore for AddWinsSet<E> {
                 digest = digest_after(digest, adds, &change, is_disjoint);
             });
             self.live_digest = digest;
-            if changed {
-                *self.scans.get_mut() = 0;
-            }
             return changed;
         };
         adds.join(mine, &other.adds, theirs, true, |adds, change| {
@@ -363,7 +338,6 @@ impl<E: Clone> Clone for AddWinsSet<E> {
             adds: self.adds.clone(),
             live_digest: self.live_digest,
             lookup: self.lookup.clone(),
-            scans: AtomicU32::new(self.scans.load(Ordering::Relaxed)),
         }
     }
 }
@@ -374,7 +348,6 @@ impl<E> Default for AddWinsSet<E> {
             adds: DotBlocks::default(),
             live_digest: 0,
             lookup: Lazy::new(),
-            scans: AtomicU32::new(0),
         }
     }
 }
