@@ -1,21 +1,9 @@
 //! Replays the committed corpora of the fuzz targets through the same functions, without a nightly.
 
-use std::path::Path;
+#[path = "../../../fuzz/replay.rs"]
+mod replay;
 
-fn replay(target: &str, body: fn(&[u8])) {
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../fuzz/corpus")
-        .join(target);
-    let mut inputs = 0;
-    for entry in std::fs::read_dir(&corpus).expect("the corpus is committed") {
-        let path = entry.expect("a directory entry").path();
-        let input = std::fs::read(&path).expect("an input of the corpus");
-        let result = std::panic::catch_unwind(|| body(&input));
-        assert!(result.is_ok(), "the body panicked on {}", path.display());
-        inputs += 1;
-    }
-    assert!(inputs > 20, "only {inputs} inputs in {}", corpus.display());
-}
+use replay::replay;
 
 /// Decoded states of any origin join without a panic, in any order, and keep I1.
 #[test]
