@@ -7,8 +7,6 @@ mod certificates;
 #[path = "process/clients.rs"]
 mod clients;
 mod common;
-#[path = "process/differential.rs"]
-mod differential;
 #[path = "process/dumps.rs"]
 mod dumps;
 #[path = "process/nodes.rs"]

@@ -1,7 +1,4 @@
-#[path = "../../tests/common/differential.rs"]
-mod differential;
 mod hostile;
-mod redis;
 mod secured;
 
 use super::*;

@@ -4,36 +4,31 @@
 //! ends every node in it and takes the network down, so nothing is ever left behind. No rights are needed
 //! where the system lets users make namespaces.
 
-use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Set in the process that runs inside.
 const INSIDE: &str = "REPLICAD_FAULTS_INSIDE";
 
-/// Set where a test that cannot run has to fail: `tests/faults` does.
-const REQUIRED: &str = "REPLICAD_FAULTS_REQUIRED";
-
-/// Nodes of two tests at once would only be slow.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-
 /// What a world needs, as one line of shell.
 const PROBE: &str = "mount -t tmpfs tmpfs /run && ip link add probe type bridge && \
                      iptables -A INPUT -m statistic --mode random --probability 0.5 -j DROP && \
                      nsenter --version";
 
-/// Runs a test in a world of its own; `test` is its full name. Where that cannot be made the test says so,
-/// past the capture of the test harness, and is skipped.
-pub(crate) fn isolated(test: &str, body: impl FnOnce()) {
+/// Runs `body` in new namespaces; `test` is the name under which the harness knows it.
+///
+/// # Errors
+/// If this machine or user cannot create the namespaces.
+pub(crate) fn isolated(test: &str, body: impl FnOnce()) -> Result<(), String> {
     if std::env::var_os(INSIDE).is_some() {
         build();
-        return body();
+        body();
+        return Ok(());
     }
-    let _one = lock(&ONE_AT_A_TIME);
-    let namespaces = match namespaces() {
-        Ok(namespaces) => namespaces,
-        Err(cause) => return skip(test, &format!("no namespaces here: {cause}")),
-    };
+    let namespaces = namespaces().map_err(|cause| {
+        let cause = cause.lines().next().unwrap_or_default();
+        format!("needs Linux namespaces, iproute2, iptables and util-linux: {cause}")
+    })?;
     let program = std::env::current_exe().expect("the path of this test");
     let status = Command::new("unshare")
         .args(namespaces)
@@ -46,6 +41,7 @@ pub(crate) fn isolated(test: &str, body: impl FnOnce()) {
         status.expect("unshare runs").success(),
         "{test} failed; what it said is above"
     );
+    Ok(())
 }
 
 /// The arguments of `unshare` with which this user can make a world.
@@ -91,13 +87,6 @@ pub(crate) fn output(line: &str) -> Output {
     let program = words.next().expect("a program");
     let output = Command::new(program).args(words).output();
     output.unwrap_or_else(|error| panic!("{line}: {error}"))
-}
-
-/// Says loudly that a test cannot run, or fails where all have to.
-pub(crate) fn skip(test: &str, cause: &str) {
-    writeln!(std::io::stderr(), "\n!! SKIPPED {test}: {cause}\n").expect("standard error");
-    let is_required = std::env::var_os(REQUIRED).is_some();
-    assert!(!is_required, "{test} cannot run here: {cause}");
 }
 
 /// Takes a lock, also of a thread that has failed: that says so itself.

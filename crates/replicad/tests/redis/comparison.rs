@@ -28,8 +28,8 @@ pub(crate) struct Redis {
 }
 
 impl Redis {
-    /// Starts one; `None`, with a message, if it is not installed.
-    pub(crate) fn start() -> Option<Self> {
+    /// Starts a server, or says why it cannot be started.
+    pub(crate) fn start() -> Result<Self, String> {
         let probe = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = probe.local_addr().expect("an address");
         drop(probe);
@@ -49,27 +49,16 @@ impl Redis {
             .args(options)
             .stdin(Stdio::null())
             .stdout(Stdio::null());
-        let child = match command.spawn() {
-            Ok(child) => child,
-            Err(error) => {
-                // Past the capture of the test harness, so that it is seen.
-                let mut out = std::io::stderr();
-                let told = writeln!(
-                    out,
-                    "\n!! SKIPPED: nothing is compared with Redis, as `redis-server` does not start ({error}); \
-                     install it: apt-get install redis-server\n"
-                );
-                told.expect("standard error takes text");
-                return None;
-            }
-        };
+        let child = command
+            .spawn()
+            .map_err(|error| format!("redis-server does not start: {error}"))?;
         let redis = Self { child, address };
         let start = Instant::now();
         while TcpStream::connect(address).is_err() {
             assert!(start.elapsed() < PATIENCE, "redis-server does not listen");
             std::thread::sleep(Duration::from_millis(20));
         }
-        Some(redis)
+        Ok(redis)
     }
 }
 
