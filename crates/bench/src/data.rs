@@ -1,9 +1,38 @@
 //! The workloads, the same for ours and every peer.
 
-/// Elements of the rows of "Data types".
+use std::fmt::Debug;
+use std::hash::Hash;
+use std::ops::Range;
+
+/// Elements in each state of the `types` rows.
 pub const N: usize = 100_000;
-/// Writers of a set or map.
-const WRITERS: u64 = 3;
+
+/// A set element or map key that stands for a number.
+pub trait Element: Ord + Hash + Clone + Debug + serde::Serialize + 'static {
+    fn of(number: u64) -> Self;
+    fn number(&self) -> u64;
+}
+
+impl Element for u64 {
+    fn of(number: u64) -> Self {
+        number
+    }
+
+    fn number(&self) -> u64 {
+        *self
+    }
+}
+
+/// Sixteen hexadecimal digits.
+impl Element for String {
+    fn of(number: u64) -> Self {
+        format!("{number:016x}")
+    }
+
+    fn number(&self) -> u64 {
+        u64::from_str_radix(self, 16).expect("made by `of`")
+    }
+}
 
 /// A bijection of the numbers that leaves no order (splitmix64).
 pub const fn mix(number: u64) -> u64 {
@@ -69,42 +98,68 @@ pub struct SetPair {
     pub removed_right: Vec<u64>,
 }
 
-/// Adds of elements with the numbers from `first`, by three writers in turn from writer `writer` on.
-pub fn adds(first: usize, count: usize, writer: u64) -> Vec<Add> {
-    let numbers = first..first + count;
-    numbers
-        .map(|i| (writer + i as u64 % WRITERS, element(i)))
-        .collect()
+/// The history that produced a state.
+#[derive(Debug, Clone, Copy)]
+pub struct Workload {
+    pub name: &'static str,
+    writers: u64,
+    /// Whether a random half of the elements was removed and added again, in random order.
+    has_churn: bool,
 }
 
-/// Two states of `n` elements.
-pub fn set_pair(difference: Difference, n: usize) -> SetPair {
-    let (left, mut right) = (adds(0, n, 1), adds(0, n, 1));
-    let removed_right = Vec::new();
-    let pair = |left, right| SetPair {
-        left,
-        right,
-        removed_right,
+impl Workload {
+    /// The best case: few writers and no gaps among their live dots. Runs with `u64` elements.
+    pub const DENSE: Self = Self {
+        name: "u64",
+        writers: 3,
+        has_churn: false,
     };
-    match difference {
-        Difference::Identical => pair(left, right),
-        Difference::OneNewer => {
-            right.push((1, element(n)));
-            pair(left, right)
+    /// Many writers and gaps among their live dots. Runs with string elements.
+    pub const CHURNED: Self = Self {
+        name: "strings after churn",
+        writers: 100,
+        has_churn: true,
+    };
+
+    /// Returns the adds of the elements with these numbers.
+    pub fn adds(self, numbers: Range<usize>) -> Vec<Add> {
+        self.adds_by(numbers, 1..1 + self.writers)
+    }
+
+    /// The writers take turns. A second add of an element leaves the state that a remove and an add
+    /// would leave, so churn needs no removes.
+    fn adds_by(self, numbers: Range<usize>, writers: Range<u64>) -> Vec<Add> {
+        let writer = |i: usize| writers.start + i as u64 % (writers.end - writers.start);
+        let mut adds: Vec<Add> = numbers.map(|i| (writer(i), element(i))).collect();
+        if self.has_churn {
+            let mut again: Vec<Add> = adds.iter().filter(|add| add.1 % 2 == 0).copied().collect();
+            again.sort_unstable_by_key(|add| add.1);
+            adds.extend(again);
         }
-        Difference::HalfOverlap => {
-            let half = n / 2;
-            let by = |writer| move |i| (writer, element(i));
-            let left = adds(0, half, 1).into_iter().chain((half..n).map(by(1)));
-            let right = adds(0, half, 1).into_iter().chain((n..n + half).map(by(2)));
-            pair(left.collect(), right.collect())
+        adds
+    }
+
+    /// Returns two states of `n` elements each.
+    pub fn pair(self, difference: Difference, n: usize) -> SetPair {
+        let (mut left, mut right) = (self.adds(0..n), self.adds(0..n));
+        let mut removed_right = Vec::new();
+        let (middle, end) = (1 + self.writers / 2, 1 + self.writers);
+        match difference {
+            Difference::Identical => {}
+            Difference::OneNewer => right.push((1, element(n))),
+            Difference::HalfOverlap => {
+                let half = n / 2;
+                left = [self.adds(0..half), self.adds_by(half..n, 1..middle)].concat();
+                right = [self.adds(0..half), self.adds_by(n..n + half, middle..end)].concat();
+            }
+            Difference::Disjoint => right = self.adds_by(n..2 * n, end..end + self.writers),
+            Difference::OtherRemovedHalf => removed_right.extend((0..n).step_by(2).map(element)),
         }
-        Difference::Disjoint => pair(left, adds(n, n, 1 + WRITERS)),
-        Difference::OtherRemovedHalf => SetPair {
-            removed_right: right.iter().step_by(2).map(|add| add.1).collect(),
+        SetPair {
             left,
             right,
-        },
+            removed_right,
+        }
     }
 }
 
@@ -169,6 +224,7 @@ pub fn lww_pair(difference: LwwDifference, n: usize) -> (Vec<Written>, Vec<Writt
 }
 
 /// Keys of documents, without order.
+#[cfg(feature = "documents")]
 pub fn document_keys(first: usize, count: usize) -> Vec<String> {
     let numbers = first..first + count;
     numbers

@@ -75,10 +75,10 @@ pub enum Side {
 /// What is to be reached.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Target {
-    /// At most this figure.
+    /// At most this figure. Only for counts that do not depend on the machine, such as bytes.
     AtMost(f64),
-    /// At least this figure.
-    AtLeast(f64),
+    /// At most this many times the figure of the best peer in the same run.
+    AtMostTimesBest(f64),
     /// At least this many times the figure of the best peer in the same run.
     AtLeastBest(f64),
     /// This many times less than a peer in the same run, the best of them if it has several parts.
@@ -141,8 +141,10 @@ impl Row {
     /// The figure to reach, the hardest of several; none if the row has no target, or its peer did not run.
     pub fn target_figure(&self) -> Option<f64> {
         let figures = self.targets.iter().filter_map(|target| match *target {
-            Target::AtMost(figure) | Target::AtLeast(figure) => Some(figure),
-            Target::AtLeastBest(times) => Some(self.best(None)? * times),
+            Target::AtMost(figure) => Some(figure),
+            Target::AtLeastBest(times) | Target::AtMostTimesBest(times) => {
+                Some(self.best(None)? * times)
+            }
             Target::TimesLess(times, name) => Some(self.best(Some(name))? / times),
             Target::TimesLessThanBest(times) => Some(self.best(None)? / times),
             Target::AtMostTimes(times, name) => Some(self.best(Some(name))? * times),
@@ -250,7 +252,7 @@ impl Row {
     fn reason(&self, target: Target) -> String {
         match target {
             Target::AtMost(figure) => format!("target <= {} {}", short(figure), self.unit.name()),
-            Target::AtLeast(figure) => format!("target >= {} {}", short(figure), self.unit.name()),
+            Target::AtMostTimesBest(times) => format!("target <= {times}x the best peer"),
             Target::AtLeastBest(times) => {
                 let figure = self.best(None).map_or("-".into(), |b| short(b * times));
                 format!(

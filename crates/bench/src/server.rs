@@ -1,13 +1,16 @@
 //! The rows of "Server": three processes of ours beside redis-server and etcd on loopback, under the same load.
 
+#[cfg(feature = "engines")]
 mod commits;
 mod control;
 mod large;
 mod load;
+mod memory;
 mod outage;
 mod process;
 mod systems;
 mod throughput;
+#[cfg(feature = "engines")]
 mod transport;
 mod wire;
 
@@ -21,8 +24,11 @@ pub fn rows(report: &mut Report) {
     };
     throughput::in_memory(report, &program);
     throughput::durable(report, &program);
+    memory::rows(report, &program);
+    #[cfg(feature = "engines")]
     commits::rows(report);
     large::rows(report, &program);
     outage::rows(report, &program);
+    #[cfg(feature = "engines")]
     transport::rows(report);
 }

@@ -2,54 +2,53 @@
 
 use crdts::{CmRDT, Dot, MVReg, Map, Orswot};
 
-use crate::data::{Add, fingerprint, fingerprint_pairs, mix};
+use crate::data::{Add, Element, fingerprint, fingerprint_pairs, mix};
 
-pub type Set = Orswot<u64, u64>;
-pub type MvMap = Map<u64, MVReg<u64, u64>, u64>;
+pub type Set<E> = Orswot<E, u64>;
+pub type MvMap<K> = Map<K, MVReg<u64, u64>, u64>;
 
-pub fn set(adds: &[Add], removed: &[u64]) -> Set {
+pub fn set<E: Element>(adds: &[Add], removed: &[u64]) -> Set<E> {
     let mut set = Set::new();
     for &(writer, element) in adds {
-        let context = set.read_ctx().derive_add_ctx(writer);
-        set.apply(set.add(element, context));
+        add(&mut set, writer, E::of(element));
     }
     for element in removed {
-        remove(&mut set, element);
+        remove(&mut set, E::of(*element));
     }
     set
 }
 
-/// A local add by writer 1, as the documentation shows it.
-pub fn add(set: &mut Set, element: u64) {
-    let context = set.read_ctx().derive_add_ctx(1);
+/// Adds an element in the way that the documentation of `crdts` shows.
+pub fn add<E: Element>(set: &mut Set<E>, writer: u64, element: E) {
+    let context = set.read_ctx().derive_add_ctx(writer);
     let operation = set.add(element, context);
     set.apply(operation);
 }
 
-pub fn remove(set: &mut Set, element: &u64) {
-    let context = set.contains(element).derive_rm_ctx();
-    let operation = set.rm(*element, context);
+pub fn remove<E: Element>(set: &mut Set<E>, element: E) {
+    let context = set.contains(&element).derive_rm_ctx();
+    let operation = set.rm(element, context);
     set.apply(operation);
 }
 
-pub fn set_fingerprint(set: &Set) -> u64 {
-    fingerprint(set.read().val.into_iter())
+pub fn set_fingerprint<E: Element>(set: &Set<E>) -> u64 {
+    fingerprint(set.read().val.iter().map(E::number))
 }
 
-pub fn mv_map(adds: &[Add], removed: &[u64]) -> MvMap {
+pub fn mv_map<K: Element>(adds: &[Add], removed: &[u64]) -> MvMap<K> {
     let mut map = MvMap::new();
     for &(writer, key) in adds {
-        put(&mut map, writer, key, mix(key));
+        put(&mut map, writer, K::of(key), mix(key));
     }
-    for key in removed {
-        let context = map.get(key).derive_rm_ctx();
-        let operation = map.rm(*key, context);
+    for key in removed.iter().copied().map(K::of) {
+        let context = map.get(&key).derive_rm_ctx();
+        let operation = map.rm(key, context);
         map.apply(operation);
     }
     map
 }
 
-pub fn put(map: &mut MvMap, writer: u64, key: u64, value: u64) {
+pub fn put<K: Element>(map: &mut MvMap<K>, writer: u64, key: K, value: u64) {
     let context = map.read_ctx().derive_add_ctx(writer);
     let operation = map.update(key, context, |register, context| {
         register.write(value, context)
@@ -57,20 +56,21 @@ pub fn put(map: &mut MvMap, writer: u64, key: u64, value: u64) {
     map.apply(operation);
 }
 
-/// The first sibling.
-pub fn get(map: &MvMap, key: u64) -> Option<u64> {
-    map.get(&key).val?.read().val.first().copied()
+/// Returns the first sibling.
+pub fn get<K: Element>(map: &MvMap<K>, key: &K) -> Option<u64> {
+    map.get(key).val?.read().val.first().copied()
 }
 
-pub fn map_fingerprint(map: &MvMap) -> u64 {
+pub fn map_fingerprint<K: Element>(map: &MvMap<K>) -> u64 {
     let pairs = map.iter().flat_map(|read| {
         let (key, register) = read.val;
-        register.read().val.into_iter().map(|value| (*key, value))
+        let values = register.read().val.into_iter();
+        values.map(|value| (key.number(), value))
     });
     fingerprint_pairs(pairs)
 }
 
-/// A version vector.
+/// Builds a version vector.
 pub fn clock(counters: &[(u64, u64)]) -> crdts::VClock<u64> {
     counters
         .iter()

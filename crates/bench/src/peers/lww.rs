@@ -5,8 +5,8 @@ use garage_util::crdt::{AutoCrdt, LwwMap};
 use lattices::map_union::{MapUnionBTreeMap, MapUnionHashMap};
 use lattices::{DomPair, Max};
 
-use crate::data::Written;
-use crate::peers::floors::{Stamped, pairs};
+use crate::data::{Element, Written};
+use crate::peers::floors::pairs;
 
 /// A value for `garage_util`, which asks of values that they are CRDTs themselves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -16,35 +16,35 @@ impl AutoCrdt for Number {
     const WARN_IF_DIFFERENT: bool = false;
 }
 
-pub type Garage = LwwMap<u64, Number>;
-pub type LatticesHash = MapUnionHashMap<u64, Register>;
-pub type LatticesBTree = MapUnionBTreeMap<u64, Register>;
+pub type Garage<K> = LwwMap<K, Number>;
+pub type LatticesHash<K> = MapUnionHashMap<K, Register>;
+pub type LatticesBTree<K> = MapUnionBTreeMap<K, Register>;
 /// Of equal times the larger value.
 pub type Register = DomPair<Max<u64>, Max<u64>>;
 pub type Datacake = OrSWotSet<1>;
-pub type ImblOrd = imbl::OrdMap<u64, Stamped>;
-pub type ImblHash = imbl::HashMap<u64, Stamped>;
 
-pub fn garage(entries: &[Written]) -> Garage {
+pub fn garage<K: Element>(entries: &[Written]) -> Garage<K> {
     let mut sorted = entries.to_vec();
     sorted.sort_unstable_by_key(|e| e.key);
     let mut map = Garage::new();
     for entry in sorted {
-        map.merge_raw(&entry.key, entry.timestamp, &Number(entry.value()));
+        map.merge_raw(&K::of(entry.key), entry.timestamp, &Number(entry.value()));
     }
     map
 }
 
-pub fn garage_pairs(map: &Garage) -> impl Iterator<Item = (u64, u64)> + '_ {
-    map.items().iter().map(|(key, _, value)| (*key, value.0))
+pub fn garage_pairs<K: Element>(map: &Garage<K>) -> impl Iterator<Item = (u64, u64)> + '_ {
+    map.items()
+        .iter()
+        .map(|(key, _, value)| (key.number(), value.0))
 }
 
-pub fn registers(entries: &[Written]) -> impl Iterator<Item = (u64, Register)> + '_ {
+pub fn registers<K: Element>(entries: &[Written]) -> impl Iterator<Item = (K, Register)> + '_ {
     pairs(entries).map(|(key, (time, value))| (key, DomPair::new(Max::new(time), Max::new(value))))
 }
 
-pub fn register_pair((key, register): (&u64, &Register)) -> (u64, u64) {
-    (*key, *register.as_reveal_ref().1.as_reveal_ref())
+pub fn register_pair<K: Element>((key, register): (&K, &Register)) -> (u64, u64) {
+    (key.number(), *register.as_reveal_ref().1.as_reveal_ref())
 }
 
 const SECONDS_SHIFT: u32 = 32;

@@ -6,10 +6,10 @@ use crdt::{
 };
 use std::collections::BTreeMap;
 
-use crate::data::{Add, Written, fingerprint, fingerprint_pairs, mix};
+use crate::data::{Add, Element, Written, fingerprint, fingerprint_pairs, mix};
 
-pub type Set = AddWinsSet<u64>;
-pub type MvMap = OrMap<u64, MvCell<u64>>;
+pub type Set<E = u64> = AddWinsSet<E>;
+pub type MvMap<K = u64> = OrMap<K, MvCell<u64>>;
 
 pub const OBJECT: ObjectId = ObjectId(1);
 
@@ -39,39 +39,41 @@ pub fn writer<S: DotStore>(id: u64, state: Causal<S>) -> CausalReplica<S> {
     CausalReplica::restore(OBJECT, ReplicaId(id), state).expect("few events")
 }
 
-pub fn set(adds: &[Add], removed: &[u64]) -> Causal<Set> {
-    let write = |set: &mut Edit<'_, Set>, elements: &[u64]| set.extend(elements.iter().copied());
+pub fn set<E: Element>(adds: &[Add], removed: &[u64]) -> Causal<Set<E>> {
+    let write = |set: &mut Edit<'_, Set<E>>, elements: &[u64]| {
+        set.extend(elements.iter().copied().map(E::of));
+    };
     causal(adds, write, |set| {
-        removed.iter().for_each(|element| set.remove(element))
+        removed.iter().for_each(|e| set.remove(&E::of(*e)));
     })
 }
 
-/// A set that has been asked for an element: the index of elements is there, and its clones have it too.
-pub fn set_in_use(adds: &[Add]) -> Causal<Set> {
+/// Builds a set and its index of elements. Clones keep the index.
+pub fn set_in_use<E: Element>(adds: &[Add]) -> Causal<Set<E>> {
     let set = set(adds, &[]);
-    assert!(adds.iter().all(|add| set.contains(&add.1)));
+    assert!(adds.iter().all(|add| set.contains(&E::of(add.1))));
     set
 }
 
-pub fn set_fingerprint(set: &Causal<Set>) -> u64 {
-    fingerprint(set.iter().copied())
+pub fn set_fingerprint<E: Element>(set: &Causal<Set<E>>) -> u64 {
+    fingerprint(set.iter().map(E::number))
 }
 
-pub fn mv_map(adds: &[Add], removed: &[u64]) -> Causal<MvMap> {
-    let write = |map: &mut Edit<'_, MvMap>, keys: &[u64]| {
+pub fn mv_map<K: Element>(adds: &[Add], removed: &[u64]) -> Causal<MvMap<K>> {
+    let write = |map: &mut Edit<'_, MvMap<K>>, keys: &[u64]| {
         for key in keys {
-            map.update(*key, |cell| cell.set(mix(*key)));
+            map.update(K::of(*key), |cell| cell.set(mix(*key)));
         }
     };
     causal(adds, write, |map| {
-        removed.iter().for_each(|key| map.remove(key))
+        removed.iter().for_each(|key| map.remove(&K::of(*key)));
     })
 }
 
-pub fn map_fingerprint(map: &Causal<MvMap>) -> u64 {
+pub fn map_fingerprint<K: Element>(map: &Causal<MvMap<K>>) -> u64 {
     let pairs = map
         .iter()
-        .flat_map(|(key, cell)| cell.values().map(|value| (*key, *value)));
+        .flat_map(|(key, cell)| cell.values().map(|value| (key.number(), *value)));
     fingerprint_pairs(pairs)
 }
 
@@ -82,11 +84,11 @@ pub fn vector(counters: &[(u64, u64)]) -> VersionVector {
         .collect()
 }
 
-pub fn lww_map(entries: &[Written]) -> LwwMap<u64, u64> {
-    let write = |e: &Written| (e.key, e.value(), Timestamp(e.timestamp));
+pub fn lww_map<K: Element>(entries: &[Written]) -> LwwMap<K, u64> {
+    let write = |e: &Written| (K::of(e.key), e.value(), Timestamp(e.timestamp));
     entries.iter().map(write).collect()
 }
 
-pub fn lww_fingerprint(map: &LwwMap<u64, u64>) -> u64 {
-    fingerprint_pairs(map.iter().map(|(key, value)| (*key, *value)))
+pub fn lww_fingerprint<K: Element>(map: &LwwMap<K, u64>) -> u64 {
+    fingerprint_pairs(map.iter().map(|(key, value)| (key.number(), *value)))
 }

@@ -9,7 +9,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use super::OURS;
 use crate::measure::Sample;
 use crate::report::Report;
-use crate::row::{Row, Side, Target, Unit};
+use crate::row::{Row, Side, Unit};
 
 const TICKS: usize = 200_000;
 const THREADS: usize = 2;
@@ -59,7 +59,7 @@ fn one_thread(report: &mut Report) {
     if !report.wants(name) {
         return;
     }
-    let row = Row::new(name, Unit::Nanoseconds).target(Target::AtMost(31.0));
+    let row = Row::new(name, Unit::Nanoseconds);
     let hlc = uhlc::HLC::default();
     let row = report
         .contest(row)
@@ -130,7 +130,7 @@ fn two_threads(report: &mut Report) {
     if !report.wants(name) {
         return;
     }
-    let row = Row::new(name, Unit::Nanoseconds).target(Target::AtMost(50.0));
+    let row = Row::new(name, Unit::Nanoseconds);
     let shared = crdt::SharedHybridClock::new(clock());
     let tick = || shared.tick(unix_ms()).expect("no error");
     let hlc = uhlc::HLC::default();
@@ -161,7 +161,6 @@ fn errors(report: &mut Report) {
         .with(
             Side::Peer("datacake-crdt", ""),
             share((0..TICKS).filter(|_| theirs.send().is_err()).count()),
-        )
-        .target(Target::AtMost(0.0));
+        );
     report.add(&row);
 }

@@ -11,7 +11,7 @@ use crate::data::document_keys;
 use crate::peers::floors::Sorted;
 use crate::peers::ours::OBJECT;
 use crate::report::Report;
-use crate::row::{Row, Side, Target, Unit};
+use crate::row::{Row, Side, Unit};
 
 const KEYS: usize = 10_000;
 const AUTOMERGE: Side = Side::Peer("automerge", "");
@@ -88,7 +88,7 @@ fn put(report: &mut Report) {
         return;
     }
     let keys = document_keys(0, KEYS);
-    let row = Row::new(name, Unit::Nanoseconds).target(Target::AtMost(60.0));
+    let row = Row::new(name, Unit::Nanoseconds);
     let row = report
         .contest(row)
         // The keys are given away here, so their allocation is not timed; the peers copy them.
@@ -155,7 +155,7 @@ fn merge(report: &mut Report) {
     let update_loro = loro(&right)
         .export(ExportMode::all_updates())
         .expect("an export");
-    let row = Row::new(name, Unit::Milliseconds).target(Target::AtMost(0.3));
+    let row = Row::new(name, Unit::Milliseconds);
     let row = report
         .contest(row)
         .time(
@@ -234,7 +234,7 @@ fn put_lww(report: &mut Report) {
         return;
     }
     let keys = document_keys(0, KEYS);
-    let row = Row::new(name, Unit::Nanoseconds).target(Target::AtMost(60.0));
+    let row = Row::new(name, Unit::Nanoseconds);
     let row = report
         .contest(row)
         .time(OURS, KEYS, || keys.clone(), lww, |map| map.len() as u64)
@@ -250,7 +250,7 @@ fn merge_lww(report: &mut Report) {
     }
     let (left, right) = (document_keys(0, KEYS), document_keys(KEYS, KEYS));
     let build = || (lww(left.clone()), lww(right.clone()));
-    let row = Row::new(name, Unit::Milliseconds).target(Target::AtMost(0.3));
+    let row = Row::new(name, Unit::Milliseconds);
     let row = report
         .contest(row)
         .time(

@@ -7,7 +7,7 @@ use crdt::{Causal, CausalContext, Dot, DotRange, Lattice, ReplicaId};
 use std::hint::black_box;
 
 use super::OURS;
-use crate::data::{Difference, adds, element, fingerprint, mix, set_pair};
+use crate::data::{Difference, Workload, element, fingerprint, mix};
 use crate::peers::ours;
 use crate::report::Report;
 use crate::row::{Row, Unit};
@@ -55,10 +55,10 @@ fn join(report: &mut Report, n: usize, difference: Difference) {
     if !report.wants(&name) {
         return;
     }
-    let pair = set_pair(difference, n);
+    let pair = Workload::DENSE.pair(difference, n);
     let (a, b) = (
-        ours::set(&pair.left, &[]),
-        ours::set(&pair.right, &pair.removed_right),
+        ours::set::<u64>(&pair.left, &[]),
+        ours::set::<u64>(&pair.right, &pair.removed_right),
     );
     let row = report
         .contest(Row::new(name, Unit::Nanoseconds))
@@ -81,10 +81,10 @@ fn map_join(report: &mut Report, n: usize) {
     if !report.wants(&name) {
         return;
     }
-    let pair = set_pair(Difference::HalfOverlap, n);
+    let pair = Workload::DENSE.pair(Difference::HalfOverlap, n);
     let (a, b) = (
-        ours::mv_map(&pair.left, &[]),
-        ours::mv_map(&pair.right, &[]),
+        ours::mv_map::<u64>(&pair.left, &[]),
+        ours::mv_map::<u64>(&pair.right, &[]),
     );
     let row = report
         .contest(Row::new(name, Unit::Nanoseconds))
@@ -107,7 +107,7 @@ fn delta(report: &mut Report, n: usize) {
     if !report.wants(&name) {
         return;
     }
-    let a = ours::set_in_use(&adds(0, n, 1));
+    let a = ours::set_in_use::<u64>(&Workload::DENSE.adds(0..n));
     let mut author = ours::writer(1, a.clone());
     let mut deltas: Vec<Causal<ours::Set>> = (n..=n + DELTAS)
         .map(|i| author.change(|set| set.add(element(i))))

@@ -1,68 +1,50 @@
 //! The map of multi-value registers beside `crdts::Map` of `MVReg`.
+//!
+//! Clones of our map share their entries until they are written. Each repetition therefore builds
+//! its own map, so that copying is not timed.
 
 use crdt::Lattice;
 use crdts::CvRDT;
 
-use super::{CRDTS, OURS, json_bytes, postcard_bytes};
-use crate::alloc::heap_per;
-use crate::data::{Add, Difference, N, SetPair, adds, element, fingerprint_pairs, mix, set_pair};
-use crate::peers::floors::SortedLww;
+use super::{CRDTS, OURS};
+use crate::data::{Difference, Element, N, Workload, element};
 use crate::peers::{crdts as theirs, ours};
 use crate::report::Report;
-use crate::row::{Row, Side, Target, Unit};
+use crate::row::{Row, Target, Unit};
 
 const OPERATIONS: usize = 1_000;
-const SORTED: Side = Side::Floor("sorted vector");
+const SINGLE_OPERATION: Target = Target::TimesLess(4.0, "crdts");
 
-pub fn rows(report: &mut Report) {
-    put(report);
-    get(report);
+pub fn rows<K: Element>(report: &mut Report, workload: Workload) {
+    let name = |row: &str| format!("multi-value map, {}: {row}", workload.name);
     for difference in Difference::ALL {
-        merge(report, difference);
+        let name = name(&format!("merge, {}", difference.name()));
+        if report.wants(&name) {
+            merge::<K>(report, name, workload, difference);
+        }
     }
-    bytes(report);
+    if report.wants(&name("put")) {
+        put::<K>(report, name("put"), workload);
+    }
+    if report.wants(&name("get")) {
+        get::<K>(report, name("get"), workload);
+    }
 }
 
-/// A map of its own is built for each repetition: clones of ours share their entries until they are written,
-/// and copying them is another row.
-fn put(report: &mut Report) {
-    put_row(
-        report,
-        "map of multi-value registers: put over a value",
-        false,
-    );
-    put_row(
-        report,
-        "map of multi-value registers: put over a value of a clone",
-        true,
-    );
-}
-
-fn put_row(report: &mut Report, name: &str, is_clone: bool) {
-    if !report.wants(name) {
-        return;
-    }
-    let start = adds(0, N, 1);
-    let (a, x) = (ours::mv_map(&start, &[]), theirs::mv_map(&start, &[]));
-    let keys: Vec<u64> = (0..OPERATIONS).map(|i| element(i * 97)).collect();
-    let mut row = Row::new(name, Unit::Nanoseconds);
-    if !is_clone {
-        row = row.target(Target::TimesLess(4.0, "crdts"));
-    }
-    let setup = || match is_clone {
-        true => ours::writer(1, a.clone()),
-        false => ours::writer(1, ours::mv_map(&start, &[])),
-    };
+fn put<K: Element>(report: &mut Report, name: String, workload: Workload) {
+    let start = workload.adds(0..N);
+    let x = theirs::mv_map::<K>(&start, &[]);
+    let keys: Vec<K> = (0..OPERATIONS).map(|i| K::of(element(i * 97))).collect();
     let row = report
-        .contest(row)
+        .contest(Row::new(name, Unit::Nanoseconds).target(SINGLE_OPERATION))
         .time(
             OURS,
             OPERATIONS,
-            setup,
-            |mut a| {
-                for key in &keys {
-                    let _ =
-                        std::hint::black_box(a.change(|map| map.update(*key, |cell| cell.set(7))));
+            || (ours::writer(1, ours::mv_map(&start, &[])), keys.clone()),
+            |(mut a, keys)| {
+                for key in keys {
+                    let delta = a.change(|map| map.update(key, |cell| cell.set(7)));
+                    let _ = std::hint::black_box(delta);
                 }
                 a
             },
@@ -71,11 +53,9 @@ fn put_row(report: &mut Report, name: &str, is_clone: bool) {
         .time(
             CRDTS,
             OPERATIONS,
-            || x.clone(),
-            |mut x| {
-                for key in &keys {
-                    theirs::put(&mut x, 1, *key, 7);
-                }
+            || (x.clone(), keys.clone()),
+            |(mut x, keys)| {
+                keys.into_iter().for_each(|k| theirs::put(&mut x, 1, k, 7));
                 x
             },
             theirs::map_fingerprint,
@@ -84,19 +64,15 @@ fn put_row(report: &mut Report, name: &str, is_clone: bool) {
     report.add(&row);
 }
 
-fn get(report: &mut Report) {
-    let name = "map of multi-value registers: get";
-    if !report.wants(name) {
-        return;
-    }
-    let start = adds(0, N, 1);
-    let (a, x) = (ours::mv_map(&start, &[]), theirs::mv_map(&start, &[]));
-    let asked: Vec<u64> = (0..N).map(|i| element(i * 77_777 % N)).collect();
-    let first = |key: &u64| a.get(key).and_then(|cell| cell.values().next().copied());
+fn get<K: Element>(report: &mut Report, name: String, workload: Workload) {
+    let start = workload.adds(0..N);
+    let a = ours::mv_map::<K>(&start, &[]);
+    let x = theirs::mv_map::<K>(&start, &[]);
+    let asked: Vec<K> = (0..N).map(|i| K::of(element(i * 77_777 % N))).collect();
+    let first = |key: &K| a.get(key).and_then(|cell| cell.values().next().copied());
     let sum = |sum: u64, value: Option<u64>| sum.wrapping_add(value.unwrap_or(0));
-    let row = Row::new(name, Unit::Nanoseconds).target(Target::TimesLess(4.0, "crdts"));
     let row = report
-        .contest(row)
+        .contest(Row::new(name, Unit::Nanoseconds).target(SINGLE_OPERATION))
         .time(
             OURS,
             N,
@@ -108,36 +84,25 @@ fn get(report: &mut Report) {
             CRDTS,
             N,
             || (),
-            |()| asked.iter().map(|key| theirs::get(&x, *key)).fold(0, sum),
+            |()| asked.iter().map(|key| theirs::get(&x, key)).fold(0, sum),
             |sum| *sum,
         )
         .finish();
     report.add(&row);
 }
 
-fn merge(report: &mut Report, difference: Difference) {
-    let name = format!("map of multi-value registers: merge, {}", difference.name());
-    if !report.wants(&name) {
-        return;
-    }
-    let SetPair {
-        left,
-        right,
-        removed_right,
-    } = set_pair(difference, N);
-    let b = ours::mv_map(&right, &removed_right);
-    let (x, y) = (
-        theirs::mv_map(&left, &[]),
-        theirs::mv_map(&right, &removed_right),
-    );
-    let row = Row::new(name, Unit::Milliseconds).target(Target::TimesLess(30.0, "crdts"));
-    let contest = report
+fn merge<K: Element>(report: &mut Report, name: String, load: Workload, difference: Difference) {
+    let pair = load.pair(difference, N);
+    let b = ours::mv_map::<K>(&pair.right, &pair.removed_right);
+    let x = theirs::mv_map::<K>(&pair.left, &[]);
+    let y = theirs::mv_map::<K>(&pair.right, &pair.removed_right);
+    let row = Row::new(name, Unit::Milliseconds).target(Target::TimesLess(20.0, "crdts"));
+    let row = report
         .contest(row)
         .time(
             OURS,
             1,
-            // Not a clone, which would share its entries with the original: copying them would be timed.
-            || ours::mv_map(&left, &[]),
+            || ours::mv_map::<K>(&pair.left, &[]),
             |mut a| {
                 a.join(&b);
                 a
@@ -153,58 +118,7 @@ fn merge(report: &mut Report, difference: Difference) {
                 x
             },
             theirs::map_fingerprint,
-        );
-    // A sorted vector has no place for what was removed.
-    let contest = if removed_right.is_empty() {
-        let sorted = |adds: &[Add]| {
-            let entries = adds
-                .iter()
-                .map(|(writer, key)| (*key, (*writer, mix(*key))));
-            SortedLww::of(entries)
-        };
-        let (a, b) = (sorted(&left), sorted(&right));
-        contest.time(
-            SORTED,
-            1,
-            move || a.clone(),
-            move |mut a| {
-                a.join(&b);
-                a
-            },
-            |a| fingerprint_pairs(a.iter()),
         )
-    } else {
-        contest
-    };
-    report.add(&contest.finish());
-}
-
-fn bytes(report: &mut Report) {
-    let start = adds(0, N, 1);
-    let n = N as f64;
-    let name = "map of multi-value registers: heap per key";
-    if report.wants(name) {
-        let row = Row::new(name, Unit::Bytes)
-            .with(OURS, heap_per(N, || ours::mv_map(&start, &[])))
-            .with(CRDTS, heap_per(N, || theirs::mv_map(&start, &[])))
-            .target(Target::AtMost(80.0));
-        report.add(&row);
-    }
-    let (postcard, json) = (
-        "map of multi-value registers: wire bytes per key, postcard",
-        "map of multi-value registers: wire bytes per key, JSON",
-    );
-    if !report.wants(postcard) && !report.wants(json) {
-        return;
-    }
-    let (a, x) = (ours::mv_map(&start, &[]), theirs::mv_map(&start, &[]));
-    for (name, ours, theirs) in [
-        (postcard, postcard_bytes(&a), postcard_bytes(&x)),
-        (json, json_bytes(&a), json_bytes(&x)),
-    ] {
-        let row = Row::new(name, Unit::Bytes)
-            .with(OURS, ours / n)
-            .with(CRDTS, theirs / n);
-        report.add(&row);
-    }
+        .finish();
+    report.add(&row);
 }

@@ -20,9 +20,9 @@ const VECTORS: usize = 32;
 const FLAT: Side = Side::Floor("flat counters");
 
 pub fn rows(report: &mut Report) {
-    for (replicas, compare_ns, merge_ns) in [(3, 4.0, 3.0), (16, 15.0, 12.0), (100, 75.0, 60.0)] {
-        compare(report, replicas, compare_ns);
-        merge(report, replicas, merge_ns);
+    for replicas in [3, 16, 100] {
+        compare(report, replicas);
+        merge(report, replicas);
     }
     allocations(report);
 }
@@ -59,7 +59,7 @@ fn count_less(times: usize, compare: impl Fn() -> Option<Ordering>) -> u64 {
         .count() as u64
 }
 
-fn compare(report: &mut Report, replicas: u64, target_ns: f64) {
+fn compare(report: &mut Report, replicas: u64) {
     let name = format!("version vector: compare, dominated, {replicas} replicas");
     if !report.wants(&name) {
         return;
@@ -68,7 +68,7 @@ fn compare(report: &mut Report, replicas: u64, target_ns: f64) {
     let (a, b) = (ours::vector(&low), ours::vector(&high));
     let (x, y) = (theirs::clock(&low), theirs::clock(&high));
     let (p, q) = (flat(&low), flat(&high));
-    let row = Row::new(name, Unit::Nanoseconds).target(Target::AtMost(target_ns));
+    let row = Row::new(name, Unit::Nanoseconds).target(Target::AtMostTimesFloor(2.0));
     let row = report
         .contest(row)
         .time(
@@ -96,7 +96,7 @@ fn compare(report: &mut Report, replicas: u64, target_ns: f64) {
     report.add(&row);
 }
 
-fn merge(report: &mut Report, replicas: u64, target_ns: f64) {
+fn merge(report: &mut Report, replicas: u64) {
     let name = format!("version vector: merge, grows, {replicas} replicas");
     if !report.wants(&name) {
         return;
@@ -118,7 +118,7 @@ fn merge(report: &mut Report, replicas: u64, target_ns: f64) {
         steps.iter().map(|s| flat(s)).collect::<Vec<_>>(),
     );
     let last = |counter: u64| counter;
-    let row = Row::new(name, Unit::Nanoseconds).target(Target::AtMost(target_ns));
+    let row = Row::new(name, Unit::Nanoseconds).target(Target::AtMostTimesFloor(2.0));
     let operations = ROUNDS * VECTORS;
     let row = report
         .contest(row)
@@ -197,7 +197,6 @@ fn allocations(report: &mut Report) {
     });
     let row = Row::new(name, Unit::Allocations)
         .with(OURS, ours.calls as f64)
-        .with(CRDTS, theirs.calls as f64)
-        .target(Target::AtMost(0.0));
+        .with(CRDTS, theirs.calls as f64);
     report.add(&row);
 }

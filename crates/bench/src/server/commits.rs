@@ -10,7 +10,7 @@ use super::throughput::{KEYS, VALUE_BYTES};
 use super::wire::key;
 use crate::measure::median;
 use crate::report::Report;
-use crate::row::{Row, Side, Target, Unit};
+use crate::row::{Row, Side, Unit};
 
 const TOGETHER: u64 = 100;
 const PARTITIONS: u64 = 16;
@@ -36,8 +36,7 @@ pub fn rows(report: &mut Report) {
                 .with(
                     Side::Floor("a file that is appended to"),
                     median(&mut floor),
-                )
-                .target(Target::AtLeast(100_000.0)),
+                ),
         ),
         Err(error) => eprintln!("left out: {name}: {error}"),
     }

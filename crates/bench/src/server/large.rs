@@ -7,7 +7,7 @@ use super::load::{Load, Outcome, run};
 use super::systems::System;
 use super::wire::{Wire, Work};
 use crate::report::Report;
-use crate::row::{Row, Side, Target, Unit};
+use crate::row::{Row, Side, Unit};
 
 const CLIENTS: usize = 1_000;
 /// A request of each client in this time.
@@ -75,15 +75,12 @@ fn add(report: &mut Report, name: &str, [large, small]: &[Outcome; 2]) {
     let rows = [
         Row::new(format!("{name}: operations per second"), Unit::PerSecond)
             .with(Side::Ours, large.per_second()),
-        Row::new(format!("{name}: p50"), ms)
-            .with(Side::Ours, large.within(0.5))
-            .target(Target::AtMost(500.0)),
+        Row::new(format!("{name}: p50"), ms).with(Side::Ours, large.within(0.5)),
         Row::new(format!("{name}: p99"), ms).with(Side::Ours, large.within(0.99)),
         Row::new(format!("{name}: small requests beside them, p50"), ms)
             .with(Side::Ours, small.within(0.5)),
         Row::new(format!("{name}: small requests beside them, p99"), ms)
-            .with(Side::Ours, small.within(0.99))
-            .target(Target::AtMost(100.0)),
+            .with(Side::Ours, small.within(0.99)),
         Row::new(format!("{name}: refused"), Unit::Percent).with(
             Side::Ours,
             100.0 * large.errors as f64 / (large.operations as f64).max(1.0),

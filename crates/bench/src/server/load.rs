@@ -222,18 +222,22 @@ impl Client {
 
     /// Sends requests and awaits their answers.
     async fn request(&mut self) -> Result<(), String> {
-        let (mut replies, mut sends_value) = (0, false);
+        let mut sends_value = false;
         for _ in 0..self.load.together {
             let random = self.random();
             let is_put = match self.load.work {
                 Work::Put => true,
-                Work::Get => false,
+                Work::Get | Work::Miss => false,
                 Work::Both => random >> 63 == 0,
             };
-            let key = key(random % self.load.keys);
+            let first = match self.load.work {
+                Work::Miss => self.load.keys,
+                _ => 0,
+            };
+            let key = key(first + random % self.load.keys);
             sends_value = self.wire.request(&mut self.out, is_put, &key, &self.value);
-            replies += self.wire.replies(is_put);
         }
+        let replies = self.load.together + self.wire.end_batch(&mut self.out);
         assert!(
             !sends_value || self.load.together == 1,
             "long values go one at a time"

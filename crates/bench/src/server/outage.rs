@@ -9,7 +9,7 @@ use super::systems::System;
 use super::throughput::{KEYS, VALUE_BYTES};
 use super::wire::{Wire, Work};
 use crate::report::Report;
-use crate::row::{Row, Side, Target, Unit};
+use crate::row::{Row, Side, Unit};
 
 /// The node that fails.
 const LOST: usize = 2;
@@ -44,7 +44,7 @@ fn run_rows(
 ) -> Result<(), String> {
     let mut ours = System::ours(program, "sync = \"always\"")?;
     if report.wants(stall) {
-        let row = Row::new(stall, Unit::Milliseconds).target(Target::AtMost(1000.0));
+        let row = Row::new(stall, Unit::Milliseconds);
         let longest = longest_stall(&mut ours)?;
         report.add(&row.with(Side::Ours, longest));
         ours.restart(LOST)?;

@@ -156,20 +156,19 @@ impl System {
         std::fs::remove_dir_all(data).map_err(|error| error.to_string())
     }
 
-    /// One redis-server; none if it is not installed.
-    pub fn redis(syncs: bool) -> Option<Self> {
-        let part = if syncs {
-            "alone, appendfsync always"
-        } else {
-            "alone, in memory"
-        };
-        or_message(part, Self::redis_servers(part, 1, syncs))
+    /// Starts one redis-server that keeps its data in memory; `None` if it is not installed.
+    pub fn redis() -> Option<Self> {
+        let part = "alone, in memory";
+        or_message(part, Self::redis_servers(part, 1, false))
     }
 
-    /// One redis-server with two replicas, and clients that wait for one of them after each write.
-    pub fn redis_replicated() -> Option<Self> {
-        let part = "3 processes, SET and WAIT 1, in memory";
-        or_message(part, Self::redis_servers(part, 3, false))
+    /// Starts a redis-server with two replicas. Its clients wait for one replica after each batch.
+    pub fn redis_replicated(syncs: bool) -> Option<Self> {
+        let part = match syncs {
+            true => "3 processes, WAIT 1, appendfsync always",
+            false => "3 processes, WAIT 1, in memory",
+        };
+        or_message(part, Self::redis_servers(part, 3, syncs))
     }
 
     fn redis_servers(part: &'static str, count: usize, syncs: bool) -> Result<Self, String> {

@@ -4,7 +4,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::load::{Load, fill, run};
-use super::process::Process;
 use super::systems::System;
 use super::wire::{Wire, Work};
 use crate::report::Report;
@@ -14,7 +13,7 @@ use crate::row::{Row, Target, Unit};
 pub const KEYS: u64 = 100_000;
 pub const VALUE_BYTES: usize = 64;
 
-const SESSION: &[&[&str]] = &[&["R.LEVEL", "ONE"], &["R.SESSION", "ON"]];
+const ONE: &[&[&str]] = &[&["R.LEVEL", "ONE"]];
 const LINEARIZABLE: &[&[&str]] = &[&["R.LEVEL", "LINEARIZABLE"]];
 
 /// A load with its name and what is to be reached.
@@ -23,13 +22,18 @@ struct Scene {
     load: Load,
     /// Commands that our connections begin with.
     ours: &'static [&'static [&'static str]],
-    rate: Option<Target>,
-    p50: Option<Target>,
-    p99: Option<Target>,
+    /// The rate to reach, as a multiple of the peer's rate.
+    target: f64,
 }
 
 impl Scene {
-    fn new(name: &'static str, work: Work, connections: usize, together: usize) -> Self {
+    fn new(
+        name: &'static str,
+        work: Work,
+        connections: usize,
+        together: usize,
+        target: f64,
+    ) -> Self {
         let load = Load {
             connections,
             together,
@@ -45,21 +49,8 @@ impl Scene {
             name,
             load,
             ours: &[],
-            rate: None,
-            p50: None,
-            p99: None,
+            target,
         }
-    }
-
-    /// What is to be reached: operations per second, and milliseconds.
-    const fn targets(
-        mut self,
-        rate: Option<Target>,
-        p50: Option<Target>,
-        p99: Option<Target>,
-    ) -> Self {
-        (self.rate, self.p50, self.p99) = (rate, p50, p99);
-        self
     }
 
     const fn ours(mut self, prelude: &'static [&'static [&'static str]]) -> Self {
@@ -68,134 +59,85 @@ impl Scene {
     }
 }
 
-/// What is written is in memory when it is acknowledged, and reaches the disk later.
+/// Compares throughput with `sync = "interval"`: an acknowledged write is in memory on two nodes.
 pub fn in_memory(report: &mut Report, program: &Path) {
-    use Target::{AtLeast, AtMost};
-    let scenes = [
-        Scene::new("SET, majority, in memory, 50 connections", Work::Put, 50, 1).targets(
-            Some(AtLeast(62_000.0)),
-            Some(AtMost(0.75)),
-            Some(AtMost(1.9)),
-        ),
-        Scene::new("SET, majority, in memory, 1 connection", Work::Put, 1, 1).targets(
-            None,
-            Some(AtMost(0.13)),
-            None,
-        ),
+    use Work::{Get, Miss, Put};
+    let ours = || System::ours(program, "sync = \"interval\"");
+    let writes = [
+        Scene::new("SET, quorum, in memory, 50 connections", Put, 50, 1, 1.0),
         Scene::new(
-            "SET, majority, in memory, 50 connections, 16 together",
-            Work::Put,
+            "SET, quorum, in memory, 50 connections, 16 pipelined",
+            Put,
             50,
             16,
-        )
-        .targets(Some(AtLeast(300_000.0)), None, None),
+            0.6,
+        ),
+    ];
+    compare_all(report, &writes, ours, || System::redis_replicated(false));
+    let reads = [
+        Scene::new("GET, quorum, 50 connections", Get, 50, 1, 0.6),
         Scene::new(
-            "SET, linearizable, in memory, 50 connections",
-            Work::Put,
+            "GET of absent keys, quorum, 50 connections",
+            Miss,
             50,
             1,
-        )
-        .ours(LINEARIZABLE),
-        Scene::new("GET, linearizable, 50 connections", Work::Get, 50, 1).ours(LINEARIZABLE),
-        Scene::new("GET, majority, 50 connections", Work::Get, 50, 1).targets(
-            Some(Target::AtLeastBest(1.0)),
-            None,
-            None,
-        ),
-        Scene::new("GET, session, 50 connections", Work::Get, 50, 1)
-            .ours(SESSION)
-            .targets(Some(Target::AtLeastBest(1.0)), None, None),
-        Scene::new(
-            "GET, majority, 50 connections, 16 together",
-            Work::Get,
-            50,
-            16,
+            0.6,
         ),
         Scene::new(
-            "GET, session, 50 connections, 16 together",
-            Work::Get,
+            "GET, level ONE, 50 connections, 16 pipelined",
+            Get,
             50,
             16,
+            1.0,
         )
-        .ours(SESSION)
-        .targets(Some(AtLeast(800_000.0)), None, None),
+        .ours(ONE),
     ];
-    let memory = "memory per key, 16 B key and 64 B value, each process";
-    if !scenes.iter().any(|scene| report.wants(scene.name)) && !report.wants(memory) {
-        return;
-    }
-    let ours = match System::ours(program, "sync = \"interval\"") {
-        Ok(ours) => ours,
-        Err(error) => return eprintln!("left out: rows in memory: {error}"),
-    };
-    let systems: Vec<System> = [Some(ours), System::redis(false), System::redis_replicated()]
-        .into_iter()
-        .flatten()
-        .collect();
-    let mut row = Row::new(memory, Unit::Bytes);
-    for system in &systems {
-        let before = resident(system);
-        if let Err(error) = fill(system.addresses[0], 0..KEYS, VALUE_BYTES) {
-            return eprintln!("left out: rows in memory: {error}");
-        }
-        let grown = resident(system).saturating_sub(before);
-        let keys = KEYS * system.processes.len() as u64;
-        row.put(system.side.clone(), grown as f64 / keys as f64);
-    }
-    if report.wants(memory) {
-        report.add(&row);
-    }
-    for scene in &scenes {
-        // Reads do not wait for replicas.
-        let fits = |system: &&System| scene.load.work == Work::Put || system.wire != Wire::RespWait;
-        compare(
-            report,
-            scene,
-            &systems.iter().filter(fits).collect::<Vec<_>>(),
-        );
-    }
+    compare_all(report, &reads, ours, System::redis);
 }
 
-/// What is written is on disk when it is acknowledged.
+/// Compares throughput with `sync = "always"`: an acknowledged write is on disk on two nodes.
 pub fn durable(report: &mut Report, program: &Path) {
-    use Target::{AtLeast, AtMost};
-    let scenes = [
-        Scene::new("SET, majority on disk, 64 connections", Work::Put, 64, 1).targets(
-            Some(AtLeast(20_000.0)),
-            None,
-            Some(AtMost(8.0)),
-        ),
-        Scene::new(
-            "SET, linearizable, on disk, 64 connections",
-            Work::Put,
-            64,
-            1,
-        )
-        .ours(LINEARIZABLE),
-        Scene::new("SET, majority on disk, 1 connection", Work::Put, 1, 1),
+    use Work::Put;
+    let ours = || System::ours(program, "sync = \"always\"");
+    let quorum = [
+        Scene::new("SET, quorum, on disk, 64 connections", Put, 64, 1, 1.0),
+        Scene::new("SET, quorum, on disk, 1 connection", Put, 1, 1, 1.0),
     ];
+    compare_all(report, &quorum, ours, || System::redis_replicated(true));
+    let name = "SET, linearizable, on disk, 64 connections";
+    let linearizable = [Scene::new(name, Put, 64, 1, 3.0).ours(LINEARIZABLE)];
+    compare_all(report, &linearizable, ours, System::etcd);
+}
+
+/// Starts our cluster and the peer, fills both if a scene reads, and runs the scenes.
+fn compare_all(
+    report: &mut Report,
+    scenes: &[Scene],
+    ours: impl FnOnce() -> Result<System, String>,
+    peer: impl FnOnce() -> Option<System>,
+) {
     if !scenes.iter().any(|scene| report.wants(scene.name)) {
         return;
     }
-    let ours = match System::ours(program, "sync = \"always\"") {
-        Ok(ours) => ours,
-        Err(error) => return eprintln!("left out: rows on disk: {error}"),
+    let run = || {
+        let systems: Vec<System> = [Some(ours()?), peer()].into_iter().flatten().collect();
+        if scenes.iter().any(|scene| scene.load.work != Work::Put) {
+            for system in &systems {
+                fill(system.addresses[0], 0..KEYS, VALUE_BYTES)?;
+            }
+        }
+        Ok::<_, String>(systems)
     };
-    let systems: Vec<System> = [Some(ours), System::redis(true), System::etcd()]
-        .into_iter()
-        .flatten()
-        .collect();
-    for scene in &scenes {
-        compare(report, scene, &systems.iter().collect::<Vec<_>>());
+    match run() {
+        Ok(systems) => scenes
+            .iter()
+            .for_each(|scene| compare(report, scene, &systems)),
+        Err(error) => eprintln!("left out: {}: {error}", scenes[0].name),
     }
 }
 
-fn resident(system: &System) -> u64 {
-    system.processes.iter().map(Process::resident_bytes).sum()
-}
-
 /// Runs a scene on each system in turn, several times, and reports the medians.
-fn compare(report: &mut Report, scene: &Scene, systems: &[&System]) {
+fn compare(report: &mut Report, scene: &Scene, systems: &[System]) {
     if !report.wants(scene.name) {
         return;
     }
@@ -218,9 +160,13 @@ fn compare(report: &mut Report, scene: &Scene, systems: &[&System]) {
         }
     }
     let kinds: [(&str, Unit, Option<Target>); 5] = [
-        ("operations per second", Unit::PerSecond, scene.rate),
-        ("p50", Unit::Milliseconds, scene.p50),
-        ("p99", Unit::Milliseconds, scene.p99),
+        (
+            "operations per second",
+            Unit::PerSecond,
+            Some(Target::AtLeastBest(scene.target)),
+        ),
+        ("p50", Unit::Milliseconds, None),
+        ("p99", Unit::Milliseconds, None),
         ("p99.9", Unit::Milliseconds, None),
         (
             "processor seconds per million operations",
@@ -250,7 +196,7 @@ struct Figures([f64; 5]);
 fn one_run(system: &System, load: &Load) -> Result<Figures, String> {
     let (warm_up, counted) = (load.warm_up, load.counted);
     let mut cpu = Duration::ZERO;
-    let outcome = run(&system.addresses[..1], system.wire, load, || {
+    let outcome = run(&system.addresses, system.wire, load, || {
         std::thread::sleep(warm_up);
         let before = system.cpu();
         std::thread::sleep(counted);
@@ -279,7 +225,7 @@ fn one_run(system: &System, load: &Load) -> Result<Figures, String> {
 /// # Errors
 /// If it does not.
 pub fn until_it_writes(system: &System, patience: Duration) -> Result<(), String> {
-    let mut load = Scene::new("", Work::Put, 1, 1).load;
+    let mut load = Scene::new("", Work::Put, 1, 1, 0.0).load;
     load.counted = Duration::from_millis(50);
     let start = Instant::now();
     loop {

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use crate::report::Report;
-use crate::row::{Row, Side, Target, Unit};
+use crate::row::{Row, Side, Unit};
 
 const MESSAGE_BYTES: usize = 64;
 /// Messages under way at most, so that no queue is full.
@@ -44,14 +44,9 @@ pub fn rows(report: &mut Report) {
     report.add(
         &Row::new(round_trip, Unit::Microseconds)
             .with(Side::Ours, ours)
-            .with(Side::Floor("blocking TCP"), floor)
-            .target(Target::AtMostTimesFloor(1.2)),
+            .with(Side::Floor("blocking TCP"), floor),
     );
-    report.add(
-        &Row::new(stream, Unit::PerSecond)
-            .with(Side::Ours, rate)
-            .target(Target::AtLeast(1_500_000.0)),
-    );
+    report.add(&Row::new(stream, Unit::PerSecond).with(Side::Ours, rate));
 }
 
 /// A node that counts messages, and sends each back as often as it says. It does so on the task that has read it, as the floor

@@ -12,7 +12,7 @@ const SHARED_BYTES: usize = 16 * 1024;
 pub enum Wire {
     /// The Redis protocol.
     Resp,
-    /// The same, and every write waits until one replica has it.
+    /// The same, with `WAIT 1` after each batch of writes.
     RespWait,
     /// The JSON gateway of etcd.
     EtcdJson,
@@ -23,6 +23,8 @@ pub enum Wire {
 pub enum Work {
     Put,
     Get,
+    /// Reads of keys that do not exist.
+    Miss,
     /// One of both in turn.
     Both,
 }
@@ -42,12 +44,14 @@ pub fn key(number: u64) -> String {
 }
 
 impl Wire {
-    /// Replies that a request gets.
-    pub const fn replies(self, is_put: bool) -> usize {
-        match self {
-            Self::RespWait if is_put => 2,
-            _ => 1,
+    /// Appends the command that ends a batch of requests, if there is one, and returns the number of
+    /// replies that it adds.
+    pub fn end_batch(self, out: &mut Vec<u8>) -> usize {
+        if self != Self::RespWait {
+            return 0;
         }
+        out.extend_from_slice(b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n");
+        1
     }
 
     /// Appends a request. If true, the value and an end of line are to be sent behind it.
@@ -71,9 +75,6 @@ impl Wire {
         }
         out.extend_from_slice(value);
         out.extend_from_slice(b"\r\n");
-        if self == Self::RespWait {
-            out.extend_from_slice(b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n");
-        }
         false
     }
 }

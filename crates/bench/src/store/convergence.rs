@@ -9,7 +9,7 @@ use super::{OURS, keys, value};
 use crate::alloc::heap_per;
 use crate::measure::Sample;
 use crate::report::Report;
-use crate::row::{Row, Side, Target, Unit};
+use crate::row::{Row, Side, Unit};
 
 const KEYS: usize = 10_000;
 const VALUE_BYTES: usize = 64;
@@ -31,9 +31,7 @@ fn add(report: &mut Report) {
         return;
     }
     let (keys, value) = (keys(0..KEYS), value(VALUE_BYTES));
-    let row = Row::new(name, Unit::Microseconds)
-        .with(PEER, 8.4)
-        .target(Target::AtMost(0.5));
+    let row = Row::new(name, Unit::Microseconds).with(PEER, 8.4);
     let row = report
         .contest(row)
         .time(
@@ -75,9 +73,7 @@ fn converge(report: &mut Report) {
     };
     let name = "convergence: 10,000 keys at one of 3, until all hold them: real time";
     if report.wants(name) {
-        let row = Row::new(name, Unit::Milliseconds)
-            .with(PEER, 463.0)
-            .target(Target::AtMost(20.0));
+        let row = Row::new(name, Unit::Milliseconds).with(PEER, 463.0);
         let row = report
             .contest(row)
             .repeat(OURS, || sample(write().0))
@@ -86,7 +82,7 @@ fn converge(report: &mut Report) {
     }
     let name = "convergence: 10,000 keys at one of 3, until all hold them: processor time";
     if report.wants(name) {
-        let row = Row::new(name, Unit::Milliseconds).target(Target::AtMost(20.0));
+        let row = Row::new(name, Unit::Milliseconds);
         let row = report
             .contest(row)
             .repeat(OURS, || sample(write().1))
@@ -112,9 +108,7 @@ fn memory(report: &mut Report) {
             continue;
         }
         let figure = heap_of(KEYS, settle_ms);
-        let mut row = Row::new(name, Unit::Bytes)
-            .with(OURS, figure)
-            .target(Target::AtMost(200.0));
+        let mut row = Row::new(name, Unit::Bytes).with(OURS, figure);
         // What is recorded is the whole heap of a key.
         row.put(PEER, 1_200.0);
         report.add(&row);

@@ -6,7 +6,7 @@ use replica::sim::{SimConfig, Simulation};
 use replica::{Cluster, Config, Gossip, Level, NodeId};
 
 use super::convergence::heap_of;
-use super::gossip::{percentile_99, spread};
+use super::gossip::rounds_p99;
 use super::nodes::{Nodes, config, encoded, wire_bytes};
 use super::puts::put_all;
 use super::sync::Pair;
@@ -139,10 +139,7 @@ fn of_gossiping_nodes(report: &mut Report, n: u32) {
     const SEEDS: u64 = 10;
     let name =
         format!("growth: {n} nodes that gossip, k = 5, 10 % loss, rounds of a write, most of 10");
-    once(report, &name, Unit::Rounds, || {
-        let runs: Vec<_> = (0..SEEDS).map(|seed| spread(n, seed)).collect();
-        percentile_99(&runs)
-    });
+    once(report, &name, Unit::Rounds, || rounds_p99(n, SEEDS));
 }
 
 fn of_copies(report: &mut Report, copies: u32) {

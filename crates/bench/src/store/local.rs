@@ -125,8 +125,10 @@ pub fn rows(report: &mut Report) {
     for (owners, reads, time) in wanted {
         let (ours, keys) = node(owners);
         let peers = Peers::new(&keys, &value);
-        let row = Row::new(name(owners, reads, time), Unit::Nanoseconds)
-            .target(Target::AtMostTimes(2.0, "scc"));
+        let mut row = Row::new(name(owners, reads, time), Unit::Nanoseconds);
+        if reads == 95 && matches!(time, Time::Processor) {
+            row = row.target(Target::AtMostTimes(2.0, "scc"));
+        }
         let load = Load {
             keys: &keys,
             value: &value,

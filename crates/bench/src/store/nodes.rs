@@ -35,13 +35,19 @@ pub const fn config(nodes: u32) -> Config {
 impl Nodes {
     /// Empty nodes, up.
     pub fn new(config: Config) -> Self {
+        Self::seeded(config, 0)
+    }
+
+    /// Starts empty nodes whose random choices follow from `seed`.
+    pub fn seeded(config: Config, seed: u64) -> Self {
         let now = Now::default();
         let start = |node: u32| {
             let config = Config {
                 node: NodeId(node),
                 ..config.clone()
             };
-            Partition::bootstrap(config, u64::from(node), now).expect("a valid configuration")
+            Partition::bootstrap(config, seed << 32 | u64::from(node), now)
+                .expect("a valid configuration")
         };
         Self {
             nodes: (1..=config.nodes).map(start).collect(),
@@ -115,6 +121,14 @@ impl Nodes {
 
     /// Lets virtual time pass, delivers everything, and lets `see` look at each message.
     pub fn pass(&mut self, ms: u64, mut see: impl FnMut(&Message)) {
+        self.pass_lossy(ms, |_, message| {
+            see(message);
+            true
+        });
+    }
+
+    /// Lets virtual time pass and delivers only the messages for which `arrives` returns true.
+    pub fn pass_lossy(&mut self, ms: u64, mut arrives: impl FnMut(&Self, &Message) -> bool) {
         let end_ms = self.now.elapsed_ms + ms;
         while self.now.elapsed_ms < end_ms {
             self.now.elapsed_ms += STEP_MS;
@@ -131,8 +145,9 @@ impl Nodes {
                 });
             }
             while let Some(message) = self.queue.pop_front() {
-                see(&message);
-                self.deliver(message);
+                if arrives(self, &message) {
+                    self.deliver(message);
+                }
             }
         }
     }

@@ -13,9 +13,6 @@ use crate::row::{Row, Side, Target, Unit};
 
 const PUTS: usize = 10_000;
 const VALUE_BYTES: usize = 64;
-/// Real time between two acknowledgements at 400,000 a second.
-const BETWEEN_PUTS_NS: f64 = 2_500.0;
-const CORES: f64 = 2.0;
 
 pub fn rows(report: &mut Report) {
     let names = [
@@ -31,7 +28,7 @@ pub fn rows(report: &mut Report) {
     let nodes = [1, 2].map(|node| cluster.node(NodeId(node)));
     put_all(&nodes[0], &keys, &value);
     if report.wants(names[0]) {
-        let row = Row::new(names[0], Unit::Nanoseconds).target(Target::AtMostTimesFloor(8.0));
+        let row = Row::new(names[0], Unit::Nanoseconds).target(Target::AtMostTimesFloor(6.0));
         one_thread(report, row, &nodes[0], &keys, &value);
     }
     let halves = [&keys[..PUTS], &keys[PUTS..2 * PUTS]];
@@ -43,7 +40,7 @@ pub fn rows(report: &mut Report) {
         });
     };
     if report.wants(names[1]) {
-        let row = Row::new(names[1], Unit::Nanoseconds).target(Target::AtMost(BETWEEN_PUTS_NS));
+        let row = Row::new(names[1], Unit::Nanoseconds);
         let run = || {
             let start = Instant::now();
             both();
@@ -53,8 +50,7 @@ pub fn rows(report: &mut Report) {
         report.add(&row);
     }
     if report.wants(names[2]) {
-        let row =
-            Row::new(names[2], Unit::Nanoseconds).target(Target::AtMost(BETWEEN_PUTS_NS * CORES));
+        let row = Row::new(names[2], Unit::Nanoseconds);
         let run = || {
             let start = ProcessTime::now();
             both();
@@ -65,40 +61,64 @@ pub fn rows(report: &mut Report) {
     }
 }
 
-/// Each put was seen to succeed.
+/// These rows have one contestant, so there is no fingerprint to compare. `put_all` checks each put.
 const fn sample(nanos: f64) -> Sample {
     Sample {
         nanos,
-        fingerprint: PUTS as u64,
+        fingerprint: 0,
     }
 }
 
 fn one_thread(report: &mut Report, row: Row, node: &NodeHandle, keys: &[Bytes], value: &Bytes) {
-    let mut plain: [HashMap<Bytes, Bytes>; 3] =
+    let plain: [HashMap<Bytes, Bytes>; 3] =
         std::array::from_fn(|_| keys.iter().map(|k| (k.clone(), value.clone())).collect());
     let written = &keys[..PUTS];
+    // Each repetition writes a new value, and the fingerprint counts the keys that hold it afterwards.
+    let new_values = || {
+        let mut fill = 0_u8;
+        move || {
+            fill += 1;
+            let value = Bytes::from(vec![u8::MAX - fill; VALUE_BYTES]);
+            drop(value.clone());
+            value
+        }
+    };
+    let plain = std::cell::RefCell::new(plain);
     let row = report
         .contest(row)
         .time(
             OURS,
             PUTS,
-            || (),
-            |()| put_all(node, written, value),
-            |()| KEYS as u64,
+            new_values(),
+            |value| {
+                put_all(node, written, &value);
+                value
+            },
+            |value| {
+                let holds =
+                    |key: &&Bytes| node.read_local(key).ok().flatten().as_ref() == Some(value);
+                written.iter().filter(holds).count() as u64
+            },
         )
         .time(
             Side::Floor("inserts into three hash maps"),
             PUTS,
-            || (),
-            |()| {
+            new_values(),
+            |value| {
+                let mut plain = plain.borrow_mut();
                 for key in written {
-                    for map in &mut plain {
+                    for map in plain.iter_mut() {
                         map.insert(key.clone(), value.clone());
                     }
                 }
-                plain[0].len() as u64
+                value
             },
-            |entries| *entries,
+            |value| {
+                plain.borrow()[0]
+                    .values()
+                    .filter(|held| *held == value)
+                    .count() as u64
+            },
         )
         .finish();
     report.add(&row);

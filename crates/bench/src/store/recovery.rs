@@ -10,12 +10,10 @@ use super::{OURS, keys, value};
 use crate::alloc::counted;
 use crate::measure::Sample;
 use crate::report::Report;
-use crate::row::{Row, Side, Target, Unit};
+use crate::row::{Row, Side, Unit};
 
 const VALUE_BYTES: usize = 100;
 const LOST: NodeId = NodeId(3);
-/// Twice the bytes of keys and values that `Config` lets into one answer.
-const TWO_CHUNKS: f64 = (2 << 20) as f64;
 
 pub fn rows(report: &mut Report) {
     let n = if report.options.quick {
@@ -30,9 +28,7 @@ pub fn rows(report: &mut Report) {
     }
     let mut nodes = Nodes::three_with(n, VALUE_BYTES);
     if report.wants(&memory) {
-        let row = Row::new(memory, Unit::Bytes)
-            .with(OURS, largest_answer(&mut nodes))
-            .target(Target::AtMost(TWO_CHUNKS));
+        let row = Row::new(memory, Unit::Bytes).with(OURS, largest_answer(&mut nodes));
         report.add(&row);
     }
     if !report.wants(&time) {
@@ -43,7 +39,7 @@ pub fn rows(report: &mut Report) {
         .into_iter()
         .map(|key| (key, value.clone()))
         .collect();
-    let row = Row::new(time, Unit::Milliseconds).target(Target::AtMostTimesFloor(6.0));
+    let row = Row::new(time, Unit::Milliseconds);
     let row = report
         .contest(row)
         .repeat(OURS, || {

@@ -8,14 +8,11 @@ use super::nodes::config;
 use super::{OURS, key, value};
 use crate::measure::Sample;
 use crate::report::Report;
-use crate::row::{Row, Target, Unit};
+use crate::row::{Row, Unit};
 
 const SEEDS: u64 = 20;
-/// Processor time of a message at 200,000 a second.
-const MESSAGE_NS: f64 = 5_000.0;
 const NODES: u32 = 1_000;
 const KEYS: usize = 1_000;
-const MINUTE_MS: f64 = 60_000.0;
 
 pub fn rows(report: &mut Report) {
     messages(report);
@@ -30,7 +27,7 @@ fn messages(report: &mut Report) {
     if !report.wants(name) {
         return;
     }
-    let row = Row::new(name, Unit::Nanoseconds).target(Target::AtMost(MESSAGE_NS));
+    let row = Row::new(name, Unit::Nanoseconds);
     let run = || {
         let start = ThreadTime::now();
         let runs = (0..SEEDS).map(|seed| run_seed(seed, &Campaign::default()));
@@ -64,8 +61,7 @@ fn large(report: &mut Report) {
         simulation.ask(writer, Request::new(put, Level::One));
     }
     assert!(simulation.settle(120_000), "{name}");
-    let row = Row::new(name, Unit::Milliseconds)
-        .with(OURS, start.elapsed().as_nanos() as f64 / 1e6)
-        .target(Target::AtMost(MINUTE_MS));
+    let row =
+        Row::new(name, Unit::Milliseconds).with(OURS, start.elapsed().as_nanos() as f64 / 1e6);
     report.add(&row);
 }

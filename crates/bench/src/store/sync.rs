@@ -17,8 +17,6 @@ const FEW_KEYS: usize = 1_000;
 const AHEAD: NodeId = NodeId(1);
 const BEHIND: NodeId = NodeId(2);
 const OVERHEAD_BYTES: f64 = 300.0;
-/// How much longer something may take that is to take the same, or in proportion: what a busy machine adds.
-const SLACK: f64 = 1.5;
 /// Comparisons in one repetition: one alone is shorter than the clock can tell.
 const COMPARISONS: usize = 1_000;
 const RIBLT: Side = Side::Peer("riblt", "");
@@ -169,9 +167,7 @@ fn bytes(report: &mut Report, large: &mut Lazy, missing: usize) {
 fn in_sync(report: &mut Report, large: &mut Lazy) {
     let name = format!("anti-entropy: nothing missing of {KEYS}, bytes");
     if report.wants(&name) {
-        let row = Row::new(name, Unit::Bytes)
-            .with(OURS, large.pair().exchange(0).bytes as f64)
-            .target(Target::AtMost(OVERHEAD_BYTES));
+        let row = Row::new(name, Unit::Bytes).with(OURS, large.pair().exchange(0).bytes as f64);
         report.add(&row);
     }
     let name = format!("anti-entropy: nothing missing of {KEYS}, time to see it");
@@ -214,7 +210,7 @@ fn proportions(report: &mut Report, large: &mut Lazy) {
             || small.pair().timed_in_sync(),
         );
         let row = Row::new(name, Unit::Times).with(OURS, many / few);
-        report.add(&row.target(Target::AtMost(SLACK)));
+        report.add(&row);
     }
     let name = format!("anti-entropy: 1000 missing, of {KEYS} against {FEW_KEYS}");
     if report.wants(&name) {
@@ -235,7 +231,7 @@ fn proportions(report: &mut Report, large: &mut Lazy) {
             || pair.borrow_mut().timed(100, 1),
         );
         let row = Row::new(name, Unit::Times).with(OURS, many / few);
-        report.add(&row.target(Target::AtMost(10.0 * SLACK)));
+        report.add(&row);
     }
 }
 

@@ -5,7 +5,7 @@ use std::hint::black_box;
 
 use super::super::OURS;
 use super::DELTAS;
-use crate::data::{Add, Difference, LwwDifference, adds, element, lww_pair, set_pair};
+use crate::data::{Add, Difference, LwwDifference, Workload, element, lww_pair};
 use crate::peers::ours;
 use crate::report::Report;
 use crate::row::{Row, Unit};
@@ -19,7 +19,7 @@ pub fn rows(report: &mut Report, n: usize) {
             what,
             n,
             difference,
-            ours::set,
+            ours::set::<u64>,
             ours::set_fingerprint,
         );
         let what = "map of multi-value registers";
@@ -28,7 +28,7 @@ pub fn rows(report: &mut Report, n: usize) {
             what,
             n,
             difference,
-            ours::mv_map,
+            ours::mv_map::<u64>,
             ours::map_fingerprint,
         );
     }
@@ -45,15 +45,15 @@ pub fn rows(report: &mut Report, n: usize) {
 
 /// What a peer joins who forwards what was new: deltas that write an element or key anew.
 fn all_news(report: &mut Report, n: usize) {
-    let set = || ours::set_in_use(&adds(0, n, 1));
+    let set = || ours::set_in_use::<u64>(&Workload::DENSE.adds(0..n));
     let deltas = || changes(set(), |set, element| set.add(element));
     let what = "add-wins set";
     news(report, what, n, set, deltas, ours::set_fingerprint);
-    let map = || ours::mv_map(&adds(0, n, 1), &[]);
+    let map = || ours::mv_map::<u64>(&Workload::DENSE.adds(0..n), &[]);
     let deltas = || changes(map(), |map, key| map.update(key, |cell| cell.set(7)));
     let what = "map of multi-value registers";
     news(report, what, n, map, deltas, ours::map_fingerprint);
-    let map = || ours::lww_map(&lww_pair(LwwDifference::Identical, n).0);
+    let map = || ours::lww_map::<u64>(&lww_pair(LwwDifference::Identical, n).0);
     let later = Timestamp(2 * n as u64);
     let write = |i| LwwMap::from_iter([(element(i), 7, later)]);
     let deltas = || (0..=DELTAS).map(write).collect();
@@ -123,7 +123,7 @@ fn answer<S: DotStore>(
     if !report.wants(&name) {
         return;
     }
-    let pair = set_pair(difference, n);
+    let pair = Workload::DENSE.pair(difference, n);
     let (asked, answers) = (
         build(&pair.left, &[]).digest(),
         build(&pair.right, &pair.removed_right),
@@ -156,7 +156,7 @@ fn lww_join(report: &mut Report, n: usize, difference: LwwDifference) {
         .time(
             OURS,
             n,
-            || (ours::lww_map(&left), ours::lww_map(&right)),
+            || (ours::lww_map::<u64>(&left), ours::lww_map::<u64>(&right)),
             |(mut a, b)| {
                 a.join(&b);
                 (a, b)
@@ -176,7 +176,7 @@ fn lww_difference(report: &mut Report, n: usize, difference: LwwDifference) {
         return;
     }
     let (left, right) = lww_pair(difference, n);
-    let (a, b) = (ours::lww_map(&left), ours::lww_map(&right));
+    let (a, b) = (ours::lww_map::<u64>(&left), ours::lww_map::<u64>(&right));
     let row = report
         .contest(Row::new(name, Unit::Nanoseconds))
         .time(OURS, n, || (), |()| b.difference(&a), ours::lww_fingerprint)

@@ -1,0 +1,66 @@
+//! Resident memory per key beside Redis, and the memory that remains after all keys are deleted.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::control::ask;
+use super::load::fill;
+use super::process::Process;
+use super::systems::System;
+use super::throughput::VALUE_BYTES;
+use super::wire::key;
+use crate::report::Report;
+use crate::row::{Row, Side, Target, Unit};
+
+const PER_KEY: &str = "memory per key in each process";
+const AFTER_DELETES: &str = "memory after all keys are deleted";
+const KEYS_PER_DEL: u64 = 1_000;
+
+pub fn rows(report: &mut Report, program: &Path) {
+    if (report.wants(PER_KEY) || report.wants(AFTER_DELETES))
+        && let Err(error) = measure(report, program)
+    {
+        eprintln!("left out: memory: {error}");
+    }
+}
+
+fn measure(report: &mut Report, program: &Path) -> Result<(), String> {
+    let (keys, wait) = match report.options.quick {
+        true => (100_000, Duration::from_secs(5)),
+        false => (1_000_000, Duration::from_secs(60)),
+    };
+    let ours = System::ours(program, "sync = \"interval\"")?;
+    let empty = resident(&ours);
+    let name = format!("{PER_KEY}, {keys} keys");
+    let mut row = Row::new(name, Unit::Bytes).target(Target::AtMostTimesBest(1.5));
+    for system in [&ours].into_iter().chain(&System::redis()) {
+        let before = resident(system);
+        fill(system.addresses[0], 0..keys, VALUE_BYTES)?;
+        let grown = resident(system) - before;
+        row.put(system.side.clone(), grown / keys as f64);
+    }
+    report.add(&row);
+
+    for first in (0..keys).step_by(KEYS_PER_DEL as usize) {
+        let names: Vec<String> = (first..first + KEYS_PER_DEL).map(key).collect();
+        let mut words = vec!["DEL"];
+        words.extend(names.iter().map(String::as_str));
+        let reply = ask(ours.addresses[0], &words).map_err(|error| error.to_string())?;
+        if reply != format!(":{KEYS_PER_DEL}\r\n") {
+            return Err(format!("DEL replied {reply:?}"));
+        }
+    }
+    std::thread::sleep(wait);
+    let row = Row::new(format!("{AFTER_DELETES}, {wait:?} later"), Unit::Bytes)
+        .with(Side::Ours, resident(&ours))
+        .with(Side::Floor("an empty node"), empty)
+        .target(Target::AtMostTimesFloor(2.0));
+    report.add(&row);
+    Ok(())
+}
+
+/// Returns the mean resident bytes of a system's processes.
+fn resident(system: &System) -> f64 {
+    let total: u64 = system.processes.iter().map(Process::resident_bytes).sum();
+    total as f64 / system.processes.len() as f64
+}
