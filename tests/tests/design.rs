@@ -1,41 +1,63 @@
-//! What `docs/design.md` says of the code is there, and nothing of the code is missing from it.
+//! C8: `docs/design.md` describes every message, and gives the cost of every protocol decision.
 
-use std::path::Path;
+use std::collections::BTreeSet;
 
-fn read(path: &str) -> String {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    std::fs::read_to_string(root.join(path)).expect("a file of the repository")
-}
+const DESIGN: &str = include_str!("../../docs/design.md");
 
-/// The variants of an enum, by its source.
-fn variants(source: &str, start: &str) -> Vec<String> {
-    let body = source.split_once(start).expect("the enum is there").1;
-    let body = body.split_once("\n}\n").expect("it ends").0;
-    let is_variant =
-        |line: &&str| line.starts_with("    ") && line[4..].starts_with(char::is_uppercase);
+/// Returns the variants of an enum, read from its source.
+fn variants(source: &str, name: &str) -> BTreeSet<String> {
+    let body = source.split_once(&format!("pub enum {name}<"));
+    let body = body.expect("the enum exists").1;
+    let body = body.split_once("\n}\n").expect("the enum ends").0;
+    let lines = body.lines().filter_map(|line| line.strip_prefix("    "));
+    let variants = lines.filter(|line| line.starts_with(char::is_uppercase));
     let name = |line: &str| {
-        line.trim()
-            .chars()
-            .take_while(|c| c.is_alphanumeric())
+        line.chars()
+            .take_while(char::is_ascii_alphanumeric)
             .collect()
     };
-    body.lines().filter(is_variant).map(name).collect()
+    variants.map(name).collect()
 }
 
-/// C8: the table of messages names every message that nodes send.
+/// Returns the first cell of each row of the table whose first heading is `name`.
+fn table_rows(name: &str) -> BTreeSet<String> {
+    let heading = format!("| `{name}` |");
+    let table = DESIGN
+        .lines()
+        .skip_while(|line| !line.starts_with(&heading));
+    let rows = table.skip(2).take_while(|line| line.starts_with('|'));
+    let first_cell = |row: &str| row.split('`').nth(1).expect("a name").to_owned();
+    rows.map(first_cell).collect()
+}
+
 #[test]
-fn every_message_is_in_the_design() {
-    let design = read("docs/design.md");
-    let partitions = variants(&read("crates/replica/src/message.rs"), "pub enum Message<");
-    let nodes = variants(&read("crates/replica/src/node.rs"), "pub enum NodeMessage<");
-    assert!(
-        partitions.len() >= 15 && nodes.len() >= 4,
-        "{partitions:?} {nodes:?}"
-    );
-    for name in partitions.iter().chain(&nodes) {
-        assert!(
-            design.contains(&format!("`{name}")),
-            "{name} is not in docs/design.md"
-        );
+fn message_tables_have_exactly_one_row_per_variant() {
+    for (source, name) in [
+        (
+            include_str!("../../crates/replica/src/message.rs"),
+            "Message",
+        ),
+        (
+            include_str!("../../crates/replica/src/node.rs"),
+            "NodeMessage",
+        ),
+    ] {
+        let variants = variants(source, name);
+        assert!(variants.len() >= 4, "{name}: {variants:?}");
+        assert_eq!(table_rows(name), variants, "{name}");
+    }
+}
+
+#[test]
+fn every_protocol_decision_states_its_cost() {
+    let section = DESIGN
+        .split_once("\n## Decisions\n")
+        .expect("the section")
+        .1;
+    let section = section.split_once("\n#").expect("a later heading").0;
+    let decisions: Vec<&str> = section.split("\n\n**").skip(1).collect();
+    assert!(decisions.len() > 20, "only {} decisions", decisions.len());
+    for decision in decisions {
+        assert!(decision.contains("*Cost"), "no cost is given:\n{decision}");
     }
 }

@@ -159,27 +159,55 @@ fn concurrent_values_can_be_looked_at() {
     assert_eq!(simulation.violations(), Vec::<String>::new());
 }
 
-/// E4: a quiet cluster exchanges a few bytes for each peer and round, however many keys there are.
-#[test]
-fn a_quiet_exchange_is_a_few_bytes() {
-    let mut simulation = simulation::<Lww>(30, 5, 0.0, 3);
-    for i in 0..300 {
-        put(&mut simulation, 1 + i % 30, &format!("key {i}"), "value");
+/// What a quiet cluster of ten nodes costs in ten rounds.
+#[derive(Debug)]
+struct QuietCost {
+    messages: u64,
+    wire_bytes: u64,
+    /// Stands in for processor time, which a test cannot measure reliably.
+    allocations: u64,
+    heap_bytes_per_key: usize,
+}
+
+fn quiet_cost(keys: u32) -> QuietCost {
+    let mut config = SimConfig::new(config(10, 5), 3);
+    // The checks look at every key.
+    config.checks_every_step = false;
+    let mut simulation = Simulation::<Lww>::new(config);
+    for i in 0..keys {
+        put(&mut simulation, 1 + i % 10, &format!("key {i}"), "value");
     }
     simulation.run_for(5_000);
     let (bytes, messages) = (simulation.bytes(), simulation.messages());
-    simulation.run_for(1_000);
-    let (bytes, messages) = (simulation.bytes() - bytes, simulation.messages() - messages);
-    assert_eq!(
-        messages,
-        30 * 5 * 10,
-        "one probe for each peer, node and round"
-    );
+    let allocated = allocation_counter::measure(|| simulation.run_for(1_000));
+    let replica = simulation.partition(NodeId(1)).expect("up").replica();
+    let memory = replica.memory_use(|_, _| 0);
+    assert_eq!(memory.live, keys as usize);
+    QuietCost {
+        messages: simulation.messages() - messages,
+        wire_bytes: simulation.bytes() - bytes,
+        allocations: allocated.count_total,
+        heap_bytes_per_key: memory.bytes / memory.live,
+    }
+}
+
+/// E4.
+#[test]
+fn quiet_round_and_memory_per_key_do_not_grow_with_the_keys() {
+    let (few, many) = (quiet_cost(50), quiet_cost(2_000));
+    for cost in [&few, &many] {
+        assert_eq!(
+            cost.messages,
+            10 * 5 * 10,
+            "one probe per node, peer and round"
+        );
+        assert!(cost.wire_bytes / cost.messages <= 64, "{cost:?}");
+    }
     assert!(
-        bytes / messages <= 64,
-        "{} bytes for each",
-        bytes / messages
+        many.allocations <= few.allocations * 11 / 10,
+        "{few:?} {many:?}"
     );
+    assert!(many.heap_bytes_per_key <= 256, "{many:?}");
 }
 
 /// E5: a node knows some potential peers only, logs are bounded by size, and tombstones stay; what is
