@@ -16,22 +16,25 @@ pub(super) struct CertOptions {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Make the authority of a cluster: ca.pem, which every node gets, and ca-key.pem, which none gets.
+    /// Create the certificate authority (CA) of a cluster.
+    ///
+    /// Writes the certificate ca.pem and the private key ca-key.pem. Copy ca.pem to every node. Do
+    /// not copy ca-key.pem to any node.
     Ca {
         #[command(flatten)]
         name: ClusterName,
         #[command(flatten)]
         common: Common,
     },
-    /// Make the certificate of a node, for its peers and for clients.
+    /// Issue a node certificate, valid for both peer and client connections.
     Node {
-        /// Directory with ca.pem and ca-key.pem.
+        /// Directory that contains ca.pem and ca-key.pem.
         #[arg(long)]
         ca: PathBuf,
-        /// Number of the node: node.id.
+        /// ID of the node (the setting node.id).
         #[arg(long, value_parser = value_parser!(u32).range(1..=i64::from(MAX_NODES)))]
         id: u32,
-        /// A name or IP address under which clients know the node. May be given more than once.
+        /// Host name or IP address that clients use to connect to the node. May be repeated.
         #[arg(long)]
         host: Vec<String>,
         #[command(flatten)]
@@ -39,40 +42,44 @@ enum What {
         #[command(flatten)]
         common: Common,
     },
-    /// Make a certificate for a client, for nodes that ask for one (tls.clients.ca).
+    /// Issue a client certificate, for nodes that require one (tls.clients.ca).
     Client {
-        /// Directory with ca.pem and ca-key.pem.
+        /// Directory that contains ca.pem and ca-key.pem.
         #[arg(long)]
         ca: PathBuf,
-        /// Name of the client.
+        /// Name of the client, used in the certificate and in the file names.
         #[arg(long, value_parser = label)]
         name: String,
         #[command(flatten)]
         common: Common,
     },
-    /// Take a certificate back: add it to revoked.pem, which every node gets (tls.peers.revoked, tls.clients.revoked).
+    /// Revoke a certificate by adding it to the revocation list, revoked.pem.
+    ///
+    /// Afterwards, copy the list to every node, set tls.peers.revoked and, if clients use
+    /// certificates, tls.clients.revoked. Then restart the nodes one at a time.
     Revoke {
-        /// Directory with ca.pem and ca-key.pem. The list is kept there.
+        /// Directory that contains ca.pem and ca-key.pem. The list revoked.pem is written there.
         #[arg(long)]
         ca: PathBuf,
-        /// The certificate of a node or a client.
+        /// The node or client certificate to revoke, as a PEM file.
         certificate: PathBuf,
     },
 }
 
 #[derive(Debug, Args)]
 struct ClusterName {
-    /// Name of the cluster: cluster.name.
+    /// Name of the cluster (the setting cluster.name).
     #[arg(long, default_value = "replicad", value_parser = label)]
     cluster: String,
 }
 
 #[derive(Debug, Args)]
 struct Common {
-    /// Directory for the two files; made if missing. Files that are there are never overwritten.
+    /// Output directory for the certificate and its private key. Created if missing. Existing files
+    /// are never overwritten.
     #[arg(long)]
     out: PathBuf,
-    /// How long the certificate is valid. Nodes refuse each other after that.
+    /// Validity period in days. Nodes reject an expired certificate.
     #[arg(long, default_value_t = 3650)]
     days: u32,
 }

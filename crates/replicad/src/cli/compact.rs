@@ -10,7 +10,7 @@ use crate::storage::NodeDir;
 pub(super) struct CompactOptions {
     #[command(flatten)]
     settings: ConfigArgs,
-    /// Print JSON instead of a sentence.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
 }

@@ -8,10 +8,11 @@ use crate::config::{ConfigArgs, default_file};
 
 #[derive(Debug, Args)]
 pub(super) struct ConfigOptions {
-    /// Check this file, with the environment and the changes of --set, and say what its choices give up.
+    /// Validate this configuration file and list the guarantees that its settings weaken.
+    /// Environment variables and --set overrides are applied first.
     #[arg(long, value_name = "FILE")]
     check: Option<PathBuf>,
-    /// A change of one setting, as for `replicad start`.
+    /// Override one setting for the check, as with `replicad start --set`. May be repeated.
     #[arg(long, value_name = "SECTION.KEY=VALUE", requires = "check")]
     set: Vec<String>,
 }

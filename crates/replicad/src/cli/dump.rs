@@ -21,7 +21,7 @@ const BATCH_KEYS: usize = 256;
 
 #[derive(Debug, Args)]
 pub(super) struct DumpOptions {
-    /// How the rows are written. Only `commands` has everything.
+    /// Output format. Only `commands` can represent all data.
     #[arg(long, value_enum, default_value = "tsv")]
     format: Format,
     #[command(flatten)]

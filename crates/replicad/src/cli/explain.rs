@@ -7,9 +7,9 @@ use crate::explanation::KeyExplanation;
 
 #[derive(Debug, Args)]
 pub(super) struct ExplainOptions {
-    /// The key.
+    /// The key to inspect.
     key: String,
-    /// Print JSON instead of sentences.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]

@@ -9,9 +9,10 @@ use crate::backend::HorizonReport;
 
 #[derive(Debug, Args)]
 pub(super) struct HorizonOptions {
-    /// Writes at or below it are refused from now on. It cannot be lowered again.
+    /// The new horizon: nodes will reject writes with a timestamp at or below this value. The
+    /// horizon cannot be lowered.
     timestamp: u64,
-    /// Print JSON instead of a sentence.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]

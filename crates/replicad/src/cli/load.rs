@@ -28,15 +28,16 @@ const READ_BYTES: usize = 256 * 1024;
 
 #[derive(Debug, Args)]
 pub(super) struct LoadOptions {
-    /// The file, or - for standard input.
+    /// The file to import, or - for standard input.
     file: PathBuf,
-    /// How the rows are written; by the ending of the file's name if not given.
+    /// Input format. By default, inferred from the file extension.
     #[arg(long, value_enum)]
     format: Option<RowFormat>,
-    /// Longest row accepted, in bytes as written in the file.
+    /// Maximum size of one row in the input, in bytes.
     #[arg(long, default_value_t = 16 * 1024 * 1024)]
     max_line_bytes: usize,
-    /// The timestamp of rows that bring none, for a store that orders writes by those of callers.
+    /// Timestamp for rows that have none. Needed if the cluster orders writes by client-supplied
+    /// timestamps (store.conflict = "caller").
     #[arg(long)]
     timestamp: Option<u64>,
     #[command(flatten)]

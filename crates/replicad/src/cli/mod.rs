@@ -36,8 +36,10 @@ pub use run::RunOptions;
 /// The first port of a cluster, and the one that subcommands ask.
 pub(crate) const DEFAULT_PORT: u16 = 7001;
 
-/// A replicated store that speaks the Redis protocol. Without a subcommand: runs a cluster of nodes
-/// on this machine.
+/// A replicated key-value store that speaks the Redis protocol.
+///
+/// Without a subcommand, runs a whole cluster in one process on this machine, for experiments and
+/// tests. To run each node as a separate process, use `replicad start`.
 #[derive(Debug, Parser)]
 #[command(name = "replicad", version, args_conflicts_with_subcommands = true)]
 struct Cli {
@@ -49,46 +51,59 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Print all settings of a node with their defaults, or check a file of settings.
+    /// Print the default configuration file, or check a configuration file.
     Config(config::ConfigOptions),
-    /// Make an authority and certificates for a cluster.
+    /// Create a certificate authority (CA), and issue or revoke TLS certificates.
     Cert(cert::CertOptions),
-    /// Run one node of a cluster whose nodes are processes.
+    /// Run one node of a multi-process cluster.
     Start(start::StartArgs),
-    /// Begin a new cluster, once all its nodes have been started. Said once, to any of them.
+    /// Create a new cluster from nodes that have been started without data.
+    ///
+    /// Start all nodes first. Then run this command once, against any one of them.
     Bootstrap(start::BootstrapArgs),
-    /// Load keys and values from a file into a running cluster.
+    /// Import keys and values from a file into a running cluster.
+    ///
+    /// Exits with status 1 if any row was not loaded.
     Load(load::LoadOptions),
-    /// Write what a running cluster holds to standard output.
+    /// Export the data of a running cluster to standard output.
+    ///
+    /// Exits with status 1 if some data was omitted because the format cannot represent it.
     Dump(dump::DumpOptions),
-    /// Show what every node holds and lacks.
+    /// Show each node's state, key count, missing writes and checksum.
     Status(status::StatusOptions),
-    /// Show what a node knows of a key.
+    /// Show one node's replication metadata for a key.
     Explain(explain::ExplainOptions),
-    /// Compare what the nodes hold.
+    /// Check that all replicas hold the same data.
+    ///
+    /// Exits with status 0 if the replicas match, 3 if corruption was found, and 4 if some nodes
+    /// are behind or did not respond.
     Verify(verify::VerifyOptions),
-    /// Copy the store of a running node to a new directory on its machine.
+    /// Back up a running node's data to a new directory on that node's machine.
     Snapshot(snapshot::SnapshotOptions),
-    /// Make the data directory of a node of a snapshot.
+    /// Create a node's data directory from a snapshot.
     Restore(snapshot::RestoreOptions),
-    /// Give back the room that the store of a stopped node does not use.
+    /// Shrink a stopped node's database file by releasing unused space.
     Compact(compact::CompactOptions),
-    /// Refuse old writes at all nodes, so that what was deleted can be forgotten. Only where the caller's timestamps decide.
+    /// Reject writes up to a timestamp, so that old tombstones can be garbage-collected.
+    ///
+    /// Applies only to clusters in which clients supply the timestamps (store.conflict = "caller").
+    /// Exits with status 4 if some nodes did not respond; run the command again in that case.
     Horizon(horizon::HorizonOptions),
-    /// Take a node down or bring it back.
+    /// Simulate a node failure, or recover a node.
     Node(node::NodeOptions),
-    /// Read a password from standard input and print its hash, for the configuration.
+    /// Read a password from standard input and print its hash for auth.password_hash.
     Password,
 }
 
 /// How keys and values are written in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// Two columns, separated by a tab. Further columns are ignored.
+    /// One string key and its value per row, separated by a tab.
     Tsv,
-    /// One JSON object per line with the fields `key` and `value`.
+    /// One JSON object per string key, with the fields `key` and `value`.
     Jsonl,
-    /// The commands that write everything again: also counters, sets, and the timestamps that callers gave.
+    /// Redis commands that recreate all data, including counters, sets, siblings and
+    /// client-supplied timestamps.
     Commands,
 }
 

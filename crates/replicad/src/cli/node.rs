@@ -21,28 +21,33 @@ pub(super) struct NodeOptions {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Take a node down. It loses its data and answers every data command with an error.
+    /// Simulate the failure of a node (single-process clusters only).
+    ///
+    /// The node loses its data and rejects every data command until it is recovered.
     Fail {
-        /// Number of the node.
+        /// ID of the node.
         node: u32,
-        /// Print JSON instead of a sentence.
+        /// Print the result as JSON.
         #[arg(long)]
         json: bool,
         #[command(flatten)]
         target: Target,
     },
-    /// Bring a failed node back, empty, and wait until it has caught up.
+    /// Recover a node and wait until it has caught up.
+    ///
+    /// In a single-process cluster, this restarts a failed node without data. In a multi-process
+    /// cluster, send the command with --accept-loss to a node that is waiting for lost replicas.
     Recover {
-        /// Number of the node.
+        /// ID of the node.
         node: u32,
-        /// Go on with too few reconciled nodes; gives up what only nodes that are gone have
-        /// acknowledged.
+        /// Finish recovery even if too few up-to-date replicas remain. Writes that only the lost
+        /// nodes had acknowledged are lost.
         #[arg(long)]
         accept_loss: bool,
-        /// How long to wait. The node goes on catching up after that.
+        /// How long to wait for the node to catch up. Recovery continues after the timeout.
         #[arg(long, default_value_t = 60)]
         timeout_seconds: u64,
-        /// Print JSON instead of a sentence.
+        /// Print the result as JSON.
         #[arg(long)]
         json: bool,
         #[command(flatten)]

@@ -13,14 +13,15 @@ use super::tsv;
 /// How rows are written in a file that is loaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum RowFormat {
-    /// Two columns separated by a tab; further columns are ignored. Fields may be quoted as in CSV.
+    /// A key and a value per row, separated by a tab. Extra columns are ignored. Fields may be
+    /// quoted as in CSV.
     Tsv,
     /// One JSON object per line with the fields `key` and `value`, or `key_base64` and
     /// `value_base64`.
     Jsonl,
-    /// Every line is a key, and its number in the file the value.
+    /// One key per line. The line number becomes the value.
     Lines,
-    /// Commands as clients send them.
+    /// Redis commands in RESP encoding, as written by `replicad dump --format commands`.
     Commands,
 }
 

@@ -9,23 +9,23 @@ use crate::limits::Limits;
 /// What a cluster on this machine looks like.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct RunOptions {
-    /// Directory of the nodes' stores; made if missing.
+    /// Directory for the data of all nodes. Created if missing.
     #[arg(long, default_value = "./replicad-data")]
     pub data_dir: PathBuf,
-    /// Port of node 1; node i listens on the i-th port from here.
+    /// Client port of node 1. The other nodes use the following ports, in order.
     #[arg(long, default_value_t = DEFAULT_PORT, value_parser = value_parser!(u16).range(1..))]
     pub port: u16,
     /// Number of nodes.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(3..=100))]
     pub nodes: u32,
-    /// Largest value accepted, in bytes.
+    /// Maximum size of a value, in bytes.
     #[arg(
         long,
         default_value_t = Limits::default().max_value_bytes as u64,
         value_parser = value_parser!(u64).range(1..=MAX_LIMIT_BYTES)
     )]
     pub max_value_bytes: u64,
-    /// Largest key accepted, in bytes.
+    /// Maximum size of a key, in bytes.
     #[arg(
         long,
         default_value_t = Limits::default().max_key_bytes as u64,

@@ -11,9 +11,9 @@ use crate::storage::{
 
 #[derive(Debug, Args)]
 pub(super) struct SnapshotOptions {
-    /// The directory to be made: an absolute path on the machine of the node that is asked.
+    /// The snapshot directory to create, as an absolute path on the node's machine.
     directory: PathBuf,
-    /// Print JSON instead of a sentence.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -22,19 +22,20 @@ pub(super) struct SnapshotOptions {
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreOptions {
-    /// The snapshot.
+    /// The snapshot directory to restore from.
     snapshot: PathBuf,
-    /// The data directory to be made.
+    /// The data directory to create. Must not exist, or must be empty.
     #[arg(long)]
     data_dir: PathBuf,
-    /// Number of the node that it is for, if not for the one that the snapshot was made of. Only where every node holds every key.
+    /// ID of the node to restore, if it is not the node that the snapshot was taken from. Allowed
+    /// only if every node replicates every key.
     #[arg(long)]
     node: Option<u32>,
-    /// Make it a node of a new cluster with this id, 32 hexadecimal digits, the same for all its nodes. Nodes of
-    /// the old cluster are refused.
+    /// Restore into a new cluster with this ID (32 hexadecimal digits). Use the same ID for all
+    /// nodes. The new cluster rejects nodes of the old cluster.
     #[arg(long, value_name = "ID")]
     as_new_cluster: Option<ClusterId>,
-    /// Print JSON instead of a sentence.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
 }

@@ -21,15 +21,15 @@ use crate::store::ConflictPolicy;
 pub(super) struct StartArgs {
     #[command(flatten)]
     settings: ConfigArgs,
-    /// The cluster is new and has never held data: begin it, once all nodes have been started. Does nothing
-    /// on a node that belongs to a cluster.
+    /// Create a new cluster as soon as all nodes have started. Use this only for a cluster that has
+    /// never held data. Ignored if the node already belongs to a cluster.
     #[arg(long)]
     bootstrap: bool,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct BootstrapArgs {
-    /// Print JSON instead of a sentence.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]

@@ -11,7 +11,7 @@ use crate::client::Client;
 
 #[derive(Debug, Args)]
 pub(super) struct StatusOptions {
-    /// Print JSON instead of a table.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]

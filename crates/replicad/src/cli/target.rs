@@ -19,28 +19,29 @@ const CONNECT_SECONDS: u64 = 20;
 /// Which node a subcommand asks.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Target {
-    /// Port of the node to ask, on this machine.
+    /// Client port of the node to connect to, on this machine.
     #[arg(long, default_value_t = DEFAULT_PORT)]
     port: u16,
-    /// Host and port of the node to ask.
+    /// Client address of the node to connect to.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "port")]
     address: Option<String>,
-    /// File whose first line is the password. Without it the variable REPLICAD_PASSWORD is looked at.
+    /// File whose first line is the password. Without this option, the password is taken from the
+    /// environment variable REPLICAD_PASSWORD.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// Speak TLS: the certificate of the authority that signed the node's, as a PEM file.
+    /// Connect with TLS, and verify the node against this CA certificate (PEM).
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
-    /// A certificate to show, where the node asks for one.
+    /// Client certificate (PEM), for nodes that require one.
     #[arg(long, value_name = "FILE", requires = "tls_ca", requires = "tls_key")]
     tls_cert: Option<PathBuf>,
-    /// Its private key.
+    /// Private key of the client certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
-    /// The name in the node's certificate, if it is not the host of the address.
+    /// Name to expect in the node's certificate, if it differs from the host in the address.
     #[arg(long, value_name = "NAME", requires = "tls_ca")]
     tls_name: Option<String>,
-    /// How long the node may take to answer for the first time.
+    /// How long to wait for the connection and the node's first reply.
     #[arg(long, default_value_t = CONNECT_SECONDS)]
     connect_timeout_seconds: u64,
 }

@@ -15,13 +15,13 @@ const INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyOptions {
-    /// Have every node read every entry of its store too.
+    /// Also make each node read and check every entry in its database file.
     #[arg(long)]
     stores: bool,
-    /// How long to wait for nodes that are still to hear of writes.
+    /// How long to wait for lagging replicas to catch up.
     #[arg(long, default_value_t = 10)]
     timeout_seconds: u64,
-    /// Print JSON instead of sentences.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]

@@ -10,22 +10,22 @@ use super::settings::Settings;
 /// Which settings a node is started with.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ConfigArgs {
-    /// File with the settings; `replicad config` prints one.
+    /// Configuration file (TOML). `replicad config` prints a template.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Changes one setting, whatever the file and the environment say. May be given more than once.
+    /// Override one setting. Takes precedence over the file and the environment. May be repeated.
     #[arg(long, value_name = "SECTION.KEY=VALUE")]
     pub set: Vec<String>,
-    /// The number of this node: node.id.
+    /// ID of this node. Overrides node.id.
     #[arg(long, value_name = "ID")]
     pub node_id: Option<String>,
-    /// Directory of this node's store: node.data_dir.
+    /// Data directory of this node. Overrides node.data_dir.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
-    /// Where clients connect: listen.clients.
+    /// Address to listen on for clients. Overrides listen.clients.
     #[arg(long, value_name = "HOST:PORT")]
     pub listen_clients: Option<String>,
-    /// Where the other nodes connect: listen.peers.
+    /// Address to listen on for other nodes. Overrides listen.peers.
     #[arg(long, value_name = "HOST:PORT")]
     pub listen_peers: Option<String>,
 }

@@ -5,12 +5,13 @@ use std::fmt::Write as _;
 use super::table::{Kind, SECTIONS, SETTINGS, Setting};
 
 const HEAD: &str = "\
-# Settings of one node of replicad, with their defaults. A line that begins with `#` and a key shows a setting
-# that has no default.
+# Configuration of one replicad node. Each setting is shown with its default value. A setting that is commented
+# out has no default, and its value is an example.
 #
-# The environment variable REPLICAD_SECTION__KEY comes before this file, and the flag
-# `--set section.key=value` before both: REPLICAD_LIMITS__MAX_KEY_BYTES=1000, --set limits.max_key_bytes=1000.
-# `replicad config --check FILE` says what is wrong with a file, and what its choices give up.
+# An environment variable REPLICAD_SECTION__KEY overrides this file, and `--set section.key=value` overrides both.
+# For example: REPLICAD_LIMITS__MAX_KEY_BYTES=1000, or --set limits.max_key_bytes=1000.
+#
+# `replicad config --check FILE` validates a file and lists the guarantees that its settings weaken.
 ";
 
 /// The file that `replicad config` prints: every setting with its meaning, its unit and range, and its default.
