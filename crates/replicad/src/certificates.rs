@@ -42,19 +42,22 @@ pub enum CertificateError {
         cause: io::Error,
     },
     /// The files in the directory are no authority, or a name cannot stand in a certificate.
-    #[error("cannot make the certificate: {0}")]
+    #[error("cannot create the certificate: {0}")]
     Refused(#[from] rcgen::Error),
     /// A host with the name of a node.
-    #[error("the host {0} is not allowed: names that end in {NODE_DOMAIN} are those of nodes")]
+    #[error(
+        "the host {0} is not allowed: wildcards are rejected, and names that end in {NODE_DOMAIN} \
+         are reserved for node identities"
+    )]
     NodeName(String),
     /// A host that no client could match.
-    #[error("the host {0} is neither a name nor an IP address; a port is no part of it")]
+    #[error("the host {0} is not a valid DNS name or IP address; do not include a port")]
     Host(String),
     /// The certificate would be valid for longer than can be written.
-    #[error("{0} days: a certificate ends before the year 9999")]
+    #[error("a validity of {0} days is too long: the certificate must expire before the year 9999")]
     Days(u32),
     /// A file is not what it was taken for.
-    #[error("{path} is no {what} of this authority", path = path.display())]
+    #[error("{path} is not a {what} issued by this certificate authority", path = path.display())]
     Foreign {
         /// The file.
         path: PathBuf,

@@ -42,7 +42,7 @@ pub enum ClientError {
         cause: io::Error,
     },
     /// No encrypted conversation came about.
-    #[error("cannot speak TLS with {address}: {cause}")]
+    #[error("cannot establish a TLS connection to {address}: {cause}")]
     Tls {
         /// The address of the server.
         address: String,
@@ -52,7 +52,8 @@ pub enum ClientError {
     },
     /// The server does not speak the protocol, or speaks it behind TLS.
     #[error(
-        "{address} does not answer in the Redis protocol (does it speak TLS? --tls-ca): {reason}"
+        "{address} did not send a valid Redis protocol reply: {reason}; if the node uses TLS, \
+         pass --tls-ca"
     )]
     Protocol {
         /// The address of the server.
@@ -64,7 +65,7 @@ pub enum ClientError {
     #[error("{0}")]
     Refused(String),
     /// The server answered something that the command does not answer.
-    #[error("unexpected answer to {command}: {reply}")]
+    #[error("unexpected reply to {command}: {reply}")]
     Unexpected {
         /// The command.
         command: &'static str,
@@ -307,7 +308,7 @@ impl Client {
         match decode_bytes_mut(&mut self.input) {
             Ok(Some((frame, _, _))) => Ok(Some(frame.into())),
             Ok(None) if self.input.len() > MAX_REPLY_BYTES => {
-                Err(self.protocol(format!("a reply is over {MAX_REPLY_BYTES} bytes")))
+                Err(self.protocol(format!("the reply exceeds {MAX_REPLY_BYTES} bytes")))
             }
             Ok(None) => Ok(None),
             Err(error) => Err(self.protocol(error.to_string())),

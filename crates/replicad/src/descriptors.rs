@@ -30,7 +30,7 @@ fn raise_to(wanted: usize) -> Option<usize> {
         };
         match setrlimit(Resource::Nofile, new) {
             Ok(()) => current = raised,
-            Err(error) => tracing::warn!(%error, "the limit of descriptors cannot be raised"),
+            Err(error) => tracing::warn!(%error, "cannot raise the open-file limit"),
         }
     }
     usize::try_from(current).ok()

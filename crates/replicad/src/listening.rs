@@ -10,7 +10,10 @@ const BACKLOG: u32 = 4096;
 
 /// Listens on the first of the addresses that can be listened on.
 pub(crate) async fn listen(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
-    let mut refused = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut refused = io::Error::new(
+        io::ErrorKind::NotFound,
+        "the host name did not resolve to any address",
+    );
     for address in lookup_host(address).await? {
         match listen_on(address) {
             Ok(listener) => return Ok(listener),

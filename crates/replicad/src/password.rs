@@ -73,14 +73,15 @@ impl Default for Queue {
 pub enum PasswordError {
     /// The text is not a hash of a password.
     #[error(
-        "the password's hash is not of the form `$argon2id$...`; `replicad password` makes one from a \
-         password"
+        "the password hash is not of the form `$argon2id$...`; generate one with `replicad \
+         password`"
     )]
     NotAHash,
     /// The hash names a cost above the limits.
     #[error(
-        "the password's hash costs {memory_kib} KiB and {passes} passes for each client, the limits are \
-         {MAX_MEMORY_KIB} KiB and {MAX_PASSES} passes"
+        "the password hash is too expensive to verify: it needs {memory_kib} KiB and {passes} \
+         passes, but the limits are {MAX_MEMORY_KIB} KiB and {MAX_PASSES} passes; generate a new \
+         one with `replicad password`"
     )]
     TooCostly {
         /// Memory that each check takes.
@@ -92,7 +93,7 @@ pub enum PasswordError {
     #[error("the password is empty")]
     Empty,
     /// The password is too long.
-    #[error("the password has {bytes} bytes, the limit is {MAX_PASSWORD_BYTES}")]
+    #[error("the password is {bytes} bytes long; the limit is {MAX_PASSWORD_BYTES} bytes")]
     TooLong {
         /// Its length.
         bytes: usize,

@@ -29,7 +29,10 @@ pub enum RunError {
     #[error(transparent)]
     Start(#[from] StartError),
     /// The ports asked for go beyond the largest.
-    #[error("{nodes} nodes from port {port} on: the last port would be over 65535")]
+    #[error(
+        "cannot run {nodes} nodes starting at port {port}: the last port would exceed 65535; \
+         choose a lower --port"
+    )]
     Ports {
         /// Port of the first node.
         port: u16,

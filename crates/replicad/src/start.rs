@@ -76,7 +76,7 @@ pub enum StartNodeError {
     #[error(transparent)]
     Begin(#[from] BeginError),
     /// The node has ended without being told to.
-    #[error("the node has ended unexpectedly; what was said before names the cause")]
+    #[error("the node stopped unexpectedly; see the preceding log messages for the cause")]
     Ended,
     /// The system refused threads or signals.
     #[error("cannot start: {0}")]
@@ -125,8 +125,8 @@ async fn run<S: StringPolicy>(options: StartOptions) -> Result<(), StartNodeErro
     let room = descriptors::room_for(clients, of_peers);
     if room < clients {
         tracing::warn!(
-            "the system allows this process few descriptors: there is room for {room} clients, and not for the {clients} of \
-             limits.max_connections; raise the hard limit (LimitNOFILE)"
+            "the open-file limit allows only {room} client connections, but \
+             limits.max_connections is {clients}; raise the hard limit (LimitNOFILE in systemd)"
         );
     }
     network.limits.max_connections = room;
@@ -135,7 +135,7 @@ async fn run<S: StringPolicy>(options: StartOptions) -> Result<(), StartNodeErro
     transport.cluster = dir.cluster();
     let is_member = transport.cluster.is_some();
     if is_member && bootstrap {
-        tracing::warn!(%node, "the node belongs to a cluster already: --bootstrap does nothing");
+        tracing::warn!(%node, "ignoring --bootstrap: the node already belongs to a cluster");
     }
     let clients = bind("clients", &listen).await?;
     let watchers = match &metrics {
@@ -147,7 +147,7 @@ async fn run<S: StringPolicy>(options: StartOptions) -> Result<(), StartNodeErro
     let (node, begins) = ProcessNode::<S>::start(network, transport, dir, bootstrap).await?;
     announce(&node, &listen, &peers, is_member || bootstrap);
     for note in notes {
-        tracing::info!("as it is set up: {note}");
+        tracing::info!("configuration note: {note}");
     }
     // Watched to the very end, so that it shows that the node is stopping.
     let (_watch, unwatched) = watch::channel(false);
@@ -170,7 +170,7 @@ async fn run<S: StringPolicy>(options: StartOptions) -> Result<(), StartNodeErro
     // The server holds a receiver; none is left only if it has ended.
     let _ended = stop.send(true);
     if served.await.is_err() {
-        tracing::error!("the server of the clients had ended with a panic");
+        tracing::error!("the task that serves client connections panicked");
     }
     node.stop().await;
     tell("stopped");

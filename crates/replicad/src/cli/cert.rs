@@ -123,7 +123,10 @@ fn make(what: &What) -> Result<Vec<(&'static str, PathBuf)>, CertificateError> {
 fn label(text: &str) -> Result<String, String> {
     match is_label(text) {
         true => Ok(text.to_owned()),
-        false => Err("1 to 32 of a-z, 0-9 and -, not beginning or ending with -".into()),
+        false => Err(
+            "must be 1 to 32 characters from a-z, 0-9 and -, and must not start or end with -"
+                .into(),
+        ),
     }
 }
 

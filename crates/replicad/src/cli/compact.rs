@@ -21,7 +21,7 @@ pub(super) fn compact(options: &CompactOptions) -> Result<(), CliError> {
     let path = &settings.node.data_dir;
     if !path.is_dir() {
         return Err(CliError::Other(format!(
-            "{} is no directory",
+            "the data directory {} does not exist or is not a directory",
             path.display()
         )));
     }

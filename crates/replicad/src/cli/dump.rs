@@ -163,7 +163,7 @@ fn field<'a>(reply: &'a Value, name: &[u8]) -> Option<&'a Value> {
 fn replaced(key: &[u8]) -> CliError {
     let key = shown(key);
     CliError::Other(format!(
-        "the counter '{key}' has become a string while it was read: dump again"
+        "the counter '{key}' was replaced by a string during the dump; run the dump again"
     ))
 }
 
@@ -195,7 +195,8 @@ impl fmt::Display for LeftOut {
             .collect();
         write!(
             f,
-            "left out, as this format has no form for them: {}; --format commands has all",
+            "the dump omits data that this format cannot represent: {}; use --format commands to \
+             export everything",
             some.join(", ")
         )
     }

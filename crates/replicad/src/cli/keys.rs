@@ -86,7 +86,9 @@ impl Keys {
             };
             let begin = async {
                 let begun = time::timeout(PATIENCE, Scan::begin(there.connect().await?)).await;
-                Ok::<_, CliError>(begun.map_err(|_| CliError::other("it does not answer"))??)
+                Ok::<_, CliError>(
+                    begun.map_err(|_| CliError::other("timed out while listing keys"))??,
+                )
             };
             match begin.await {
                 Ok(scan) => {
@@ -99,8 +101,8 @@ impl Keys {
         match are_covered(&status, &scanned) {
             true => Ok(Self(scans)),
             false => Err(CliError::Other(format!(
-                "too few nodes list their keys for all to be known: some keys have fewer than {} of their {} owners among \
-                 them ({})",
+                "cannot list all keys because too few nodes responded: some keys have fewer than \
+                 {} of their {} replicas available ({})",
                 status.read_quorum,
                 status.replication_factor,
                 silent.join("; ")

@@ -61,7 +61,8 @@ pub(super) async fn load(options: &LoadOptions) -> Result<ExitCode, CliError> {
     let (input, length) = open(&options.file)?;
     let Some(format) = options.format.or_else(|| RowFormat::of_path(&options.file)) else {
         return Err(CliError::Other(format!(
-            "cannot tell the format of {} from its name; say --format tsv, jsonl, lines or commands",
+            "cannot infer the format of {} from its extension; pass --format tsv, jsonl, lines or \
+             commands",
             options.file.display()
         )));
     };

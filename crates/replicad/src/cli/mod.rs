@@ -158,7 +158,7 @@ async fn info(client: &mut Client, name: &str) -> Result<String, CliError> {
     let field = fields.find(|(field, _)| *field == name);
     field
         .map(|(_, value)| value.to_owned())
-        .ok_or_else(|| CliError::Other(format!("INFO has no field {name}")))
+        .ok_or_else(|| CliError::Other(format!("the node's reply to INFO has no field {name}")))
 }
 
 /// Asks a question whose answer is JSON.
@@ -169,7 +169,9 @@ async fn ask_json<T: serde::de::DeserializeOwned>(
 ) -> Result<T, CliError> {
     match client.call(words).await? {
         Value::Bytes(json) => serde_json::from_slice(&json).map_err(|error| {
-            CliError::Other(format!("cannot read the answer to {command}: {error}"))
+            CliError::Other(format!(
+                "cannot parse the node's reply to {command}: {error}"
+            ))
         }),
         other => Err(other.unexpected(command).into()),
     }

@@ -108,7 +108,8 @@ pub(super) async fn recover(
     let up = time::timeout(timeout, until_up(&there)).await;
     up.unwrap_or_else(|_| {
         Err(CliError::Other(format!(
-            "node {node} is still recovering after {} s and goes on; see `replicad status`",
+            "node {node} is still recovering after {} s; recovery continues in the background, \
+             and `replicad status` shows its progress",
             timeout.as_secs()
         )))
     })?;
@@ -125,7 +126,11 @@ async fn address_of(client: &mut Client, node: u32) -> Result<String, CliError> 
     address
         .filter(|address| !address.is_empty())
         .cloned()
-        .ok_or_else(|| CliError::Other(format!("REPLICAD STATUS has no address of node {node}")))
+        .ok_or_else(|| {
+            CliError::Other(format!(
+                "node {node} has no `client` address in cluster.nodes"
+            ))
+        })
 }
 
 /// Asks the node itself, which costs it less than the status of the whole cluster.

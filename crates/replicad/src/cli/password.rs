@@ -13,7 +13,7 @@ const MAX_LINE_BYTES: u64 = 64 * 1024;
 pub(super) fn password() -> Result<(), CliError> {
     let input = std::io::stdin().lock();
     if input.is_terminal() {
-        eprintln!("type the password and Enter; it is shown on the screen");
+        eprintln!("type the password and press Enter (the input is not hidden)");
     }
     say(hash_line(input)?)
 }

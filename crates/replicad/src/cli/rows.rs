@@ -101,7 +101,9 @@ impl<R: BufRead> Rows<R> {
         while let Some(line) = self.line()? {
             let Line { number, end, text } = line;
             let content = match text {
-                Err(limit) => Err(format!("the line is over the limit of {limit} bytes")),
+                Err(limit) => Err(format!(
+                    "the line exceeds the limit of {limit} bytes (--max-line-bytes)"
+                )),
                 Ok(text) if text.is_empty() || text == b"\r" => continue,
                 Ok(text) => match self.format {
                     RowFormat::Jsonl => json_row(&text).map(set),
@@ -168,20 +170,24 @@ impl<R: BufRead> Rows<R> {
         let (count, mut words, mut size) = (self.length(b'*')?, Vec::new(), 0_usize);
         if count == 0 {
             // Servers answer nothing to it.
-            return Err(self.no_command("it has no words"));
+            return Err(self.no_command("the command is an empty array"));
         }
         for _ in 0..count {
             let length = self.length(b'$')?;
             size = length.saturating_add(size);
             if size > self.max_line_bytes {
                 let limit = self.max_line_bytes;
-                return Err(self.no_command(&format!("it is over the limit of {limit} bytes")));
+                return Err(self.no_command(&format!(
+                    "the command exceeds the limit of {limit} bytes (--max-line-bytes)"
+                )));
             }
             let mut word = vec![0; length + 2];
             self.input.read_exact(&mut word)?;
             self.bytes += word.len() as u64;
             if word.split_off(length) != b"\r\n" {
-                return Err(self.no_command("a word does not end where it should"));
+                return Err(
+                    self.no_command("an argument does not end with CRLF at its declared length")
+                );
             }
             words.push(word);
         }
@@ -200,7 +206,7 @@ impl<R: BufRead> Rows<R> {
         let digits = line.strip_prefix(&[sign]);
         let digits = digits.and_then(|rest| rest.strip_suffix(b"\r\n"));
         let length = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
-        length.ok_or_else(|| self.no_command("this is not how clients send them"))
+        length.ok_or_else(|| self.no_command("expected a RESP array of bulk strings"))
     }
 
     fn no_command(&self, reason: &str) -> io::Error {
@@ -279,7 +285,7 @@ struct JsonRow<'a> {
 
 fn json_row(text: &[u8]) -> Result<(Vec<u8>, Vec<u8>), String> {
     if !text.trim_ascii_start().starts_with(b"{") {
-        return Err("this is not a JSON object".into());
+        return Err("the line is not a JSON object".into());
     }
     let row: JsonRow<'_> = serde_json::from_slice(text).map_err(|error| {
         // The library counts lines too, but sees only this one.
@@ -305,8 +311,10 @@ fn json_field(
         (None, Some(encoded)) => STANDARD
             .decode(encoded.as_bytes())
             .map_err(|error| format!("field `{name}_base64` is not base64: {error}")),
-        (None, None) => Err(format!("there is no field `{name}` (or `{name}_base64`)")),
-        (Some(_), Some(_)) => Err(format!("there are both `{name}` and `{name}_base64`")),
+        (None, None) => Err(format!("missing field `{name}` (or `{name}_base64`)")),
+        (Some(_), Some(_)) => Err(format!(
+            "only one of `{name}` and `{name}_base64` is allowed"
+        )),
     }
 }
 

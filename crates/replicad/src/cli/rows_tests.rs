@@ -46,12 +46,12 @@ fn lines_are_numbered_with_blank_ones() {
 #[test]
 fn bad_tsv_rows_are_named_by_line_and_the_rest_is_read() {
     let text = "a\t1\nno tab\n\"x\ty\"\t2\r\n\n\"tis\t3\nb\t4\n\"twas\t5\nc\t6\n";
-    let unclosed = "the key starts with a quote that ends inside it";
+    let unclosed = "the quoted key has text after its closing quote";
     expect(
         &rows(RowFormat::Tsv, text),
         &[
             (1, "a=1"),
-            (2, "there is no tab, so there is no value"),
+            (2, "the row has no tab between key and value"),
             (3, "x\ty=2"),
             (5, unclosed),
             (6, "b=4"),
@@ -88,7 +88,10 @@ fn an_overlong_line_is_bad_and_not_kept() {
         &limited(RowFormat::Tsv, text, 50),
         &[
             (1, "a=1"),
-            (2, "the line is over the limit of 50 bytes"),
+            (
+                2,
+                "the line exceeds the limit of 50 bytes (--max-line-bytes)",
+            ),
             (3, "b=2"),
         ],
     );
@@ -111,7 +114,7 @@ fn json_rows_say_what_is_wrong_with_them() {
         &[
             (1, "a=1"),
             (2, "EOF while parsing an object at column 11"),
-            (3, "there is no field `value` (or `value_base64`)"),
+            (3, "missing field `value` (or `value_base64`)"),
             (
                 4,
                 "invalid type: integer `1`, expected a string at column 23",
@@ -121,8 +124,8 @@ fn json_rows_say_what_is_wrong_with_them() {
                 6,
                 "field `key_base64` is not base64: Invalid symbol 33, offset 0.",
             ),
-            (7, "there are both `key` and `key_base64`"),
-            (8, "this is not a JSON object"),
+            (7, "only one of `key` and `key_base64` is allowed"),
+            (8, "the line is not a JSON object"),
         ],
     );
 }
@@ -140,21 +143,21 @@ fn commands_are_read_as_clients_send_them_up_to_what_is_none() {
     for (text, reason) in [
         (
             "SET a b\r\n",
-            "command 1: this is not how clients send them",
+            "command 1: expected a RESP array of bulk strings",
         ),
-        ("*0\r\n", "command 1: it has no words"),
-        ("*1\n", "command 1: this is not how clients send them"),
+        ("*0\r\n", "command 1: the command is an empty array"),
+        ("*1\n", "command 1: expected a RESP array of bulk strings"),
         (
             "*1\r\n$-1\r\n",
-            "command 1: this is not how clients send them",
+            "command 1: expected a RESP array of bulk strings",
         ),
         (
             "*1\r\n$1\r\nabc",
-            "command 1: a word does not end where it should",
+            "command 1: an argument does not end with CRLF at its declared length",
         ),
         (
             "*1\r\n$1001\r\n",
-            "command 1: it is over the limit of 1000 bytes",
+            "command 1: the command exceeds the limit of 1000 bytes (--max-line-bytes)",
         ),
         ("*1\r\n$5\r\nab", "failed to fill whole buffer"),
     ] {

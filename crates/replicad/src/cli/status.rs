@@ -82,8 +82,9 @@ pub(super) fn table(status: &ClusterStatus) -> String {
     // One alone has all others to recover from.
     if recovering > 1 && recovering + write_quorum > status.replication_factor as usize {
         text.push_str(
-            "so many may wait for each other: if their keys stop growing, `replicad node recover N --accept-loss`, asked of \
-             node N, goes on without what only lost nodes had\n",
+            "the recovering nodes may be waiting for each other: if their key counts stop \
+             growing, run `replicad node recover N --accept-loss` against each such node N; \
+             writes that only lost nodes held are then lost\n",
         );
     }
     text

@@ -83,7 +83,8 @@ impl Target {
         let greeted = time::timeout(Duration::from_secs(seconds), self.greet(&address)).await;
         greeted.map_err(|_| {
             CliError::Other(format!(
-                "{address} has not answered in {seconds} s (--connect-timeout-seconds)"
+                "{address} did not respond within {seconds} s; check that the node is running, or \
+                 raise --connect-timeout-seconds"
             ))
         })?
     }
@@ -108,7 +109,7 @@ impl Target {
         match client.call(&[b"PING"]).await {
             Ok(_) => Ok(client),
             Err(ClientError::Refused(why)) if why.starts_with("NOAUTH") => Err(CliError::Other(
-                format!("{why} (--password-file, or the variable {PASSWORD})"),
+                format!("{why} (pass --password-file or set the environment variable {PASSWORD})"),
             )),
             Err(error) => Err(error.into()),
         }
@@ -133,7 +134,7 @@ fn read_line(path: &Path) -> Result<String, CliError> {
         _ => {
             let path = path.display();
             Err(CliError::Other(format!(
-                "the first line of {path} is empty"
+                "the first line of the password file {path} is empty"
             )))
         }
     }
@@ -155,7 +156,10 @@ mod tests {
         let mut target = Target::local(silent.local_addr().expect("an address").port());
         target.connect_timeout_seconds = 1;
         let error = target.connect().await.expect_err("it says nothing");
-        assert!(error.to_string().contains("not answered in 1 s"), "{error}");
+        assert!(
+            error.to_string().contains("did not respond within 1 s"),
+            "{error}"
+        );
     }
 
     #[test]

@@ -74,7 +74,7 @@ impl Parser {
                     rest = after;
                 }
                 (Field::Ended(_, None), None) => {
-                    return Err("there is no tab, so there is no value".into());
+                    return Err("the row has no tab between key and value".into());
                 }
             }
         }
@@ -113,7 +113,7 @@ fn quoted<'a>(mut content: Vec<u8>, mut text: &'a [u8], what: &str) -> Result<Fi
             }
             _ => {
                 return Err(format!(
-                    "the {what} starts with a quote that ends inside it"
+                    "the quoted {what} has text after its closing quote"
                 ));
             }
         }
@@ -123,9 +123,9 @@ fn quoted<'a>(mut content: Vec<u8>, mut text: &'a [u8], what: &str) -> Result<Fi
 fn decode(field: Vec<u8>, what: &str) -> Result<Vec<u8>, String> {
     match field.strip_prefix(MARKER.as_bytes()) {
         None => Ok(field),
-        Some(encoded) => STANDARD
-            .decode(encoded)
-            .map_err(|error| format!("the {what} is marked as base64 and is not: {error}")),
+        Some(encoded) => STANDARD.decode(encoded).map_err(|error| {
+            format!("the {what} has the prefix base64: but is not valid base64: {error}")
+        }),
     }
 }
 
@@ -194,11 +194,11 @@ mod tests {
         assert_eq!(parse(b"a\t\"b"), Parsed::Open);
         assert_eq!(
             parse(b"a\t\"b\"c"),
-            Parsed::Bad("the value starts with a quote that ends inside it".into())
+            Parsed::Bad("the quoted value has text after its closing quote".into())
         );
         assert_eq!(
             parse(b"a"),
-            Parsed::Bad("there is no tab, so there is no value".into())
+            Parsed::Bad("the row has no tab between key and value".into())
         );
     }
 

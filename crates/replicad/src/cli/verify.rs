@@ -73,7 +73,7 @@ fn sentences(verification: &ClusterVerification) -> String {
             StoreVerdict::Busy => writeln!(text, "{}: another check is going on", node.node),
             StoreVerdict::Damaged(cause) => writeln!(
                 text,
-                "{}: THE STORE IS DAMAGED: {cause}; start the node again to have it put aside",
+                "{}: THE STORE IS DAMAGED: {cause}; restart the node to quarantine the store",
                 node.node
             ),
         };

@@ -177,14 +177,15 @@ impl Settings {
                 "limits.peer_frame_bytes",
                 limits.peer_frame_bytes as u64,
                 (largest + self.bytes_beside_values()) as u64,
-                "so that a message holds max_key_bytes, max_value_bytes (with siblings: of each owner) or a set of 1 MiB, \
-                 chunk_bytes and max_exception_bytes, and 64 KiB more",
+                "so that one message can hold max_key_bytes + chunk_bytes + max_exception_bytes + \
+                 64 KiB, plus the larger of a 1 MiB set and max_value_bytes (one value per \
+                 replica if siblings are kept)",
             ),
             (
                 "limits.max_frame_bytes",
                 limits.max_frame_bytes as u64,
                 (one_of_each + 1024) as u64,
-                "so that a command holds max_key_bytes and max_value_bytes and 1 KiB more",
+                "so that one command can hold max_key_bytes + max_value_bytes + 1 KiB",
             ),
             (
                 "limits.max_skipped_bytes",
@@ -233,26 +234,45 @@ impl Settings {
             config.read_quorum,
         );
         if w == k && k > 1 {
-            said.push(format!("store: a write of a key fails while any of the {k} nodes that hold it is down (W = K)"));
+            said.push(format!(
+                "store: writes to a key fail while any of its {k} replicas is down (W = K)"
+            ));
         }
         if r == k && k > 1 {
-            said.push(format!("store: a read of a key fails while any of the {k} nodes that hold it is down (R = K)"));
+            said.push(format!(
+                "store: reads of a key fail while any of its {k} replicas is down (R = K)"
+            ));
         }
         let owned = u64::from(config.partitions) * u64::from(k) / u64::from(config.nodes.max(1));
         let enough_ms = owned * 1000 / EASY_COMPARISONS;
         if config.sync_interval_ms < enough_ms {
-            said.push(format!("timeouts.sync_interval_ms: comparing {owned} partitions so often may leave no time for clients; take {enough_ms} or more, or fewer store.partitions"));
+            said.push(format!(
+                "timeouts.sync_interval_ms: synchronising {owned} partitions this often may leave \
+                 no CPU time for clients; set it to {enough_ms} or more, or use fewer \
+                 store.partitions"
+            ));
         }
         let interval = self.storage.interval_ms;
         match self.storage.sync {
             SyncMode::Always => {}
-            SyncMode::Interval => said.push(format!("storage.sync: acknowledged writes of the last {interval} ms may be lost if the machines of a write quorum fail at once; if so many processes are killed, they wait for `replicad node recover --accept-loss`")),
-            SyncMode::None => said.push("storage.sync: acknowledged writes that the system has not yet written may be lost if the machines of a write quorum fail at once; if so many processes are killed, they wait for `replicad node recover --accept-loss`".into()),
+            SyncMode::Interval => said.push(format!(
+                "storage.sync: writes acknowledged in the last {interval} ms may be lost if a \
+                 write quorum of machines fails at once; if a write quorum of processes is \
+                 killed, those nodes do not serve until you run `replicad node recover \
+                 --accept-loss`"
+            )),
+            SyncMode::None => said.push(
+                "storage.sync: acknowledged writes that the operating system has not flushed may \
+                 be lost if a write quorum of machines fails at once; if a write quorum of \
+                 processes is killed, those nodes do not serve until you run `replicad node \
+                 recover --accept-loss`"
+                    .into(),
+            ),
         }
         for (key, address, is_encrypted, certificates) in self.ports() {
             if is_loopback(address) {
                 said.push(format!(
-                    "{key}: {address} is loopback: only programs on this machine can connect"
+                    "{key}: {address} is a loopback address; only local programs can connect"
                 ));
             } else if !is_encrypted {
                 said.push(format!(
@@ -275,7 +295,8 @@ impl Settings {
             && !is_loopback(listen)
         {
             said.push(format!(
-                "metrics.listen: whoever reaches {listen} can read the figures, without a password"
+                "metrics.listen: anyone who can reach {listen} can read the metrics without a \
+                 password"
             ));
         }
         let mut nodes = self.cluster.nodes.iter();
@@ -283,13 +304,15 @@ impl Settings {
             && port(&own.address) != port(&self.listen.peers)
         {
             said.push(format!(
-                "listen.peers: {} has another port than {}, where cluster.nodes has this node: right only if something \
-                 between the nodes translates it",
+                "listen.peers: {} has a different port than {}, this node's address in \
+                 cluster.nodes; peers can connect only if the port is forwarded",
                 self.listen.peers, own.address
             ));
         }
         if self.auth.password_hash.is_none() && !is_loopback(&self.listen.clients) {
-            said.push("auth.password_hash: clients need no password".into());
+            said.push(
+                "auth.password_hash: no password is set, so clients can connect without one".into(),
+            );
         }
         said
     }

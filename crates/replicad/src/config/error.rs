@@ -48,9 +48,7 @@ pub enum SettingsError {
         nearest: Option<String>,
     },
     /// A variable of the environment that would be ignored, and is a setting but for its underscores.
-    #[error(
-        "environment variable {name}: the setting is {meant}, with two underscores for each dot"
-    )]
+    #[error("environment variable {name}: did you mean {meant}? Use two underscores for each dot")]
     Variable {
         /// Its name.
         name: String,
@@ -70,7 +68,7 @@ pub enum SettingsError {
         allowed: String,
     },
     /// A flag `--set` without an equals sign.
-    #[error("--set {0}: it takes the form --set section.key=value")]
+    #[error("--set {0}: expected the form --set section.key=value")]
     Set(String),
     /// A setting without a default that is not there.
     #[error("{key} is not set: it must be {allowed}")]
@@ -91,7 +89,7 @@ pub enum SettingsError {
         count: usize,
     },
     /// Two that need a place of their own each.
-    #[error("{first} and {second} cannot both have {what}")]
+    #[error("{first} and {second} cannot both use {what}")]
     Same {
         /// One.
         first: String,
@@ -101,7 +99,7 @@ pub enum SettingsError {
         what: String,
     },
     /// Two settings that exclude each other.
-    #[error("{first} and {second} cannot both be set: the first chooses the second")]
+    #[error("{first} and {second} cannot both be set: {first} determines both quorums")]
     Both {
         /// One.
         first: &'static str,
@@ -109,7 +107,7 @@ pub enum SettingsError {
         second: &'static str,
     },
     /// A setting that needs another.
-    #[error("{key} is set and {needs} is not: the first needs the second")]
+    #[error("{key} requires {needs}, which is not set")]
     Half {
         /// The setting that is there.
         key: &'static str,
@@ -118,8 +116,8 @@ pub enum SettingsError {
     },
     /// A port that others can reach, without TLS.
     #[error(
-        "{key} is {address}, which others can reach, without TLS: set {certificates}, or \
-         listen.insecure = true if the network is to be trusted"
+        "{key} is {address}, a non-loopback address without TLS: set {certificates}, or set \
+         listen.insecure = true if you trust the network"
     )]
     Insecure {
         /// The setting.
@@ -145,7 +143,7 @@ pub enum SettingsError {
     #[error("store: {0}")]
     Store(#[from] ConfigError),
     /// What was read is not what the table of settings says: a defect of this program.
-    #[error("the settings cannot be understood: {0}")]
+    #[error("internal error while reading the settings (a bug in replicad): {0}")]
     Internal(String),
 }
 

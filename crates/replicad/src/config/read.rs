@@ -128,7 +128,7 @@ impl Reader {
         };
         if !setting.kind.accepts(&value) {
             let shown = match setting.kind {
-                Kind::Hash => "something else (not shown)".into(),
+                Kind::Hash => "invalid (value not shown)".into(),
                 _ => shown(&value),
             };
             self.wrong(source, key.into(), shown, setting.kind.allowed());
@@ -174,7 +174,7 @@ impl Reader {
         }
         for needed in ["id", "address"] {
             if !fields.contains_key(needed) {
-                let allowed = format!("{{ id = .., address = .. }}, and {needed} is not there");
+                let allowed = format!("{{ id = .., address = .. }}, but {needed} is missing");
                 self.wrong(source, at.clone(), shown(entry), allowed);
             }
         }

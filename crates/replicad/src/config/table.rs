@@ -210,14 +210,12 @@ impl Kind {
                 let quoted: Vec<String> = words.iter().map(|word| format!("\"{word}\"")).collect();
                 format!("one of {}", quoted.join(", "))
             }
-            Name => {
-                "1 to 32 of the characters a-z, 0-9 and -, not beginning or ending with -".into()
-            }
+            Name => "1 to 32 characters from a-z, 0-9 and -, not starting or ending with -".into(),
             Address => "a host and a port, as in \"127.0.0.1:7001\"".into(),
             Path => "the path of a file or directory".into(),
-            Hash => "the hash of a password in PHC form, which begins with $".into(),
+            Hash => "a password hash in PHC format, which starts with $".into(),
             Nodes => format!(
-                "a list of 3 to {MAX_NODES} entries {{ id = 1, address = \"host:port\", client = \"host:port\" }}, the last optional"
+                "a list of 3 to {MAX_NODES} entries {{ id = 1, address = \"host:port\", client = \"host:port\" }}, where client is optional"
             ),
         }
     }

@@ -187,8 +187,8 @@ fn a_variable_that_is_a_setting_but_for_its_underscores_is_refused() {
     let error = ConfigArgs::default().load_with(environment(&variables));
     assert_eq!(
         error.expect_err("it would be ignored").to_string(),
-        "environment variable REPLICAD_AUTH_PASSWORD_HASH: the setting is REPLICAD_AUTH__PASSWORD_HASH, with two underscores for each dot\n\
-         environment variable REPLICAD_TLS_PEERS_CA: the setting is REPLICAD_TLS__PEERS__CA, with two underscores for each dot"
+        "environment variable REPLICAD_AUTH_PASSWORD_HASH: did you mean REPLICAD_AUTH__PASSWORD_HASH? Use two underscores for each dot\n\
+         environment variable REPLICAD_TLS_PEERS_CA: did you mean REPLICAD_TLS__PEERS__CA? Use two underscores for each dot"
     );
 }
 
@@ -230,7 +230,7 @@ fn an_error_names_the_place_the_key_the_value_and_what_is_allowed() {
         ("[zzz]\nqqq = 1", "node.toml: there is no setting zzz.qqq"),
         (
             "[auth]\npassword_hash = \"hunter2\"",
-            "node.toml: auth.password_hash is something else (not shown): it must be the hash of a password in PHC form, which begins with $",
+            "node.toml: auth.password_hash is invalid (value not shown): it must be a password hash in PHC format, which starts with $",
         ),
     ];
     for (text, expected) in cases {
@@ -262,7 +262,7 @@ fn an_error_names_the_place_the_key_the_value_and_what_is_allowed() {
         error("node.id=0"),
         "--set node.id: node.id is 0: it must be a whole number from 1 to 1023"
     );
-    assert!(error("secret").starts_with("--set ...: it takes the form"));
+    assert!(error("secret").starts_with("--set ...: expected the form"));
     assert!(error("node.ix=0").ends_with("did you mean node.id?"));
     let missing = ConfigArgs {
         config: Some("/nowhere/node.toml".into()),
@@ -297,7 +297,7 @@ fn entries_of_the_list_of_nodes_are_checked_one_by_one() {
     assert!(with("{ id = 1, adress = \"a:1\" }").contains(
         "there is no setting cluster.nodes[0].adress; did you mean cluster.nodes[0].address?"
     ));
-    assert!(with("{ id = 1 }").contains("and address is not there"));
+    assert!(with("{ id = 1 }").contains("but address is missing"));
     assert!(
         with("{ id = 5000, address = \"a:1\" }")
             .contains("cluster.nodes[0].id is 5000: it must be a whole number from 1 to 1023")
@@ -318,43 +318,43 @@ fn settings_that_do_not_fit_together_are_refused() {
         ),
         (
             "[listen]\nclients = \"0.0.0.0:7001\"",
-            "listen.clients is 0.0.0.0:7001, which others can reach, without TLS",
+            "listen.clients is 0.0.0.0:7001, a non-loopback address without TLS",
         ),
         (
             "[listen]\npeers = \"10.0.0.1:7101\"",
-            "listen.peers is 10.0.0.1:7101, which others can reach, without TLS",
+            "listen.peers is 10.0.0.1:7101, a non-loopback address without TLS",
         ),
         (
             "[metrics]\nlisten = \"127.0.0.1:7001\"",
-            "listen.clients and metrics.listen cannot both have port 7001",
+            "listen.clients and metrics.listen cannot both use port 7001",
         ),
         (
             "[listen]\nclients = \"127.0.0.1:7101\"",
-            "listen.clients and listen.peers cannot both have port 7101",
+            "listen.clients and listen.peers cannot both use port 7101",
         ),
         (
             "[metrics]\nlisten = \"0.0.0.0:7101\"",
-            "listen.peers and metrics.listen cannot both have port 7101",
+            "listen.peers and metrics.listen cannot both use port 7101",
         ),
         (
             "[tls.peers]\nca = \"ca.pem\"",
-            "tls.peers.ca is set and tls.peers.cert is not",
+            "tls.peers.ca requires tls.peers.cert, which is not set",
         ),
         (
             "[tls.clients]\nkey = \"k.pem\"",
-            "tls.clients.key is set and tls.clients.cert is not",
+            "tls.clients.key requires tls.clients.cert, which is not set",
         ),
         (
             "[tls.clients]\nca = \"ca.pem\"",
-            "tls.clients.ca is set and tls.clients.cert is not",
+            "tls.clients.ca requires tls.clients.cert, which is not set",
         ),
         (
             "[tls.clients]\nrevoked = \"revoked.pem\"",
-            "tls.clients.revoked is set and tls.clients.ca is not",
+            "tls.clients.revoked requires tls.clients.ca, which is not set",
         ),
         (
             "[tls.peers]\nrevoked = \"revoked.pem\"",
-            "tls.peers.revoked is set and tls.peers.ca is not",
+            "tls.peers.revoked requires tls.peers.ca, which is not set",
         ),
         (
             "[limits]\npeer_frame_bytes = 100000",
@@ -383,7 +383,7 @@ fn settings_that_do_not_fit_together_are_refused() {
     let error = read(&same).expect("each value is valid").check();
     assert_eq!(
         error.expect_err("one address").to_string(),
-        "node 1 and node 3 of cluster.nodes cannot both have a:1"
+        "node 1 and node 3 of cluster.nodes cannot both use a:1"
     );
     let twice = SMALL.replace("id = 3", "id = 1");
     let error = read(&twice)
@@ -429,7 +429,7 @@ fn a_port_that_others_find_under_another_number_is_worth_a_word() {
         let settings = read(&format!("{SMALL}{more}")).expect("it is valid");
         assert_eq!(settings.check(), Ok(()));
         let said = settings.gives_up().join("\n");
-        said.contains("127.0.0.1:7102 has another port than b:7101")
+        said.contains("127.0.0.1:7102 has a different port than b:7101")
     };
     assert!(!ports(""));
     assert!(ports("[listen]\npeers = \"127.0.0.1:7102\""));
@@ -453,7 +453,7 @@ fn many_partitions_that_are_compared_often_are_worth_a_word() {
             .expect("it is valid")
             .gives_up();
         said.iter()
-            .any(|sentence| sentence.contains("take 2000 or more"))
+            .any(|sentence| sentence.contains("set it to 2000 or more"))
     };
     assert!(is_told("[store]\npartitions = 4096"));
     assert!(!is_told(

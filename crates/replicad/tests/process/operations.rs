@@ -311,7 +311,7 @@ fn a_subcommand_names_the_password_and_speaks_tls_and_no_secret_is_logged() {
     );
     let refused = with(&["--password-file", &password, "--tls-name", "else.example"]);
     assert!(
-        complaint(&refused).contains("cannot speak TLS"),
+        complaint(&refused).contains("cannot establish a TLS connection"),
         "{}",
         complaint(&refused)
     );
