@@ -93,27 +93,27 @@ impl RequestMetrics {
         let registry = figures.registry();
         registry.register(
             "requests",
-            "Commands of clients that were answered",
+            "Client commands completed",
             self.requests.clone(),
         );
         registry.register(
             "request_duration_seconds",
-            "From when a command was read until its reply could be sent",
+            "Time from reading a command until its reply was ready to send",
             self.durations.clone(),
         );
         registry.register(
             "client_connections",
-            "Connections of clients that are open",
+            "Open client connections",
             self.connections.clone(),
         );
         registry.register(
             "client_connections_accepted",
-            "Connections of clients that were taken",
+            "Client connections accepted",
             self.accepted.clone(),
         );
         registry.register(
             "client_connections_refused",
-            "Connections of clients that were over a limit",
+            "Client connections refused because a connection limit was reached",
             self.refused.clone(),
         );
         registry.register(

@@ -52,7 +52,7 @@ pub(super) async fn scrape<S: StringPolicy>(network: &Network<S>) -> String {
     ];
     figures.gauges(
         "node_state",
-        "1 for what the node is doing, 0 for the rest",
+        "1 for the node's current state, 0 for the other states",
         states.map(|of| (label("state", &of.as_str()), u64::from(of == state))),
     );
     figures.gauge(
@@ -62,18 +62,18 @@ pub(super) async fn scrape<S: StringPolicy>(network: &Network<S>) -> String {
     );
     figures.counter(
         "invalid_messages",
-        "Frames from other nodes that were no messages",
+        "Frames from peers that could not be decoded as messages",
         network.invalid_messages(),
     );
     figures.counter(
         "log_lines_dropped",
-        "Lines of the log that found no room or could not be written",
+        "Log lines dropped because the log buffer was full or the write failed",
         crate::logs::dropped_lines(),
     );
     let expiries = network.options.expiries.iter();
     figures.gauges(
         "certificate_expiry_seconds",
-        "When a certificate of the node expires, in seconds since 1970",
+        "Expiry time of a certificate of this node, in Unix seconds",
         expiries.map(|(setting, end)| (label("setting", setting), *end)),
     );
     network.metrics.show(&mut figures);
@@ -87,7 +87,7 @@ pub(super) async fn scrape<S: StringPolicy>(network: &Network<S>) -> String {
         show_transport(&mut figures, transport);
         figures.gauges(
             "peer_suspected",
-            "1 if the peer is connected and silent, so that requests go around it",
+            "1 if the peer is connected but unresponsive, so requests are routed to other nodes",
             network.peers().map(|peer| {
                 let suspected = u64::from(network.suspects(peer));
                 (label("peer", &peer.0), suspected)
@@ -138,12 +138,12 @@ fn of_space<P: StorePolicy>(node: &Node<P>, lacks: &mut BTreeMap<NodeId, u64>) -
 fn show_held(figures: &mut Figures, held: &Held) {
     figures.gauge(
         "keys",
-        "Keys that hold something; one in both spaces counts twice",
+        "Live keys on this node; a key that holds both a string and a counter or set counts twice",
         held.keys as u64,
     );
     figures.gauge(
         "removed_counters",
-        "Keys of which only the counts of a deleted counter are kept",
+        "Deleted counters whose metadata is still stored",
         held.removed_counters as u64,
     );
     let mut gauge = |name, help, of: fn(&SpaceFigures) -> usize| {
@@ -151,28 +151,30 @@ fn show_held(figures: &mut Figures, held: &Held) {
         let values = spaces.map(|(space, held)| (label("space", &space), of(held) as u64));
         figures.gauges(name, help, values);
     };
-    gauge("entries", "Keys kept, tombstones included", |h| h.entries);
-    gauge(
-        "tombstones",
-        "Keys of which only the deletion is kept",
-        |h| h.tombstones,
-    );
-    gauge("log_events", "Events that the logs can name", |h| {
-        h.log_events
+    gauge("entries", "Stored keys, including tombstones", |h| {
+        h.entries
     });
     gauge(
-        "exceptions",
-        "Intervals of keys of which more is known than of the rest",
-        |h| h.exceptions,
+        "tombstones",
+        "Deleted keys that are still stored as tombstones",
+        |h| h.tombstones,
     );
     gauge(
-        "requests_pending",
-        "Requests in progress in the node",
-        |h| h.pending,
+        "log_events",
+        "Write events indexed in the replication logs for incremental synchronisation",
+        |h| h.log_events,
     );
+    gauge(
+        "exceptions",
+        "Key ranges that have causal context in addition to the context common to all keys",
+        |h| h.exceptions,
+    );
+    gauge("requests_pending", "Requests in flight on this node", |h| {
+        h.pending
+    });
     figures.gauges(
         "lacks_events",
-        "Events that a peer has shown to know and this node lacks",
+        "Write events that the peer has reported and this node has not received",
         held.lacks
             .iter()
             .map(|(peer, events)| (label("peer", &peer.0), *events)),
@@ -185,7 +187,7 @@ fn show_held(figures: &mut Figures, held: &Held) {
     let spaces = held.spaces.iter();
     figures.counters(
         "protocol_forwards_sent_again",
-        "Forwarded requests that were sent again, since no answer had come in time",
+        "Forwarded requests that were resent because no reply arrived in time",
         spaces.map(|(space, held)| (label("space", &space), held.forwards_sent_again)),
     );
 }
@@ -195,130 +197,137 @@ type ProtocolCounter = (&'static str, &'static str, fn(&Counters) -> u64);
 const PROTOCOL: [ProtocolCounter; 26] = [
     (
         "protocol_writes_minted_again",
-        "Writes made again because something else had won",
+        "Writes reissued with a higher timestamp after losing to another write",
         |c| c.writes_minted_again,
     ),
     (
         "protocol_superseded_answers",
-        "Writes answered as superseded by a later one",
+        "Writes reported as superseded by a later write",
         |c| c.superseded_answers,
     ),
     (
         "protocol_read_repairs",
-        "Replicas repaired after a read",
+        "Replicas updated by read repair",
         |c| c.read_repairs,
     ),
     (
         "protocol_fenced_messages",
-        "Messages refused because a later incarnation took the sender's place, or because they cannot be true",
+        "Messages rejected because they came from a previous incarnation of the sender or had \
+         impossible contents",
         |c| c.fenced_messages,
     ),
     (
         "protocol_truncated_answers",
-        "Synchronisations that the log could not answer",
+        "Synchronisation requests that could not be served from the replication log",
         |c| c.truncated_answers,
     ),
     (
         "protocol_cut_answers",
-        "Synchronisations cut by their limit and continued",
+        "Synchronisation replies that reached their size limit and were continued in another reply",
         |c| c.cut_answers,
     ),
     (
         "protocol_transfer_chunks",
-        "Chunks of full transfers joined",
+        "Chunks of full state transfers merged",
         |c| c.transfer_chunks,
     ),
-    ("protocol_tombstones_purged", "Tombstones forgotten", |c| {
+    ("protocol_tombstones_purged", "Tombstones purged", |c| {
         c.tombstones_purged
     }),
     (
         "protocol_incarnations",
-        "Times that a partition took a new incarnation",
+        "Times a partition started a new incarnation",
         |c| c.incarnations,
     ),
     (
         "protocol_exceptions_left",
-        "Messages that left an exception behind",
+        "Messages that left a key range with additional causal context",
         |c| c.exceptions_left,
     ),
     (
         "protocol_write_backs",
-        "Linearizable reads that were written back",
+        "Linearizable reads that wrote their result back to the replicas",
         |c| c.write_backs,
     ),
     (
         "protocol_probes_differed",
-        "Comparisons that found a peer with other knowledge",
+        "Anti-entropy probes that found a peer with a different causal context",
         |c| c.probes_differed,
     ),
     (
         "protocol_names_given_up",
-        "Times that a partition took a new incarnation though it had lost nothing, because of what a peer said",
+        "Times a partition started a new incarnation without data loss, because a peer reported \
+         writes or incarnations of it that it did not know",
         |c| c.names_given_up,
     ),
     (
         "protocol_incarnations_retired",
-        "Times that dead incarnations were retired",
+        "Times a partition drained previous incarnations, that is, received all their surviving \
+         writes",
         |c| c.incarnations_retired,
     ),
     (
         "protocol_incarnations_closed",
-        "Dead incarnations closed",
+        "Previous incarnations sealed after all replicas had drained them",
         |c| c.incarnations_closed,
     ),
     (
         "protocol_audits_passed",
-        "Audits in which a peer that knows the same held the same",
+        "Checksum comparisons in which a peer with the same causal context had the same data",
         |c| c.audits_passed,
     ),
     (
         "protocol_audits_failed",
-        "Audits in which a peer that knows the same held something else",
+        "Checksum comparisons in which a peer with the same causal context had different data",
         |c| c.audits_failed,
     ),
     (
         "protocol_damages_given_up",
-        "Times that a partition was fetched anew because most owners held something else",
+        "Times a partition was discarded and fetched again because most replicas had different \
+         data",
         |c| c.damages_given_up,
     ),
     (
         "protocol_old_disks_given_up",
-        "Times that a partition was fetched anew because its disk was one from before it had lost its data",
+        "Times a partition was discarded and fetched again because the node started from a disk \
+         that predates a data loss",
         |c| c.old_disks_given_up,
     ),
     (
         "protocol_acknowledgements_dropped",
-        "Acknowledgements dropped because their sender has lost its data since",
+        "Acknowledgements discarded because their sender later lost its data",
         |c| c.acknowledgements_dropped,
     ),
     (
         "protocol_session_waits",
-        "Requests that came before what their session has seen",
+        "Requests that had to wait for writes that their session had already seen",
         |c| c.session_waits,
     ),
     (
         "protocol_messages_sent_again",
-        "Messages of requests that were sent again, since no answer had come in time",
+        "Request messages resent to replicas because no reply arrived in time",
         |c| c.messages_sent_again,
     ),
     (
         "protocol_times_ahead",
-        "Times of other nodes that were further ahead than the drift bound",
+        "Timestamps from other nodes that were ahead of the local clock by more than the drift \
+         bound",
         |c| c.times_ahead,
     ),
     (
         "protocol_refused_by_clock",
-        "Writes refused because the clock of this node was ahead of those of most others",
+        "Writes rejected because this node's clock was ahead of most other replicas' clocks",
         |c| c.refused_by_clock,
     ),
     (
         "protocol_returns_confirmed",
-        "Times that a partition came back with its data and others confirmed it",
+        "Times a partition restarted with its data and peers confirmed that the data was current",
         |c| c.returns_confirmed,
     ),
     (
         "protocol_returns_unconfirmed",
-        "Times that a partition came back with its data and did not wait for others any longer",
+        "Times a partition restarted with its data and stopped waiting for peers to confirm that \
+         the data was current",
         |c| c.returns_unconfirmed,
     ),
 ];
@@ -329,22 +338,23 @@ fn show_transport(figures: &mut Figures, transport: &Transport) {
     let counters: [(&str, &str, Of); 4] = [
         (
             "peer_connections_accepted",
-            "Connections that peers or others opened",
+            "Incoming connections on the peer port",
             |c| &c.accepted,
         ),
         (
             "peer_connections_crowded",
-            "Connections closed because too many were in their handshake",
+            "Incoming peer connections closed because too many handshakes were in progress",
             |c| &c.crowded,
         ),
         (
             "peer_connections_refused",
-            "Connections refused in the handshake, or that did not finish it",
+            "Incoming peer connections that were rejected during the handshake or did not \
+             complete it",
             |c| &c.refused,
         ),
         (
             "peer_dropped_unknown",
-            "Messages for nodes that are no peers",
+            "Messages dropped because the destination is not a known peer",
             |c| &c.dropped_unknown,
         ),
     ];
@@ -353,7 +363,7 @@ fn show_transport(figures: &mut Figures, transport: &Transport) {
     }
     figures.gauges(
         "peer_reachable",
-        "1 if this node and the peer have connected to each other",
+        "1 if connections to and from the peer are both established",
         transport.peers().map(|(peer, _)| {
             let reachable = u64::from(transport.is_reachable(peer));
             (label("peer", &peer.0), reachable)
@@ -363,15 +373,17 @@ fn show_transport(figures: &mut Figures, transport: &Transport) {
     let counters: [(&str, &str, OfPeer); 3] = [
         (
             "peer_received_frames",
-            "Frames that came from the peer",
+            "Frames received from the peer",
             |c| c.frames_received.load(Relaxed),
         ),
-        ("peer_received_bytes", "Their bytes", |c| {
-            c.bytes_received.load(Relaxed)
-        }),
+        (
+            "peer_received_bytes",
+            "Bytes of frames received from the peer",
+            |c| c.bytes_received.load(Relaxed),
+        ),
         (
             "peer_dropped_length",
-            "Messages to the peer that were empty or too long",
+            "Messages to the peer dropped because they were empty or too large",
             |c| c.dropped_length.load(Relaxed),
         ),
     ];
@@ -394,28 +406,34 @@ fn show_lanes(figures: &mut Figures, transport: &Transport) {
     };
     type Of = fn(&LaneCounters) -> u64;
     let counters: [(&str, &str, Of); 6] = [
-        ("peer_sent_frames", "Frames handed to the system", |c| {
-            c.frames_sent.load(Relaxed)
-        }),
-        ("peer_sent_bytes", "Their bytes", |c| {
-            c.bytes_sent.load(Relaxed)
-        }),
+        (
+            "peer_sent_frames",
+            "Frames for the peer passed to the operating system",
+            |c| c.frames_sent.load(Relaxed),
+        ),
+        (
+            "peer_sent_bytes",
+            "Bytes of frames for the peer passed to the operating system",
+            |c| c.bytes_sent.load(Relaxed),
+        ),
         (
             "peer_dropped_full",
-            "Frames that found the queue full",
+            "Frames dropped because the send queue was full",
             |c| c.dropped_full.load(Relaxed),
         ),
         (
             "peer_dropped_down",
-            "Frames that found no connection, or were lost when it broke",
+            "Frames dropped because there was no connection or the connection broke",
             |c| c.dropped_down.load(Relaxed),
         ),
-        ("peer_connects", "Connections made to the peer", |c| {
-            c.connects.load(Relaxed)
-        }),
+        (
+            "peer_connects",
+            "Connections established to the peer",
+            |c| c.connects.load(Relaxed),
+        ),
         (
             "peer_connect_failures",
-            "Attempts that failed and connections that broke",
+            "Failed connection attempts and broken connections to the peer",
             |c| c.failures.load(Relaxed),
         ),
     ];
@@ -425,12 +443,14 @@ fn show_lanes(figures: &mut Figures, transport: &Transport) {
     let gauges: [(&str, &str, Of); 2] = [
         (
             "peer_queued_frames",
-            "Frames that wait or are written",
+            "Frames for the peer that are queued or being written",
             |c| c.queued_frames.load(Relaxed) as u64,
         ),
-        ("peer_queued_bytes", "Their bytes", |c| {
-            c.queued_bytes.load(Relaxed) as u64
-        }),
+        (
+            "peer_queued_bytes",
+            "Bytes of frames for the peer that are queued or being written",
+            |c| c.queued_bytes.load(Relaxed) as u64,
+        ),
     ];
     for (name, help, of) in gauges {
         figures.gauges(name, help, lanes().map(|(labels, c)| (labels, of(c))));
@@ -440,7 +460,7 @@ fn show_lanes(figures: &mut Figures, transport: &Transport) {
 fn show_store<S: StringPolicy>(figures: &mut Figures, network: &Network<S>) {
     figures.gauge(
         "storage_quarantined_stores",
-        "Damaged stores that were put aside in the data directory",
+        "Corrupt store files quarantined in the data directory",
         quarantined(&network.options.data_dir),
     );
     let Some(store) = network.store() else {
@@ -450,14 +470,14 @@ fn show_store<S: StringPolicy>(figures: &mut Figures, network: &Network<S>) {
     if let Some(free) = store.free_bytes() {
         figures.gauge(
             "storage_free_bytes",
-            "Bytes that are free on the file system of the store",
+            "Free bytes on the file system that holds the store",
             free,
         );
     }
     if let Ok(bytes) = store.file_bytes() {
         figures.gauge(
             "storage_file_bytes",
-            "Bytes of the file of the store",
+            "Size of the store file in bytes",
             bytes,
         );
     }

@@ -53,7 +53,7 @@ impl StoreMetrics {
         let registry = figures.registry();
         registry.register(
             "storage_commit_duration_seconds",
-            "How long a commit took, with its sync if it had one",
+            "Duration of a commit, including its fsync if it had one",
             self.seconds.clone(),
         );
         registry.register(
@@ -63,17 +63,17 @@ impl StoreMetrics {
         );
         registry.register(
             "storage_commits_failed",
-            "Commits that were not made",
+            "Commits that failed",
             self.failed.clone(),
         );
         registry.register(
             "storage_syncs",
-            "Commits that reached the disk before they counted as made",
+            "Commits that were synced to disk before they completed",
             self.syncs.clone(),
         );
         registry.register(
             "storage_partitions_lost",
-            "Partitions that a damaged store has lost, and that were fetched from the other nodes",
+            "Partitions lost from a corrupt store and fetched again from other nodes",
             self.lost.clone(),
         );
     }
