@@ -131,7 +131,8 @@ pub trait Backend: Send + Sync + 'static {
     /// An operator's word that the cluster is new and has never held data: it begins, with all of its
     /// nodes. Complete when this node has begun; the answer is the id of the cluster.
     fn bootstrap(&self) -> BoxFuture<Result<String, AdminError>> {
-        let refusal = "the nodes of this cluster are one process, which begins by itself";
+        let refusal =
+            "this cluster runs in a single process and bootstraps itself; BOOTSTRAP is not needed";
         Box::pin(ready(Err(AdminError::Other(refusal.into()))))
     }
 
@@ -196,7 +197,7 @@ impl NodeState {
 pub struct NodeInfo {
     /// The node asked.
     pub node: NodeId,
-    /// Its port for clients, on loopback.
+    /// The port on which the node accepts client connections.
     pub port: u16,
     /// Whether it serves.
     pub state: NodeState,
@@ -291,8 +292,9 @@ pub enum AdminError {
     NotFailed(NodeId),
     /// Too few nodes are reconciled for the recovered one to be sure of every acknowledged write.
     #[error(
-        "{node} needs {needed} reconciled nodes to recover from and there are {reconciled}; recover \
-         the others first, or give up what only they held: `replicad node recover {} --accept-loss`",
+        "{node} needs {needed} caught-up nodes to recover from but has {reconciled}; recover the \
+         other nodes first, or accept the loss of writes that only they held: `replicad node \
+         recover {} --accept-loss`",
         .node.0
     )]
     TooFewReconciled {
@@ -305,7 +307,7 @@ pub enum AdminError {
     },
     /// There is a cluster already.
     #[error(
-        "the node belongs to the cluster {cluster} already, which may hold data; nothing was done"
+        "the node already belongs to cluster {cluster}, which may hold data; nothing was changed"
     )]
     HasCluster {
         /// The id of the cluster.
@@ -313,12 +315,15 @@ pub enum AdminError {
     },
     /// A new cluster has not begun yet, because it begins with all of its nodes: the numbers of those that cannot be reached.
     #[error(
-        "a new cluster begins with all of its nodes, and the nodes {0:?} cannot be reached from here: the log of \
-         this one says why. It will begin by itself once all can"
+        "bootstrap needs all nodes, but nodes {0:?} are unreachable from this node (see its log \
+         for the cause); the cluster will start automatically once all nodes are reachable"
     )]
     NodesMissing(Vec<u32>),
     /// The store orders writes by clocks of its own.
-    #[error("only a store that orders writes by the caller's timestamps has a horizon")]
+    #[error(
+        "a horizon can only be set in a store that uses client-supplied timestamps \
+         (store.conflict = caller)"
+    )]
     NoHorizon,
     /// Anything else, in words.
     #[error("{0}")]

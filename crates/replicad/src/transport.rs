@@ -225,7 +225,8 @@ impl Transport {
                     bytes,
                     limit,
                     dropped,
-                    "a message is too long to be sent, and the node cannot catch up: raise limits.peer_frame_bytes on all nodes"
+                    "a message is too large to send, so the peer cannot catch up: raise \
+                     limits.peer_frame_bytes on all nodes"
                 );
             }
             return;
@@ -302,7 +303,7 @@ impl Transport {
             .await
             .is_err()
         {
-            tracing::warn!("messages that peers did not take in time are dropped");
+            tracing::warn!("dropping messages that could not be sent to peers in time");
             tasks.shutdown().await;
         }
     }

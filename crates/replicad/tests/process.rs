@@ -228,7 +228,7 @@ fn a_node_whose_store_is_gone_recovers_from_the_others() {
         &free_ports().to_string(),
     ]);
     assert!(
-        complaint(&refused).contains("no node has a store left"),
+        complaint(&refused).contains("no node has a store under"),
         "{}",
         complaint(&refused)
     );

@@ -31,28 +31,29 @@ pub(super) static COMMANDS: &[Spec] = &[command(
     ADMIN,
     Keys::NONE,
     "server",
-    "Shows, compares and copies the nodes of the cluster, takes them down and brings them back.",
+    "Administers the cluster: status, verification, snapshots, bootstrap, node failure and \
+     recovery.",
     replicad,
 )];
 
 const HELP: &[&str] = &[
     "REPLICAD STATUS",
-    "    What every node holds and lacks, as JSON.",
+    "    Returns the state and replication lag of every node, as JSON.",
     "REPLICAD EXPLAIN <key>",
-    "    What this node knows of a key, as JSON.",
+    "    Returns this node's replication metadata for a key, as JSON.",
     "REPLICAD VERIFY [STORES]",
-    "    Compares what the nodes hold, as JSON. STORES has each read its whole store too.",
+    "    Compares the replicas and returns JSON. With STORES, each node also checks its store file.",
     "REPLICAD SNAPSHOT <path>",
     "    Copies the store of this node to a new directory on its machine.",
     "REPLICAD HORIZON <timestamp>",
-    "    Has all nodes refuse writes at or below it, and forget what was deleted up to it.",
+    "    Makes all nodes reject writes at or below the timestamp, so tombstones up to it can be purged.",
     "REPLICAD BOOTSTRAP",
-    "    Begins a new cluster with all of its nodes, none of which holds data. Answers its id.",
+    "    Creates a new cluster and returns its ID. All nodes must be running and hold no data.",
     "REPLICAD FAIL <node>",
-    "    Takes a node down. It loses its data.",
+    "    Simulates the failure of a node in a single-process cluster. The node loses its data.",
     "REPLICAD RECOVER <node> [ACCEPT-LOSS]",
-    "    Brings a failed node back, empty, to catch up with the others. ACCEPT-LOSS gives up what only",
-    "    nodes that are gone have acknowledged.",
+    "    Restarts a failed node with no data; it then catches up from the other nodes. ACCEPT-LOSS",
+    "    accepts the loss of writes that only the lost nodes had acknowledged.",
     "REPLICAD HELP",
     "    Prints this help.",
 ];
@@ -141,7 +142,7 @@ fn verify(session: &Session, stores: bool) -> Started {
 
 fn snapshot(session: &Session, path: &Bytes) -> Started {
     let Ok(path) = std::str::from_utf8(path) else {
-        return Reply::error("the path of a snapshot is text in UTF-8").into();
+        return Reply::error("the snapshot path must be valid UTF-8").into();
     };
     let (shared, path) = (Arc::clone(&session.shared), PathBuf::from(path));
     Started::held(async move { json(shared.backend.snapshot(path).await) })
@@ -200,7 +201,7 @@ fn node_id(word: &[u8]) -> Option<NodeId> {
 }
 
 fn not_a_node(word: &[u8]) -> Reply {
-    Reply::error(format!("'{}' is not the number of a node", quoted(word)))
+    Reply::error(format!("'{}' is not a valid node number", quoted(word)))
 }
 
 fn done(result: Result<(), AdminError>) -> Started {

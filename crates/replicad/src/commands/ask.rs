@@ -145,7 +145,7 @@ impl Asker {
 
 fn session_full(error: &TokenTooLarge) -> Reply {
     Reply::Error(format!(
-        "SESSIONFULL {error}; R.SESSION ON starts a new one"
+        "SESSIONFULL {error}; start a new session with R.SESSION ON"
     ))
 }
 
@@ -279,12 +279,12 @@ impl Asked {
 fn unexpected(answer: &StoreAnswer) -> Reply {
     let what = match answer {
         StoreAnswer::Values { .. } => "values",
-        StoreAnswer::Record { .. } => "a record",
-        StoreAnswer::Later { .. } => "a word that there is no room",
-        StoreAnswer::Written { .. } => "a write",
+        StoreAnswer::Record { .. } => "a counter or set",
+        StoreAnswer::Later { .. } => "a request to retry later",
+        StoreAnswer::Written { .. } => "a write result",
     };
     Reply::error(format!(
-        "the node answered with {what}, which was not asked"
+        "internal error: the node replied with {what}, which does not match the request"
     ))
 }
 

@@ -13,7 +13,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         OPEN,
         Keys::NONE,
         "connection",
-        "Chooses version 2 or 3 of the protocol, and names the password.",
+        "Selects protocol version 2 or 3, and optionally authenticates the connection.",
         hello,
     ),
     command(
@@ -22,7 +22,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         OPEN,
         Keys::NONE,
         "connection",
-        "Names the password.",
+        "Authenticates the connection.",
         auth,
     ),
 ];

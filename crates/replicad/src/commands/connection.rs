@@ -14,7 +14,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::NONE,
         "connection",
-        "Answers PONG or its argument.",
+        "Returns PONG, or the message if one is given.",
         ping,
     ),
     command(
@@ -23,7 +23,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::NONE,
         "connection",
-        "Answers its argument.",
+        "Returns the message.",
         echo,
     ),
     command(
@@ -32,7 +32,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         TALK,
         Keys::NONE,
         "connection",
-        "Chooses database 0, the only one.",
+        "Selects database 0, the only database.",
         select,
     ),
     command(
@@ -41,7 +41,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         TALK,
         Keys::NONE,
         "connection",
-        "The number and the name of the connection.",
+        "Returns the ID or details of the connection, or gets or sets its name.",
         client,
     ),
     command(
@@ -50,7 +50,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         OPEN,
         Keys::NONE,
         "connection",
-        "Forgets what the connection has negotiated.",
+        "Resets the connection's protocol, consistency level, name, session and authentication.",
         reset,
     ),
     command(
@@ -59,7 +59,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         OPEN,
         Keys::NONE,
         "connection",
-        "Closes the connection once all replies are sent.",
+        "Closes the connection after all pending replies have been sent.",
         quit,
     ),
 ];

@@ -21,7 +21,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::ONE,
         "string",
-        "Adds one to a counter and answers the sum.",
+        "Increments a counter by one and returns the new value.",
         |session, arguments| add(session, &arguments[0], Some(1)),
     ),
     command(
@@ -30,7 +30,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::ONE,
         "string",
-        "Takes one off a counter and answers the sum.",
+        "Decrements a counter by one and returns the new value.",
         |session, arguments| add(session, &arguments[0], Some(-1)),
     ),
     command(
@@ -39,7 +39,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::ONE,
         "string",
-        "Adds to a counter and answers the sum.",
+        "Increments a counter by an integer and returns the new value.",
         |session, arguments| add(session, &arguments[0], integer(&arguments[1])),
     ),
     command(
@@ -48,7 +48,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::ONE,
         "string",
-        "Takes off a counter and answers the sum.",
+        "Decrements a counter by an integer and returns the new value.",
         decrby,
     ),
 ];
@@ -88,7 +88,7 @@ fn add(session: &Session, key: &Bytes, by: Option<i64>) -> Started {
 /// The refusal of a key that holds something else.
 fn not_a_counter(contents: Contents) -> Option<Reply> {
     if contents.string {
-        let what = "a string, and only what INCR has made is a counter";
+        let what = "a string; only keys created by INCR, DECR, INCRBY or DECRBY are counters";
         return Some(wrong_type(what));
     }
     (contents.set && !contents.counter).then(|| wrong_type("a set"))
@@ -111,7 +111,7 @@ fn increment(asker: Asker, key: Bytes, by: i64) -> Started {
                 Ok((record, _)) => Ok(record.counter),
                 Err(error) => Err(although(
                     error,
-                    "the increment was made; its sum is not known",
+                    "the increment was applied, but the new value could not be read",
                 )),
             }
         };

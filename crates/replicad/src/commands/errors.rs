@@ -47,7 +47,8 @@ pub(super) fn request_error(error: &RequestError) -> Reply {
 /// The reply to a request for data at a node that waits for its cluster to begin.
 pub(super) fn no_cluster(node: NodeId) -> Reply {
     Reply::Error(format!(
-        "LOADING {node} belongs to no cluster yet: `replicad bootstrap` begins one, once all nodes have been started"
+        "LOADING {node} does not belong to a cluster yet; to create a new cluster, start all \
+         nodes and run `replicad bootstrap`"
     ))
 }
 
@@ -58,7 +59,7 @@ pub(super) fn answer(
     match arrived {
         Ok(result) => result.map_err(|error| request_error(&error)),
         Err(_) => Err(Reply::Error(
-            "NODEFAILED the node stopped before it answered; a write may still take effect".into(),
+            "NODEFAILED the node stopped before it replied; a write may still take effect".into(),
         )),
     }
 }
@@ -73,8 +74,8 @@ pub(super) fn wrong_type(what: &str) -> Reply {
 /// The reply to a command that answers one value, of a key that has several.
 pub(super) fn siblings(count: usize) -> Reply {
     Reply::Error(format!(
-        "SIBLINGS the key holds {count} concurrent values: R.GET shows them, and R.SET with its context \
-         replaces them"
+        "SIBLINGS the key holds {count} concurrent values; read them with R.GET, then replace \
+         them with R.SET and the returned context"
     ))
 }
 

@@ -21,7 +21,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::ONE,
         GROUP,
-        "All concurrent values of a string, with their timestamp and the context of the read.",
+        "Returns all concurrent values of a string, its timestamp and the causal context of the \
+         read.",
         get,
     ),
     command(
@@ -30,7 +31,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::ONE,
         GROUP,
-        "Writes a string, under the caller's timestamp where the store takes them; whether it took effect.",
+        "Writes a string, with a client timestamp if the store uses them. Returns 1 if the write \
+         took effect.",
         put,
     ),
     command(
@@ -39,7 +41,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::ONE,
         GROUP,
-        "Writes a string in place of what a read has seen, and keeps what it has not seen.",
+        "Writes a string that replaces the values an earlier R.GET returned. Concurrent values \
+         are kept.",
         set,
     ),
     command(
@@ -48,7 +51,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::ONE,
         GROUP,
-        "Deletes a string, under the caller's timestamp or as far as a read has seen; whether it took effect.",
+        "Deletes a string, optionally at a client timestamp or with a causal context. Returns 1 \
+         if the delete took effect.",
         del,
     ),
     command(
@@ -57,7 +61,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         TALK,
         Keys::NONE,
         GROUP,
-        "How many owners of a key must agree, for the commands of this connection.",
+        "Gets or sets the consistency level of this connection.",
         level,
     ),
     command(
@@ -66,7 +70,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         TALK,
         Keys::NONE,
         GROUP,
-        "Session guarantees for this connection, and the token that carries them to another.",
+        "Turns session guarantees on or off for this connection, or exports or imports a session \
+         token.",
         session_command,
     ),
     command(
@@ -75,7 +80,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ_MUCH,
         Keys::ONE,
         GROUP,
-        "What the node asked knows of a key, in words for people.",
+        "Returns this node's replication metadata for a key as human-readable text.",
         explain,
     ),
 ];
@@ -126,7 +131,7 @@ async fn values(key: &[u8], asked: Asked) -> Result<Reply, Reply> {
     } = asked.answer().await?
     else {
         return Err(Reply::error(
-            "the node answered something that was not asked",
+            "internal error: the node's reply does not match the request",
         ));
     };
     let values = values.into_iter().map(Reply::Bulk).collect();
@@ -154,9 +159,11 @@ fn put(session: &mut Session, arguments: &[Bytes]) -> Started {
 fn set(session: &mut Session, arguments: &[Bytes]) -> Started {
     let kinds = [Kind::Context, Kind::Level, Kind::Timeout];
     match Options::parse(&arguments[0], &arguments[2..], &kinds) {
-        Ok(Options { context: None, .. }) => {
-            Reply::error("R.SET needs the CONTEXT that R.GET has answered; R.PUT needs none").into()
-        }
+        Ok(Options { context: None, .. }) => Reply::error(
+            "R.SET requires the CONTEXT returned by R.GET; use R.PUT to write without a \
+                 context",
+        )
+        .into(),
         Ok(options) => write(session, &arguments[0], Some(&arguments[1]), &options),
         Err(refusal) => refusal.into(),
     }
@@ -265,7 +272,7 @@ fn new_session(session: &Session) -> StoreSession {
 /// have been taken note of.
 fn token(session: &Session) -> Started {
     let Some(guarantees) = &session.guarantees else {
-        return Reply::error("there is no session: R.SESSION ON starts one").into();
+        return Reply::error("this connection has no session; start one with R.SESSION ON").into();
     };
     let guarantees = Arc::clone(guarantees);
     let mark = cluster_mark(session).unwrap_or_default();
@@ -285,7 +292,7 @@ fn unmarked<'t>(session: &Session, token: &'t [u8]) -> Result<&'t [u8], Reply> {
     let (text, mark) = token.split_at(second.unwrap_or(token.len()));
     match cluster_mark(session) {
         Some(ours) if !mark.is_empty() && mark != ours.as_bytes() => Err(Reply::error(
-            "the token is of another cluster; R.SESSION ON starts a new session",
+            "the session token belongs to another cluster; start a new session with R.SESSION ON",
         )),
         _ => Ok(text),
     }

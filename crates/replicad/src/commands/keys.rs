@@ -21,7 +21,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::ALL,
         "generic",
-        "Deletes keys of any type and counts those that a quorum read showed.",
+        "Deletes keys of any type and returns how many of them existed.",
         del,
     ),
     command(
@@ -30,7 +30,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::ALL,
         "generic",
-        "The same as DEL.",
+        "Deletes keys. An alias of DEL.",
         del,
     ),
     command(
@@ -39,7 +39,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::ALL,
         "generic",
-        "Counts the keys that a quorum read shows.",
+        "Returns how many of the given keys exist.",
         exists,
     ),
     command(
@@ -48,7 +48,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::ALL,
         "generic",
-        "The same as EXISTS: no access times are kept.",
+        "Returns how many of the given keys exist. An alias of EXISTS: access times are not \
+         tracked.",
         exists,
     ),
     command(
@@ -57,7 +58,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::ONE,
         "generic",
-        "string, set or none. A counter is a string, as in Redis.",
+        "Returns the type of a key: string, set or none. A counter is a string, as in Redis.",
         type_of,
     ),
 ];
@@ -142,7 +143,7 @@ fn del(session: &mut Session, arguments: &[Bytes]) -> Started {
         let conflict = asker.shared.backend.conflict();
         if conflict == ConflictPolicy::Caller && found.iter().any(|key| key.contents.string) {
             return Reply::error(
-                "this store orders writes by the caller's timestamps: R.DEL key TIMESTAMP t",
+                "this store requires client-supplied timestamps; use R.DEL key TIMESTAMP t",
             )
             .into();
         }

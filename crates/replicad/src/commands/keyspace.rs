@@ -21,7 +21,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ_MUCH,
         Keys::NONE,
         "generic",
-        "Iterates over the keys that the node asked owns, in key order.",
+        "Iterates over the keys stored on this node, in key order.",
         scan,
     ),
     command(
@@ -30,7 +30,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::NONE,
         "server",
-        "Counts the keys that the node asked owns.",
+        "Returns the number of keys stored on this node.",
         dbsize,
     ),
 ];
@@ -63,8 +63,7 @@ fn start_scan(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> 
         0 => None,
         _ => Some(session.shared.cursors.resume(cursor).ok_or_else(|| {
             Reply::error(
-                "invalid cursor: it is not of this node, or too many scans were started since; \
-                 start again from 0",
+                "invalid cursor: it has expired or was not issued by this node; start again from 0",
             )
         })?),
     };

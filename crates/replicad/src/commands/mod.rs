@@ -304,11 +304,13 @@ pub(crate) fn not_admitted(session: &Session, refusal: &Refusal) -> Reply {
             limits.max_frame_bytes, limits.max_arguments
         )),
         Refusal::Crowded => Reply::Error(format!(
-            "TRYAGAIN the unfinished commands of all clients are over the limit of {} bytes",
+            "TRYAGAIN partially received and queued commands of all clients exceed the limit of \
+             {} bytes; retry later",
             limits.max_unfinished_bytes
         )),
         Refusal::Quotes => Reply::error(
-            "a line of words cannot have quotes: leave them out, or use a client, which sends words of any bytes",
+            "inline commands cannot contain quotes; remove the quotes, or use a Redis client, \
+             which can send arbitrary bytes",
         ),
         Refusal::Argument {
             name,

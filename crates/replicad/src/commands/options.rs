@@ -71,19 +71,20 @@ fn syntax(word: &[u8], kinds: &[Kind]) -> Reply {
     let names: Vec<_> = kinds.iter().map(|kind| kind.name()).collect();
     let (word, names) = (quoted(word), names.join(", "));
     Reply::error(format!(
-        "syntax error at '{word}': the options, each with a value, are {names}"
+        "syntax error at '{word}': the valid options are {names}, each followed by a value"
     ))
 }
 
 pub(super) fn timestamp(word: &[u8]) -> Result<Timestamp, Reply> {
-    let time = number(word).ok_or_else(|| Reply::error("TIMESTAMP is not a number of 64 bits"))?;
+    let time =
+        number(word).ok_or_else(|| Reply::error("TIMESTAMP must be an unsigned 64-bit integer"))?;
     Ok(Timestamp(time))
 }
 
 fn timeout(word: &[u8]) -> Result<u64, Reply> {
     number(word)
         .filter(|ms| *ms > 0)
-        .ok_or_else(|| Reply::error("TIMEOUT is not a positive number of milliseconds"))
+        .ok_or_else(|| Reply::error("TIMEOUT must be a positive number of milliseconds"))
 }
 
 /// A level by its name.
@@ -92,7 +93,9 @@ pub(super) fn level(word: &[u8]) -> Result<Level, Reply> {
         .iter()
         .find(|(name, _)| is(word, name))
         .map(|(_, level)| *level)
-        .ok_or_else(|| Reply::error("the levels are ONE, QUORUM, ALL and LINEARIZABLE"))
+        .ok_or_else(|| {
+            Reply::error("unknown consistency level; use ONE, QUORUM, ALL or LINEARIZABLE")
+        })
 }
 
 /// The name of a level.
@@ -117,8 +120,12 @@ pub(crate) fn context_text(key: &[u8], seen: &Floor) -> String {
 }
 
 fn context(key: &[u8], text: &[u8]) -> Result<Floor, Reply> {
-    let invalid =
-        || Reply::error("CONTEXT is not what R.GET of this key has answered as `context`");
+    let invalid = || {
+        Reply::error(
+            "CONTEXT is not valid for this key; pass the `context` that R.GET returned for the \
+             same key",
+        )
+    };
     if text.len() > MAX_CONTEXT_BYTES {
         return Err(invalid());
     }

@@ -34,7 +34,8 @@ pub(super) static REFUSED: &[Refused] = &[
             "SET PXAT",
             "SET KEEPTTL",
         ],
-        reason: "keys do not expire: nodes whose clocks differ would not agree on what is gone",
+        reason: "keys do not expire, because nodes with different clocks would disagree about \
+                 which keys have expired",
     },
     Refused {
         names: &[
@@ -48,17 +49,20 @@ pub(super) static REFUSED: &[Refused] = &[
             "SET IFDNE",
             "DELEX",
         ],
-        reason: "without consensus two clients would both find the condition met and both succeed",
+        reason: "conditional writes need consensus; without it, two clients could both see the \
+                 condition met and both succeed",
     },
     Refused {
         names: &[
             "GETSET", "GETDEL", "SET GET", "APPEND", "SETRANGE", "SETBIT", "BITFIELD", "BITOP",
         ],
-        reason: "it reads and then writes: of two clients at the same time one would undo the other",
+        reason: "read-modify-write is not atomic across replicas, so one of two concurrent \
+                 clients would overwrite the other's update",
     },
     Refused {
         names: &["INCRBYFLOAT"],
-        reason: "counters are integers: sums of fractions depend on their order",
+        reason: "counters are integers, because a floating-point sum depends on the order of the \
+                 additions",
     },
     Refused {
         names: &[
@@ -70,11 +74,11 @@ pub(super) static REFUSED: &[Refused] = &[
             "BITFIELD_RO",
             "LCS",
         ],
-        reason: "values are read as a whole: GET and cut",
+        reason: "values can only be read whole; use GET and process the value in the client",
     },
     Refused {
         names: &["RENAME", "RENAMENX", "COPY", "MOVE", "SWAPDB", "SMOVE"],
-        reason: "it changes two keys in one step, and each key is replicated by itself",
+        reason: "it changes two keys atomically, but each key is replicated independently",
     },
     Refused {
         names: &[
@@ -86,20 +90,20 @@ pub(super) static REFUSED: &[Refused] = &[
             "SDIFF",
             "SDIFFSTORE",
         ],
-        reason: "it reads several keys in one step, and each key is replicated by itself: combine \
-                 the answers of SMEMBERS",
+        reason: "it reads several keys atomically, but each key is replicated independently; \
+                 combine the results of SMEMBERS in the client",
     },
     Refused {
         names: &["SPOP"],
-        reason: "two nodes would hand out the same member",
+        reason: "two nodes could pop the same member concurrently",
     },
     Refused {
         names: &["SSCAN", "SRANDMEMBER"],
-        reason: "sets are read as a whole: SMEMBERS",
+        reason: "sets can only be read whole; use SMEMBERS",
     },
     Refused {
         names: &["KEYS", "RANDOMKEY"],
-        reason: "keys are listed by SCAN, a bounded page at a time",
+        reason: "use SCAN, which lists keys one bounded page at a time",
     },
     Refused {
         names: &[
@@ -126,7 +130,8 @@ pub(super) static REFUSED: &[Refused] = &[
             "BLMPOP",
             "BRPOPLPUSH",
         ],
-        reason: "there are no lists: a position is not the same on two nodes that both insert",
+        reason: "there is no list type, because concurrent inserts would give an element \
+                 different positions on different nodes",
     },
     Refused {
         names: &[
@@ -150,7 +155,7 @@ pub(super) static REFUSED: &[Refused] = &[
             "HTTL",
             "HPERSIST",
         ],
-        reason: "there are no hashes: write a key for each field",
+        reason: "there is no hash type; use one key per field",
     },
     Refused {
         names: &[
@@ -200,7 +205,8 @@ pub(super) static REFUSED: &[Refused] = &[
             "GEOSEARCH",
             "GEOSEARCHSTORE",
         ],
-        reason: "there are no sorted sets: strings, counters and sets are the types",
+        reason: "there is no sorted set or geospatial type; the available types are strings, \
+                 counters and sets",
     },
     Refused {
         names: &[
@@ -225,11 +231,13 @@ pub(super) static REFUSED: &[Refused] = &[
             "PFDEBUG",
             "PFSELFTEST",
         ],
-        reason: "there are no streams or sketches: strings, counters and sets are the types",
+        reason: "there is no stream or HyperLogLog type; the available types are strings, \
+                 counters and sets",
     },
     Refused {
         names: &["MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH"],
-        reason: "there are no transactions: each key is replicated by itself, and what is sent behind MULTI is carried out at once",
+        reason: "there are no transactions, because each key is replicated independently; \
+                 commands sent after MULTI are executed immediately",
     },
     Refused {
         names: &[
@@ -242,7 +250,7 @@ pub(super) static REFUSED: &[Refused] = &[
             "FCALL_RO",
             "FUNCTION",
         ],
-        reason: "there are no scripts: they would have to be atomic",
+        reason: "there is no scripting, because a script would have to run atomically",
     },
     Refused {
         names: &[
@@ -261,15 +269,16 @@ pub(super) static REFUSED: &[Refused] = &[
             "CLIENT GETREDIR",
             "CLIENT TRACKINGINFO",
         ],
-        reason: "it is no message broker",
+        reason: "replicad is not a message broker and does not push messages to clients",
     },
     Refused {
         names: &["CLIENT REPLY"],
-        reason: "every command is answered, as a client could not tell otherwise what became of a write",
+        reason: "every command gets a reply, because a client could not otherwise learn the \
+                 outcome of a write",
     },
     Refused {
         names: &["LOLWUT"],
-        reason: "it draws no pictures",
+        reason: "replicad does not generate artwork",
     },
     Refused {
         names: &[
@@ -282,16 +291,17 @@ pub(super) static REFUSED: &[Refused] = &[
             "MIGRATE",
             "MEMORY",
         ],
-        reason: "it is about how Redis stores things: `replicad dump` and `replicad load` move data, \
-                 and R.EXPLAIN shows how a key stands",
+        reason: "it depends on Redis's internal storage; use `replicad dump` and `replicad load` \
+                 to move data, and R.EXPLAIN to inspect a key",
     },
     Refused {
         names: &["ACL"],
-        reason: "there are no users beside `default`: one password lets a client do everything",
+        reason: "the only user is `default`, and its password grants access to all commands",
     },
     Refused {
         names: &["WAIT", "WAITAOF"],
-        reason: "a write waits for its level before it is answered: R.LEVEL chooses it",
+        reason: "a write already waits for the replicas that its consistency level requires; set \
+                 the level with R.LEVEL",
     },
     Refused {
         names: &[
@@ -307,8 +317,8 @@ pub(super) static REFUSED: &[Refused] = &[
             "READONLY",
             "READWRITE",
         ],
-        reason: "there is no primary and there are no slots: any node takes any command, and REPLICAD \
-                 shows the cluster",
+        reason: "there is no primary and there are no hash slots; any node accepts any command, \
+                 and REPLICAD STATUS describes the cluster",
     },
     Refused {
         names: &[
@@ -334,7 +344,7 @@ pub(super) static REFUSED: &[Refused] = &[
             "CLIENT NO-EVICT",
             "CLIENT NO-TOUCH",
         ],
-        reason: "nodes are administered on the command line of their machine, not by clients",
+        reason: "nodes are administered from the command line on their own machine, not by clients",
     },
 ];
 

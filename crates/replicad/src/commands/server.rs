@@ -16,7 +16,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ_MUCH,
         Keys::NONE,
         "server",
-        "What the node says about itself.",
+        "Returns information about this node.",
         info,
     ),
     command(
@@ -25,7 +25,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ_MUCH,
         Keys::NONE,
         "server",
-        "The commands: how many, which, what they take, and which words of one are keys.",
+        "Lists and describes the supported commands, or extracts the keys from a command.",
         commands,
     ),
     command(
@@ -34,7 +34,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         ADMIN,
         Keys::NONE,
         "server",
-        "The settings that clients ask for.",
+        "Returns the few settings that Redis clients and tools query.",
         config,
     ),
     command(
@@ -43,7 +43,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::NONE,
         "server",
-        "The clock of the node asked: seconds since 1970, and microseconds.",
+        "Returns this node's clock as Unix seconds and microseconds.",
         time,
     ),
 ];

@@ -22,7 +22,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::ONE,
         "set",
-        "Adds members to a set and counts those that were not in it.",
+        "Adds members to a set and returns how many were new.",
         sadd,
     ),
     command(
@@ -31,7 +31,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::ONE,
         "set",
-        "Removes members from a set and counts those that were in it.",
+        "Removes members from a set and returns how many were present.",
         srem,
     ),
     command(
@@ -40,7 +40,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ_MUCH,
         Keys::ONE,
         "set",
-        "The members of a set, in the order of their bytes.",
+        "Returns the members of a set, sorted bytewise.",
         smembers,
     ),
     command(
@@ -49,7 +49,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::ONE,
         "set",
-        "Whether a set has a member.",
+        "Returns 1 if the member is in the set, otherwise 0.",
         sismember,
     ),
     command(
@@ -58,7 +58,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::ONE,
         "set",
-        "Which of some members a set has.",
+        "Returns 1 or 0 for each given member, depending on whether it is in the set.",
         smismember,
     ),
     command(
@@ -67,7 +67,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::ONE,
         "set",
-        "How many members a set has.",
+        "Returns the number of members in a set.",
         scard,
     ),
 ];
@@ -155,8 +155,8 @@ fn add(asker: &Asker, key: &Bytes, members: Vec<Bytes>, new: usize) -> Started {
 /// The refusal of members for which there is no room.
 fn too_large() -> Reply {
     Reply::error(format!(
-        "the set would be over the limit of {MAX_SET_BYTES} bytes, each member counted with {MEMBER_BYTES} \
-         more; none was added: spread a large set over several keys"
+        "the set would be over the limit of {MAX_SET_BYTES} bytes (counting {MEMBER_BYTES} bytes \
+         of overhead per member); no members were added; split the set across several keys"
     ))
 }
 

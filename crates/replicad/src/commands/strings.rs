@@ -20,7 +20,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::ONE,
         "string",
-        "The value of a key, as a quorum of nodes has it.",
+        "Returns the value of a key, read from a quorum of replicas by default.",
         get,
     ),
     command(
@@ -29,7 +29,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::ONE,
         "string",
-        "Writes a value to a quorum of nodes. Takes no options.",
+        "Writes the value of a key, to a quorum of replicas by default. Takes no options.",
         set,
     ),
     command(
@@ -38,7 +38,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::ALL,
         "string",
-        "The values of several keys, each read by itself.",
+        "Returns the values of several keys. Each key is read independently.",
         mget,
     ),
     command(
@@ -47,7 +47,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         WRITE,
         Keys::PAIRS,
         "string",
-        "Writes several values, each by itself: not atomic.",
+        "Writes several keys. Not atomic: each key is written independently.",
         mset,
     ),
     command(
@@ -56,7 +56,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::ONE,
         "string",
-        "The length of a value.",
+        "Returns the length of a value in bytes.",
         strlen,
     ),
 ];
@@ -222,7 +222,12 @@ fn mget(session: &mut Session, arguments: &[Bytes]) -> Started {
 fn set(session: &mut Session, arguments: &[Bytes]) -> Started {
     if let Some(option) = arguments.get(2) {
         let refusal = refused::part("SET", option);
-        let unknown = || Reply::error(format!("syntax error: SET takes no {}", quoted(option)));
+        let unknown = || {
+            Reply::error(format!(
+                "syntax error: SET does not support the option {}",
+                quoted(option)
+            ))
+        };
         return refusal.unwrap_or_else(unknown).into();
     }
     if let Err(refusal) = takes_values(session) {
@@ -309,7 +314,7 @@ impl Put {
         if !self.asked.written().await?.took_effect {
             return Ok(false);
         }
-        let done = "the value was written; a counter or set may be left under its key";
+        let done = "the value was written, but a counter or set may remain under the same key";
         let removed = self.replaced.remove().await;
         removed
             .map(|()| true)
@@ -341,7 +346,7 @@ impl Replaced {
 fn takes_values(session: &Session) -> Result<(), Reply> {
     match session.backend().conflict() {
         ConflictPolicy::Caller => Err(Reply::error(
-            "this store orders writes by the caller's timestamps: R.PUT key value TIMESTAMP t",
+            "this store requires client-supplied timestamps; use R.PUT key value TIMESTAMP t",
         )),
         _ => Ok(()),
     }

@@ -408,7 +408,8 @@ fn a_node_without_a_cluster_says_how_one_begins() {
     let mut c = Connection::new();
     c.fake.state().waits = true;
     for line in ["GET k", "SET k v", "SCAN 0", "DBSIZE", "R.EXPLAIN k"] {
-        let expected = "LOADING node 1 belongs to no cluster yet: `replicad bootstrap` begins one";
+        let expected = "LOADING node 1 does not belong to a cluster yet; to create a new \
+                        cluster, start all nodes and run `replicad bootstrap`";
         let error = c.error(line);
         assert!(error.starts_with(expected), "{line}: {error}");
     }
@@ -443,14 +444,17 @@ fn what_is_not_supported_is_refused_with_a_reason() {
         ),
         (
             "set a 1 ex 10",
-            "ERR SET EX is not supported: keys do not expire: nodes whose clocks differ would not agree \
-             on what is gone",
+            "ERR SET EX is not supported: keys do not expire, because nodes with different clocks \
+             would disagree about which keys have expired",
         ),
-        ("SET a 1 FOO", "ERR syntax error: SET takes no FOO"),
+        (
+            "SET a 1 FOO",
+            "ERR syntax error: SET does not support the option FOO",
+        ),
         (
             "rename a b",
-            "ERR RENAME is not supported: it changes two keys in one step, and each key is replicated by \
-             itself",
+            "ERR RENAME is not supported: it changes two keys atomically, but each key is \
+             replicated independently",
         ),
         ("SELECT 1", "ERR only database 0 exists"),
         ("get", "ERR wrong number of arguments for 'get' command"),
@@ -483,8 +487,8 @@ fn what_is_not_supported_is_refused_with_a_reason() {
         ("CLIENT SETINFO x y", "ERR unrecognized option 'x'"),
         (
             "CONFIG SET a b",
-            "ERR CONFIG SET is not supported: nodes are administered on the command line of their \
-             machine, not by clients",
+            "ERR CONFIG SET is not supported: nodes are administered from the command line on \
+             their own machine, not by clients",
         ),
         (
             "COMMAND GETKEYS a",
@@ -502,14 +506,15 @@ fn what_is_not_supported_is_refused_with_a_reason() {
             "REPLICAD FOO",
             "ERR unknown or unsupported subcommand 'FOO' of REPLICAD",
         ),
-        ("REPLICAD FAIL x", "ERR 'x' is not the number of a node"),
+        ("REPLICAD FAIL x", "ERR 'x' is not a valid node number"),
         (
             "REPLICAD HORIZON x",
-            "ERR TIMESTAMP is not a number of 64 bits",
+            "ERR TIMESTAMP must be an unsigned 64-bit integer",
         ),
         (
             "REPLICAD HORIZON 5",
-            "ERR only a store that orders writes by the caller's timestamps has a horizon",
+            "ERR a horizon can only be set in a store that uses client-supplied timestamps \
+             (store.conflict = caller)",
         ),
         ("REPLICAD RECOVER 1 x", "ERR unknown option 'x' of RECOVER"),
         ("SCAN x", "ERR invalid cursor"),

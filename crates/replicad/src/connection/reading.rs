@@ -139,7 +139,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                 }
                 () = sleep_until(until) => {
                     if self.session.is_stranger() || !self.awaits_answers() {
-                        tracing::debug!("a client has been silent for too long");
+                        tracing::debug!("closing the connection of a client that timed out");
                         return Ok(0);
                     }
                 }

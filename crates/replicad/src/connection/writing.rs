@@ -193,6 +193,6 @@ async fn in_time<T>(
 }
 
 fn not_read() -> io::Error {
-    let reason = "the client does not read its replies";
+    let reason = "the client is not reading its replies";
     io::Error::new(io::ErrorKind::TimedOut, reason)
 }

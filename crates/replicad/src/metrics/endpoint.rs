@@ -75,7 +75,7 @@ pub async fn serve(
                 task::yield_now().await;
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection for figures");
+                tracing::warn!(%error, "cannot accept a metrics connection");
                 time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -116,7 +116,7 @@ async fn converse(stream: TcpStream, watched: Arc<dyn Watched>, has_asked: Arc<A
         .keep_alive(false)
         .serve_connection(TokioIo::new(stream), service);
     if let Err(error) = served.await {
-        tracing::debug!(%error, "a connection for figures was lost");
+        tracing::debug!(%error, "a metrics connection was lost");
     }
 }
 
@@ -124,7 +124,7 @@ async fn answer(request: &Request<Incoming>, watched: &dyn Watched) -> Response<
     const TEXT: &str = "text/plain; charset=utf-8";
     const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        let text = "only GET is answered\n".to_owned();
+        let text = "only GET is supported\n".to_owned();
         return response(StatusCode::METHOD_NOT_ALLOWED, TEXT, text);
     }
     let verdict = |found: Result<(), String>, well: &str| match found {
@@ -136,7 +136,8 @@ async fn answer(request: &Request<Incoming>, watched: &dyn Watched) -> Response<
         "/health" => verdict(watched.health(), "alive"),
         "/ready" => verdict(watched.readiness(), "ready"),
         _ => {
-            let text = "there are /metrics, /health and /ready\n".to_owned();
+            let text =
+                "not found; the available paths are /metrics, /health and /ready\n".to_owned();
             response(StatusCode::NOT_FOUND, TEXT, text)
         }
     }
@@ -189,7 +190,7 @@ mod tests {
             (
                 "POST /metrics HTTP/1.1\r\nhost: n\r\n\r\n",
                 "405",
-                "only GET is answered\n",
+                "only GET is supported\n",
             ),
             ("nonsense\r\n\r\n", "400", ""),
         ] {

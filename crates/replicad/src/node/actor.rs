@@ -420,7 +420,9 @@ pub(super) fn run_alone<S: StringPolicy>(actor: Actor<S>) {
         .build();
     match runtime {
         Ok(runtime) => runtime.block_on(actor.run()),
-        Err(error) => tracing::error!(%error, "the system refuses what a node needs"),
+        Err(error) => {
+            tracing::error!(%error, "the operating system refused a resource that the node needs")
+        }
     }
 }
 

@@ -54,8 +54,8 @@ pub enum StartError {
     Config(#[from] ConfigError),
     /// No node has any data left.
     #[error(
-        "no node has a store left under {data_dir}: what the cluster held is lost; remove the \
-         directory to start a new one"
+        "no node has a store under {data_dir}, so the cluster's data is lost; remove the \
+         directory to start a new cluster"
     )]
     AllLost {
         /// The data directory.

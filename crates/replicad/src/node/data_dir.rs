@@ -33,7 +33,7 @@ pub enum DataDirError {
         cause: io::Error,
     },
     /// The manifest cannot be read.
-    #[error("{path} is damaged: {cause}")]
+    #[error("{path} is corrupt: {cause}")]
     Manifest {
         /// The manifest.
         path: PathBuf,
@@ -49,7 +49,9 @@ pub enum DataDirError {
         found: u32,
     },
     /// The directory belongs to a cluster of another size.
-    #[error("{path} is of a cluster of {found} nodes, not {asked}; start with --nodes {found}")]
+    #[error(
+        "{path} belongs to a cluster of {found} nodes, not {asked}; start with --nodes {found}"
+    )]
     Nodes {
         /// The manifest.
         path: PathBuf,
@@ -60,8 +62,8 @@ pub enum DataDirError {
     },
     /// The directory holds something else, or a cluster whose manifest is gone.
     #[error(
-        "{path} is not empty and holds no {name}: it is not a data directory, or its {name} is lost; \
-         nothing in it was touched",
+        "{path} is not empty but has no {name}: either it is not a data directory or its {name} \
+         was lost; the directory was not modified",
         name = MANIFEST
     )]
     Foreign {

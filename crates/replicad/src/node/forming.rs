@@ -31,7 +31,7 @@ pub enum BeginError {
     #[error("the node cannot start from its store: {0}")]
     Store(#[from] StorageError),
     /// Starting ended unexpectedly.
-    #[error("the start was interrupted: {0}")]
+    #[error("startup was interrupted: {0}")]
     Interrupted(String),
 }
 

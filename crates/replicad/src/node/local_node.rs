@@ -151,7 +151,8 @@ impl Backend for LocalNode {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
             let Ok(_turn) = shared.verifying.try_acquire() else {
-                let refusal = "another check of these nodes is going on; ask again when it is done";
+                let refusal = "another verification of these nodes is in progress; retry when it has \
+                     finished";
                 return Err(AdminError::Other(refusal.into()));
             };
             let mut nodes = Vec::new();

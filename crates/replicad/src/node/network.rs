@@ -217,7 +217,10 @@ impl<S: StringPolicy> Network<S> {
         let now_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let mut suspects = self.suspected();
         for node in suspects.look(now_ms) {
-            tracing::info!(node = node.0, "connected and silent: requests go around it");
+            tracing::info!(
+                node = node.0,
+                "peer is connected but unresponsive; routing requests to other nodes"
+            );
             self.offer_suspicion(node, true);
         }
         !self.stopped.load(Ordering::Relaxed)
@@ -366,7 +369,8 @@ impl<S: StringPolicy> Handler for Arrivals<S> {
             Ok(message) => message,
             Err(error) => {
                 if network.invalid_messages.fetch_add(1, Ordering::Relaxed) == 0 {
-                    tracing::warn!(%from, %error, "a frame that is no message; more are only counted");
+                    tracing::warn!(%from, %error, "received a frame that is not a valid message; further invalid frames are \
+                         counted but not logged");
                 }
                 return;
             }
@@ -405,7 +409,7 @@ impl<S: StringPolicy> Handler for Arrivals<S> {
         let network = &self.0;
         let mut suspects = network.suspected();
         if suspects.note_heard(from) {
-            tracing::info!(node = from.0, "heard from again");
+            tracing::info!(node = from.0, "peer is responding again");
             network.offer_suspicion(from, false);
         }
     }

@@ -244,7 +244,7 @@ impl<S: StringPolicy> Backend for NetworkNode<S> {
                 return Err(AdminError::HasCluster { cluster });
             }
             let (done, begun) = oneshot::channel();
-            let busy = || AdminError::Other("the node is about to begin; ask again".into());
+            let busy = || AdminError::Other("the node is already starting; retry shortly".into());
             if !network.ask_to_bootstrap(done) {
                 return Err(busy());
             }
@@ -300,7 +300,8 @@ impl<S: StringPolicy> Backend for NetworkNode<S> {
     }
 
     fn fail(&self, _: NodeId) -> BoxFuture<Result<(), AdminError>> {
-        let refusal = "a node of this cluster is a process of its own: stop the process";
+        let refusal = "each node of this cluster is a separate process; to take a node down, stop its \
+             process";
         Box::pin(ready(Err(AdminError::Other(refusal.into()))))
     }
 
@@ -313,8 +314,8 @@ impl<S: StringPolicy> Backend for NetworkNode<S> {
                     Err(AdminError::UnknownNode { node, nodes })
                 }
                 _ if node != network.node => Err(AdminError::Other(format!(
-                    "{node} is a process of its own: start it, and ask it and not {} if loss is to be \
-                     accepted",
+                    "{node} is a separate process: start that process; to accept data loss, send \
+                     this command to that node instead of {}",
                     network.node
                 ))),
                 Some(mailbox) if mailbox.state() == NodeState::Recovering => {
@@ -329,10 +330,11 @@ impl<S: StringPolicy> Backend for NetworkNode<S> {
                     Err(AdminError::NotFailed(node))
                 }
                 Some(_) => Err(AdminError::Other(format!(
-                    "{node} has failed: look at its log, and start its process again"
+                    "{node} has failed; check its log and restart its process"
                 ))),
                 None => Err(AdminError::Other(format!(
-                    "{node} has not begun: it still reads its store, or has none and has not heard from a node that has"
+                    "{node} has not started yet: it is still loading its store, or it has no \
+                     store and has not heard from a node that has one"
                 ))),
             }
         })

@@ -144,7 +144,7 @@ impl<S: StringPolicy> ProcessNode<S> {
         if let (Some(mailbox), Some(transport)) = (self.network.mailbox(), transport) {
             let left = time::timeout(transport.stop_timeout(), mailbox.leave());
             if left.await.is_err() {
-                tracing::warn!("some of what other nodes have forwarded is left undecided");
+                tracing::warn!("the outcome of some requests forwarded by other nodes is unknown");
             }
         }
         self.network.end().await;
@@ -168,8 +168,8 @@ async fn tell_of_key_beyond<S: StringPolicy>(network: &Network<S>, limit: usize)
             key = %shown(&key),
             bytes,
             limit,
-            "a stored key is too long for a message, and a node that lacks it cannot catch up: raise limits.peer_frame_bytes \
-             on all nodes, or delete the key"
+            "a stored key is too large for a peer message, so a node that lacks it cannot catch \
+             up: raise limits.peer_frame_bytes on all nodes, or delete the key"
         );
     }
 }
@@ -183,7 +183,7 @@ impl<S: StringPolicy> Watched for ProcessNode<S> {
     fn health(&self) -> Result<(), String> {
         match self.state() {
             NodeState::Failed if !self.network.is_draining() => {
-                Err("the node has failed, and serves nothing until it is started again".into())
+                Err("the node has failed and serves no requests until it is restarted".into())
             }
             _ => Ok(()),
         }
@@ -194,7 +194,7 @@ impl<S: StringPolicy> Watched for ProcessNode<S> {
         match state {
             _ if self.network.is_draining() => Err("the node is stopping".into()),
             NodeState::Up if self.reaches_quorum() => Ok(()),
-            NodeState::Up => Err("too few nodes can be reached for a quorum".into()),
+            NodeState::Up => Err("too few nodes are reachable for a quorum".into()),
             _ => Err(format!("the node is {}", state.as_str())),
         }
     }

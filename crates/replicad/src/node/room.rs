@@ -44,10 +44,10 @@ impl KnownRoom {
         let (node, room) = (self.node, disk.room());
         match (self.room, room) {
             (Room::Enough, Room::Low { free, reserve }) => {
-                tracing::error!(%node, free, reserve, "the disk is nearly full: no writes are taken");
+                tracing::error!(%node, free, reserve, "the disk is nearly full: rejecting writes");
             }
             (Room::Low { .. }, Room::Enough) => {
-                tracing::info!(%node, "the disk has room again: writes are taken");
+                tracing::info!(%node, "the disk has free space again: accepting writes");
             }
             _ => {}
         }

@@ -19,11 +19,11 @@ pub(super) async fn snapshot(
 ) -> Result<SnapshotReport, AdminError> {
     let to = place(allowed, to).map_err(AdminError::Other)?;
     let store = store.ok_or_else(|| {
-        let why = "the node has no store: it belongs to no cluster yet, or has failed";
+        let why = "the node has no store: it has not joined a cluster yet, or it has failed";
         AdminError::Other(why.into())
     })?;
     let Ok(_turn) = turns.try_acquire() else {
-        let refusal = "another snapshot of this node is being made; ask again when it is done";
+        let refusal = "another snapshot of this node is in progress; retry when it has finished";
         return Err(AdminError::Other(refusal.into()));
     };
     if let Some(saved) = saved {
@@ -41,14 +41,15 @@ fn place(allowed: Option<&Path>, to: &Path) -> Result<PathBuf, String> {
     let is_plain = |component| !matches!(component, Component::ParentDir | Component::CurDir);
     if !to.components().all(is_plain) || to.file_name().is_none() {
         return Err(format!(
-            "{} is not the path of a new directory",
+            "{} is not a valid snapshot path: it must name a new directory and contain no `.` or \
+             `..`",
             to.display()
         ));
     }
     match allowed {
         None if to.is_absolute() => Ok(to.to_owned()),
         None => Err(format!(
-            "{} is not an absolute path: it is one on the machine of the node",
+            "{} is not an absolute path; give an absolute path on the node's machine",
             to.display()
         )),
         Some(allowed) => {
@@ -56,7 +57,7 @@ fn place(allowed: Option<&Path>, to: &Path) -> Result<PathBuf, String> {
             match path.starts_with(allowed) && path != allowed {
                 true => Ok(path),
                 false => Err(format!(
-                    "snapshots of this node are made in {} (storage.snapshot_dir)",
+                    "snapshots of this node must be created inside {} (storage.snapshot_dir)",
                     allowed.display()
                 )),
             }

@@ -82,8 +82,9 @@ pub(super) fn prepare<S: StringPolicy>(
             tracing::warn!(
                 node = configs.strings.node.0,
                 ?why,
-                "the store may lack what this node has acknowledged: it serves once it has caught up with enough \
-                 others. If they wait too, `replicad node recover N --accept-loss` is the way out"
+                "the store may be missing writes that this node acknowledged, so the node will \
+                 serve only after catching up with enough other nodes. If those nodes are \
+                 waiting too, run `replicad node recover N --accept-loss`"
             );
         }
         let (mut spaces, turn) = match first_turn(configs, origin, &mut store, now, &change) {
@@ -135,7 +136,8 @@ fn report_lost(configs: &SpaceConfigs, aside: &PutAside) -> u64 {
         cause = aside.cause,
         lost = names.join(", "),
         saved = aside.saved.len(),
-        "the store is damaged and was put aside; the partitions that are lost are fetched from the other nodes"
+        "the store is corrupt and was quarantined; fetching the lost partitions from the other \
+         nodes"
     );
     lost.len() as u64
 }

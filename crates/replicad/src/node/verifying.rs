@@ -34,7 +34,7 @@ pub(super) async fn verification<S: StringPolicy>(
     };
     let (partitions, store) = tokio::task::spawn_blocking(work).await.ok()?;
     if let StoreVerdict::Damaged(cause) = &store {
-        tracing::error!(%node, cause, "the store is damaged; it is put aside when the node is started again");
+        tracing::error!(%node, cause, "the store is corrupt; it will be quarantined when the node is restarted");
     }
     Some(NodeVerification {
         node,

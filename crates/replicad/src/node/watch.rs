@@ -49,11 +49,12 @@ impl Watch {
         let (failed, given_up) = self.damage;
         if found.0 > failed {
             let audits = found.0 - failed;
-            tracing::error!(%node, audits, "a peer that knows the same holds something else: one of the two is damaged");
+            tracing::error!(%node, audits, "a peer with the same causal context has different data: this node or the peer is \
+                 corrupt");
         }
         if found.1 > given_up {
             let partitions = found.1 - given_up;
-            tracing::error!(%node, partitions, "this node was damaged; it fetches what it held from the others");
+            tracing::error!(%node, partitions, "this node's data was corrupt; fetching it again from the other replicas");
         }
         self.damage = found;
     }
@@ -65,15 +66,17 @@ impl Watch {
             }
             match *of == node {
                 true => {
-                    tracing::error!(%node, ahead_ms, "the clock of this node is ahead of most others: it refuses writes of strings");
+                    tracing::error!(%node, ahead_ms, "this node's clock is ahead of most other nodes: rejecting writes of \
+                         strings");
                 }
                 false => {
-                    tracing::warn!(%node, peer = %of, ahead_ms, "the clock of a peer is ahead of this node's: one of the two is wrong");
+                    tracing::warn!(%node, peer = %of, ahead_ms, "a peer's clock is ahead of this node's clock: one of the two clocks is \
+                         wrong");
                 }
             }
         }
         if self.clocks.contains_key(&node) && !ahead.contains_key(&node) {
-            tracing::info!(%node, "the clock of this node is right again: writes are taken");
+            tracing::info!(%node, "this node's clock is correct again: accepting writes");
         }
         self.clocks = ahead;
     }

@@ -84,10 +84,10 @@ pub enum SpaceMessage<S: StringPolicy> {
 #[non_exhaustive]
 pub enum InvalidMessage {
     /// They cannot be read.
-    #[error("not a message: {0}")]
+    #[error("cannot decode the message: {0}")]
     Malformed(String),
     /// There is a message, and something behind it.
-    #[error("{0} bytes behind the message")]
+    #[error("{0} unexpected bytes after the message")]
     Rest(usize),
 }
 

@@ -267,7 +267,7 @@ impl Admitter {
             }
         }
         if frame.refusal.is_some() && frame.size > self.max_skipped_bytes {
-            return Err(ProtocolError::new("command is too long to be skipped"));
+            return Err(ProtocolError::new("command is too large to be discarded"));
         }
         Ok(true)
     }
@@ -288,7 +288,7 @@ impl Admitter {
         };
         if line_end != b"\r\n" {
             return Err(ProtocolError::new(
-                "bulk string is longer than its length says",
+                "bulk string is longer than its declared length",
             ));
         }
         frame.position = end + LINE_END;

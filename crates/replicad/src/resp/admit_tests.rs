@@ -191,7 +191,7 @@ fn nonsense_is_a_protocol_error() {
         (b"*1\r\n*1\r\n", "expected '$', got '*'"),
         (
             b"*1\r\n$1\r\nabc",
-            "bulk string is longer than its length says",
+            "bulk string is longer than its declared length",
         ),
         (b"$4\r\nPING\r\n", "expected '*', got '$'"),
         (b"\0", "expected '*', got '\\u{0}'"),
@@ -215,7 +215,10 @@ fn a_line_without_end_is_a_protocol_error() {
 fn many_skipped_arguments_together_are_a_protocol_error() {
     let words: Vec<_> = (0..10).map(|_| vec![b'x'; 2000]).collect();
     let error = protocol_error(&encode(&words));
-    assert_eq!(error, "Protocol error: command is too long to be skipped");
+    assert_eq!(
+        error,
+        "Protocol error: command is too large to be discarded"
+    );
 }
 
 #[test]

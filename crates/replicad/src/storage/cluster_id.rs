@@ -11,7 +11,7 @@ pub struct ClusterId(pub u128);
 
 /// Text that is no cluster id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("a cluster id has 32 hexadecimal digits; this is {0:?}")]
+#[error("a cluster id must be 32 hexadecimal digits, but got {0:?}")]
 pub struct ParseClusterIdError(String);
 
 impl fmt::Display for ClusterId {

@@ -59,7 +59,8 @@ impl Progress {
         if !self.failed {
             return Ok(());
         }
-        let cause = "it has failed or was closed; it takes nothing more until it is opened again";
+        let cause =
+            "the store has failed or was closed, and accepts no writes until it is reopened";
         Err(StorageError::new("writing to the store", cause))
     }
 }
@@ -123,7 +124,10 @@ impl Engine {
     ) -> Result<(), StorageError> {
         let mut progress = self.progress();
         if progress.started {
-            return Err(StorageError::new("starting a run", "it was started before"));
+            return Err(StorageError::new(
+                "starting a run",
+                "the run was already started",
+            ));
         }
         let life = Life::running(self.options.policy);
         let mut first = Changes::default();
@@ -272,7 +276,7 @@ impl Engine {
         let damaged = |_| {
             Err(StorageError::new(
                 "writing to the store",
-                "the thread gave up",
+                "the writer thread panicked",
             ))
         };
         let written = written.unwrap_or_else(damaged);
@@ -395,7 +399,10 @@ impl Engine {
         result.map_err(|error| match error {
             ReadError::Damaged(cause) => {
                 let cause = self.damage.get_or_init(|| cause);
-                StorageError::new("reading the store", format!("it is damaged: {cause}"))
+                StorageError::new(
+                    "reading the store",
+                    format!("the store is corrupt: {cause}"),
+                )
             }
             ReadError::Engine(error) => StorageError::new("reading the store", error),
             ReadError::Visitor(error) => error,
@@ -478,11 +485,11 @@ fn guarded<T>(
     work: impl FnOnce() -> Result<T, StorageError>,
 ) -> Result<T, StorageError> {
     caught(work).unwrap_or_else(|cause| {
-        let damaged = format!("the store is damaged: {}", gave_up(&cause));
+        let damaged = format!("the store is corrupt: {}", gave_up(&cause));
         Err(StorageError::new(operation, damaged))
     })
 }
 
 fn gave_up(cause: &str) -> String {
-    format!("the engine gave up on it ({cause})")
+    format!("the storage engine panicked ({cause})")
 }

@@ -26,7 +26,7 @@ pub enum StoreError {
         path: PathBuf,
     },
     /// Its bytes are not those that were written: it can only be put aside.
-    #[error("{path} is damaged: {cause}")]
+    #[error("{path} is corrupt: {cause}")]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -44,7 +44,9 @@ pub enum StoreError {
         expected: u32,
     },
     /// It is sound and no store of this program, or one of a version before the first release.
-    #[error("{path} was not made by this version of the program, which leaves it alone")]
+    #[error(
+        "{path} is not a store that this version of replicad can open; the file was not modified"
+    )]
     Foreign {
         /// The file.
         path: PathBuf,
@@ -64,8 +66,9 @@ pub enum StoreError {
     },
     /// It is damaged, and too many damaged stores lie beside it already.
     #[error(
-        "{path} is damaged ({cause}), and {DAMAGED_STORES} damaged stores lie beside it already: look at \
-         the disk, remove them, and start again"
+        "{path} is corrupt ({cause}) and cannot be quarantined, because {DAMAGED_STORES} \
+         quarantined stores already exist: check the disk, remove the store.damaged-* files, and \
+         restart the node"
     )]
     DamagedAgain {
         /// The file.
@@ -93,7 +96,7 @@ impl StoreError {
             DatabaseError::UpgradeRequired(format) => Self::Damaged {
                 path,
                 cause: format!(
-                    "its file format is {format}, which no release of this program wrote"
+                    "the file has redb format {format}, which no release of replicad uses"
                 ),
             },
             DatabaseError::Storage(redb::StorageError::Io(cause)) if !is_damage(&cause) => {

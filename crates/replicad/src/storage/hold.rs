@@ -87,7 +87,7 @@ impl Hold {
     pub(super) fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut held = self.steps();
         if held.bytes + data.len() > MAX_HELD_BYTES {
-            let why = "the engine writes much to a file that is only being opened";
+            let why = "the storage engine wrote more data than expected while opening the file";
             return Err(io::Error::other(why));
         }
         held.bytes += data.len();

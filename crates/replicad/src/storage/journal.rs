@@ -195,7 +195,8 @@ impl Backlog {
         for row in journal.iter()? {
             let (key, stored) = row?;
             let number = replay(key.value(), stored.value(), &mut changes);
-            let number = number.ok_or_else(|| ReadError::Damaged("a row of the journal".into()))?;
+            let number =
+                number.ok_or_else(|| ReadError::Damaged("a journal row is invalid".into()))?;
             if backlog.next == 0 {
                 backlog.first = number;
             }

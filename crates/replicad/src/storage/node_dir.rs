@@ -59,7 +59,7 @@ pub enum NodeDirError {
         path: PathBuf,
     },
     /// The manifest cannot be read.
-    #[error("{path} is damaged: {cause}")]
+    #[error("{path} is corrupt: {cause}")]
     Manifest {
         /// The manifest.
         path: PathBuf,
@@ -96,8 +96,8 @@ pub enum NodeDirError {
     },
     /// The data was written under other settings, and means something else under those of now.
     #[error(
-        "{path} was written under other settings: {difference}; go back to the old setting, or start a new cluster \
-         and load the data into it"
+        "{path} was written with different settings: {difference}; restore the old setting, or \
+         start a new cluster and load the data into it"
     )]
     Terms {
         /// The manifest.
@@ -107,10 +107,12 @@ pub enum NodeDirError {
     },
     /// Reads would ask so few nodes that they miss writes which were acknowledged before.
     #[error(
-        "{path}: writes were acknowledged by {write_quorum} nodes, and a read of fewer than {read_quorum} may miss them. \
-         Change the quorums in two steps: start all nodes with the new store.write_quorum and store.read_quorum = \
-         {read_quorum}, wait until `replicad verify` says that all hold the same, and then lower store.read_quorum. If \
-         this node alone had those quorums, by mistake, the two starts are needed of it alone"
+        "{path}: existing writes were acknowledged by {write_quorum} nodes, so a read quorum \
+         below {read_quorum} may miss them. Change the quorums in two steps: start all nodes \
+         with the new store.write_quorum and store.read_quorum = {read_quorum}, wait until \
+         `replicad verify` reports that all nodes hold the same data, and then lower \
+         store.read_quorum. If only this node had the old quorums, by mistake, only this node \
+         needs the two restarts"
     )]
     Quorums {
         /// The manifest.
@@ -122,8 +124,8 @@ pub enum NodeDirError {
     },
     /// The directory holds something else, or a node whose manifest is gone.
     #[error(
-        "{path} is not empty and holds no {name}: it is not a data directory, or its {name} is lost; \
-         nothing in it was touched",
+        "{path} is not empty but has no {name}: either it is not a data directory or its {name} \
+         was lost; the directory was not modified",
         name = MANIFEST
     )]
     Foreign {

@@ -74,12 +74,16 @@ pub(super) fn find_life(
 /// Reads a stored record.
 pub(super) fn read_life(path: &Path, stored: &[u8], owner: StoreOwner) -> Result<Life, StoreError> {
     let bytes = TableName::of(RECORD_TABLE.to_owned());
-    let bytes = bytes
-        .open(STATE_KEY, stored)
-        .ok_or_else(|| StoreError::damaged(path, "its record of itself has a wrong checksum"))?;
+    let bytes = bytes.open(STATE_KEY, stored).ok_or_else(|| {
+        StoreError::damaged(path, "the store's metadata record has a wrong checksum")
+    })?;
     // The format comes first in every version.
-    let (format, _) = postcard::take_from_bytes::<u32>(bytes)
-        .map_err(|e| StoreError::damaged(path, format!("its record of itself: {e}")))?;
+    let (format, _) = postcard::take_from_bytes::<u32>(bytes).map_err(|e| {
+        StoreError::damaged(
+            path,
+            format!("cannot decode the store's metadata record: {e}"),
+        )
+    })?;
     if !(1..=FORMAT).contains(&format) {
         return Err(StoreError::Format {
             path: path.to_owned(),
@@ -87,8 +91,12 @@ pub(super) fn read_life(path: &Path, stored: &[u8], owner: StoreOwner) -> Result
             expected: FORMAT,
         });
     }
-    let state: StoreState = postcard::from_bytes(bytes)
-        .map_err(|e| StoreError::damaged(path, format!("its record of itself: {e}")))?;
+    let state: StoreState = postcard::from_bytes(bytes).map_err(|e| {
+        StoreError::damaged(
+            path,
+            format!("cannot decode the store's metadata record: {e}"),
+        )
+    })?;
     match state.owner == owner {
         true => Ok(state.life),
         false => Err(StoreError::Owner {

@@ -22,14 +22,15 @@ const PARTIAL: &str = "store.partial";
 #[non_exhaustive]
 pub enum RestoreError {
     /// There is something where the data directory is to be made.
-    #[error("{path} is not an empty directory: a snapshot is restored into a new one")]
+    #[error("{path} is not an empty directory; restore the snapshot into a new or empty directory")]
     NotEmpty {
         /// The target.
         path: PathBuf,
     },
     /// The node that it is meant for owns other keys than the one that it was made of.
     #[error(
-        "the snapshot has only the keys of {made_of}, and {meant_for} owns others: restore its own snapshot, or start it without one"
+        "the snapshot has only the keys of {made_of}, but {meant_for} stores different keys; \
+         restore that node's own snapshot, or start it without a snapshot"
     )]
     OtherKeys {
         /// Whose snapshot it is.
@@ -38,7 +39,7 @@ pub enum RestoreError {
         meant_for: NodeId,
     },
     /// The node that it is meant for is none of its cluster.
-    #[error("there is no {meant_for}: the cluster of the snapshot has the nodes 1 to {nodes}")]
+    #[error("there is no {meant_for}: the snapshot's cluster has nodes 1 to {nodes}")]
     NoSuchNode {
         /// Whose it was to become.
         meant_for: NodeId,
@@ -119,14 +120,16 @@ fn copy_store(
     let (bytes, checksum) = copied.map_err(|e| StoreError::io(to, e))?;
     if (bytes, &checksum) != (manifest.bytes, &manifest.checksum) {
         let cause = format!(
-            "{bytes} bytes with checksum {checksum} instead of {} with {}",
+            "found {bytes} bytes with checksum {checksum}, but expected {} bytes with checksum {}",
             manifest.bytes, manifest.checksum
         );
         return Err(StoreError::damaged(&from, cause).into());
     }
     let store = Store::open(to, StoreOptions::new(manifest.owner))?;
     if !matches!(store.standing(), Standing::HeadStart(_)) {
-        return Err(StoreError::damaged(&from, "it is a store and not the copy of one").into());
+        return Err(
+            StoreError::damaged(&from, "the file is a node's live store, not a snapshot").into(),
+        );
     }
     drop(store);
     if owner != manifest.owner {

@@ -103,12 +103,13 @@ impl Engine {
         };
         if to.extension().is_some_and(|end| end == "partial") {
             return Err(failed(
-                &"names that end in .partial are those of unfinished snapshots, which are removed",
+                &"the suffix .partial is reserved for unfinished snapshots, which get deleted; \
+                     choose another name",
             ));
         }
         match to.try_exists() {
             Ok(false) => {}
-            Ok(true) => return Err(failed(&"it exists already")),
+            Ok(true) => return Err(failed(&"the path already exists")),
             Err(error) => return Err(failed(&error)),
         }
         let partial = with_suffix(to, "partial");
@@ -244,7 +245,8 @@ fn remove_leftover(directory: &Path) -> io::Result<()> {
     match holds_only(directory, &[STORE, MANIFEST]) {
         Ok(true) => fs::remove_dir_all(directory),
         Ok(false) => Err(io::Error::other(format!(
-            "{} is in the way, and is not what a snapshot has left",
+            "{} already exists and is not an unfinished snapshot; move it or choose another \
+             snapshot name",
             directory.display()
         ))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -55,7 +55,7 @@ impl Store {
         let length = file.metadata().map_err(|e| StoreError::io(path, e))?.len();
         if length == 0 {
             // The engine would make a new store of it.
-            return Err(StoreError::damaged(path, "it is empty"));
+            return Err(StoreError::damaged(path, "the file is empty"));
         }
         let medium = FileBackend::new(file).map_err(|e| StoreError::opening(path, e))?;
         let reserve = Reserve::open(create::with_suffix(path, "reserve"), options.reserve_bytes);

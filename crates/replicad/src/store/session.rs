@@ -18,7 +18,7 @@ pub struct StoreSession {
 #[non_exhaustive]
 pub enum InvalidSession {
     /// Longer than any token.
-    #[error("a token of {bytes} bytes, the limit is {limit}")]
+    #[error("a session token of {bytes} bytes is over the limit of {limit}")]
     TooLong {
         /// Length of the text in bytes.
         bytes: usize,
@@ -26,7 +26,7 @@ pub enum InvalidSession {
         limit: usize,
     },
     /// Not base64 of the URL-safe alphabet, or not two parts.
-    #[error("not a session token: it is two parts of URL-safe base64 with a point between them")]
+    #[error("not a session token: expected two URL-safe base64 strings separated by a dot")]
     NotText,
     /// One of the parts is no token.
     #[error(transparent)]

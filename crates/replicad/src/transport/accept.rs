@@ -193,7 +193,7 @@ async fn greet(
         }
     };
     if let Some(other) = shared.peers[&hello.node].greeted_by(hello.process, address) {
-        tracing::warn!(peer = %hello.node, %address, %other, "two processes have the id of one node: each throws the other out");
+        tracing::warn!(peer = %hello.node, %address, %other, "two processes use the same node id and keep replacing each other's connection");
     }
     // Before the peer is told: then it ends the connection that this one replaces.
     let lane = IncomingLane::new(shared, hello.node, hello.lane);
@@ -312,7 +312,7 @@ pub(super) async fn read_frame(
         match codec.decode(buffer) {
             Ok(Some(frame)) => return Ok(frame),
             Ok(None) => {}
-            Err(_) => return Err(LinkError::Malformed("its first frame is too long")),
+            Err(_) => return Err(LinkError::Malformed("its first frame is too large")),
         }
         if stream.read_buf(buffer).await? == 0 {
             return Err(LinkError::Closed);

@@ -18,13 +18,15 @@ pub enum TransportError {
         cause: io::Error,
     },
     /// A peer that is in the list twice, or is this node.
-    #[error("{node} is in the list of peers twice, or is this node itself")]
+    #[error("{node} appears twice in the list of peers, or is this node's own id")]
     PeerTwice {
         /// The peer.
         node: NodeId,
     },
     /// A frame whose length does not fit into four bytes.
-    #[error("frames of {bytes} bytes: the length of a frame has to fit into 32 bits")]
+    #[error(
+        "the frame size limit of {bytes} bytes is too large: a frame length must fit in 32 bits"
+    )]
     Frame {
         /// The limit asked for.
         bytes: usize,
@@ -34,7 +36,7 @@ pub enum TransportError {
     Zero(&'static str),
     /// A peer would be given up before it could answer.
     #[error(
-        "a peer is given up after {dead:?} and heard of every {heartbeat:?}: the first has to be longer"
+        "the peer timeout ({dead:?}) must be longer than the heartbeat interval ({heartbeat:?})"
     )]
     Heartbeat {
         /// Time between heartbeats.
@@ -43,7 +45,7 @@ pub enum TransportError {
         dead: Duration,
     },
     /// The system has no randomness.
-    #[error("the system gives no random numbers: {0}")]
+    #[error("cannot get random numbers from the operating system: {0}")]
     Random(String),
 }
 
@@ -53,7 +55,7 @@ pub enum TransportError {
 pub(super) enum LinkError {
     #[error("cannot connect to {address}: {cause}")]
     Connect { address: String, cause: io::Error },
-    #[error("{address} does not answer within {after:?}")]
+    #[error("connecting to {address} timed out after {after:?}")]
     ConnectTimeout { address: String, after: Duration },
     #[error("the handshake took longer than {0:?}")]
     HandshakeTimeout(Duration),
@@ -63,13 +65,13 @@ pub(super) enum LinkError {
     RefusedByPeer(String),
     #[error("refused: {0}")]
     Refused(#[from] super::handshake::Refusal),
-    #[error("the peer does not speak the protocol of replicad nodes: {0}")]
+    #[error("the peer does not speak the replicad peer protocol: {0}")]
     Malformed(&'static str),
-    #[error("no sign of life for {0:?}")]
+    #[error("the peer has not responded for {0:?}")]
     Dead(Duration),
     #[error("the peer closed the connection")]
     Closed,
-    #[error("a later connection of the peer took its place")]
+    #[error("replaced by a newer connection from the same peer")]
     Replaced,
     #[error("connection lost: {0}")]
     Io(#[from] io::Error),

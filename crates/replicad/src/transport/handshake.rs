@@ -88,21 +88,36 @@ pub(super) struct Welcome {
 /// Why a connection is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error("this node speaks versions {ours} of the protocol, you speak {theirs}")]
+    #[error(
+        "no common protocol version: the refusing node supports versions {ours}, the refused node \
+         supports {theirs}"
+    )]
     Version { ours: Versions, theirs: Versions },
-    #[error("you say that you are {0}, and your certificate does not")]
+    #[error(
+        "the connecting node claims to be {0}, but its certificate was not issued for that node"
+    )]
     Certificate(NodeId),
-    #[error("you say that you are {0}, and that is this node: two processes have one id")]
+    #[error(
+        "the connecting node claims to be {0}, which is the accepting node's id: two processes \
+         have the same id"
+    )]
     OwnId(NodeId),
-    #[error("you say that you are {0}, which is not in this node's list of nodes")]
+    #[error(
+        "the connecting node claims to be {0}, which is not in the accepting node's list of nodes"
+    )]
     UnknownNode(NodeId),
-    #[error("this is {is}, and you look for {wanted}: an address in a list of nodes is wrong")]
+    #[error(
+        "the connection was meant for {wanted} but reached {is}: an address in the list of nodes \
+         is wrong"
+    )]
     WrongNode { is: NodeId, wanted: NodeId },
-    #[error("this node belongs to the cluster named {ours:?}, you to {theirs:?}")]
+    #[error(
+        "cluster name mismatch: the refusing node has {ours:?}, the refused node has {theirs:?}"
+    )]
     ClusterName { ours: String, theirs: String },
-    #[error("this node belongs to the cluster with the id {ours}, you to {theirs}")]
+    #[error("cluster id mismatch: the refusing node has {ours}, the refused node has {theirs}")]
     Cluster { ours: ClusterId, theirs: ClusterId },
-    #[error("the nodes of a cluster have to agree on their store, and {0}")]
+    #[error("all nodes of a cluster must have the same store settings, but {0}")]
     Terms(#[from] TermsDifference),
 }
 
@@ -118,7 +133,7 @@ impl Hello {
             return Err(Refusal::Version { ours, theirs }.into());
         }
         let (hello, _later) = postcard::take_from_bytes(rest)
-            .map_err(|_| LinkError::Malformed("its greeting cannot be read"))?;
+            .map_err(|_| LinkError::Malformed("its handshake request cannot be decoded"))?;
         Ok(hello)
     }
 
@@ -162,7 +177,7 @@ impl Answer {
     pub(super) fn decode(bytes: &[u8], ours: Versions) -> Result<(Welcome, u16), LinkError> {
         let (theirs, rest) = decode_prefix(bytes)?;
         let (answer, _later): (Self, _) = postcard::take_from_bytes(rest)
-            .map_err(|_| LinkError::Malformed("its answer cannot be read"))?;
+            .map_err(|_| LinkError::Malformed("its handshake reply cannot be decoded"))?;
         match (answer, ours.common(theirs)) {
             (Self::Refused(reason), _) => Err(LinkError::RefusedByPeer(printable(&reason))),
             (Self::Welcome(_), None) => Err(Refusal::Version { ours, theirs }.into()),
@@ -176,7 +191,7 @@ impl Welcome {
     pub(super) fn check(&self, to: NodeId, hello: &Hello) -> Result<(), LinkError> {
         if self.nonce != hello.nonce {
             return Err(LinkError::Malformed(
-                "its answer belongs to another greeting",
+                "its handshake reply belongs to a different request",
             ));
         }
         if self.node != to {
@@ -331,7 +346,8 @@ mod tests {
         let mut bytes = postcard::to_stdvec(&prefix).expect("numbers");
         bytes.extend_from_slice(&[0xff; 40]);
         let error = Hello::decode(&bytes, FOURTH).expect_err("no common version");
-        let text = "this node speaks versions 4 to 4 of the protocol, you speak 5 to 6";
+        let text = "no common protocol version: the refusing node supports versions 4 to 4, the refused \
+             node supports 5 to 6";
         assert_eq!(error.to_string(), format!("refused: {text}"));
         let answer = Answer::Refused(text.into()).encode(FOURTH);
         let error = Answer::decode(&answer, theirs).expect_err("refused");

@@ -173,7 +173,9 @@ impl Dialler {
         let (welcome, version) = Answer::decode(&answer, options.versions)?;
         welcome.check(self.to, &hello)?;
         if !buffer.is_empty() {
-            return Err(LinkError::Malformed("it says more than was asked for"));
+            return Err(LinkError::Malformed(
+                "it sent unexpected data after its handshake reply",
+            ));
         }
         if let (None, Some(theirs)) = (hello.cluster, welcome.cluster) {
             self.shared.handler.cluster(self.to, theirs);
@@ -204,7 +206,7 @@ impl Dialler {
                         writer.alive = Instant::now();
                         shared.handler.heard(self.to);
                     }
-                    _ => return Err(LinkError::Malformed("it sends where it may only answer")),
+                    _ => return Err(LinkError::Malformed("it sent data other than heartbeat replies on a one-way connection")),
                 },
                 () = stopped(stop) => {
                     while writer.write_some(stream).await? {}
@@ -237,7 +239,7 @@ pub(super) async fn connect_to_one(
 ) -> Result<TcpStream, LinkError> {
     let mut failed = LinkError::Connect {
         address: name.to_owned(),
-        cause: io::Error::other("the name has no address"),
+        cause: io::Error::other("the host name resolves to no address"),
     };
     for address in addresses {
         match in_time(name, limit, TcpStream::connect(address)).await {

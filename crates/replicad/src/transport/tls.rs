@@ -37,7 +37,8 @@ pub enum TlsError {
         cause: String,
     },
     /// The file of a private key is missing or not PEM. Its path is not told: it may be the key itself, given by mistake.
-    #[error("cannot read a private key for the certificate {certificate} from the file that is named for it: {cause}", certificate = certificate.display())]
+    #[error("cannot read a private key for the certificate {certificate} from the configured key \
+         file: {cause}", certificate = certificate.display())]
     Key {
         /// The file of the certificate.
         certificate: PathBuf,
@@ -45,7 +46,7 @@ pub enum TlsError {
         cause: String,
     },
     /// What a file would hold was given in place of its path.
-    #[error("a {what} is read from a file: give its path, and not its text")]
+    #[error("a {what} must be given as a file path, not as PEM text")]
     NoPath {
         /// What was looked for.
         what: &'static str,
@@ -59,7 +60,8 @@ pub enum TlsError {
         cause: String,
     },
     /// Other nodes would refuse the certificate.
-    #[error("other nodes would refuse the certificate {certificate}, with this authority and revocation list and at this time: {cause}", certificate = certificate.display())]
+    #[error("other nodes would reject the certificate {certificate}, given the configured authority \
+         and revocation list and the current time: {cause}", certificate = certificate.display())]
     NotBelieved {
         /// The file of the certificate.
         certificate: PathBuf,
@@ -68,7 +70,8 @@ pub enum TlsError {
     },
     /// The certificate is that of another node, or of a client.
     #[error(
-        "the certificate {certificate} is not for {name}: make one with `replicad cert node --id {id}`",
+        "the certificate {certificate} is not valid for {name}; create one with `replicad cert \
+         node --id {id}`",
         certificate = certificate.display(), id = node.0
     )]
     AnotherNode {
@@ -375,7 +378,7 @@ fn read_all<T: PemObject>(path: &Path, what: &'static str) -> Result<Vec<T>, Tls
         .map_err(|e| error(e.to_string()))?
         .collect();
     match found {
-        Ok(found) if found.is_empty() => Err(error(format!("there is no {what} in it"))),
+        Ok(found) if found.is_empty() => Err(error(format!("the file contains no {what}"))),
         Ok(found) => Ok(found),
         Err(e) => Err(error(e.to_string())),
     }
@@ -387,7 +390,7 @@ fn private_key(path: &Path, certificate: &Path) -> Result<PrivateKeyDer<'static>
         cause: match error {
             pem::Error::Io(error) => error.to_string(),
             // Others quote what they have found.
-            _ => "there is none in it, as PEM".into(),
+            _ => "the file contains no private key in PEM format".into(),
         },
     })
 }

@@ -48,7 +48,7 @@ fn nodes_that_own_a_part_of_the_keys_are_restored_from_their_own_snapshots_only(
         ])
     };
     refused(&restore(1, 3), "only the keys of node 2");
-    refused(&restore(1, 4), "has the nodes 1 to 4");
+    refused(&restore(1, 4), "has nodes 1 to 4");
     (0..3).for_each(|i| drop(done(restore(i, i))));
     let config = cluster.config(0);
     let otherwise = [

@@ -326,8 +326,10 @@ fn a_word_begins_the_cluster_and_what_is_written_through_one_is_read_through_ano
     }
     let refused = cluster.ask(0, &[b"SET", b"k", b"v"]).expect("an answer");
     assert!(
-        format!("{refused:?}")
-            .contains("LOADING node 1 belongs to no cluster yet: `replicad bootstrap`"),
+        format!("{refused:?}").contains(
+            "LOADING node 1 does not belong to a cluster yet; to create a new cluster, start \
+             all nodes and run `replicad bootstrap`"
+        ),
         "{refused:?}"
     );
     cluster.start(2);
@@ -440,7 +442,7 @@ fn a_node_with_other_settings_of_the_store_is_refused_by_its_data_and_by_its_pee
         let log = std::fs::read_to_string(cluster.log(2)).expect("a log");
         log.contains(what)
     };
-    until(|| says("have to agree on their store, and store.partitions is"));
+    until(|| says("must have the same store settings, but store.partitions is"));
     assert_eq!(cluster.up_at(0), 2);
     assert_eq!(cluster.ask(1, &[b"GET", b"k"]), Some(text("v")));
 }

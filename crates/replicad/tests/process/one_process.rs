@@ -67,7 +67,7 @@ fn a_cluster_in_one_process_is_explained_verified_and_copied() {
     assert_eq!(made["node"], 2);
     let again = ask(&process, 2, &["snapshot", utf8(&copy)]);
     assert!(
-        complaint(&again).contains("exists already"),
+        complaint(&again).contains("already exists"),
         "{}",
         complaint(&again)
     );

@@ -138,7 +138,7 @@ fn a_cluster_is_watched_verified_copied_and_drained() {
     );
     let again = ask(&cluster, 1, &["snapshot", copy]);
     assert!(
-        complaint(&again).contains("exists already"),
+        complaint(&again).contains("already exists"),
         "{}",
         complaint(&again)
     );

@@ -109,7 +109,7 @@ fn siblings_are_shown_and_replaced_by_their_context() {
     for line in ["GET k", "MGET x k", "STRLEN k"] {
         let message = c.error(line);
         assert!(
-            message.starts_with("SIBLINGS the key holds 3 concurrent values: R.GET"),
+            message.starts_with("SIBLINGS the key holds 3 concurrent values; read them with R.GET"),
             "{message}"
         );
     }
@@ -187,7 +187,7 @@ fn a_level_is_chosen_for_the_connection_or_a_command() {
     assert_eq!(last(&c).level, Level::One);
     assert_eq!(
         c.error("R.LEVEL TWO"),
-        "ERR the levels are ONE, QUORUM, ALL and LINEARIZABLE"
+        "ERR unknown consistency level; use ONE, QUORUM, ALL or LINEARIZABLE"
     );
     c.expect("RESET", &Reply::Simple("RESET"));
     c.expect("R.LEVEL", &Reply::Simple("QUORUM"));
@@ -225,7 +225,7 @@ fn a_token_carries_a_session_to_another_connection() {
     let mut first = Connection::new();
     assert_eq!(
         first.error("R.SESSION TOKEN"),
-        "ERR there is no session: R.SESSION ON starts one"
+        "ERR this connection has no session; start one with R.SESSION ON"
     );
     first.run("R.SESSION ON");
     first.fake.state().seen = seen(9);

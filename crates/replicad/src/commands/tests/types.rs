@@ -107,7 +107,7 @@ fn a_key_of_another_type_is_refused_with_what_it_is() {
     for (line, what) in [
         (
             "INCR v",
-            "a string, and only what INCR has made is a counter",
+            "a string; only keys created by INCR, DECR, INCRBY or DECRBY are counters",
         ),
         ("INCR s", "a set"),
         ("SADD v a", "a string"),
@@ -210,7 +210,7 @@ fn a_node_that_forwards_asks_an_owner_what_the_key_holds() {
     for (line, what) in [
         (
             "INCR v",
-            "a string, and only what INCR has made is a counter",
+            "a string; only keys created by INCR, DECR, INCRBY or DECRBY are counters",
         ),
         ("INCR s", "a set"),
         ("SADD v a", "a string"),
@@ -267,7 +267,7 @@ fn an_increment_that_was_made_is_said_to_be_though_its_sum_could_not_be_read() {
     assert!(c.fake.release());
     let reply = poll(&mut reply);
     assert!(
-        matches!(&reply, Some(Reply::Error(why)) if why.contains("the increment was made")),
+        matches!(&reply, Some(Reply::Error(why)) if why.contains("the increment was applied")),
         "{reply:?}"
     );
 }

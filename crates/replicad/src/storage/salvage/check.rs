@@ -24,7 +24,7 @@ impl Commit {
         let medium = Arc::clone(medium);
         let found = Pages::open(Reader { medium, at: 0 })?;
         let (pages, root) =
-            found.ok_or_else(|| ReadError::Damaged("the header of the file".into()))?;
+            found.ok_or_else(|| ReadError::Damaged("the file header is invalid".into()))?;
         Ok(Self { pages, root })
     }
 
@@ -33,10 +33,13 @@ impl Commit {
         let mut tables = TableList::default();
         self.pages.visit(self.root, &mut tables)?;
         if !tables.gaps.is_empty() || tables.found.len() as u64 != self.root.entries {
-            return Err(ReadError::Damaged("a page with names of tables".into()));
+            return Err(ReadError::Damaged(
+                "a page of the table directory is invalid".into(),
+            ));
         }
         for (name, definition) in tables.found {
-            let damaged = || ReadError::Damaged(format!("a page of table {}", name.as_str()));
+            let damaged =
+                || ReadError::Damaged(format!("a page of table {} is invalid", name.as_str()));
             let Some(tree) = table_of(&definition).ok_or_else(damaged)? else {
                 continue;
             };

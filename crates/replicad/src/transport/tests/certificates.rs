@@ -114,7 +114,10 @@ async fn the_reason_reaches_whoever_has_the_certificate_of_another() {
     let ([one, three], _) = meet(files.load("node-1"), 3, Some(files.load("node-2"))).await;
     until("it is told", || {
         three.trouble(NodeId(1)).as_deref()
-            == Some("the peer refused: you say that you are node 3, and your certificate does not")
+            == Some(
+                "the peer refused: the connecting node claims to be node 3, but its certificate \
+                 was not issued for that node",
+            )
     })
     .await;
     drop(one);
@@ -200,7 +203,10 @@ fn files_that_do_not_fit_together_are_errors_that_name_them() {
         loaded.expect_err("they do not fit").to_string()
     };
     assert!(load("none.pem", "node-1.pem", "node-1-key.pem").contains("none.pem"));
-    assert!(load("ca.pem", "node-1-key.pem", "node-1-key.pem").contains("there is no certificate"));
+    assert!(
+        load("ca.pem", "node-1-key.pem", "node-1-key.pem")
+            .contains("the file contains no certificate")
+    );
     assert!(load("ca.pem", "node-1.pem", "ca.pem").contains("a private key"));
     let mixed = load("ca.pem", "node-1.pem", "node-2-key.pem");
     assert!(

@@ -216,7 +216,7 @@ async fn nodes_that_turn_out_to_be_of_two_clusters_part() {
     assert_eq!(next(&at_a.reachable).await, (NodeId(2), false));
     until("the reason is known", || {
         a.trouble(NodeId(2)).is_some_and(|trouble| {
-            trouble.starts_with("the peer refused: this node belongs to the cluster with the id")
+            trouble.starts_with("the peer refused: cluster id mismatch: the refusing node has")
         })
     })
     .await;
@@ -231,7 +231,8 @@ fn options_that_contradict_themselves_are_refused() {
         options.validate().expect_err("refused").to_string()
     };
     assert!(
-        refused(&|o| o.peers.push((NodeId(1), "c:1".into()))).contains("node 1 is in the list")
+        refused(&|o| o.peers.push((NodeId(1), "c:1".into())))
+            .contains("node 1 appears twice in the list")
     );
     assert!(refused(&|o| o.limits.queue_frames = 0).contains("queue_frames"));
     assert!(refused(&|o| o.limits.max_frame_bytes = 1 << 40).contains("32 bits"));

@@ -68,23 +68,24 @@ async fn whoever_does_not_belong_is_told_why() {
     let reasons = [
         (
             refused(&|h| h.node = NodeId(9)).await,
-            "node 9, which is not in this node's list of nodes",
+            "node 9, which is not in the accepting node's list of nodes",
         ),
         (
             refused(&|h| h.node = NodeId(1)).await,
-            "that is this node: two processes have one id",
+            "which is the accepting node's id: two processes have the same id",
         ),
         (
             refused(&|h| h.to = NodeId(3)).await,
-            "this is node 1, and you look for node 3",
+            "meant for node 3 but reached node 1",
         ),
         (
             refused(&|h| h.cluster_name = "other".into()).await,
-            "the cluster named \"demo\", you to \"other\"",
+            "cluster name mismatch: the refusing node has \"demo\", the refused node has \"other\"",
         ),
         (
             refused(&|h| h.cluster = Some(ClusterId(2))).await,
-            "the id 00000000000000000000000000000001, you to 00000000000000000000000000000002",
+            "cluster id mismatch: the refusing node has 00000000000000000000000000000001, the \
+             refused node has 00000000000000000000000000000002",
         ),
     ];
     for (reason, expected) in &reasons {
@@ -97,7 +98,8 @@ async fn whoever_does_not_belong_is_told_why() {
     let reason = greet(&one, &hello(), later).await.expect_err("refused");
     assert_eq!(
         reason,
-        "the peer refused: this node speaks versions 4 to 5 of the protocol, you speak 50 to 60"
+        "the peer refused: no common protocol version: the refusing node supports versions 4 to \
+         5, the refused node supports 50 to 60"
     );
     assert_eq!(one.counters().refused.load(Relaxed), 6);
     let both = Versions { min: 4, max: 5 };
@@ -116,8 +118,8 @@ async fn nodes_that_differ_about_their_store_do_not_connect() {
     let other = StoreTerms { partitions, ..ours };
     let reason = greet_with(other).await.expect_err("refused");
     let expected = format!(
-        "the peer refused: the nodes of a cluster have to agree on their store, and store.partitions is {} here \
-         and {partitions} there",
+        "the peer refused: all nodes of a cluster must have the same store settings, but \
+         store.partitions is {} here and {partitions} there",
         ours.partitions
     );
     assert_eq!(reason, expected);
@@ -190,11 +192,13 @@ async fn a_mixed_pair_says_why_it_does_not_talk() {
         says(
             &one,
             2,
-            "this node speaks versions 50 to 60 of the protocol, you speak 4 to 5",
+            "no common protocol version: the refusing node supports versions 50 to 60, the \
+             refused node supports 4 to 5",
         ) && says(
             &two,
             1,
-            "this node speaks versions 4 to 5 of the protocol, you speak 50 to 60",
+            "no common protocol version: the refusing node supports versions 4 to 5, the refused \
+             node supports 50 to 60",
         )
     })
     .await;
@@ -487,7 +491,7 @@ async fn a_peer_that_talks_out_of_turn_is_disconnected() {
     held[0].0.write_all(b"surprise").await.expect("written");
     until("the reason is known", || {
         one.trouble(NodeId(2))
-            .is_some_and(|trouble| trouble.contains("may only answer"))
+            .is_some_and(|trouble| trouble.contains("other than heartbeat replies"))
     })
     .await;
     assert!(records.messages.try_recv().is_err());
