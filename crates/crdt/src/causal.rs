@@ -1,4 +1,4 @@
-//! The kernel of every causal type: live events, joined under what each side has seen.
+//! The core of every causal type: a dot store paired with a causal context.
 
 mod digest;
 pub(crate) mod dot_blocks;
@@ -37,34 +37,39 @@ use core::ops::Deref;
 
 use crate::{CausalContext, Difference, Lattice};
 
-/// The state of one causal object: its live events, and which events have been seen.
+/// The state of a causal CRDT: a dot store `S` with the live events, and a causal context with the
+/// dots of all events seen.
 ///
-/// An event that one side holds live and the other has seen without holding it live is obsolete: that
-/// is how a removal travels without a tombstone. Every type in the table is a store; `Causal` of it is
-/// the object, and [`CausalReplica`] the handle that changes it.
+/// If one replica has seen an event but no longer stores it, the event is obsolete, and a join
+/// removes it from the other replica too. Removals therefore propagate without tombstones.
 ///
-/// | store | object |
+/// The store type determines the kind of CRDT and the outcome of concurrent operations. To change
+/// the state, use a [`CausalReplica`].
+///
+/// | Store `S` | CRDT |
 /// |---|---|
 /// | [`EnableWinsFlag`](crate::EnableWinsFlag), [`DisableWinsFlag`](crate::DisableWinsFlag) | a flag |
 /// | [`AddWinsSet`](crate::AddWinsSet), [`RemoveWinsSet`](crate::RemoveWinsSet) | a set |
 /// | [`ResettableCounter`](crate::ResettableCounter) | a counter that can be reset and nested |
 /// | [`MvCell`](crate::MvCell) | a register that keeps concurrent values |
-/// | [`OrMap`](crate::OrMap) | a map of any of these, maps included |
+/// | [`OrMap`](crate::OrMap) | a map of any of these stores, including maps |
 ///
-/// **Order and join.** `a <= b` when `b` has seen all that `a` has, and nothing is live in `b` that is
-/// obsolete in `a`. In the join a live event stays if the other side holds it too or has not seen it;
-/// the contexts are united. A delta is a small state of the same type, so joining one is the same join.
+/// **Order and join.** `a <= b` if `b` has seen every event that `a` has seen, and no event that is
+/// obsolete in `a` is live in `b`. The join keeps a live event if the other state also stores it or
+/// has not seen it. The joined context is the union of both contexts. A delta is a small state of
+/// the same type and is merged by the same join.
 ///
-/// **Invariants.** Live dots are in the context (I1), and no dot is live twice. A dot that is in the
-/// context and not live is obsolete for ever (I2).
+/// **Invariants.** Every live dot is in the context (I1) and occurs only once in the store. A dot
+/// that is in the context but not live stays obsolete forever (I2).
 ///
-/// **Cost.** Joining a small delta costs what it touches; joining two full states is one pass over
-/// both, and constant time where the contexts and the digests of live dots show that nothing is new.
-/// The metadata is one dot for each live event and one range for each replica.
+/// **Cost.** Joining a small delta takes time proportional to the data that the delta affects.
+/// Joining two full states takes one pass over both, or constant time if their contexts and their
+/// hashes of live dots are equal. The metadata is one dot per live event and one range per replica.
 ///
-/// **Deltas need an order.** Joining deltas of one replica with some lost in between shows states that
-/// the replica never had, and removals mint no dot, so contexts alone do not show that one was lost.
-/// Send deltas through a [`DeltaBuffer`](crate::DeltaBuffer), or compare [`Digest`]s now and then.
+/// **Deltas must not be lost.** A replica that skips one of a peer's deltas can expose a state that
+/// the peer never had. Comparing contexts does not always reveal the loss, because a removal
+/// generates no dot. Send deltas through a [`DeltaBuffer`](crate::DeltaBuffer), or compare
+/// [`Digest`]s periodically.
 ///
 /// ```
 /// use crdt::{AddWinsSet, CausalReplica, Lattice, ObjectId, ReplicaId};
@@ -84,10 +89,13 @@ use crate::{CausalContext, Difference, Lattice};
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** what only grows, which needs no dots: a [`GSet`](crate::GSet) or a [`GCounter`](crate::GCounter) is smaller.
-/// Nor for millions of keys of which each is read and written alone: [`MapReplica`](crate::MapReplica).
+/// **When not to use it.** Data that only grows needs no dots: a [`GSet`](crate::GSet) or a
+/// [`GCounter`](crate::GCounter) is smaller. For millions of keys that are read and written
+/// individually, use [`MapReplica`](crate::MapReplica).
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, sections 4 and 7.
+#[doc(alias = "causal CRDT")]
+#[doc(alias = "dot kernel")]
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 #[must_use = "a delta must reach the other replicas"]
 pub struct Causal<S> {
@@ -96,28 +104,35 @@ pub struct Causal<S> {
 }
 
 impl<S> Causal<S> {
-    /// The live events; also reached by dereferencing.
+    /// Returns the dot store, which holds the live events. `Causal` also dereferences to the store.
     pub const fn store(&self) -> &S {
         &self.store
     }
 
-    /// The events seen.
+    /// Returns the causal context: the dots of all events that this state has seen.
     pub const fn context(&self) -> &CausalContext {
         &self.context
     }
 }
 
 impl<S: DotStore> Causal<S> {
-    /// What a peer needs to know to answer with exactly what is missing here.
+    /// Returns a summary of this state without its values, for anti-entropy.
+    ///
+    /// A peer passes the digest to [`delta_since`](Self::delta_since) to compute exactly the
+    /// changes that this state lacks.
     pub fn digest(&self) -> Digest {
         Digest::new(self.store.dot_ranges().collect(), self.context.clone())
     }
 
-    /// What a replica that showed `digest` lacks: the smallest delta that brings it to the join of
-    /// both. Found by subtracting intervals, in time linear in the live events and the ranges.
+    /// Returns the changes that a peer lacks, given the peer's `digest`.
     ///
-    /// A digest has no times: where an [`LwwCell`](crate::LwwCell) of the peer holds an event that is obsolete
-    /// here, the delta names it, while [`difference`](Difference::difference) sees whether the winner does.
+    /// The result is the smallest delta that brings the peer to the join of both states. It is
+    /// computed by subtracting dot ranges, in time linear in the number of live events and ranges.
+    ///
+    /// For an [`LwwCell`](crate::LwwCell), the delta can be larger than the result of
+    /// [`difference`](Difference::difference), because a digest contains no timestamps. If the peer
+    /// stores a write that is obsolete here, this delta always includes the dot of that write.
+    /// `difference` omits the dot if the winning write replaces the peer's write anyway.
     #[must_use = "the delta is what the peer lacks"]
     pub fn delta_since(&self, digest: &Digest) -> Self {
         Self {
@@ -126,13 +141,15 @@ impl<S: DotStore> Causal<S> {
         }
     }
 
-    /// Joins `other` unless it holds a dot with another value than here.
+    /// Joins `other` after checking that no dot has different values in the two states. Returns
+    /// `true` if this state changed.
     ///
-    /// [`Lattice::join`] does not look for such dots: correct replicas never make them. This looks at every
-    /// event of both sides first.
+    /// The check visits every event of both states. [`Lattice::join`] skips it, because correct
+    /// replicas never produce such dots.
     ///
     /// # Errors
-    /// The dot, if there is one: two writers use one identity. Nothing was changed.
+    /// [`DotConflict`] if a dot has different values, which means that two writers share a replica
+    /// ID. The state is unchanged.
     pub fn join_checked(&mut self, other: &Self) -> Result<bool, DotConflict> {
         self.check_dots(other)?;
         Ok(self.join(other))

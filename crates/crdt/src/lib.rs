@@ -1,52 +1,58 @@
-//! Replicated data types as pure data: clocks, causal contexts, registers, counters, flags, sets and maps,
-//! with deltas for all of them and the laws they obey.
+//! Delta-state CRDTs (conflict-free replicated data types): registers, counters, flags, sets and
+//! nested maps, with the clocks and causal contexts that they need.
 //!
-//! A replicated value here is a join-semilattice: replicas change their own copy and exchange what
-//! changed; joining in any order, any number of times, with anything lost in between and repaired
-//! later, gives the same state everywhere.
+//! Each replica changes its own copy of a value and sends the other replicas a *delta*, a small
+//! state that describes the change. The receiver merges the delta with a *join*. Every type is a
+//! join-semilattice, so replicas that have joined the same deltas have the same state, regardless
+//! of order and duplicates. A lost delta can be made up for later.
 //!
-//! The crate decides nothing about time, randomness, storage, networks or membership: physical time
-//! and identities are arguments, and messages are values that the caller moves.
+//! The crate does no I/O and has no built-in time source, randomness, storage, networking or
+//! membership. You pass in physical time and replica IDs as arguments, and you deliver the
+//! messages.
 //!
 //! # Which type
 //!
-//! | I need | use | because |
+//! | You need | Use | Notes |
 //! |---|---|---|
-//! | a value, the last write wins | [`LwwRegister`] | one winner, by a frozen order; no history kept |
-//! | a value, no concurrent write lost | [`Causal`] of [`MvCell`] | concurrent writes stay side by side until one has seen them |
-//! | the same without a shared context | [`MvRegister`] | each version carries its own vector clock |
-//! | the versions of one key of a Dynamo-like store | [`Causal`] of [`Siblings`] | a write names the context it has read; blind writes become siblings |
-//! | to count up | [`GCounter`] | one number for each replica |
-//! | to count up and down | [`PnCounter`] | two numbers for each replica |
-//! | a counter inside a map, or one that is reset | [`Causal`] of [`ResettableCounter`] | a reset takes away exactly what it has seen |
-//! | a flag | [`EnableWinsFlag`], [`DisableWinsFlag`] | the name says who wins |
+//! | a value where the last write wins | [`LwwRegister`] | fixed tie-breaking order; keeps no history |
+//! | a value that loses no concurrent write | [`Causal`] of [`MvCell`] | keeps concurrent values until a write that has observed them replaces them |
+//! | a multi-value register without a shared causal context | [`MvRegister`] | each version has its own vector clock |
+//! | the versions of one key in a Dynamo-style store | [`Causal`] of [`Siblings`] | a client writes with the context of its read; blind writes become siblings |
+//! | a counter that only increases | [`GCounter`] | one number per replica |
+//! | a counter that increases and decreases | [`PnCounter`] | two numbers per replica |
+//! | a counter that can be reset or stored in a map | [`Causal`] of [`ResettableCounter`] | a reset cancels exactly the increments that it observed |
+//! | a boolean flag | [`Causal`] of [`EnableWinsFlag`] or [`DisableWinsFlag`] | they differ in whether a concurrent enable or disable wins |
 //! | a set that only grows | [`GSet`] | no metadata |
-//! | a set with removals, adding wins | [`Causal`] of [`AddWinsSet`] | no tombstones, constant-time look-ups |
-//! | a set with removals, removing wins | [`Causal`] of [`RemoveWinsSet`] | revocations must not be undone by a concurrent grant |
-//! | a set whose removals are for ever | [`TwoPhaseSet`] | simple, but an element never returns |
-//! | a set ordered by time | [`LwwSet`] | the latest of add and remove wins |
-//! | a map, the last write of each key wins | [`LwwMap`] | one ordered pass joins two maps |
-//! | a map of replicated values, nested to any depth | [`Causal`] of [`OrMap`] | removing a key takes away exactly what was seen |
-//! | a large map that a store replicates | [`MapReplica`] | knows what each peer lacks, forgets tombstones safely |
-//! | a composition of my own | [`Pair`], [`LexicographicPair`], [`MapOf`], [`Max`], [`Min`], [`SetUnion`] | lattices of lattices are lattices |
-//! | to know what a peer has seen | [`CausalContext`] | gaps included, compact, difference as ranges |
-//! | to compare histories without gaps | [`VersionVector`] | one pass, no allocation for few replicas |
-//! | timestamps that respect causality | [`LamportClock`], [`HybridClock`], [`SharedHybridClock`] | system clocks alone do not |
-//! | to send changes over a bad network | [`DeltaBuffer`] | sequence numbers, acknowledgements, no gap is ever joined |
-//! | to forget what is no longer needed | [`Stability`], [`Promises`] | nothing is purged without a certificate |
-//! | to test a type of my own | [`laws`] | all laws on states that operations reach |
+//! | a set where an add wins over a concurrent remove | [`Causal`] of [`AddWinsSet`] | OR-Set; no tombstones; constant-time lookups |
+//! | a set where a remove wins over a concurrent add | [`Causal`] of [`RemoveWinsSet`] | suits permissions: a concurrent grant cannot undo a revocation |
+//! | a set where removal is permanent | [`TwoPhaseSet`] | simple, but a removed element cannot be added again |
+//! | a set where the latest add or remove wins | [`LwwSet`] | compares timestamps |
+//! | a map where the last write to each key wins | [`LwwMap`] | joins two maps in one ordered pass |
+//! | a map of CRDTs, nested to any depth | [`Causal`] of [`OrMap`] | removing a key removes exactly the updates that the remover observed |
+//! | a large map for a replicated key-value store | [`MapReplica`] | computes the writes that a peer lacks; garbage-collects tombstones safely |
+//! | to compose your own lattice | [`Pair`], [`LexicographicPair`], [`MapOf`], [`Max`], [`Min`], [`SetUnion`] | each composition is again a lattice |
+//! | to track the events that a peer has seen | [`CausalContext`] | compact; allows gaps; returns differences as ranges |
+//! | to compare histories that have no gaps | [`VersionVector`] | one pass; no allocation for a few replicas |
+//! | timestamps that respect causality | [`LamportClock`], [`HybridClock`], [`SharedHybridClock`] | system clocks alone do not respect causality |
+//! | to send deltas over an unreliable network | [`DeltaBuffer`] | uses sequence numbers and acknowledgements; never joins past a gap |
+//! | to garbage-collect tombstones | [`Stability`], [`Promises`] | a purge requires proof that it is safe |
+//! | to test your own CRDT | [`laws`] | checks the lattice laws on states that operations can reach |
 //!
-//! Values, keys and elements are `Ord`, and in causal types `Hash` too, so that equal states have equal bytes and every tie
-//! has a winner. An `f64` or a `serde_json::Value` is not: keep its bits (`f64::to_bits`) or its text, or wrap it in a type of
-//! your own that orders it, as `OrderedFloat` of `ordered-float` does.
+//! Values, keys and elements must implement `Ord`, and in causal types also `Hash` ([`AddWinsSet`]
+//! needs only `Eq` and `Hash`). The order gives equal states the same encoding and breaks every
+//! tie. `f64` and `serde_json::Value` do not implement `Ord`. Store their bits (`f64::to_bits`) or
+//! their text, or use an ordered wrapper such as `OrderedFloat` from the `ordered-float` crate.
 //!
-//! # Changes and deltas
+//! # A short tour
 //!
-//! Types without a context change themselves and return their delta. Clocks, contexts, views and reports, whose
-//! delta is their argument in a state of its own, return a dot or whether there was news; purges, which have no
-//! small delta, return how much went; and an `extend` returns nothing, as its items can be collected first.
-//! Types that need to know which writes
-//! have been seen are changed through a [`CausalReplica`], which mints the dots that name events:
+//! ## Changing a value
+//!
+//! Types without a causal context, such as [`GCounter`] and [`LwwRegister`], are changed directly.
+//! Each mutating method updates the value in place and returns the delta.
+//!
+//! *Causal types* track which writes each replica has seen. They appear in the table above as
+//! "[`Causal`] of" a type. You change them through a [`CausalReplica`], which gives each write a
+//! unique ID and returns the delta:
 //!
 //! ```
 //! use crdt::{AddWinsSet, CausalReplica, ObjectId, OrMap, ReplicaId};
@@ -60,34 +66,72 @@
 //! # Ok::<(), crdt::IdentityReused>(())
 //! ```
 //!
-//! A delta holds what changed and nothing of what was before, so none may be lost on the way: what comes behind a
-//! lost one can show a state that no replica ever had. A [`DeltaBuffer`] numbers deltas and refuses those; a whole state,
-//! or a [difference](Difference), can always be joined.
+//! Three kinds of mutating methods return no delta:
 //!
-//! # What correctness rests on
+//! - Updates of clocks, causal contexts, membership views and stability reports return a dot, or
+//!   whether the state changed. Their argument already serves as the delta.
+//! - Purges of timestamped tombstones have no small delta. They return the number of tombstones
+//!   removed.
+//! - `extend` returns nothing. To get a delta, collect the items into a new value and join that
+//!   value.
 //!
-//! - Dots are unique: a [`ReplicaId`] belongs to one incarnation of one replica, and a replica that has lost
-//!   any of its state goes on under a new one.
-//! - Every join is total, commutative, associative and idempotent; the order of states agrees with it.
-//! - I1 Live dots are known. I2 A dot that is known and not live is obsolete for ever.
-//! - Equal states have equal bytes, and decoding refuses what no replica can have produced.
+//! ## Delivering deltas
+//!
+//! Deltas may be reordered or duplicated, but none may be lost. A delta contains only its own
+//! change, so a replica that skips one delta and joins later ones can expose a state that no
+//! replica ever had. A [`DeltaBuffer`] prevents this: it numbers the deltas and rejects those that
+//! follow a gap. A full state, or a [difference](Difference) between two states, is always safe to
+//! join.
+//!
+//! ## Terms
+//!
+//! - An *event* is a single update, such as adding one element to a set.
+//! - A *dot* ([`Dot`]) is the unique ID of an event: a replica ID and a counter.
+//! - A *causal context* ([`CausalContext`]) is the set of dots that a replica has seen.
+//! - A *dot store* ([`DotStore`]) holds the data of a causal type, tagged with dots.
+//! - An event is *live* while it is in the dot store. It is *obsolete* once it has been overwritten
+//!   or removed: its dot is then in the causal context but not in the store.
+//! - A change *observes* the events that its writer had seen when it made the change.
+//! - *Bottom* is the empty state, the least element of a lattice. Joining it changes nothing.
+//!
+//! # Invariants
+//!
+//! - Dots are unique. A [`ReplicaId`] belongs to one incarnation of one replica. A replica that
+//!   loses any of its state must continue under a new ID.
+//! - Every join is total, commutative, associative and idempotent. The partial order of states
+//!   agrees with the join.
+//! - Every live dot is in the causal context (invariant I1).
+//! - A dot that is in the causal context but not live stays obsolete forever (invariant I2).
+//! - Equal states encode to equal bytes. Decoding rejects states that no replica can have produced.
 //!
 //! # Features
 //!
-//! None is on by default: `serde` (serialisation of all data, with validated decoding), `postcard` (the versioned binary envelope),
-//! `proptest`, `quickcheck` and `arbitrary` (generators of scripts for the law kit).
+//! No feature is enabled by default.
 //!
-//! The crate needs `alloc` and pointers that can be swapped atomically, and not `std`: alone and with `serde` and
-//! `postcard` it builds for targets without one, and `.ci/run` does that. The libraries behind `proptest`, `quickcheck`
-//! and `arbitrary` need `std`. [`SharedHybridClock`] is there where numbers of 64 bits can be swapped atomically too.
+//! | Feature | Provides |
+//! |---|---|
+//! | `serde` | serialisation of all data types, with validation on decoding |
+//! | `postcard` | a versioned binary envelope format |
+//! | `proptest`, `quickcheck`, `arbitrary` | generators of operation scripts for the checks in [`laws`] |
 //!
-//! What does not serialise, and why: [`CausalReplica`], [`MapReplica`] and [`DeltaBuffer`] are handles, and a copy would
-//! write under the same identity or count the same deltas, so their states are stored instead;
-//! [`Stable`] and [`Horizon`] are proofs, and bytes prove nothing; an [`EventLog`] is stored as the
-//! list that [`iter`](EventLog::iter) gives and [`MapReplica::restore`] checks; of a [`SharedHybridClock`] its
-//! [`snapshot`](SharedHybridClock::snapshot) is. [`Edit`], [`Events`], [`Known`], [`Received`] and [`Accepted`] are
-//! views of something else. Most errors are for the caller at hand; those that go to a peer or a client do
-//! serialise.
+//! The crate is `no_std`. It needs `alloc` and atomic compare-and-swap on pointers. It builds for
+//! targets without `std` with no features and with `serde` and `postcard`; `.ci/run` checks this.
+//! The `proptest`, `quickcheck` and `arbitrary` features need `std`. [`SharedHybridClock`] is
+//! available only on targets with 64-bit atomics.
+//!
+//! ## Types that cannot be serialised
+//!
+//! - [`CausalReplica`], [`MapReplica`] and [`DeltaBuffer`] are handles. A copy would write under
+//!   the same replica ID or reuse the same sequence numbers. Persist their states instead.
+//! - [`Stable`] and [`Horizon`] prove that a purge is safe. A value decoded from bytes would prove
+//!   nothing.
+//! - For an [`EventLog`], persist the entries that [`iter`](EventLog::iter) returns.
+//!   [`MapReplica::restore`] validates them.
+//! - For a [`SharedHybridClock`], persist its [`snapshot`](SharedHybridClock::snapshot).
+//! - [`Edit`], [`Events`], [`Known`], [`Received`] and [`Accepted`] are temporary views of other
+//!   data.
+//! - Most errors concern only the local caller. Errors that are sent to a peer or a client can be
+//!   serialised.
 
 #![cfg_attr(not(test), no_std)]
 // On docs.rs items say which feature they need.

@@ -1,25 +1,27 @@
-//! What one replica shows of its state, so that another can tell what it lacks.
+//! A summary of a causal state, from which a peer computes the missing changes.
 
 use core::cmp::Ordering;
 use core::fmt;
 
 use crate::{CausalContext, Difference, Lattice};
 
-/// The live dots and the context of a [`Causal`](crate::Causal) state, without its values.
+/// A summary of a [`Causal`](crate::Causal) state for anti-entropy: its live dots and its causal
+/// context, without the values.
 ///
-/// The context alone is not enough: a removal mints no dot, so two replicas with the same context may
-/// hold different live events.
+/// A digest is an exact set of dots, not a hash. The causal context alone would not be enough: a
+/// removal generates no dot, so two replicas with equal contexts can store different events.
 ///
-/// | concurrent operations | outcome |
+/// | Concurrent operations | Outcome |
 /// |---|---|
-/// | a removal and a new event | the new event is live, what was removed is not |
+/// | a removal and a new event | the new event is live; the removed events are not |
 ///
-/// **Order and join.** Those of the state: a dot that is live on one side stays if it is live on the other
-/// too, or not seen there.
+/// **Order and join.** Digests are ordered and joined like the states that they summarise. The join
+/// keeps a live dot if the other digest also has it live or has not seen it.
 ///
-/// **Invariants.** Live dots are in the context.
+/// **Invariants.** Every live dot is in the context.
 ///
-/// **Cost.** One range for each run of consecutive live dots and each run of consecutive seen ones.
+/// **Cost.** One range per run of consecutive live dots, and one per run of consecutive dots in the
+/// context.
 ///
 /// ```
 /// use crdt::{AddWinsSet, CausalReplica, ObjectId, ReplicaId};
@@ -28,7 +30,7 @@ use crate::{CausalContext, Difference, Lattice};
 /// let mut b = CausalReplica::<AddWinsSet<&str>>::new(ObjectId(1), ReplicaId(2));
 /// b.join(&a.change(|set| set.extend(["milk", "tea"])))?;
 /// let _lost = a.change(|set| set.remove("milk"));
-/// // A removal mints no dot: the contexts are equal, and the digests are not.
+/// // A removal generates no dot, so the contexts are equal but the digests differ.
 /// let (here, there) = (a.state().digest(), b.state().digest());
 /// assert_eq!(here.context(), there.context());
 /// assert!(here > there);
@@ -37,11 +39,13 @@ use crate::{CausalContext, Difference, Lattice};
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** telling what has the same dots and other values: correct replicas never make such states, and
-/// [`join_checked`](crate::Causal::join_checked) finds them.
+/// **When not to use it.** A digest cannot distinguish states that have the same dots but different
+/// values. Correct replicas never produce such states;
+/// [`join_checked`](crate::Causal::join_checked) detects them.
 ///
-/// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7, for the order; to
-/// answer a digest instead of a context is our own.
+/// Source: the order is from Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018,
+/// section 7. Computing a delta from a digest instead of a context is an extension by this crate.
+#[doc(alias = "state summary")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Digest {
@@ -54,12 +58,12 @@ impl Digest {
         Self { live, context }
     }
 
-    /// The dots that are live.
+    /// Returns the dots of the live events: those that have not been overwritten or removed.
     pub const fn live(&self) -> &CausalContext {
         &self.live
     }
 
-    /// The dots that have been seen.
+    /// Returns the dots of all events that the state has seen, live or obsolete.
     pub const fn context(&self) -> &CausalContext {
         &self.context
     }
@@ -97,7 +101,7 @@ impl PartialOrd for Digest {
 }
 
 impl fmt::Display for Digest {
-    /// `<1:0+3> of <1:3>`: what is live of what has been seen.
+    /// Formats the live dots and then the causal context, for example `<1:0+3> of <1:3>`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of {}", self.live, self.context)
     }

@@ -9,19 +9,22 @@ use smallvec::SmallVec;
 use crate::memory_use::spilled_bytes;
 use crate::{Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 
-/// Live events, each with a value: what registers and counters are made of.
+/// A dot store that maps the dot of each live event to a value. It is the building block of
+/// registers and counters.
 ///
-/// | concurrent operations | outcome |
+/// | Concurrent operations | Outcome |
 /// |---|---|
-/// | two new events | both, each with its value |
-/// | a removal and a new event | the new event |
+/// | two new events | both are live, each with its value |
+/// | a removal and a new event | the new event is live |
 ///
-/// **Order and join.** That of the [`DotStore`]: an event stays if both sides hold it, or if the other side
-/// has not seen it. Of two values under one dot, which no correct replicas make, the smaller stays.
+/// **Order and join.** As for every [`DotStore`], the join keeps an event if the other replica also
+/// stores it or has not seen it. If one dot has two different values, the join keeps the smaller
+/// value. Correct replicas never produce that case.
 ///
-/// **Invariants.** Sorted by dot, no dot twice.
+/// **Invariants.** The events are sorted by dot, and the dots are unique.
 ///
-/// **Cost.** A join is linear in the events of both sides. One event needs no allocation.
+/// **Cost.** A join takes time linear in the number of events in both stores. A store with one
+/// event does not allocate.
 ///
 /// ```
 /// use crdt::{Causal, CausalReplica, DotFun, ObjectId, ReplicaId};
@@ -35,37 +38,38 @@ use crate::{Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** large collections, as every join looks at all events: [`AddWinsSet`](crate::AddWinsSet) and
-/// [`OrMap`](crate::OrMap) are made for those.
+/// **When not to use it.** Every join visits all events, which is slow for large collections. Use
+/// [`AddWinsSet`](crate::AddWinsSet) or [`OrMap`](crate::OrMap) for those.
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.1.
+#[doc(alias = "dot function")]
 #[derive(Debug, Eq)]
 pub struct DotFun<V> {
     events: SmallVec<[(Dot, V); 1]>,
 }
 
 impl<V> DotFun<V> {
-    /// The live events, ascending by dot.
+    /// Iterates over the live events as `(dot, value)` pairs, in ascending dot order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (Dot, &V)> + '_ {
         self.events.iter().map(|(dot, value)| (*dot, value))
     }
 
-    /// The values of the live events, ascending by dot.
+    /// Iterates over the values of the live events, in ascending dot order.
     pub fn values(&self) -> impl ExactSizeIterator<Item = &V> + '_ {
         self.events.iter().map(|(_, value)| value)
     }
 
-    /// The value of a live event.
+    /// Returns the value of the event `dot`, or `None` if that event is not live.
     pub fn value(&self, dot: Dot) -> Option<&V> {
         self.position(dot).ok().map(|i| &self.events[i].1)
     }
 
-    /// Number of live events.
+    /// Returns the number of live events.
     pub fn len(&self) -> usize {
         self.events.len()
     }
 
-    /// Whether no event is live.
+    /// Returns `true` if the store has no live events.
     pub fn is_empty(&self) -> bool {
         self.events.is_empty()
     }
@@ -111,13 +115,13 @@ impl<V> DotFun<V> {
 }
 
 impl<V: Clone + Ord + Debug + Hash> Edit<'_, DotFun<V>> {
-    /// Replaces the events that the author has seen by a new one.
+    /// Replaces the events that this change has observed with one new event that carries `value`.
     pub fn replace(&mut self, value: V) {
         self.clear();
         self.add(value);
     }
 
-    /// Adds a new event beside those that are live.
+    /// Adds a new event that carries `value`, and keeps all existing events.
     pub fn add(&mut self, value: V) {
         let (store, delta, events) = self.parts();
         let dot = events.mint();
@@ -125,7 +129,7 @@ impl<V: Clone + Ord + Debug + Hash> Edit<'_, DotFun<V>> {
         delta.insert(dot, value);
     }
 
-    /// Removes the events that the author has seen.
+    /// Removes the events that this change has observed. Concurrent events survive.
     pub fn clear(&mut self) {
         let (store, delta, events) = self.parts();
         store.retain(|dot, _| !events.make_obsolete(dot));
@@ -133,7 +137,7 @@ impl<V: Clone + Ord + Debug + Hash> Edit<'_, DotFun<V>> {
     }
 }
 
-/// Nearly always one event is live, so that cloning and comparing it by itself is worth a case.
+/// Cloning, like comparison, has a fast path for the common case of exactly one live event.
 impl<V: Clone> Clone for DotFun<V> {
     #[inline]
     fn clone(&self) -> Self {
@@ -257,7 +261,7 @@ impl<V: Clone + Ord + Debug + Hash> Cell for DotFun<V> {
 }
 
 impl<V: fmt::Display> fmt::Display for DotFun<V> {
-    /// `{1.3: tea, 2.1: coffee}`
+    /// Formats each event as `dot: value`, for example `{1.3: tea, 2.1: coffee}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;
         for (i, (dot, value)) in self.iter().enumerate() {
@@ -279,7 +283,8 @@ mod wire {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     impl<V: Serialize> Serialize for DotFun<V> {
-        /// A list of (dot, value); in binary formats the dots are delta-coded.
+        /// Serialises a list of `(dot, value)` pairs. Binary formats use delta encoding for the
+        /// dots.
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
             let readable = serializer.is_human_readable();
             let mut list = serializer.serialize_seq(Some(self.len()))?;

@@ -1,4 +1,4 @@
-//! Live events under keys: the kernel of maps, and of everything nested.
+//! A map from keys to dot stores, on which all nested types are built.
 
 mod joining;
 #[cfg(feature = "serde")]
@@ -21,31 +21,37 @@ use crate::{
     Timestamp,
 };
 
-/// A map that holds other stores as values.
+/// An observed-remove map (OR-Map) whose values are other CRDTs.
 ///
-/// Another name of [`DotMap`], which is the map and the kernel of everything nested.
+/// This is an alias of [`DotMap`], which documents the semantics and the methods.
+#[doc(alias = "ORMap")]
+#[doc(alias = "OR-Map")]
+#[doc(alias = "observed-remove map")]
 pub type OrMap<K, S> = DotMap<K, S>;
 
-/// A map from keys to causal stores, maps included, that all share the context of the outermost object.
+/// An observed-remove map from keys to causal CRDTs, which can themselves be maps.
 ///
-/// A key is present while anything is live under it. Removing a key makes obsolete exactly the events
-/// under it that its author has seen (reset-remove): concurrent changes survive, and only they.
+/// A key is present while its value has at least one live event. Removing a key removes exactly the
+/// updates to it that the remover has observed (reset-remove semantics), so only concurrent updates
+/// survive. All values share the causal context of the outermost object.
 ///
-/// | concurrent operations | outcome |
+/// | Concurrent operations | Outcome |
 /// |---|---|
-/// | updates of different keys | independent |
-/// | updates of one key | as the value's type says |
-/// | update and remove of one key | the key stays, with the update and without what the remove had seen |
-/// | two removes | the key is gone |
+/// | updates of different keys | both apply |
+/// | updates of one key | the value's type resolves the conflict |
+/// | update and remove of one key | the key stays, with only the updates that the remove did not observe |
+/// | two removes of one key | the key is absent |
 ///
-/// **Order and join.** That of the [`DotStore`], key by key.
+/// **Order and join.** The values of each key are compared and joined by the rules of [`DotStore`].
 ///
-/// **Invariants.** No key holds an empty store, no dot is live twice.
+/// **Invariants.** No key has an empty store as its value. Each live dot occurs only once in the
+/// map.
 ///
-/// **Cost.** Look-ups and changes are logarithmic in the keys. Joining a delta costs what it touches; the
-/// first delta that removes something builds an index from dots to keys, which takes one key and one dot of
-/// memory for each run of live events. Joining two full maps is one ordered pass over both, and drops
-/// the index. Removed keys leave nothing behind. A clone shares the entries until one side changes them.
+/// **Cost.** Lookups and updates take O(log n) time for n keys. Joining a delta takes time
+/// proportional to the data that the delta affects. The first delta that removes something builds
+/// an index from dots to keys, which stores one key and one dot per run of consecutive live events.
+/// Joining two full maps takes one ordered pass over both and discards the index. Removed keys
+/// leave no tombstones. Clones share their entries until one of them is modified (copy-on-write).
 ///
 /// ```
 /// use crdt::{AddWinsSet, CausalReplica, ObjectId, OrMap, ReplicaId};
@@ -66,10 +72,14 @@ pub type OrMap<K, S> = DotMap<K, S>;
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** values whose last write must win, with nothing kept of the others: use [`LwwMap`](crate::LwwMap), or
-/// put an [`LwwCell`](crate::LwwCell) inside, whose keys stay and are deleted by tombstones.
+/// **When not to use it.** If the last write to a key should replace all concurrent writes, use
+/// [`LwwMap`](crate::LwwMap). Alternatively, use [`LwwCell`](crate::LwwCell) values in this map.
+/// Their keys cannot be removed; you delete a value by writing a tombstone.
 ///
-/// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, sections 7.1 and 7.6.
+/// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, sections 7.1 and
+/// 7.6.
+#[doc(alias = "OR-Map")]
+#[doc(alias = "observed-remove map")]
 pub struct DotMap<K, S> {
     entries: SortedMap<K, S>,
     live_digest: u128,
@@ -81,7 +91,7 @@ pub struct DotMap<K, S> {
 const INDEX_FROM: usize = 32;
 
 impl<K: Ord, S> DotMap<K, S> {
-    /// The value of `key`.
+    /// Returns the value of `key`, or `None` if the key is absent.
     pub fn get<Q>(&self, key: &Q) -> Option<&S>
     where
         K: Borrow<Q>,
@@ -90,7 +100,7 @@ impl<K: Ord, S> DotMap<K, S> {
         self.entries.get(key)
     }
 
-    /// Whether anything is live under `key`.
+    /// Returns `true` if `key` is present, which means that its value has at least one live event.
     pub fn contains_key<Q>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -99,7 +109,9 @@ impl<K: Ord, S> DotMap<K, S> {
         self.entries.get(key).is_some()
     }
 
-    /// The keys of a range with their values, in key order; none if the range starts behind its end.
+    /// Iterates over the entries whose keys are in `range`, in key order.
+    ///
+    /// The iterator is empty if the start of the range is greater than its end.
     pub fn range<Q, R>(&self, range: R) -> impl DoubleEndedIterator<Item = (&K, &S)>
     where
         K: Borrow<Q>,
@@ -111,35 +123,35 @@ impl<K: Ord, S> DotMap<K, S> {
 }
 
 impl<K, S> DotMap<K, S> {
-    /// All keys with their values, in key order.
+    /// Iterates over all entries in key order.
     pub fn iter(&self) -> DotMapIter<'_, K, S> {
         let stored = self.entries.pairs();
         DotMapIter { stored }
     }
 
-    /// The keys in order.
+    /// Iterates over the keys in ascending order.
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + '_ {
         self.entries.iter().map(|(key, _)| key)
     }
 
-    /// The values in key order.
+    /// Iterates over the values in key order.
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &S> + '_ {
         self.entries.iter().map(|(_, value)| value)
     }
 
-    /// Number of keys.
+    /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there is no key.
+    /// Returns `true` if the map has no keys.
     pub fn is_empty(&self) -> bool {
         self.entries.len() == 0
     }
 }
 
 iterator! {
-    /// The keys of a [`DotMap`] with their values, in key order.
+    /// An iterator over the entries of a [`DotMap`], in key order.
     DotMapIter<K, S>(Pairs<'a, K, S>) -> (&'a K, &'a S), |(key, value)| Some((key, value))
 }
 
@@ -153,7 +165,9 @@ impl<'a, K, S> IntoIterator for &'a DotMap<K, S> {
 }
 
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
-    /// Changes the value of `key`; an absent key starts empty.
+    /// Applies the closure `change` to the value of `key` and returns the closure's result.
+    ///
+    /// If the key is absent, the closure starts with an empty value.
     pub fn update<R>(&mut self, key: K, change: impl FnOnce(&mut Edit<'_, S>) -> R) -> R {
         let (map, delta, events) = self.parts();
         let mark = events.mark();
@@ -190,8 +204,11 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
         result
     }
 
-    /// Changes the values of many keys, each with an item of its own, in the order of the keys; the items
-    /// of one key in the order in which they come. Faster than an [`update`](Self::update) for each.
+    /// Updates many keys by calling `change` with the key's value and the item for each
+    /// `(key, item)` pair.
+    ///
+    /// Keys are processed in ascending order, and the items of one key in input order. This is
+    /// faster than calling [`update`](Self::update) for each pair.
     pub fn extend<T>(
         &mut self,
         items: impl IntoIterator<Item = (K, T)>,
@@ -206,10 +223,12 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
         }
     }
 
-    /// Removes what the author has seen under `key`.
+    /// Removes `key` by discarding the updates to it that this change has observed. A concurrent
+    /// update keeps the key present.
     ///
-    /// It does not compile for values that forget losers, such as an [`LwwCell`](crate::LwwCell): write a
-    /// tombstone there instead.
+    /// This method does not compile for values that discard losing writes
+    /// ([`DotStore::FORGETS_LOSERS`]), such as [`LwwCell`](crate::LwwCell). Write a tombstone to
+    /// such a value instead.
     ///
     /// ```compile_fail
     /// use crdt::{CausalReplica, LwwCell, ObjectId, OrMap, ReplicaId};
@@ -250,7 +269,11 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
         map.note_keys(&owned, events.touched_since(mark));
     }
 
-    /// Removes what the author has seen under every key. What [`remove`](Self::remove) refuses, it refuses.
+    /// Removes every key, discarding the updates that this change has observed. Concurrent updates
+    /// survive.
+    ///
+    /// Like [`remove`](Self::remove), this method does not compile for values that discard losing
+    /// writes, such as [`LwwCell`](crate::LwwCell).
     pub fn clear(&mut self) {
         let keys: Vec<K> = self.keys().cloned().collect();
         for key in keys {
@@ -532,7 +555,7 @@ impl<K, S> Default for DotMap<K, S> {
 }
 
 impl<K: Clone, S: Clone> Clone for DotMap<K, S> {
-    /// The index is not copied: the copy builds its own when it needs one.
+    /// Clones the map without its index from dots to keys. The clone rebuilds the index on demand.
     fn clone(&self) -> Self {
         Self {
             entries: self.entries.clone(),
@@ -563,7 +586,7 @@ impl<K: Debug, S: Debug> Debug for DotMap<K, S> {
 }
 
 impl<K: fmt::Display, S: fmt::Display> fmt::Display for DotMap<K, S> {
-    /// `{beach: {sun, sea}}`
+    /// Formats the entries in key order, for example `{beach: {sun, sea}}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;
         for (i, (key, value)) in self.entries.iter().enumerate() {

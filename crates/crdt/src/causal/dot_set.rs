@@ -4,18 +4,20 @@ use core::fmt;
 
 use crate::{Cell, Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 
-/// Live events and nothing else: what flags and the elements of sets are made of.
+/// A dot store whose events carry no values. It is the building block of flags and set elements.
 ///
-/// | concurrent operations | outcome |
+/// | Concurrent operations | Outcome |
 /// |---|---|
 /// | two new events | both are live |
 /// | a removal and a new event | the new event is live |
 ///
-/// **Order and join.** That of the [`DotStore`].
+/// **Order and join.** As for every [`DotStore`], the join keeps a dot if the other replica also
+/// stores it or has not seen it.
 ///
-/// **Invariants.** Sorted, no dot twice.
+/// **Invariants.** The dots are sorted and unique.
 ///
-/// **Cost.** A join is linear in the events of both sides. One event needs no allocation.
+/// **Cost.** A join takes time linear in the number of events in both sets. A set with one event
+/// does not allocate.
 ///
 /// ```
 /// use crdt::{CausalReplica, DotSet, ObjectId, ReplicaId};
@@ -23,7 +25,7 @@ use crate::{Cell, Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 /// let mut a = CausalReplica::<DotSet>::new(ObjectId(1), ReplicaId(1));
 /// let mut b = CausalReplica::<DotSet>::new(ObjectId(1), ReplicaId(2));
 /// b.join(&a.change(|dots| dots.replace()))?;
-/// // A removes what is there while B replaces it.
+/// // A removes the existing event while B concurrently replaces it.
 /// let (removed, replaced) = (a.change(|dots| dots.clear()), b.change(|dots| dots.replace()));
 /// a.join(&replaced)?;
 /// b.join(&removed)?;
@@ -32,7 +34,7 @@ use crate::{Cell, Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** events that say something: [`DotFun`] gives each a value.
+/// **When not to use it.** If each event needs a value, use [`DotFun`].
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.1.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
@@ -41,12 +43,12 @@ pub struct DotSet {
 }
 
 impl DotSet {
-    /// Number of live events.
+    /// Returns the number of live events.
     pub fn len(&self) -> usize {
         self.dots.len()
     }
 
-    /// Whether no event is live.
+    /// Returns `true` if the set has no live events.
     pub fn is_empty(&self) -> bool {
         self.dots.is_empty()
     }
@@ -65,7 +67,7 @@ impl DotSet {
 }
 
 impl Edit<'_, DotSet> {
-    /// Replaces the events that the author has seen by a new one.
+    /// Replaces the events that this change has observed with one new event.
     pub fn replace(&mut self) {
         self.clear();
         let (store, delta, events) = self.parts();
@@ -74,7 +76,7 @@ impl Edit<'_, DotSet> {
         delta.insert(dot);
     }
 
-    /// Removes the events that the author has seen.
+    /// Removes the events that this change has observed. Concurrent events survive.
     pub fn clear(&mut self) {
         let (store, delta, events) = self.parts();
         store.retain(|dot| !events.make_obsolete(dot));
@@ -139,7 +141,7 @@ impl Cell for DotSet {
 }
 
 impl fmt::Display for DotSet {
-    /// `{1.3, 2.1}`
+    /// Formats each dot as `replica.counter`, for example `{1.3, 2.1}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;
         for (i, dot) in self.dots().enumerate() {
@@ -160,7 +162,7 @@ mod wire {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     impl Serialize for DotSet {
-        /// A list of dots; in binary formats delta-coded.
+        /// Serialises a list of dots. Binary formats use delta encoding for the dots.
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
             if serializer.is_human_readable() {
                 return serializer.collect_seq(self.dots());

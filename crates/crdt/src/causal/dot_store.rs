@@ -1,100 +1,128 @@
-//! What it takes to be a set of live events.
+//! The trait for the data of a causal type.
 
 use core::fmt::Debug;
 use core::hash::Hash;
 
 use crate::{CausalContext, Dot, DotRange, Knows, Stable};
 
-/// A set of live events with their payloads, joined under what both sides know.
+/// The data of a causal CRDT: a set of live events, each identified by a dot, with their payloads.
 ///
-/// An event that one side holds live and the other knows without holding it live is obsolete: that
-/// is how a removal travels without a tombstone (invariant I2). No dot is live twice in one store.
+/// A store is always joined together with the causal contexts of both replicas. If one replica has
+/// seen an event but no longer stores it, the event is obsolete, and the join drops it (invariant
+/// I2). Removals therefore propagate without tombstones. A dot occurs at most once in a store.
 ///
-/// [`Causal`](crate::Causal) of a store is the replicated object; a [`Cell`](crate::Cell) is a store
-/// that is the whole content of one key of a [`CausalMap`](crate::CausalMap).
+/// [`Causal`](crate::Causal) pairs a store with its context to form a complete CRDT. A
+/// [`Cell`](crate::Cell) is a store that can be the value of one key in a
+/// [`CausalMap`](crate::CausalMap).
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.
 pub trait DotStore: Clone + Debug + Default + Eq + Hash {
-    /// Whether an event that loses against another by the order of the type itself is forgotten, although
-    /// nobody who had seen it undid it. Then only a greater event may take the place of the winner: were the
-    /// winner removed, what it had beaten would come back on one replica and not on another. So a
-    /// [`DotMap`](crate::DotMap) refuses, when it is compiled, to remove keys of such values. A store
-    /// that wraps another hands on what that says.
+    /// Whether the store discards an event that loses to a concurrent event, as a last-writer-wins
+    /// register does.
+    ///
+    /// In such a store, only a greater event may replace the winner. If the winner were simply
+    /// removed, a losing event could reappear on some replicas but not on others. Removing a key
+    /// with such a value from a [`DotMap`](crate::DotMap) is therefore a compile-time error.
+    ///
+    /// A store that wraps another store must forward this constant.
     const FORGETS_LOSERS: bool = false;
 
-    /// Whether nothing is live.
+    /// Returns `true` if the store has no live events.
+    #[doc(alias = "is_empty")]
     fn is_bottom(&self) -> bool;
 
-    /// The live dots, in an order that depends on the content alone.
+    /// Iterates over the live dots. Equal stores yield their dots in the same order.
     fn dots(&self) -> impl Iterator<Item = Dot> + '_;
 
-    /// The live dots as ranges, so that long runs of events need not be counted out. Neither order nor
-    /// grouping matters to the caller, but both depend on the content alone.
+    /// Iterates over the live dots as ranges, which avoids enumerating long runs of events.
+    ///
+    /// An implementation may choose any order and grouping, but equal stores must yield the same
+    /// ranges in the same order.
     fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
         self.dots().map(DotRange::from)
     }
 
-    /// Whether `dot` is live.
+    /// Returns `true` if the store contains the event identified by `dot`.
     fn is_live(&self, dot: Dot) -> bool {
         self.dots().any(|d| d == dot)
     }
 
-    /// The part of `events` that is live. Looks at all live events, unless a type finds a few of them faster; a store
-    /// that wraps one hands on what that says.
+    /// Returns the dots in `events` that are live in this store.
+    ///
+    /// The default implementation scans all live events. Override it if the store can look up a few
+    /// dots faster. A store that wraps another store should forward this call.
     fn live_of(&self, events: &CausalContext) -> CausalContext {
         look_for(events, self)
     }
 
-    /// Joins `other`, which its sender held while knowing `theirs`, into `self`, which is held while
-    /// knowing `mine`. True if the live events changed.
+    /// Joins `other` into this store. Returns `true` if the live events changed.
     ///
-    /// A live event of one side stays if it is live on the other side too, or unknown there. One dot
-    /// with two payloads cannot come from correct replicas; then either may stay, and
-    /// [`conflict`](Self::conflict) finds it.
+    /// `mine` is the causal context of this store, and `theirs` is the causal context of `other`.
+    /// The join keeps a live event if the other side also stores it or has not seen it.
+    ///
+    /// Correct replicas never give one dot two different payloads. If that happens, the join may
+    /// keep either payload; [`conflict`](Self::conflict) detects the case.
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool;
 
-    /// The part of this store whose events `known` lacks.
+    /// Returns a store with only the live events whose dots are not in the causal context `known`.
     #[must_use = "the part is what a peer lacks"]
     fn unknown_to(&self, known: &impl Knows) -> Self;
 
-    /// The events live in `other` that lose against one of this store by the order of the type itself, so
-    /// that a difference need not name them. None where concurrent events stay side by side, as in most
-    /// stores; one that wraps another hands on what that says.
+    /// Returns the dots of the events in `other` that lose to an event in this store under the
+    /// type's own conflict resolution, such as last-writer-wins.
+    ///
+    /// A delta can omit these dots, because joining the winning event removes them anyway. The
+    /// default returns no dots, which is correct for stores that keep all concurrent events. A
+    /// store that wraps another store should forward this call.
     fn losers_in(&self, other: &Self) -> CausalContext {
         let _ = other;
         CausalContext::default()
     }
 
-    /// A dot that is live in both stores with different payloads or in different places: two writers
-    /// use one identity. Looks at every event of both.
+    /// Returns a dot that is live in both stores but has different payloads or locations (such as
+    /// map keys), if there is one.
+    ///
+    /// Such a dot means that two writers share a replica ID. The search visits every event of both
+    /// stores.
     fn conflict(&self, other: &Self) -> Option<Dot>;
 
-    /// Drops marks that a reader does not see, with the events that they beat, where all of them are
-    /// stable; returns the events that became obsolete. See [`Stability`](crate::Stability) for what
-    /// may go; most stores have nothing to purge.
+    /// Garbage-collects tombstones that every replica has seen, and returns the dots of the dropped
+    /// events.
+    ///
+    /// A tombstone is dropped together with the events that it overrides, and only if all of them
+    /// are in `stable`. [`Stability`](crate::Stability) explains why this is safe. The default does
+    /// nothing, because most stores have no tombstones.
     #[must_use = "the delta of a purge is made of these events"]
     fn purge(&mut self, stable: &Stable) -> CausalContext {
         let _ = stable;
         CausalContext::default()
     }
 
-    /// Number of live events that show a reader nothing: live removes with the adds that they beat, and
-    /// tombstones. None in most stores; one that wraps another hands on what that says. At most linear in
-    /// the store.
+    /// Returns the number of live events that are invisible to readers: tombstones, remove markers,
+    /// and the adds that those markers override.
+    ///
+    /// The default returns 0, which is correct for most stores. A store that wraps another store
+    /// should forward this call. Takes at most linear time in the size of the store.
+    #[doc(alias = "tombstone count")]
     fn mark_count(&self) -> usize {
         0
     }
 
-    /// About how many bytes this store holds on the heap, indices included, without what its keys,
-    /// elements and values hold there themselves. As long as a type does not say, its runs of live events
-    /// count, once each. At most linear in the store.
+    /// Estimates the heap memory of this store in bytes, including its indices.
+    ///
+    /// The estimate excludes heap memory owned by the keys, elements and values themselves. The
+    /// default counts one [`DotRange`] per run of live events. Takes at most linear time in the
+    /// size of the store.
     fn heap_bytes(&self) -> usize {
         self.dot_ranges().count() * size_of::<DotRange>()
     }
 
-    /// A digest of [`dot_ranges`](Self::dot_ranges) that is kept up to date with every change, where a
-    /// store is large enough for that to pay: equal contexts and equal digests then show that a join
-    /// has nothing to do. A store that wraps a [`DotMap`](crate::DotMap) hands on the map's.
+    /// Returns a hash of [`dot_ranges`](Self::dot_ranges), if the store maintains one
+    /// incrementally.
+    ///
+    /// A join of two states with equal causal contexts and equal hashes returns immediately. This
+    /// pays off only for large stores, so the default returns `None`. A store that wraps a
+    /// [`DotMap`](crate::DotMap) should return the map's hash.
     fn live_digest(&self) -> Option<u128> {
         None
     }
@@ -109,11 +137,16 @@ pub(crate) fn look_for(events: &CausalContext, store: &impl DotStore) -> CausalC
     events.intersection(&live.collect())
 }
 
-/// A digest of the live dots of any store: the wrapping sum of the digests of its ranges, so it does
-/// not depend on the order of changes. Linear in the ranges where the store keeps none.
+/// Returns a 128-bit hash of the live dots of `store`.
 ///
-/// Two different sets of dots that replicas mint have the same sum with a probability of about 2^-128.
-/// The sum is not a defence against forged states; a peer that forges one only hides its own news.
+/// The hash is the wrapping sum of the hashes of the store's dot ranges, so it does not depend on
+/// the order of changes. If the store does not maintain the hash itself, computing it takes time
+/// linear in the number of ranges.
+///
+/// Two different sets of dots from correct replicas collide with a probability of about 2^-128. The
+/// hash does not protect against forged states, but a peer that forges a collision only causes its
+/// own changes to be ignored.
+#[doc(alias = "checksum")]
 pub fn live_digest(store: &impl DotStore) -> u128 {
     store.live_digest().unwrap_or_else(|| count_digest(store))
 }
@@ -141,10 +174,13 @@ pub(crate) fn digest_of_range(range: DotRange) -> u128 {
     (u128::from(high) << 64) | u128::from(low)
 }
 
-/// One dot names two different events: two writers use one identity. Neither state was changed.
+/// The error returned when two states use the same dot for different events, which means that two
+/// writers share a replica ID.
+///
+/// Neither state was changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the dot {dot} carries two values: two writers use one identity")]
 pub struct DotConflict {
-    /// The dot.
+    /// The dot that identifies two different events.
     pub dot: Dot,
 }

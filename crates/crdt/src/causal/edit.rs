@@ -1,4 +1,4 @@
-//! One local mutation while it happens.
+//! A local change in progress.
 
 use core::ops::Deref;
 use smallvec::SmallVec;
@@ -19,9 +19,11 @@ pub(crate) const fn minted_before(
     }
 }
 
-/// The events of one local mutation: the dots it mints, and the dots it makes obsolete.
+/// Tracks the dots that one local change generates and the dots that it makes obsolete.
 ///
-/// It is made by [`CausalReplica`](crate::CausalReplica) alone, which is what makes every dot unique.
+/// You need this type only to write mutators for your own [`DotStore`]; get it from
+/// [`Edit::parts`]. Only a [`CausalReplica`](crate::CausalReplica) can create an `Events`, which
+/// keeps dots unique.
 #[derive(Debug)]
 pub struct Events {
     replica: ReplicaId,
@@ -52,10 +54,11 @@ impl Events {
         }
     }
 
-    /// The dot of a new event.
+    /// Generates the dot for a new event.
     ///
     /// # Panics
-    /// If the replica has minted `u64::MAX` events, which takes it longer than any computer lasts.
+    /// If the replica has already generated `u64::MAX` dots, which is unreachable in practice.
+    #[doc(alias = "generate dot")]
     pub fn mint(&mut self) -> Dot {
         self.last = self.last.checked_add(1).expect("a replica has 2^64 events");
         let dot = Dot::new(self.replica, self.last);
@@ -64,20 +67,25 @@ impl Events {
         dot
     }
 
-    /// The dot that [`mint`](Self::mint) would return.
+    /// Returns the dot that the next call to [`mint`](Self::mint) will generate, without using it
+    /// up.
     pub fn next_dot(&self) -> Dot {
         Dot::new(self.replica, self.last.saturating_add(1))
     }
 
-    /// Makes a live event obsolete that loses against a new one, whether the caller had seen it or not.
-    /// The caller replaces it in the store.
+    /// Marks the live event `dot` as obsolete, even if this change has not observed it.
+    ///
+    /// Use this when a new event wins over the old one, as in a last-writer-wins register. The
+    /// caller must replace the old event in the store.
     pub fn supersede(&mut self, dot: Dot) {
         let (range, is_live) = (dot.into(), false);
         self.touched.push(Touched { range, is_live });
     }
 
-    /// Makes a live event obsolete, if the caller had seen it: true then, and the caller removes it from
-    /// the store. Ask it only of events that are live.
+    /// Marks the live event `dot` as obsolete if this change has [observed](Self::has_seen) it.
+    ///
+    /// Returns `true` if the event became obsolete; the caller must then remove it from the store.
+    /// Call this method only for live events.
     #[must_use = "an event that became obsolete must leave the store"]
     pub fn make_obsolete(&mut self, dot: Dot) -> bool {
         let seen = self.has_seen(dot);
@@ -87,8 +95,11 @@ impl Events {
         seen
     }
 
-    /// The same for many live events at once: returns those that became obsolete, which the caller
-    /// removes from the store. By ranges, however many events they hold.
+    /// Marks the events in `live` that this change has [observed](Self::has_seen) as obsolete, and
+    /// returns their dots.
+    ///
+    /// The caller must remove the returned events from the store. The cost depends on the number of
+    /// dot ranges, not on the number of events.
     #[must_use = "events that became obsolete must leave the store"]
     pub fn make_all_obsolete(&mut self, live: &CausalContext) -> CausalContext {
         let obsolete = match &self.seen {
@@ -107,7 +118,11 @@ impl Events {
         obsolete
     }
 
-    /// Whether the caller had read the event, or made it in this mutation.
+    /// Returns `true` if this change has observed the event `dot`.
+    ///
+    /// A change made with [`CausalReplica::change`](crate::CausalReplica::change) observes every
+    /// event. A change made with [`CausalReplica::change_seen`](crate::CausalReplica::change_seen)
+    /// observes the events in its read context and the events that it generates itself.
     pub fn has_seen(&self, dot: Dot) -> bool {
         self.is_own(dot) || self.seen.as_ref().is_none_or(|seen| seen.knows(dot))
     }
@@ -162,11 +177,24 @@ impl Events {
     }
 }
 
-/// A store that is being changed: what is written here goes into the store and into the delta.
+/// Write access to a dot store during one local change. Every operation is applied to the store and
+/// recorded in the delta.
 ///
-/// Each type adds its own mutators, and reads go through to the store. A type of your own works on
-/// [`parts`](Self::parts): mint a dot for what you add, ask before you remove, and make every change
-/// both to the store and to the delta.
+/// [`CausalReplica::change`](crate::CausalReplica::change) passes an `Edit` to its closure. Each
+/// store type adds its own mutators, such as `add` and `remove` for sets. `Edit` dereferences to
+/// the store for reading.
+///
+/// Mutators overwrite or remove only the events that the change has *observed*. By default, a
+/// change observes every event at the replica.
+/// [`CausalReplica::change_seen`](crate::CausalReplica::change_seen) limits it to the events of an
+/// earlier read.
+///
+/// To write a mutator for your own store type, call [`parts`](Self::parts) and follow three rules:
+///
+/// - Generate a dot with [`Events::mint`] for each event that you add.
+/// - Remove an event only if [`Events::make_obsolete`] returns `true` for it.
+/// - Apply every modification to both the store and the delta.
+#[doc(alias = "mutator")]
 #[derive(Debug)]
 pub struct Edit<'a, S> {
     store: &'a mut S,
@@ -175,8 +203,10 @@ pub struct Edit<'a, S> {
 }
 
 impl<'a, S: DotStore> Edit<'a, S> {
-    /// A mutation of a part of a store: the part, the same part of the delta, and the events of the
-    /// mutation that is under way.
+    /// Creates an `Edit` for a store that is nested in another store.
+    ///
+    /// `store` is the nested store, and `delta` is the corresponding part of the enclosing delta.
+    /// `events` comes from the enclosing change.
     pub const fn new(store: &'a mut S, delta: &'a mut S, events: &'a mut Events) -> Self {
         Self {
             store,
@@ -185,9 +215,10 @@ impl<'a, S: DotStore> Edit<'a, S> {
         }
     }
 
-    /// The store, the delta so far, and the events of this mutation.
+    /// Returns the store, the delta built so far, and the [`Events`] of this change.
     ///
-    /// In the delta every key or element that is touched holds the events of this mutation alone.
+    /// For each key or element that the change modifies, the delta contains only the events that
+    /// this change generated.
     pub const fn parts(&mut self) -> (&mut S, &mut S, &mut Events) {
         (self.store, self.delta, self.events)
     }

@@ -1,4 +1,4 @@
-//! What joining two maps changed, key by key.
+//! The keys that a join changed in a map.
 
 use alloc::vec::Vec;
 use core::fmt::Debug;
@@ -7,11 +7,14 @@ use core::hash::Hash;
 use crate::causal::{Causal, CausalReplica, DotMap, IdentityReused};
 use crate::{Cell, Change, Lattice};
 
-/// What a join changed in a map: enough to bring an index up to date without comparing maps.
+/// The keys that a join added, removed or changed in a map.
 ///
-/// Each key is in at most one list, and each list ascends. Made by `join_report` of
-/// [`CausalReplica`], of [`Causal`] and of [`LwwMap`](crate::LwwMap); the joins of a
-/// [`MapReplica`](crate::MapReplica) return a [`Joined`](crate::Joined).
+/// Use the report to update a secondary index without comparing whole maps. Each key appears in at
+/// most one list, and each list is sorted in ascending order.
+///
+/// The `join_report` methods of [`CausalReplica`], [`Causal`] and [`LwwMap`](crate::LwwMap) return
+/// this type. The joins of a [`MapReplica`](crate::MapReplica) return a [`Joined`](crate::Joined)
+/// instead.
 ///
 /// ```
 /// use crdt::{AddWinsSet, CausalReplica, ObjectId, OrMap, ReplicaId};
@@ -31,7 +34,8 @@ use crate::{Cell, Change, Lattice};
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// A key with more than one value is in conflict, until somebody who has seen all of them writes it:
+/// A key with several concurrent values is reported as conflicting. A write that has observed all
+/// of the values resolves the conflict:
 ///
 /// ```
 /// use crdt::{CausalReplica, MvCell, ObjectId, OrMap, ReplicaId};
@@ -49,23 +53,28 @@ use crate::{Cell, Change, Lattice};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct MergeReport<K> {
-    /// Keys that are present and were not, with one value.
+    /// Keys that were absent before the join and now have one value.
     pub added: Vec<K>,
-    /// Keys that were present and are not.
+    /// Keys that were present before the join and are now absent.
     pub removed: Vec<K>,
-    /// Keys that were present and are, with one value that is another, or an equal one written again.
+    /// Keys that were present before the join and now have one new value. The new value can equal
+    /// the old one if it was written again.
     pub overwritten: Vec<K>,
-    /// Keys that have changed and have more than one value now, whether they were present or not: their
-    /// [`sibling_count`](Cell::sibling_count) says so. A map or a set that is the value of a key is one
-    /// value.
+    /// Keys that changed and now have several concurrent values, whether or not they were present
+    /// before the join.
+    ///
+    /// [`sibling_count`](Cell::sibling_count) gives the number of values. A nested map or set
+    /// counts as one value.
     pub conflicting: Vec<K>,
-    /// Whether the state grew: it may without any of these, where it learns that events are
-    /// obsolete, or of removals of what is absent.
+    /// Whether the join changed the state, including its metadata.
+    ///
+    /// This can be `true` while all four lists are empty. For example, the join may only have
+    /// recorded that some events are obsolete, or that an absent key was removed.
     pub grew: bool,
 }
 
 impl<K> MergeReport<K> {
-    /// Whether a reader sees what it saw before.
+    /// Returns `true` if the report lists no keys, which means that readers see no change.
     pub fn is_empty(&self) -> bool {
         self.lists().into_iter().all(Vec::is_empty)
     }
@@ -156,9 +165,11 @@ impl<K> Default for MergeReport<K> {
 }
 
 impl<K: Ord + Clone + Debug + Hash, S: Cell> Causal<DotMap<K, S>> {
-    /// Joins `other`, as [`join`](Lattice::join) does, and says which keys changed. Costs what the
-    /// join costs. A key is present while anything is live under it, as
-    /// [`contains_key`](DotMap::contains_key) says, a mark that a reader does not see included.
+    /// Joins `other` like [`join`](Lattice::join), at the same cost, and reports which keys
+    /// changed.
+    ///
+    /// As in [`contains_key`](DotMap::contains_key), a key counts as present while it has any live
+    /// event, even a tombstone that is invisible to readers.
     pub fn join_report(&mut self, other: &Self) -> MergeReport<K> {
         let mut report = MergeReport::default();
         if self.is_known_equal(other) {
@@ -179,10 +190,11 @@ impl<K: Ord + Clone + Debug + Hash, S: Cell> Causal<DotMap<K, S>> {
 }
 
 impl<K: Ord + Clone + Debug + Hash, S: Cell> CausalReplica<DotMap<K, S>> {
-    /// Joins a state or a delta and says which keys changed.
+    /// Joins a state or a delta, and reports which keys changed.
     ///
     /// # Errors
-    /// [`IdentityReused`], if `other` names events of this identity that were not minted here.
+    /// [`IdentityReused`] if `other` refers to a dot that has this replica's ID but that this
+    /// replica did not generate.
     pub fn join_report(
         &mut self,
         other: &Causal<DotMap<K, S>>,

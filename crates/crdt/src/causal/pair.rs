@@ -1,4 +1,4 @@
-//! Two stores side by side: records of fields with different types.
+//! A pair of dot stores, for records whose fields have different types.
 
 use crate::causal::dot_store::count_digest;
 use crate::{
@@ -6,19 +6,20 @@ use crate::{
     Timestamp,
 };
 
-/// A record of two stores that share one context, for instance a title and tags. Records of more fields
-/// are nested pairs.
+/// A pair of dot stores is a record with two fields, such as a title and a set of tags. Nest pairs
+/// to get more fields.
 ///
-/// | concurrent operations | outcome |
+/// | Concurrent operations | Outcome |
 /// |---|---|
-/// | changes of the two parts | both |
-/// | two changes of one part | as the part says |
+/// | changes to different fields | both apply |
+/// | two changes to one field | the field's type resolves the conflict |
 ///
-/// **Order and join.** Part by part. Each event lives in one of the parts.
+/// **Order and join.** Each field is compared and joined separately. Each event belongs to one
+/// field.
 ///
-/// **Invariants.** No dot is live in both parts.
+/// **Invariants.** No dot is live in both fields.
 ///
-/// **Cost.** That of the parts; they share one context.
+/// **Cost.** The sum of the costs of the fields. Both fields share one causal context.
 ///
 /// ```
 /// use crdt::{AddWinsSet, CausalReplica, MvCell, ObjectId, OrMap, ReplicaId};
@@ -36,10 +37,11 @@ use crate::{
 /// assert!(title.values().eq(["Shopping"]) && tags.contains("home"));
 /// ```
 ///
-/// **Not for** fields that a user names at run time: that is an [`OrMap`](crate::OrMap). Nor for printing: a tuple has no
-/// `Display`, the parts have.
+/// **When not to use it.** If field names are chosen at run time, use an [`OrMap`](crate::OrMap). A
+/// tuple does not implement `Display`, so print the fields individually.
 ///
-/// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.3, a map with fixed keys.
+/// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.3 (a map
+/// with fixed keys).
 impl<A: DotStore, B: DotStore> DotStore for (A, B) {
     const FORGETS_LOSERS: bool = A::FORGETS_LOSERS || B::FORGETS_LOSERS;
 
@@ -129,7 +131,8 @@ impl<A: Cell, B: Cell> Cell for (A, B) {
         self.0.is_visible() || self.1.is_visible()
     }
 
-    /// That of the part that has more: a record is in conflict if a part is.
+    /// Returns the larger sibling count of the two fields, so a record has a conflict if either
+    /// field has one.
     fn sibling_count(&self) -> usize {
         self.0.sibling_count().max(self.1.sibling_count())
     }
@@ -144,13 +147,13 @@ impl<A: Cell, B: Cell> Cell for (A, B) {
 }
 
 impl<A: DotStore, B: DotStore> Edit<'_, (A, B)> {
-    /// The first part, to be changed.
+    /// Returns an [`Edit`] for changing the first field of the pair.
     pub const fn first(&mut self) -> Edit<'_, A> {
         let (store, delta, events) = self.parts();
         Edit::new(&mut store.0, &mut delta.0, events)
     }
 
-    /// The second part, to be changed.
+    /// Returns an [`Edit`] for changing the second field of the pair.
     pub const fn second(&mut self) -> Edit<'_, B> {
         let (store, delta, events) = self.parts();
         Edit::new(&mut store.1, &mut delta.1, events)

@@ -1,4 +1,4 @@
-//! The handle that changes a causal object.
+//! The handle through which a causal object is changed.
 
 use alloc::boxed::Box;
 use core::fmt;
@@ -11,18 +11,25 @@ use crate::{
     Lattice, NotStable, ReplicaId, Report, Stability,
 };
 
-/// Which replicated object a handle or a read context belongs to: chosen by the application, the same
-/// at every replica of the object.
+/// Identifies a replicated object. The application chooses the ID, and all replicas of the object
+/// must use the same one.
+///
+/// A [`CausalReplica`] uses the ID to reject a [`ReadContext`] that was read from another object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
 pub struct ObjectId(pub u64);
 
-/// One replica of a causal object, and the only way to change it: dots are minted here.
+/// One replica of a causal CRDT. It owns a [`Causal`] state, applies local changes and joins remote
+/// ones.
 ///
-/// The handle belongs to one incarnation of one writer. It is not `Clone`, since two handles of one
-/// identity would give one dot to two events, and not serialisable for the same reason: store the state and
-/// [`restore`](Self::restore) it.
+/// All local changes go through this handle, because it generates their dots. Call
+/// [`change`](Self::change) to modify the state and get a delta. Call [`join`](Self::join) to merge
+/// a delta from another replica. The handle dereferences to the store `S` for reading.
+///
+/// A handle belongs to one incarnation of one writer. It cannot be cloned or serialised, because
+/// two handles with the same replica ID would give the same dot to different events. To survive a
+/// restart, persist the [`state`](Self::state) and pass it to [`restore`](Self::restore).
 ///
 /// ```compile_fail
 /// use crdt::{AddWinsSet, CausalReplica, ObjectId, ReplicaId};
@@ -39,10 +46,13 @@ pub struct CausalReplica<S> {
     frontier: Frontier,
 }
 
-/// What a read has seen, for a write that comes later: an overwrite or removal makes obsolete only what
-/// its author has read.
+/// The causal context of a read, for use in a later write.
 ///
-/// It belongs to one object and one type. Used on another object it is refused:
+/// A write made with [`CausalReplica::change_seen`] overwrites or removes only the events that the
+/// read observed.
+///
+/// A read context is valid for one object and one store type. Using it on another object returns an
+/// error:
 ///
 /// ```
 /// use crdt::{CausalReplica, MvCell, ObjectId, ReadContextError, ReplicaId};
@@ -55,7 +65,8 @@ pub struct CausalReplica<S> {
 /// assert!(title.change_seen(&of_title, |title| title.set(7)).is_ok());
 /// ```
 ///
-/// On an object of another type it does not compile. The same with a set in place of the name:
+/// Using it on an object of another type does not compile. Here the context of a set is passed to a
+/// register:
 ///
 /// ```compile_fail,E0308
 /// use crdt::{AddWinsSet, CausalReplica, MvCell, ObjectId, ReplicaId};
@@ -63,6 +74,7 @@ pub struct CausalReplica<S> {
 /// let mut title = CausalReplica::<MvCell<u8>>::new(ObjectId(2), ReplicaId(1));
 /// let refused = title.change_seen(&tags.read_context(), |title| title.set(7));
 /// ```
+#[doc(alias = "causal token")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(bound(serialize = "", deserialize = "")))]
@@ -74,46 +86,52 @@ pub struct ReadContext<S> {
     store: PhantomData<fn() -> S>,
 }
 
-/// Why a write with a read context was refused. Nothing was changed.
+/// The reason why a write with a [`ReadContext`] was rejected. The replica is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ReadContextError {
-    /// The context was read from another object: the caller's mistake.
+    /// The context was read from a different object. This is a bug in the caller.
     #[error("the context was read from object {}, this is object {}", .read.0, .here.0)]
     WrongObject {
-        /// The object that was read.
+        /// The object that the context was read from.
         read: ObjectId,
-        /// The object that was to be written.
+        /// The object that the caller tried to write.
         here: ObjectId,
     },
-    /// The context lacks events that this replica has reported, so that others count on every later
-    /// change having seen them; read again.
+    /// The context is older than this replica's latest stability [report](CausalReplica::report).
+    /// Read again to get a newer context.
+    ///
+    /// Other replicas purge tombstones on the assumption that every later change observes the
+    /// reported events.
     #[error("the context has not seen {unseen}, which was reported since; read again")]
     TooOld {
-        /// The events.
+        /// The reported events that the context lacks.
         unseen: Box<CausalContext>,
     },
-    /// The context names events that have not arrived here; fetch them first.
+    /// The context includes events that this replica has not received yet. Synchronise this replica
+    /// with its peers, then retry.
     #[error("the context has seen {missing}, which has not arrived here")]
     NotYetHere {
-        /// The events.
+        /// The events in the context that this replica lacks.
         missing: Box<CausalContext>,
     },
 }
 
-/// A state names more events of this handle's identity than the handle has minted: another writer uses
-/// the identity, or this replica has lost a part of its state. Nothing was joined.
+/// The error returned when an incoming state has a dot with this replica's ID that this replica did
+/// not generate.
 ///
-/// Go on under a new identity: [`CausalReplica::into_incarnation`].
+/// Either another writer uses the same replica ID, or this replica has lost part of its state.
+/// Nothing was joined. Continue under a new replica ID with [`CausalReplica::into_incarnation`].
+#[doc(alias = "duplicate replica ID")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("replica {replica} has minted {minted} events, but event {counter} of it was seen")]
 pub struct IdentityReused {
-    /// The identity.
+    /// The replica ID that was reused.
     pub replica: ReplicaId,
-    /// Number of events that this handle has minted.
+    /// The number of dots that this replica has generated.
     pub minted: u64,
-    /// The largest counter seen.
+    /// The highest dot counter that the incoming state has for this replica ID.
     pub counter: u64,
 }
 
@@ -132,7 +150,9 @@ impl IdentityReused {
 }
 
 impl<S: DotStore> CausalReplica<S> {
-    /// An empty replica of `object` that writes as `id`, an identity that has never written.
+    /// Creates an empty replica of `object` with the replica ID `id`.
+    ///
+    /// `id` must never have been used to write to this object.
     pub fn new(object: ObjectId, id: ReplicaId) -> Self {
         Self {
             object,
@@ -143,16 +163,22 @@ impl<S: DotStore> CausalReplica<S> {
         }
     }
 
-    /// A replica that goes on from a stored state. The state must hold every event that `id` has
-    /// ever minted; if it may not, take a new identity. So does a replica that sends through a
-    /// [`DeltaBuffer`](crate::DeltaBuffer): its new buffer numbers from 1, and under the old identity peers drop the packets as repeated.
+    /// Restores a replica from a persisted state.
     ///
-    /// If the replica has ever [reported](Self::report) or [purged](Self::purge), use
-    /// [`restore_with_frontier`](Self::restore_with_frontier).
+    /// Reuse the previous replica ID only if `state` includes every dot ever generated under that
+    /// ID. If you are not sure, pass a new ID.
+    ///
+    /// Always pass a new ID if the replica sends deltas through a
+    /// [`DeltaBuffer`](crate::DeltaBuffer). A new buffer starts its sequence numbers at 1, so under
+    /// the old ID peers would drop its packets as duplicates.
+    ///
+    /// If the replica has ever called [`report`](Self::report) or [`purge`](Self::purge), use
+    /// [`restore_with_frontier`](Self::restore_with_frontier) instead.
     ///
     /// # Errors
-    /// [`CounterOverflow`], if the state names more than 2^63 events of `id`. No writer makes as many, so a
-    /// stranger had a part in the state: take an identity that it does not name.
+    /// [`CounterOverflow`] if `state` has a dot of `id` with a counter above 2^63. No real writer
+    /// generates that many dots, so the state contains forged or corrupt data. Use a replica ID
+    /// that does not occur in the state.
     pub fn restore(
         object: ObjectId,
         id: ReplicaId,
@@ -161,11 +187,14 @@ impl<S: DotStore> CausalReplica<S> {
         Self::restore_with_frontier(object, id, state, Frontier::default())
     }
 
-    /// A replica that goes on from a stored state and the [`frontier`](Self::frontier) stored with it. What
-    /// it has reported must be in the state: store first, then report.
+    /// Restores a replica from a persisted state and the [`frontier`](Self::frontier) that was
+    /// persisted with it.
+    ///
+    /// `state` must include everything that the replica has reported, so persist the state before
+    /// sending a [`Report`]. The rules of [`restore`](Self::restore) for choosing `id` apply.
     ///
     /// # Errors
-    /// As [`restore`](Self::restore).
+    /// [`CounterOverflow`] if `state` has a dot of `id` with a counter above 2^63.
     pub fn restore_with_frontier(
         object: ObjectId,
         id: ReplicaId,
@@ -181,30 +210,35 @@ impl<S: DotStore> CausalReplica<S> {
         })
     }
 
-    /// The same replica under a new identity, after [`IdentityReused`].
+    /// Switches this replica to the new replica ID `id`, keeping its state and frontier.
+    ///
+    /// Use this to recover from [`IdentityReused`].
     ///
     /// # Errors
-    /// As [`restore`](Self::restore).
+    /// [`CounterOverflow`] if the state has a dot of `id` with a counter above 2^63.
     pub fn into_incarnation(self, id: ReplicaId) -> Result<Self, CounterOverflow> {
         Self::restore_with_frontier(self.object, id, self.state, self.frontier)
     }
 
-    /// Who writes here.
+    /// Returns the replica ID under which this replica writes.
     pub const fn id(&self) -> ReplicaId {
         self.id
     }
 
-    /// Which object this is a replica of.
+    /// Returns the ID of the replicated object.
     pub const fn object(&self) -> ObjectId {
         self.object
     }
 
-    /// The state; its store is also reached by dereferencing.
+    /// Returns the current state: the dot store and its causal context.
+    ///
+    /// To read only the store, dereference the replica.
     pub const fn state(&self) -> &Causal<S> {
         &self.state
     }
 
-    /// What a reader of the present state has seen, for [`change_seen`](Self::change_seen).
+    /// Returns the causal context of the current state, to pass to a later
+    /// [`change_seen`](Self::change_seen).
     pub fn read_context(&self) -> ReadContext<S> {
         ReadContext {
             object: self.object,
@@ -213,27 +247,34 @@ impl<S: DotStore> CausalReplica<S> {
         }
     }
 
-    /// Changes the object, having seen all that is here. Returns the delta.
+    /// Applies a local change and returns the delta to send to the other replicas.
     ///
-    /// If `change` panics, what it has done until then stays, and the delta is lost: whoever catches the panic sends
-    /// what others lack by [`Digest`]s.
+    /// The change observes every event at this replica, so it can overwrite or remove any of them.
+    ///
+    /// If the closure panics, its modifications up to that point stay in the state, but the delta
+    /// is lost. A caller that catches the panic must resynchronise the other replicas by exchanging
+    /// [`Digest`]s.
     ///
     /// # Panics
-    /// If `change` puts an event into the delta that it has not [minted](Events::mint): two events would share a dot. An
-    /// event that was unknown here is dropped again; what else was done stays, as above.
+    /// If the closure adds an event to the delta whose dot it did not generate with
+    /// [`Events::mint`], because two events could then share a dot. The event is removed from the
+    /// store again if its dot was unknown to this replica. The closure's other modifications stay.
+    #[doc(alias = "mutate")]
     pub fn change<R>(&mut self, change: impl FnOnce(&mut Edit<'_, S>) -> R) -> Causal<S> {
         self.apply(None, change)
     }
 
-    /// Changes the object as an author who has seen what `seen` says: what is overwritten or removed is
-    /// only that. Returns the delta.
+    /// Applies a local change on behalf of an earlier read, and returns the delta.
+    ///
+    /// The change overwrites or removes only the events in the read context `seen`. It is
+    /// concurrent with all other events.
     ///
     /// # Errors
-    /// [`ReadContextError`], if the context is of another object, ahead of this replica, or older than
-    /// what this replica has [reported](Self::report).
+    /// [`ReadContextError`] if `seen` belongs to another object, includes events that this replica
+    /// has not received, or is older than this replica's latest [`report`](Self::report).
     ///
     /// # Panics
-    /// As [`change`](Self::change).
+    /// If the closure adds an event whose dot it did not generate; see [`change`](Self::change).
     pub fn change_seen<R>(
         &mut self,
         seen: &ReadContext<S>,
@@ -280,13 +321,16 @@ impl<S: DotStore> CausalReplica<S> {
         delta
     }
 
-    /// Joins a state or a delta; true if this replica grew.
+    /// Joins a state or a delta from another replica. Returns `true` if this replica's state
+    /// changed.
     ///
-    /// **No delta may be missing.** In any order and any number of times all deltas of a replica bring its
-    /// state. But a delta names only what its author made obsolete with it, so behind a lost one this replica
-    /// shows what no replica ever did, and nothing here notices. A [`DeltaBuffer`](crate::DeltaBuffer) refuses
-    /// what comes behind a gap until the gap is filled. Who moves deltas in another way compares
-    /// [`Digest`]s now and then:
+    /// **No delta may be lost.** Joining all of a peer's deltas, in any order and with any
+    /// duplicates, reproduces the peer's state. However, a delta lists only the events that its own
+    /// change made obsolete. If one delta is skipped, this replica can expose a state that no
+    /// replica ever had, and this method does not detect that.
+    ///
+    /// A [`DeltaBuffer`](crate::DeltaBuffer) rejects deltas after a gap until the gap is filled. If
+    /// you deliver deltas in another way, compare [`Digest`]s periodically to repair losses:
     ///
     /// ```
     /// use crdt::{CausalReplica, MvCell, ObjectId, ReplicaId};
@@ -302,76 +346,105 @@ impl<S: DotStore> CausalReplica<S> {
     /// # Ok::<(), crdt::IdentityReused>(())
     /// ```
     ///
-    /// Nor does a delta show what its author had seen. Where replicas purge, join full states by
-    /// [`join_state`](Self::join_state), and let a peer pass [`check_peer`](Self::check_peer) before its first
-    /// delta is joined.
+    /// A delta also does not reveal which events its sender had seen. If any replica purges
+    /// tombstones, join full states with [`join_state`](Self::join_state), and call
+    /// [`check_peer`](Self::check_peer) before joining the first delta from a peer.
     ///
     /// # Errors
-    /// [`IdentityReused`], if `other` names events of this identity that were not minted here.
+    /// [`IdentityReused`] if `other` refers to a dot that has this replica's ID but that this
+    /// replica did not generate.
+    #[doc(alias = "merge")]
     pub fn join(&mut self, other: &Causal<S>) -> Result<bool, IdentityReused> {
         self.check_identity(other)?;
         Ok(self.state.join(other))
     }
 
-    /// Joins the full state of a peer, which unlike a delta shows all that the peer has seen; true if this
-    /// replica grew.
+    /// Joins the full state of a peer after checking the peer with
+    /// [`check_peer`](Self::check_peer). Returns `true` if this replica's state changed.
+    ///
+    /// Do not pass a delta: the check needs the peer's complete causal context.
     ///
     /// # Errors
-    /// [`JoinError::BehindFrontier`] as in [`check_peer`](Self::check_peer), and
-    /// [`JoinError::IdentityReused`] as in [`join`](Self::join). Nothing was changed.
+    /// - [`JoinError::BehindFrontier`] if the peer lacks events that every member had seen when
+    ///   this replica purged tombstones.
+    /// - [`JoinError::IdentityReused`] if `state` refers to a dot that has this replica's ID but
+    ///   that this replica did not generate.
+    ///
+    /// In both cases the replica is unchanged.
     pub fn join_state(&mut self, state: &Causal<S>) -> Result<bool, JoinError> {
         self.check_identity(state)?;
         self.check_peer(state.context())?;
         Ok(self.state.join(state))
     }
 
-    /// Joins a state or a delta unless it holds a dot with another value than here, or in another place.
-    /// Looks at every event of both sides, where [`join`](Self::join) looks at contexts first.
+    /// Joins a state or a delta after checking that each dot identifies the same event on both
+    /// sides. Returns `true` if this replica's state changed.
+    ///
+    /// The check visits every event of both states, whereas [`join`](Self::join) can skip work by
+    /// comparing causal contexts first.
     ///
     /// # Errors
-    /// [`JoinError::IdentityReused`] as in [`join`](Self::join), and [`JoinError::DotConflict`].
+    /// - [`JoinError::DotConflict`] if a dot has a different value or location (such as a map key)
+    ///   in `other`.
+    /// - [`JoinError::IdentityReused`] if `other` refers to a dot that has this replica's ID but
+    ///   that this replica did not generate.
     pub fn join_checked(&mut self, other: &Causal<S>) -> Result<bool, JoinError> {
         self.check_identity(other)?;
         Ok(self.state.join_checked(other)?)
     }
 
-    /// Joins a state or a delta and returns what of it was new, which is what is worth forwarding. As for
-    /// [`join`](Self::join), no delta may be missing.
+    /// Joins a state or a delta and returns the effective delta: the part of `other` that changed
+    /// this replica's state.
+    ///
+    /// Only that part needs to be forwarded to other replicas. As with [`join`](Self::join), no
+    /// delta may be lost.
     ///
     /// # Errors
-    /// [`IdentityReused`], if `other` names events of this identity that were not minted here.
+    /// [`IdentityReused`] if `other` refers to a dot that has this replica's ID but that this
+    /// replica did not generate.
+    #[doc(alias = "effective delta")]
     pub fn join_news(&mut self, other: &Causal<S>) -> Result<Causal<S>, IdentityReused> {
         self.check_identity(other)?;
         Ok(crate::Difference::join_news(&mut self.state, other))
     }
 
-    /// As [`join_news`](Self::join_news), unless `other` is what [`join_checked`](Self::join_checked) refuses.
+    /// Validates `other` like [`join_checked`](Self::join_checked), joins it, and returns the part
+    /// of `other` that changed this replica's state.
     ///
     /// # Errors
-    /// Those of [`join_checked`](Self::join_checked). Nothing was changed.
+    /// [`JoinError::DotConflict`] or [`JoinError::IdentityReused`], under the same conditions as
+    /// [`join_checked`](Self::join_checked). The replica is unchanged.
     pub fn join_news_checked(&mut self, other: &Causal<S>) -> Result<Causal<S>, JoinError> {
         self.check_identity(other)?;
         self.state.check_dots(other)?;
         Ok(crate::Difference::join_news(&mut self.state, other))
     }
 
-    /// Says what is here, for those who purge, and gives this replica's word that every later change has
-    /// seen it: [`change_seen`](Self::change_seen) refuses older read contexts from now on.
+    /// Creates a stability report of this replica's current state, to send to the replicas that
+    /// purge tombstones.
+    ///
+    /// By reporting, this replica guarantees that all of its later changes observe the reported
+    /// events. From now on, [`change_seen`](Self::change_seen) rejects older read contexts.
     pub fn report(&mut self) -> Report {
         let digest = self.state.digest();
         self.frontier.reported.join(digest.context());
         Report::new(self.object, self.id, digest)
     }
 
-    /// Drops what no reader sees and nobody can act without having seen. Returns the delta; its context names
-    /// the events that went. No visible value changes, here or anywhere: [`Stability`] has the proof.
+    /// Garbage-collects the tombstones that every member has seen, and returns the delta.
     ///
-    /// Where this replica is a member, note its own [`report`](Self::report) first: an old one counts
-    /// like any other.
+    /// The causal context of the delta lists the dropped events. A purge changes no visible value
+    /// at any replica; see [`Stability`] for the proof.
+    ///
+    /// If this replica is itself a member, first record a fresh [`report`](Self::report) of its own
+    /// in `stability`. An outdated report from this replica limits the purge like an outdated
+    /// report from any other member.
     ///
     /// # Errors
-    /// [`NotStable`], if a member has not reported, or its report has not arrived here. Nothing was
-    /// changed.
+    /// [`NotStable`] if the object has no members, a member has not reported yet, or this replica
+    /// has not received all changes that a member reported. The replica is unchanged.
+    #[doc(alias = "garbage collect")]
+    #[doc(alias = "gc")]
     pub fn purge(&mut self, stability: &Stability) -> Result<Causal<S>, NotStable> {
         let stable = stability.certificate(self.object, &self.state.digest())?;
         let context = self.state.store.purge(&stable);
@@ -380,27 +453,38 @@ impl<S: DotStore> CausalReplica<S> {
         Ok(Causal { store, context })
     }
 
-    /// What was promised and purged here: to be stored with the state.
+    /// Returns the record of this replica's stability reports and purges. Persist it together with
+    /// the state.
     pub const fn frontier(&self) -> &Frontier {
         &self.frontier
     }
 
-    /// What a peer that showed `digest` lacks.
+    /// Returns the delta that a peer lacks, given the peer's `digest`.
+    ///
+    /// This is [`Causal::delta_since`] preceded by [`check_peer`](Self::check_peer).
     ///
     /// # Errors
-    /// [`BehindFrontier`] as in [`check_peer`](Self::check_peer).
+    /// [`BehindFrontier`] if the peer lacks events that every member had seen when this replica
+    /// purged tombstones.
+    #[doc(alias = "anti-entropy")]
     pub fn answer(&self, digest: &Digest) -> Result<Causal<S>, BehindFrontier> {
         self.check_peer(digest.context())?;
         Ok(self.state.delta_since(digest))
     }
 
-    /// Whether a peer that has seen `context`, and no more, may take part: its state and its deltas may be joined
-    /// here, and it may be answered. For a peer whose [`Report`] all count who purge it is enough to ask once for each
-    /// run, as what it has seen only grows; of any other ask again after each purge.
+    /// Checks that a peer is recent enough to synchronise with, given the tombstones that this
+    /// replica has purged.
+    ///
+    /// `context` is the peer's complete causal context. If the check succeeds, this replica may
+    /// join the peer's state and deltas, and may reply to its digests.
+    ///
+    /// If every replica that purges waits for this peer's [`Report`], one check is enough until the
+    /// peer restarts, because the peer's context only grows. Check any other peer again after each
+    /// purge.
     ///
     /// # Errors
-    /// [`BehindFrontier`], if the peer lacks what every member had when this replica purged: then it must
-    /// start again from a member's state.
+    /// [`BehindFrontier`] if the peer lacks events that every member had seen when this replica
+    /// purged. The peer must then discard its state and restart from a member's state.
     pub fn check_peer(&self, context: &CausalContext) -> Result<(), BehindFrontier> {
         let missing = self.frontier.purged.difference(context);
         if missing.is_empty() {
@@ -446,7 +530,8 @@ impl<S: DotStore> Drop for Change<'_, S> {
 }
 
 impl<S> ReadContext<S> {
-    /// The context of one who has read nothing of `object`: writes with it overwrite nothing.
+    /// Returns an empty context for a blind write to `object`: a write that is not based on a read
+    /// and overwrites nothing.
     pub fn blind(object: ObjectId) -> Self {
         Self {
             object,
@@ -455,12 +540,12 @@ impl<S> ReadContext<S> {
         }
     }
 
-    /// Which object was read.
+    /// Returns the ID of the object that was read.
     pub const fn object(&self) -> ObjectId {
         self.object
     }
 
-    /// The events that were seen.
+    /// Returns the dots of the events that the read observed.
     pub const fn context(&self) -> &CausalContext {
         &self.context
     }
@@ -475,14 +560,14 @@ impl<S> Deref for CausalReplica<S> {
 }
 
 impl<S> fmt::Display for ReadContext<S> {
-    /// `<1:3> of object 7`
+    /// Formats the causal context and the object ID, for example `<1:3> of object 7`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of object {}", self.context, self.object.0)
     }
 }
 
 impl fmt::Display for ObjectId {
-    /// The number.
+    /// Formats the ID as a plain number.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }

@@ -1,4 +1,4 @@
-//! Causal stability: when a mark may go because nobody can act without having seen it any more.
+//! Causal stability: a tombstone can be dropped once every future change is certain to observe it.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -9,10 +9,13 @@ use core::fmt;
 use crate::text::list;
 use crate::{CausalContext, Difference, Digest, Lattice, ObjectId, ReplicaId};
 
-/// What a replica had when it said so, and its word that every later change has seen at least that.
+/// A replica's statement of which events it has seen, used to decide when tombstones can be purged.
 ///
-/// Made by [`CausalReplica::report`](crate::CausalReplica::report) alone, which makes the handle keep the
-/// word. Store the handle's [`Frontier`] before the report leaves the machine.
+/// A report is also a guarantee that every later change by that replica observes the reported
+/// events. Only [`CausalReplica::report`](crate::CausalReplica::report) creates reports, and the
+/// replica then enforces the guarantee. Persist the replica's [`Frontier`] before sending the
+/// report to another machine.
+#[doc(alias = "stability report")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[must_use = "a report must reach those who purge"]
@@ -31,60 +34,50 @@ impl Report {
         }
     }
 
-    /// Which object it is about.
+    /// Returns the ID of the object that this report describes.
     pub const fn object(&self) -> ObjectId {
         self.object
     }
 
-    /// Who reports.
+    /// Returns the ID of the replica that made this report.
     pub const fn member(&self) -> ReplicaId {
         self.member
     }
 
-    /// What it had.
+    /// Returns the digest of the reporting replica's state at the time of the report.
     pub const fn digest(&self) -> &Digest {
         &self.digest
     }
 }
 
-/// What every writer of an object has reported: from it follows what is stable.
+/// Collects a [`Report`] from every writer of an object, to determine which tombstones can be
+/// purged safely.
 ///
-/// | concurrent operations | outcome |
+/// The writers are called *members*. An event is *causally stable* once every member has reported
+/// it.
+///
+/// | Concurrent operations | Outcome |
 /// |---|---|
-/// | two reports of one member | what the member had after both |
-/// | reports of two members | both |
-/// | a report of one who is no member | it becomes one |
-/// | reports about two objects | both, and neither counts for the other |
+/// | two reports from one member | the two reports are joined |
+/// | reports from two members | both are kept |
+/// | a report from a non-member | the sender becomes a member |
+/// | reports about two objects | both are kept; each counts only for its own object |
 ///
-/// **What a certificate proves.** Let every writer of the object be a member, and let replica p get a
-/// certificate: p holds all that the reports hold, their removals included. Take any part of the store,
-/// such as one element of a set, whose events that are live at p (call them L) all lie in every report.
-///
-/// 1. A change made before its author's report is in that report, hence at p. As L is live at p, it has
-///    made nothing of L obsolete; and what else it minted in this part is obsolete at p, or it would be
-///    in L.
-/// 2. A change made after its author's report has seen all of L: the author had L when it reported, and
-///    has given its word. It makes all of L obsolete if it touches this part at all.
-///
-/// So at every replica, now and later, either no event of L is obsolete, or all are. If L shows a reader the
-/// same as nothing does, as a live remove and the adds it beats do, then p may drop all of L (known,
-/// not live): nobody's visible value changes, and every join of purged and unpurged states converges. The
-/// remove alone must not go, the adds would come back; nor may adds that some member has not seen, or whose
-/// removal has not arrived here: one may still come to light without the remove that beats it.
-///
-/// **Order and join.** Member by member of each object, that of the [`Digest`]; the members are united, which can
-/// only delay a purge. To take a member out, when it will never write again, make a new value.
+/// **Order and join.** The [`Digest`]s are compared and joined separately for each object and
+/// member. The join takes the union of the members; an additional member can only delay a purge. To
+/// remove a member that will never write again, create a new `Stability` without it.
 ///
 /// **Invariants.** None.
 ///
-/// **Cost.** One digest for each member. A certificate is linear in the ranges of all of them.
+/// **Cost.** One digest per member. Computing a [`certificate`](Self::certificate) takes time
+/// linear in the total number of ranges in the digests.
 ///
 /// ```
 /// use crdt::{CausalReplica, NotStable, ObjectId, RemoveWinsSet, ReplicaId, Stability};
 ///
 /// let mut a = CausalReplica::<RemoveWinsSet<&str>>::new(ObjectId(1), ReplicaId(1));
 /// let mut b = CausalReplica::<RemoveWinsSet<&str>>::new(ObjectId(1), ReplicaId(2));
-/// // B adds what a removes at the same time.
+/// // A removes "eve" while B concurrently adds her.
 /// let (removed, added) = (a.change(|set| set.remove("eve")), b.change(|set| set.add("eve")));
 /// let mut stability = Stability::new(ObjectId(1), [ReplicaId(1), ReplicaId(2)]);
 /// stability.report(&a.report());
@@ -101,51 +94,84 @@ impl Report {
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** objects that read-modify-write over long-lived read contexts: after a report a context
-/// that was read before is refused. Nor for groups whose writers are not known.
+/// **When not to use it.** Do not use it if the set of writers is unknown. It is also unsuitable if
+/// clients hold read contexts for a long time between a read and a write: after a replica reports,
+/// it rejects older read contexts.
 ///
-/// Source: Baquero, Almeida, Shoker, *Making Operation-based CRDTs Operation-based*, 2014, section 5 (causal
-/// stability), for states and with removals that mint no event.
+/// Source: Baquero, Almeida, Shoker, *Making Operation-based CRDTs Operation-based*, 2014, section
+/// 5 (causal stability), adapted to state-based CRDTs and to removals that generate no dot.
+///
+/// # Why purging is safe
+///
+/// Assume that every writer of the object is a member and that replica P has obtained a
+/// certificate. P has then received every reported change, including removals. Consider one part of
+/// the store, such as one element of a set. Let L be the events of that part that are live at P,
+/// and assume that every report includes all of L. Any change falls into one of two cases:
+///
+/// 1. The change was made before its writer's report. The report includes the change, so P has
+///    received it. The change made no event in L obsolete, because L is live at P. Any event that
+///    it created in this part is either in L or obsolete at P.
+/// 2. The change was made after its writer's report. The writer had seen L when it reported, so the
+///    change observes all of L. If the change modifies this part at all, it makes all of L
+///    obsolete.
+///
+/// So at every replica, now and later, either all events in L are obsolete or none is. Suppose that
+/// L is invisible to readers, as a remove marker and the adds that it overrides are. P may then
+/// drop all of L from its store and keep the dots in its causal context. No visible value changes
+/// at any replica, and purged and unpurged states still converge when joined.
+///
+/// P must not drop the remove marker alone, because the adds would become visible again. Nor may P
+/// purge while some member has not seen one of the adds, or while a removal of one of the adds has
+/// not reached P. Such an add could later become visible without the remove marker that overrides
+/// it.
+#[doc(alias = "causal stability")]
+#[doc(alias = "garbage collection")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Stability {
     reports: BTreeMap<(ObjectId, ReplicaId), Digest>,
 }
 
-/// Proof that everyone has seen certain events and acts on it: see [`Stability`].
+/// A certificate that a set of events is causally stable: every member has seen them, and every
+/// future change will observe them.
 ///
-/// It holds for the replica whose digest it was made from, and for nobody else, so it can be neither
-/// stored nor sent.
+/// [`Stability::certificate`] creates it. The certificate is valid only for the replica whose
+/// digest was passed to that method, so it cannot be persisted or sent.
+#[doc(alias = "stability certificate")]
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "what is stable may be purged"]
 pub struct Stable {
     context: CausalContext,
 }
 
-/// Why nothing is certified yet. Nobody's fault; nothing was changed.
+/// The reason why tombstones cannot be purged yet.
+///
+/// This is an expected condition, not a fault. Nothing was changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotStable {
-    /// The object has no member, so nobody's reports would count. Those about another object do not.
+    /// The [`Stability`] has no members for this object. Members and reports of other objects do
+    /// not count.
     #[error("no members of the object are named")]
     NoMembers,
-    /// A member has not reported any event yet.
+    /// A member has not reported yet, or has reported only an empty state.
     #[error("member {member} has not reported any event")]
     NotReported {
-        /// The member.
+        /// The member whose report is missing or empty.
         member: ReplicaId,
     },
-    /// A member had events, or had made events obsolete, of which this replica has not heard; join its
+    /// A member reported events or removals that this replica has not received. Join that member's
     /// state first.
     #[error("what member {member} reported has not arrived here")]
     NotHere {
-        /// The member.
+        /// The member whose changes this replica lacks.
         member: ReplicaId,
     },
 }
 
-/// What a handle must not forget: what it has promised, and what it has purged.
+/// The garbage-collection metadata of a [`CausalReplica`](crate::CausalReplica): the events that it
+/// has reported, and the events that were stable when it purged.
 ///
-/// Small; store it with the state, and give it to
+/// A frontier is small and must survive restarts. Persist it with the state, and pass it to
 /// [`CausalReplica::restore_with_frontier`](crate::CausalReplica::restore_with_frontier).
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -154,21 +180,27 @@ pub struct Frontier {
     pub(crate) purged: CausalContext,
 }
 
-/// A peer lacks events that were stable when this replica purged, so it is no member that kept its data:
-/// its changes may have been made without having seen what was purged. Nothing was changed.
+/// The error returned when a peer lacks events that every member had seen when this replica purged
+/// tombstones.
 ///
-/// Throw its state away, start again from the state of a member, and write under a new identity that
-/// is a member.
+/// Such a peer is not a member, or it has lost data. Its changes may not have observed the purged
+/// tombstones, so joining them is unsafe. Nothing was changed.
+///
+/// To recover, discard the peer's state and restart the peer from a member's state. The peer must
+/// then write under a new replica ID that is registered as a member.
+#[doc(alias = "stale peer")]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[error("the peer lacks {missing}, which every member had: start again from a member's state")]
 pub struct BehindFrontier {
-    /// The events.
+    /// The stable events that the peer lacks.
     pub missing: Box<CausalContext>,
 }
 
 impl Stability {
-    /// Nothing reported yet, by these writers: all that can ever write the object.
+    /// Creates a tracker for `object` with no reports yet.
+    ///
+    /// `members` must include every replica that can ever write to the object.
     pub fn new(object: ObjectId, members: impl IntoIterator<Item = ReplicaId>) -> Self {
         let members = members
             .into_iter()
@@ -178,8 +210,10 @@ impl Stability {
         }
     }
 
-    /// Notes what a member reported; true if that is news. Reports may arrive late, twice and in any
-    /// order. The delta is the report: who gets it notes it likewise.
+    /// Records a member's report. Returns `true` if it added new information.
+    ///
+    /// Reports may arrive late, duplicated and in any order. The report itself serves as the delta:
+    /// to update another `Stability`, pass it the same report.
     pub fn report(&mut self, report: &Report) -> bool {
         let of = (report.object, report.member);
         let is_new = !self.reports.contains_key(&of);
@@ -187,7 +221,7 @@ impl Stability {
         noted.join(&report.digest) | is_new
     }
 
-    /// Whose reports about an object count, ascending.
+    /// Iterates over the members of `object`, whose reports a purge needs, in ascending order.
     pub fn members(&self, object: ObjectId) -> impl Iterator<Item = ReplicaId> + '_ {
         self.about(object).map(|(member, _)| member)
     }
@@ -198,11 +232,14 @@ impl Stability {
         reports.map(|((_, member), digest)| (*member, digest))
     }
 
-    /// What is stable, for the replica of `object` that shows `own`.
-    /// [`CausalReplica::purge`](crate::CausalReplica::purge) asks this for itself.
+    /// Computes which events of `object` are causally stable, for the replica whose digest is
+    /// `own`.
+    ///
+    /// [`CausalReplica::purge`](crate::CausalReplica::purge) calls this method itself.
     ///
     /// # Errors
-    /// [`NotStable`], if a member has not reported, or its report has not arrived here.
+    /// [`NotStable`] if the object has no members, a member has not reported yet, or `own` lacks
+    /// changes that a member reported.
     pub fn certificate(&self, object: ObjectId, own: &Digest) -> Result<Stable, NotStable> {
         let mut stable: Option<CausalContext> = None;
         for (member, report) in self.about(object) {
@@ -226,19 +263,21 @@ impl Stability {
 }
 
 impl Stable {
-    /// The events that all members have seen.
+    /// Returns the dots of the stable events: those that every member has seen.
     pub const fn context(&self) -> &CausalContext {
         &self.context
     }
 }
 
 impl Frontier {
-    /// What later changes of this handle have seen at least.
+    /// Returns the events that the replica has reported. Every later change by the replica must
+    /// observe them.
     pub const fn reported(&self) -> &CausalContext {
         &self.reported
     }
 
-    /// What was stable when this handle purged: a peer must have seen it.
+    /// Returns the events that were stable when the replica purged. A peer must have seen all of
+    /// them to synchronise with the replica.
     pub const fn purged(&self) -> &CausalContext {
         &self.purged
     }
@@ -282,14 +321,16 @@ impl PartialOrd for Stability {
 }
 
 impl fmt::Display for Report {
-    /// `1@7: <1:0+3> of <1:3>`: by member 1 of object 7.
+    /// Formats the report as `member@object: digest`, for example `1@7: <1:0+3> of <1:3>`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}: {}", self.member, self.object, self.digest)
     }
 }
 
 impl fmt::Display for Stability {
-    /// `{1@7: <1:0+3> of <1:3>, 2@7: <> of <>}`: nothing reported by member 2 of object 7 yet.
+    /// Formats each member's reports as `member@object: digest`.
+    ///
+    /// In `{1@7: <1:0+3> of <1:3>, 2@7: <> of <>}`, member 2 of object 7 has not reported yet.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reports = self.reports.iter();
         let shown =
@@ -299,7 +340,7 @@ impl fmt::Display for Stability {
 }
 
 impl fmt::Display for Frontier {
-    /// `reported <1:3>, purged <1:2>`
+    /// Formats both sets of events, for example `reported <1:3>, purged <1:2>`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "reported {}, purged {}", self.reported, self.purged)
     }
@@ -314,7 +355,7 @@ mod wire {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     impl Serialize for Stability {
-        /// A list of ((object, member), digest), by object and member.
+        /// Serialises a list of `((object, member), digest)` entries, sorted by object and member.
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
             serializer.collect_seq(&self.reports)
         }

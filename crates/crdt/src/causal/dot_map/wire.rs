@@ -10,7 +10,7 @@ use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 impl<K: Serialize, T: Serialize> Serialize for DotMap<K, T> {
-    /// A list of (key, value), in key order.
+    /// Serialises a list of `(key, value)` pairs in key order.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         // Not `collect_seq`: some formats need the length first.
         let mut list = serializer.serialize_seq(Some(self.entries.len()))?;
