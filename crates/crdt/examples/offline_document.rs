@@ -1,10 +1,12 @@
-//! Offline edits of a nested document: sections with a title, and chapters with tags.
+//! Two users edit a nested document offline and then merge their edits. Each section has a title
+//! and chapters, and each chapter has tags.
 
 use crdt::{
     AddWinsSet, CausalReplica, Difference as _, IdentityReused, MvCell, ObjectId, OrMap, ReplicaId,
 };
 
-/// Two titles that are written at once are both kept; chapters come and go with their tags.
+/// A title and a map from chapter names to tags. Concurrently written titles are all kept. A
+/// chapter exists while it has at least one tag.
 type Section = (MvCell<String>, OrMap<String, AddWinsSet<String>>);
 type Document = CausalReplica<OrMap<String, Section>>;
 
@@ -30,7 +32,7 @@ fn titles<'a>(document: &'a Document, section: &str) -> Vec<&'a str> {
     })
 }
 
-/// Takes what the other document has beyond this one, and tells how many events that were.
+/// Joins the changes from `other` that `document` lacks. Returns the number of events in the delta.
 fn pull(document: &mut Document, other: &Document) -> Result<u64, IdentityReused> {
     let missing = other.state().difference(document.state());
     document.join(&missing)?;
@@ -44,7 +46,7 @@ fn main() -> Result<(), IdentityReused> {
     add_tag(&mut ada, "intro", "start", "draft");
     assert_eq!(pull(&mut ben, &ada)?, 2);
 
-    // On the train, without a network: both rename the section; Ada drops a chapter, Ben tags it.
+    // While offline, both users rename the section. Ada also removes a chapter, and Ben tags it.
     set_title(&mut ada, "intro", "Hello");
     set_title(&mut ben, "intro", "Good day");
     let _delta = ada.change(|sections| {
@@ -64,10 +66,11 @@ fn main() -> Result<(), IdentityReused> {
     let tags = chapters
         .get("start")
         .expect("the new tag keeps the chapter");
-    // The removal had seen the draft alone.
+    // Ada's removal observed only the "draft" tag, so Ben's concurrent tag survives.
     assert!(tags.iter().eq(["reviewed"]));
 
-    // A title that has seen both settles it; a removed section is gone at every depth.
+    // A write that has observed both titles resolves the conflict. Removing a section then removes
+    // everything nested in it.
     set_title(&mut ada, "intro", "Hello and good day");
     pull(&mut ben, &ada)?;
     assert_eq!(titles(&ben, "intro"), ["Hello and good day"]);

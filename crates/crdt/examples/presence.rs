@@ -1,13 +1,14 @@
-//! Who is online, and who must not be disturbed: flags on several servers, replicated by deltas.
+//! Tracks online status and notification settings with flags that servers replicate as deltas.
+//!
 //! Run with `cargo run -p crdt --example presence`.
 
 use crdt::{
     CausalReplica, DisableWinsFlag, EnableWinsFlag, IdentityReused, ObjectId, OrMap, ReplicaId,
 };
 
-/// A person is online while one of their devices says so.
+/// Online status per user. A login wins over a concurrent logout on another device.
 type Online = OrMap<String, EnableWinsFlag>;
-/// Notifications are on unless any device has turned them off.
+/// Notification setting per user. Turning notifications off wins over concurrently turning them on.
 type Notify = OrMap<String, DisableWinsFlag>;
 
 fn main() -> Result<(), IdentityReused> {
@@ -17,11 +18,11 @@ fn main() -> Result<(), IdentityReused> {
         server.get(person).is_some_and(EnableWinsFlag::is_enabled)
     };
 
-    // Ada is online at her desk, through Paris.
+    // Ada logs in on her desktop through the Paris server.
     tokyo.join(&paris.change(|all| all.update("ada".into(), |flag| flag.enable())))?;
     assert!(is_online(&tokyo, "ada"));
 
-    // Her desk logs off in Paris while her phone logs on in Tokyo.
+    // Her desktop logs out in Paris while her phone concurrently logs in through Tokyo.
     let off = paris.change(|all| all.update("ada".into(), |flag| flag.disable()));
     let on = tokyo.change(|all| all.update("ada".into(), |flag| flag.enable()));
     paris.join(&on)?;
@@ -32,7 +33,7 @@ fn main() -> Result<(), IdentityReused> {
     );
     assert_eq!(paris.state(), tokyo.state());
 
-    // The other flag falls the other way.
+    // A disable-wins flag resolves the same conflict the opposite way.
     let mut a = CausalReplica::<Notify>::new(ObjectId(2), ReplicaId(1));
     let mut b = CausalReplica::<Notify>::new(ObjectId(2), ReplicaId(2));
     let on = a.change(|all| all.update("ada".into(), |flag| flag.enable()));
@@ -45,7 +46,7 @@ fn main() -> Result<(), IdentityReused> {
         "do not disturb"
     );
 
-    // Once she turns it on having seen both, it is on.
+    // An enable that has observed both concurrent operations turns notifications on again.
     b.join(&a.change(|all| all.update("ada".into(), |flag| flag.enable())))?;
     assert!(b.get("ada").is_some_and(DisableWinsFlag::is_enabled));
     Ok(())

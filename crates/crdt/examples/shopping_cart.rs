@@ -1,11 +1,13 @@
-//! A shopping cart on two devices: quantities that add up, and removals that take away only what they
-//! have seen. Run with `cargo run -p crdt --example shopping_cart`.
+//! A shopping cart that is replicated between devices. Concurrent additions are summed, and
+//! removing a product cancels only the additions that the device has seen.
+//!
+//! Run with `cargo run -p crdt --example shopping_cart`.
 
 use crdt::{
     CausalReplica, IdentityReused, Lattice as _, ObjectId, OrMap, ReplicaId, ResettableCounter,
 };
 
-/// Product name to quantity.
+/// Maps each product name to its quantity.
 type Cart = OrMap<String, ResettableCounter>;
 
 fn put(cart: &mut CausalReplica<Cart>, product: &str, quantity: i64) -> crdt::Causal<Cart> {
@@ -21,11 +23,11 @@ fn main() -> Result<(), IdentityReused> {
     let mut phone = CausalReplica::<Cart>::new(object, ReplicaId(1));
     let mut laptop = CausalReplica::<Cart>::new(object, ReplicaId(2));
 
-    // Both know of two bottles of milk and one bread.
+    // Both devices start with two bottles of milk and one loaf of bread.
     laptop.join(&put(&mut phone, "milk", 2))?;
     laptop.join(&put(&mut phone, "bread", 1))?;
 
-    // Without a connection: the phone takes the milk out, the laptop asks for one bottle more.
+    // While the devices are disconnected, the phone removes the milk and the laptop adds a bottle.
     let out = phone.change(|cart| cart.remove("milk"));
     let more = put(&mut laptop, "milk", 1);
     assert_eq!(
@@ -33,7 +35,7 @@ fn main() -> Result<(), IdentityReused> {
         (0, 3)
     );
 
-    // The laptop also makes up its mind about the bread: it replaces the quantity by three.
+    // The laptop also sets the quantity of bread to three, by resetting the counter and adding 3.
     let three = laptop.change(|cart| {
         cart.update("bread".to_string(), |count| {
             count.reset();
@@ -41,18 +43,19 @@ fn main() -> Result<(), IdentityReused> {
         });
     });
 
-    // Deltas may come in any order, and twice, as long as none is lost: `DeltaBuffer` sees to that.
+    // Deltas may be reordered and duplicated, but none may be lost. On a real network, use a
+    // `DeltaBuffer` to detect and repair losses.
     for delta in [&three, &more, &three] {
         phone.join(delta)?;
     }
     laptop.join(&out)?;
 
-    // The removal had seen two bottles; the third is a wish that it had not seen.
+    // The removal observed only the first two bottles, so the concurrently added bottle survives.
     assert_eq!(quantity(&phone, "milk"), 1);
     assert_eq!(quantity(&phone, "bread"), 3);
     assert_eq!(phone.state(), laptop.state());
 
-    // A tablet that starts from nothing asks for what it lacks, by showing what it has.
+    // A new, empty tablet sends its digest, and the phone replies with the missing changes.
     let mut tablet = CausalReplica::<Cart>::new(object, ReplicaId(3));
     let missing = phone.state().delta_since(&tablet.state().digest());
     assert!(tablet.join(&missing)?, "the tablet has grown");

@@ -1,6 +1,7 @@
-//! The iterators of sets and maps, by name: for those who keep one.
+//! The iterator types of the sets and maps.
 //!
-//! `for` loops take sets and maps by reference:
+//! You need these types only to name an iterator, for example in a struct field. A `for` loop can
+//! iterate over a reference to a set or map directly:
 //!
 //! ```
 //! use crdt::{AddWinsSet, CausalReplica, ObjectId, ReplicaId};

@@ -1,4 +1,4 @@
-//! What a state takes in memory.
+//! Estimates of memory use.
 
 use core::fmt::Debug;
 use core::hash::Hash;
@@ -8,29 +8,36 @@ use crate::{
     Causal, CausalContext, CausalMap, Cell, DotRange, DotStore, MapReplica, ReplicaId, Timestamp,
 };
 
-/// What a state holds, and about how many bytes that is.
+/// Entry counts and an estimate of the heap memory of a CRDT.
 ///
-/// Made by `memory_use` of [`Causal`], [`CausalMap`], [`MapReplica`], [`LwwMap`](crate::LwwMap),
-/// [`LwwSet`](crate::LwwSet), [`TwoPhaseSet`](crate::TwoPhaseSet), [`GSet`](crate::GSet), [`MapOf`](crate::MapOf) and [`DeltaBuffer`](crate::DeltaBuffer).
-/// What keys and values hold on the heap themselves is known to the caller alone, and is given by a
-/// closure.
+/// The `memory_use` methods of [`Causal`], [`CausalMap`], [`MapReplica`],
+/// [`LwwMap`](crate::LwwMap), [`LwwSet`](crate::LwwSet), [`TwoPhaseSet`](crate::TwoPhaseSet),
+/// [`GSet`](crate::GSet), [`MapOf`](crate::MapOf) and [`DeltaBuffer`](crate::DeltaBuffer) return
+/// this type. The crate cannot know how much heap memory your keys and values own, so each method
+/// takes a closure that supplies that number.
 ///
-/// The bytes are an estimate of what is on the heap: an entry of a tree counts with its size and a third
-/// on top, for nodes that are not full. Allocator overhead is not in it. What snapshots share counts at
-/// each of them.
+/// The estimate counts each tree entry at its size plus one third, to allow for partly filled
+/// nodes. It excludes allocator overhead. Memory that several snapshots share is counted in full
+/// for each snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct MemoryUse {
-    /// Keys or elements that a reader sees; of a causal object, its live events without the tombstones.
+    /// The number of keys or elements that are visible to readers. For a [`Causal`] state, the
+    /// number of live events that are not counted in `tombstones`.
     pub live: usize,
-    /// Keys or elements that are remembered as removed; of a causal object, and of the cells of a map, live events
-    /// that show a reader nothing: tombstones, and removes with the adds that they beat.
+    /// The number of removed keys or elements that are still stored.
+    ///
+    /// For a [`Causal`] state and for the values of a [`CausalMap`], this is the number of live
+    /// events that are invisible to readers: tombstones, remove markers, and the adds that those
+    /// markers override.
     pub tombstones: usize,
-    /// Ranges of events in contexts, those of exceptions included.
+    /// The number of dot ranges in all causal contexts, including the additional contexts that a
+    /// [`CausalMap`] keeps for individual key ranges.
     pub ranges: usize,
-    /// Events that the log names; of a delta buffer, the deltas that it keeps.
+    /// The number of entries in the event log of a [`MapReplica`], or the number of deltas that a
+    /// [`DeltaBuffer`](crate::DeltaBuffer) retains.
     pub log: usize,
-    /// Estimated bytes.
+    /// The estimated heap memory in bytes.
     pub bytes: usize,
 }
 
@@ -53,8 +60,11 @@ fn context_bytes(ranges: usize) -> usize {
 }
 
 impl<S: DotStore> Causal<S> {
-    /// What this object holds. `heap` gives the bytes that the keys, elements and values of the store hold on
-    /// the heap themselves. Linear in the store.
+    /// Counts the events of this state and estimates its memory use, in time linear in the size of
+    /// the store.
+    ///
+    /// `heap` must return the total number of heap bytes that the store's keys, elements and values
+    /// own.
     ///
     /// ```
     /// use crdt::{CausalReplica, ObjectId, RemoveWinsSet, ReplicaId};
@@ -86,8 +96,10 @@ impl<S: DotStore> Causal<S> {
 const PLACES: usize = 30;
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
-    /// What this map holds. `heap` gives the bytes that a key and the values of its cell hold on the heap
-    /// themselves. Linear in the keys and the exceptions.
+    /// Counts the keys and tombstones of this map and estimates its memory use.
+    ///
+    /// `heap` must return the number of heap bytes that a key and its values own. Takes time linear
+    /// in the number of keys and of key ranges that have an additional causal context.
     pub fn memory_use(&self, heap: impl Fn(&K, &C) -> usize) -> MemoryUse {
         let exceptions = self.knowledge().exceptions();
         let beyond: usize = exceptions.map(|(_, context)| context.range_count()).sum();
@@ -110,9 +122,12 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
 }
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
-    /// What this replica holds. `heap` gives the bytes that a key and the values of its cell hold on the heap
-    /// themselves; the log and the index of tombstones hold copies of keys, which count without
-    /// those. Linear in the keys and the exceptions.
+    /// Counts the keys, tombstones and log entries of this replica and estimates its memory use.
+    ///
+    /// `heap` must return the number of heap bytes that a key and its values own. The event log and
+    /// the tombstone index store copies of keys; the estimate excludes the heap memory that those
+    /// copies own. Takes time linear in the number of keys and of key ranges that have an
+    /// additional causal context.
     ///
     /// ```
     /// use crdt::{MapReplica, MvCell, ReplicaId};

@@ -1,4 +1,4 @@
-//! Registers: one value, or the concurrent ones.
+//! Last-writer-wins and multi-value registers.
 
 mod lww;
 mod multi_value;

@@ -11,5 +11,9 @@ pub use lww::{LwwSet, LwwSetIter};
 pub use remove_wins::{RemoveWinsSet, RemoveWinsSetIter};
 pub use two_phase::TwoPhaseSet;
 
-/// The grow-only set, under the name that the literature uses: it is the lattice of sets under union.
+/// A grow-only set (G-Set): elements can be added but never removed, and the join is set union.
+///
+/// This is an alias of [`SetUnion`](crate::SetUnion), which documents the methods and their costs.
+#[doc(alias = "G-Set")]
+#[doc(alias = "grow-only set")]
 pub type GSet<T> = crate::SetUnion<T>;

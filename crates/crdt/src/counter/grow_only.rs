@@ -5,27 +5,31 @@ use core::fmt;
 
 use crate::{Difference, Dot, Lattice, ReplicaId, VersionVector};
 
-/// A replica's count would go beyond `u64::MAX`, or its events are numbered so high that they may. The caller
-/// is at fault, or who made the state; the state is unchanged.
+/// The error returned when a replica's counter would exceed `u64::MAX`.
+///
+/// Restoring a replica also returns this error if its dot counter is already so high that it could
+/// overflow. The cause is either the caller's argument or an invalid state. The state is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the count of replica {replica} would overflow")]
 pub struct CounterOverflow {
-    /// The replica whose count is full.
+    /// The replica whose counter would overflow.
     pub replica: ReplicaId,
 }
 
-/// A counter that every replica may increment.
+/// A grow-only counter (G-Counter), which every replica can increment.
 ///
-/// | concurrent operations | outcome |
+/// | Concurrent operations | Outcome |
 /// |---|---|
-/// | two increments by different replicas | both count |
+/// | increments by two replicas | both are counted |
 ///
-/// **Order and join.** That of a [`VersionVector`] of the replicas' own counts: the maximum of each.
+/// **Order and join.** The state is one count per replica, ordered like a [`VersionVector`]. The
+/// join takes the maximum of each replica's count.
 ///
-/// **Invariants.** A replica increments its own count only, and no two writers share a [`ReplicaId`].
+/// **Invariants.** A replica increments only its own count. No two writers share a [`ReplicaId`].
 ///
-/// **Cost.** An increment takes O(log r), reading and joining O(r) for r replicas that ever
-/// incremented; 16 bytes for each of them, for good; no allocation up to four.
+/// **Cost.** Let r be the number of replicas that have ever incremented the counter. An increment
+/// takes O(log r) time; reading and joining take O(r). Each of these replicas permanently takes 16
+/// bytes. The counter does not allocate for up to four replicas.
 ///
 /// ```
 /// use crdt::{GCounter, Lattice, ReplicaId};
@@ -40,10 +44,12 @@ pub struct CounterOverflow {
 /// # Ok::<(), crdt::CounterOverflow>(())
 /// ```
 ///
-/// **Not for** counts that go down: use [`PnCounter`](crate::PnCounter).
+/// **When not to use it.** If the value must also decrease, use [`PnCounter`](crate::PnCounter).
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.1.1.
+#[doc(alias = "G-Counter")]
+#[doc(alias = "grow-only counter")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -52,25 +58,29 @@ pub struct GCounter {
 }
 
 impl GCounter {
-    /// The sum of all increments; O(r).
+    /// Returns the sum of all increments. Takes O(r) time for r replicas.
     pub fn value(&self) -> u128 {
         self.counts.iter().map(|(_, count)| u128::from(count)).sum()
     }
 
-    /// The sum of the increments by `replica`.
+    /// Returns the sum of the increments made by `replica`.
     pub fn count_of(&self, replica: ReplicaId) -> u64 {
         self.counts.counter(replica)
     }
 
-    /// The replicas that have incremented and their sums, ascending by replica.
+    /// Iterates over the replicas that have incremented the counter and their counts, in ascending
+    /// order of replica ID.
     pub fn iter(&self) -> impl Iterator<Item = (ReplicaId, u64)> + '_ {
         self.counts.iter()
     }
 
-    /// Adds `by`, as `replica`, which must be the caller's own identity. By zero the delta is bottom.
+    /// Increases the counter by `by` and returns the delta.
+    ///
+    /// `replica` must be the caller's own replica ID. If `by` is zero, the delta is empty.
     ///
     /// # Errors
-    /// If the count of `replica` would go beyond `u64::MAX`; nothing has changed then.
+    /// [`CounterOverflow`] if the count of `replica` would exceed `u64::MAX`. The counter is
+    /// unchanged.
     #[must_use = "the delta is what other replicas join"]
     pub fn increment(&mut self, replica: ReplicaId, by: u64) -> Result<Self, CounterOverflow> {
         if by == 0 {
@@ -106,7 +116,7 @@ impl PartialOrd for GCounter {
 }
 
 impl fmt::Display for GCounter {
-    /// `7 <1:3, 2:4>`: the value and what each replica adds to it.
+    /// Formats the value and then each replica's count, for example `7 <1:3, 2:4>`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.value(), self.counts)
     }

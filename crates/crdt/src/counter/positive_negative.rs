@@ -6,18 +6,19 @@ use core::fmt;
 use crate::laws::product_order;
 use crate::{CounterOverflow, Difference, GCounter, Lattice, ReplicaId};
 
-/// A counter that every replica may increment and decrement.
+/// A positive-negative counter (PN-Counter), which every replica can increment and decrement.
 ///
-/// | concurrent operations | outcome |
+/// | Concurrent operations | Outcome |
 /// |---|---|
-/// | any two, increments or decrements, by different replicas | both count |
+/// | increments or decrements by two replicas | both are counted |
 ///
-/// **Order and join.** A pair of [`GCounter`]s, one of increments and one of decrements, each joined
-/// on its own. The value is no part of the order: it may rise or fall when states are joined.
+/// **Order and join.** The state is a pair of [`GCounter`]s, one for increments and one for
+/// decrements, which are compared and joined separately. States are not ordered by their value: a
+/// join can raise or lower the value.
 ///
-/// **Invariants.** Those of [`GCounter`].
+/// **Invariants.** A replica changes only its own counts. No two writers share a [`ReplicaId`].
 ///
-/// **Cost.** Twice that of a [`GCounter`].
+/// **Cost.** Twice the time and memory of a [`GCounter`].
 ///
 /// ```
 /// use crdt::{Lattice, PnCounter, ReplicaId};
@@ -31,11 +32,15 @@ use crate::{CounterOverflow, Difference, GCounter, Lattice, ReplicaId};
 /// # Ok::<(), crdt::CounterOverflow>(())
 /// ```
 ///
-/// **Not for** stocks that must not fall below zero: concurrent decrements all count. Nor for counters
-/// that are reset.
+/// **When not to use it.** The counter cannot enforce a lower bound, such as a stock level that
+/// must not fall below zero, because all concurrent decrements are counted. If the counter must be
+/// reset, use [`ResettableCounter`](crate::ResettableCounter).
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.1.3.
+#[doc(alias = "PNCounter")]
+#[doc(alias = "PN-Counter")]
+#[doc(alias = "positive-negative counter")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct PnCounter {
@@ -44,7 +49,8 @@ pub struct PnCounter {
 }
 
 impl PnCounter {
-    /// All increments less all decrements; O(r) for r replicas.
+    /// Returns the sum of all increments minus the sum of all decrements. Takes O(r) time for r
+    /// replicas.
     pub fn value(&self) -> i128 {
         let sum = |counter: &GCounter| -> i128 {
             counter.iter().map(|(_, count)| i128::from(count)).sum()
@@ -52,10 +58,13 @@ impl PnCounter {
         sum(&self.increments) - sum(&self.decrements)
     }
 
-    /// Adds `by`, as `replica`, which must be the caller's own identity. By zero the delta is bottom.
+    /// Increases the counter by `by` and returns the delta.
+    ///
+    /// `replica` must be the caller's own replica ID. If `by` is zero, the delta is empty.
     ///
     /// # Errors
-    /// If the increments by `replica` would add up to more than `u64::MAX`; nothing has changed then.
+    /// [`CounterOverflow`] if the sum of the increments by `replica` would exceed `u64::MAX`. The
+    /// counter is unchanged.
     #[must_use = "the delta is what other replicas join"]
     pub fn increment(&mut self, replica: ReplicaId, by: u64) -> Result<Self, CounterOverflow> {
         Ok(Self {
@@ -64,11 +73,13 @@ impl PnCounter {
         })
     }
 
-    /// Subtracts `by`, as `replica`, which must be the caller's own identity. By zero the delta is
-    /// bottom.
+    /// Decreases the counter by `by` and returns the delta.
+    ///
+    /// `replica` must be the caller's own replica ID. If `by` is zero, the delta is empty.
     ///
     /// # Errors
-    /// If the decrements by `replica` would add up to more than `u64::MAX`; nothing has changed then.
+    /// [`CounterOverflow`] if the sum of the decrements by `replica` would exceed `u64::MAX`. The
+    /// counter is unchanged.
     #[must_use = "the delta is what other replicas join"]
     pub fn decrement(&mut self, replica: ReplicaId, by: u64) -> Result<Self, CounterOverflow> {
         Ok(Self {
@@ -101,7 +112,8 @@ impl PartialOrd for PnCounter {
 }
 
 impl fmt::Display for PnCounter {
-    /// `-1 (+1 <3:1>, -2 <1:1, 2:1>)`: the value, and which replica adds and subtracts what.
+    /// Formats the value and then the increments and decrements of each replica, for example
+    /// `-1 (+1 <3:1>, -2 <1:1, 2:1>)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (value, up, down) = (self.value(), &self.increments, &self.decrements);
         write!(f, "{value} (+{up}, -{down})")

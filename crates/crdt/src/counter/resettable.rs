@@ -10,29 +10,32 @@ use crate::memory_use::spilled_bytes;
 use crate::{CausalContext, Cell, Dot, DotRange, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 use run::{Run, overlaps};
 
-/// A counter whose increments are events of their own, so that it can be reset, and be a value of an
-/// [`OrMap`](crate::OrMap).
+/// An observed-reset counter, which can be incremented, decremented, reset, and used as a value in
+/// an [`OrMap`](crate::OrMap).
 ///
-/// A reset takes away exactly the increments that its author has seen: those that it had not seen
-/// survive, and nothing of the others does.
+/// Each increment is a separate event with a positive or negative amount. A reset cancels exactly
+/// the increments that it has observed, so only concurrent increments survive.
 ///
-/// | concurrent operations | outcome |
+/// | Concurrent operations | Outcome |
 /// |---|---|
-/// | two increments | the sum |
-/// | increment and reset | the increment alone |
-/// | two resets | zero |
-/// | two resets, one of which had seen more | what neither had seen |
+/// | two increments | both are counted |
+/// | increment and reset | only the concurrent increment is counted |
+/// | two resets that observed all increments | the value is zero |
+/// | two resets that observed different increments | only increments that neither observed are counted |
 ///
-/// **Order and join.** That of the [`DotStore`], as a [`DotFun`](crate::DotFun) from events to amounts. Of two
-/// amounts under one dot, which no correct replicas make, the smaller stays.
+/// **Order and join.** The counter behaves like a [`DotFun`](crate::DotFun) from dots to amounts.
+/// As for every [`DotStore`], the join keeps an increment if the other replica also stores it or
+/// has not seen it. If one dot has two different amounts, the join keeps the smaller amount.
+/// Correct replicas never produce that case.
 ///
-/// **Invariants.** The events are held as runs of consecutive events of one replica with one amount.
-/// Runs are sorted, do not overlap, and cannot be extended, so equal states are equal values; no
-/// amount is zero.
+/// **Invariants.** Increments are run-length encoded: a *run* is a sequence of consecutive dots
+/// from one replica with the same amount. Runs are sorted, disjoint and as long as possible, so
+/// equal states have the same representation. No amount is zero.
 ///
-/// **Cost.** Time and memory are linear in the runs, not in the events. A replica that counts by one takes
-/// one run between two resets, however far it counts. Another amount, or an event of the same replica
-/// elsewhere in the object (another key of the map), starts a new run.
+/// **Cost.** Time and memory are linear in the number of runs, not in the number of increments. A
+/// replica that always adds 1 needs a single run between two resets, however high it counts. A
+/// replica starts a new run when it adds a different amount, or after it has changed another part
+/// of the object, such as another key of the enclosing map.
 ///
 /// ```
 /// use crdt::{CausalReplica, ObjectId, ReplicaId, ResettableCounter};
@@ -40,7 +43,7 @@ use run::{Run, overlaps};
 /// let mut a = CausalReplica::<ResettableCounter>::new(ObjectId(1), ReplicaId(1));
 /// let mut b = CausalReplica::<ResettableCounter>::new(ObjectId(1), ReplicaId(2));
 /// b.join(&a.change(|visits| visits.add(4)))?;
-/// // B resets while a counts on.
+/// // B resets the counter while A concurrently increments it.
 /// let (reset, more) = (b.change(|visits| visits.reset()), a.change(|visits| visits.add(1)));
 /// a.join(&reset)?;
 /// b.join(&more)?;
@@ -49,21 +52,25 @@ use run::{Run, overlaps};
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** counters that are never reset: use [`PnCounter`](crate::PnCounter), which takes two numbers for
-/// each replica whatever the amounts. Nor for maps of counters that one replica increments in turns
-/// for very long: each turn is a run.
+/// **When not to use it.** If the counter is never reset, use [`PnCounter`](crate::PnCounter),
+/// which stores two numbers per replica regardless of the amounts. Also avoid long-lived maps in
+/// which one replica alternates between counters, because every switch starts a new run.
 ///
-/// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7; the exact
-/// reset is that of Weidner, Almeida, *An Oblivious Observed-Reset Embeddable Replicated Counter*,
-/// PaPoC 2022, by keeping the increments apart.
+/// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7. The
+/// reset semantics are from Weidner, Almeida, *An Oblivious Observed-Reset Embeddable Replicated
+/// Counter*, PaPoC 2022; this type implements them by tracking increments individually.
+#[doc(alias = "observed-reset counter")]
+#[doc(alias = "embedded counter")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ResettableCounter {
     runs: SmallVec<[Run; 1]>,
 }
 
 impl ResettableCounter {
-    /// The sum of the live increments. No set of fewer than 2^63 increments overflows; sums beyond
-    /// `i128`, which only forged states have, saturate.
+    /// Returns the sum of the increments that have not been reset.
+    ///
+    /// The sum cannot overflow with fewer than 2^63 increments. Only a forged state can exceed the
+    /// range of `i128`, in which case the result saturates.
     pub fn value(&self) -> i128 {
         let totals = self.runs.iter().map(Run::total);
         totals.fold(0, i128::saturating_add)
@@ -105,7 +112,11 @@ impl ResettableCounter {
 }
 
 impl Edit<'_, ResettableCounter> {
-    /// Adds an amount, which may be negative. Zero changes nothing, and is no event.
+    /// Adds `amount`, which may be negative, to the counter.
+    ///
+    /// Adding zero changes nothing and generates no dot.
+    #[doc(alias = "increment")]
+    #[doc(alias = "decrement")]
     pub fn add(&mut self, amount: i64) {
         if amount == 0 {
             return;
@@ -116,7 +127,8 @@ impl Edit<'_, ResettableCounter> {
         delta.insert(dot, amount);
     }
 
-    /// Takes away the increments that the author has seen.
+    /// Resets the counter by cancelling the increments that this change has observed. Concurrent
+    /// increments survive.
     pub fn reset(&mut self) {
         let (counter, delta, events) = self.parts();
         let seen = events.make_all_obsolete(&counter.live());
@@ -130,7 +142,8 @@ impl DotStore for ResettableCounter {
         self.runs.is_empty()
     }
 
-    /// One dot for each increment: there may be very many. See [`dot_ranges`](Self::dot_ranges).
+    /// Iterates over one dot per increment, which can be a very large number. Prefer
+    /// [`dot_ranges`](Self::dot_ranges).
     fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         self.runs.iter().flat_map(Run::dots)
     }
@@ -180,7 +193,8 @@ impl DotStore for ResettableCounter {
 impl Cell for ResettableCounter {
     const PROVES_ITSELF: bool = false;
 
-    /// Whether anything was counted since the last reset, even if it adds up to zero.
+    /// Returns `true` if the counter has increments that have not been reset, even if they sum to
+    /// zero.
     fn is_visible(&self) -> bool {
         !self.is_bottom()
     }
@@ -203,7 +217,7 @@ impl Cell for ResettableCounter {
 }
 
 impl fmt::Display for ResettableCounter {
-    /// The value.
+    /// Formats the counter's value as a plain number.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.value().fmt(f)
     }
@@ -219,7 +233,8 @@ mod wire {
     use smallvec::SmallVec;
 
     impl Serialize for ResettableCounter {
-        /// A list of runs; in binary formats those of one replica as gaps.
+        /// Serialises a list of runs. Binary formats encode each run relative to the previous run
+        /// of the same replica.
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
             if serializer.is_human_readable() {
                 return serializer.collect_seq(&self.runs);

@@ -5,24 +5,26 @@ use core::fmt;
 use crate::causal::RemoveWins;
 use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Stable, Timestamp};
 
-/// A flag in which a concurrent disable wins over an enable. Disabled at first.
+/// A boolean flag in which a disable wins over a concurrent enable. It is initially disabled.
 ///
-/// Enables and disables are kept until a later operation has seen them. The flag is enabled while an
-/// enable is live and no disable is.
+/// The flag stores each enable and disable until a later operation that has observed it replaces
+/// it. The flag is enabled if it stores at least one enable and no disable.
 ///
-/// | concurrent operations | outcome |
+/// | Concurrent operations | Outcome |
 /// |---|---|
 /// | enable and enable | enabled |
-/// | enable and disable | disabled: the enable had not seen the disable |
+/// | enable and disable | disabled, because the enable did not observe the disable |
 /// | disable and disable | disabled |
 ///
-/// **Order and join.** That of the [`DotStore`].
+/// **Order and join.** As for every [`DotStore`], the join keeps an enable or a disable if the
+/// other replica also stores it or has not seen it.
 ///
 /// **Invariants.** No dot is both an enable and a disable.
 ///
-/// **Cost.** A join is linear in the live events: at most one for each replica that changed the flag
-/// concurrently. A disabled flag keeps its last disable as a tombstone, one dot; it may go once it is
-/// stable ([`CausalReplica::purge`](crate::CausalReplica::purge)).
+/// **Cost.** A join takes time linear in the number of stored operations, which is at most one per
+/// replica that changed the flag concurrently. A disabled flag keeps the dot of its last disable as
+/// a tombstone. [`CausalReplica::purge`](crate::CausalReplica::purge) can drop the tombstone once
+/// every replica has seen it.
 ///
 /// ```
 /// use crdt::{CausalReplica, DisableWinsFlag, ObjectId, ReplicaId};
@@ -40,10 +42,12 @@ use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Stabl
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** flags of which very many are disabled and none is ever purged: use
-/// [`EnableWinsFlag`](crate::EnableWinsFlag), which leaves nothing behind.
+/// **When not to use it.** If you disable very many flags and never purge, the tombstones
+/// accumulate. [`EnableWinsFlag`](crate::EnableWinsFlag) leaves no tombstones.
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.3.
+#[doc(alias = "DWFlag")]
+#[doc(alias = "DW-Flag")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -52,19 +56,20 @@ pub struct DisableWinsFlag {
 }
 
 impl DisableWinsFlag {
-    /// Whether an enable is live and no disable is.
+    /// Returns `true` if the flag is enabled: it stores at least one enable and no disable.
     pub fn is_enabled(&self) -> bool {
         self.marks.is_present()
     }
 }
 
 impl Edit<'_, DisableWinsFlag> {
-    /// Enables the flag, unless a disable that the author has not seen is live.
+    /// Enables the flag. The flag stays disabled if there is a concurrent disable, one that this
+    /// change has not observed.
     pub fn enable(&mut self) {
         self.inner().add();
     }
 
-    /// Disables the flag.
+    /// Disables the flag. The disable also overrides all concurrent enables.
     pub fn disable(&mut self) {
         self.inner().remove();
     }
@@ -132,7 +137,7 @@ impl Cell for DisableWinsFlag {
 }
 
 impl fmt::Display for DisableWinsFlag {
-    /// `enabled` or `disabled`
+    /// Formats the flag as `enabled` or `disabled`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.is_enabled() {
             "enabled"

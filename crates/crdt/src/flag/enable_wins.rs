@@ -4,20 +4,23 @@ use core::fmt;
 
 use crate::{Cell, Dot, DotSet, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 
-/// A flag in which a concurrent enable wins over a disable. Disabled at first; no tombstones.
+/// A boolean flag in which an enable wins over a concurrent disable. It is initially disabled and
+/// leaves no tombstones.
 ///
-/// | concurrent operations | outcome |
+/// | Concurrent operations | Outcome |
 /// |---|---|
 /// | enable and enable | enabled |
-/// | enable and disable | enabled: the disable had not seen the enable |
+/// | enable and disable | enabled, because the disable did not observe the enable |
 /// | disable and disable | disabled |
 ///
-/// **Order and join.** That of the [`DotStore`]: the flag stays enabled while any enable is live.
+/// **Order and join.** The flag stores one dot per enable and is enabled while any dot remains. As
+/// for every [`DotStore`], the join keeps a dot if the other replica also stores it or has not seen
+/// it.
 ///
-/// **Invariants.** Those of [`DotSet`].
+/// **Invariants.** The dots are sorted and unique, as in a [`DotSet`].
 ///
-/// **Cost.** A join is linear in the live enables, of which there is one for each replica that enabled
-/// concurrently; a disabled flag holds nothing.
+/// **Cost.** A join takes time linear in the number of stored enables, which is one per replica
+/// that enabled the flag concurrently. A disabled flag stores nothing.
 ///
 /// ```
 /// use crdt::{CausalReplica, EnableWinsFlag, ObjectId, ReplicaId};
@@ -33,10 +36,12 @@ use crate::{Cell, Dot, DotSet, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** switches that must be off once anyone has switched them off: use
-/// [`DisableWinsFlag`](crate::DisableWinsFlag).
+/// **When not to use it.** If switching the flag off must take priority over concurrently switching
+/// it on, use [`DisableWinsFlag`](crate::DisableWinsFlag).
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.3.
+#[doc(alias = "EWFlag")]
+#[doc(alias = "EW-Flag")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -45,20 +50,24 @@ pub struct EnableWinsFlag {
 }
 
 impl EnableWinsFlag {
-    /// Whether an enable is live.
+    /// Returns `true` if the flag is enabled: it has at least one enable that no disable has
+    /// observed.
     pub fn is_enabled(&self) -> bool {
         !self.enables.is_empty()
     }
 }
 
 impl Edit<'_, EnableWinsFlag> {
-    /// Enables the flag. One that is enabled gets a new enable, which a concurrent disable does not
-    /// take away.
+    /// Enables the flag.
+    ///
+    /// This records a new enable even if the flag is already enabled, so that the flag survives a
+    /// concurrent disable.
     pub fn enable(&mut self) {
         self.inner().replace();
     }
 
-    /// Makes obsolete the enables that the author has seen.
+    /// Disables the flag by removing the enables that this change has observed. A concurrent enable
+    /// keeps the flag enabled.
     pub fn disable(&mut self) {
         self.inner().clear();
     }
@@ -118,7 +127,7 @@ impl Cell for EnableWinsFlag {
 }
 
 impl fmt::Display for EnableWinsFlag {
-    /// `enabled` or `disabled`
+    /// Formats the flag as `enabled` or `disabled`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.is_enabled() {
             "enabled"

@@ -5,23 +5,23 @@ use core::fmt;
 use crate::lww_order::LwwWrite;
 use crate::{Difference, Lattice, Timestamp};
 
-/// One value; the last write wins.
+/// A last-writer-wins (LWW) register: a single value, in which the write with the highest timestamp
+/// wins.
 ///
-/// | concurrent operations | outcome |
+/// | Concurrent operations | Outcome |
 /// |---|---|
-/// | two writes | the higher timestamp; on a tie the smaller value |
-/// | write and delete | the higher timestamp; on a tie the write |
+/// | two writes | the higher timestamp wins; on a tie, the smaller value wins |
+/// | write and delete | the higher timestamp wins; on a tie, the write wins |
 ///
-/// **Order and join.** Totally ordered: by timestamp, then value over tombstone, then the smaller
-/// value above the larger. Bottom has never been written. Two writes of equal time and value are the
-/// same state; no dot tells them apart.
+/// **Order and join.** States are totally ordered by timestamp, and the join keeps the greater
+/// state. At equal timestamps, a value ranks above a tombstone, and a smaller value ranks above a
+/// larger one. A register that was never written is the least state. Writes have no dots, so two
+/// writes with the same timestamp and value are indistinguishable.
 ///
-/// **Invariants.** None: any write is a state.
+/// **Invariants.** None. Every combination of timestamp and value is a valid state.
 ///
-/// **Cost.** A join compares two writes: constant time apart from comparing equal-timed values. The
-/// timestamp is the only metadata; a deleted register keeps it as a tombstone.
-///
-/// In JSON a register that was never written is `{}`; earlier versions wrote `null`, which is still read as one.
+/// **Cost.** A join takes constant time, plus one comparison of values if the timestamps are equal.
+/// The timestamp is the only metadata. A deleted register keeps its timestamp as a tombstone.
 ///
 /// ```
 /// use crdt::{Lattice, LwwRegister, Timestamp};
@@ -35,38 +35,48 @@ use crate::{Difference, Lattice, Timestamp};
 /// assert_eq!(left, right);
 /// ```
 ///
-/// **Not for** values where no concurrent write may be lost: use [`MvRegister`](crate::MvRegister).
-/// Nor with timestamps that do not respect causality: a later write with a lower one has no effect.
+/// In JSON, a register that was never written is encoded as `{}`. Decoding also accepts `null`.
+///
+/// **When not to use it.** If no concurrent write may be lost, use
+/// [`MvRegister`](crate::MvRegister). Do not use timestamps that can violate causality: a later
+/// write with a lower timestamp has no effect.
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.2.1.
+#[doc(alias = "LWWRegister")]
+#[doc(alias = "LWW-Register")]
+#[doc(alias = "last-writer-wins register")]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
 pub struct LwwRegister<V: Ord> {
     last: Option<LwwWrite<V>>,
 }
 
 impl<V: Ord> LwwRegister<V> {
-    /// The value; `None` if it was never written, or deleted.
+    /// Returns the value, or `None` if the register is deleted or was never written.
     pub fn value(&self) -> Option<&V> {
         self.last.as_ref().and_then(|last| last.value.as_ref())
     }
 
-    /// When it was last written or deleted; `None` if never.
+    /// Returns the timestamp of the winning write or delete, or `None` if there has been neither.
     pub fn timestamp(&self) -> Option<Timestamp> {
         self.last.as_ref().map(|last| last.timestamp)
     }
 }
 
 impl<V: Ord + Clone + fmt::Debug> LwwRegister<V> {
-    /// Writes `value`. A write that loses against what is held changes nothing, and its delta is
-    /// bottom.
+    /// Writes `value` at `timestamp` and returns the delta.
+    ///
+    /// If the write does not win over the register's current state, the register is unchanged and
+    /// the delta is empty.
     #[must_use = "the delta is what other replicas join"]
     pub fn write(&mut self, timestamp: Timestamp, value: V) -> Self {
         self.apply(timestamp, Some(value))
     }
 
-    /// Deletes the value and keeps a tombstone. A delete that loses against what is held changes
-    /// nothing, and its delta is bottom.
+    /// Deletes the value by writing a tombstone at `timestamp`, and returns the delta.
+    ///
+    /// If the delete does not win over the register's current state, the register is unchanged and
+    /// the delta is empty.
     #[must_use = "the delta is what other replicas join"]
     pub fn delete(&mut self, timestamp: Timestamp) -> Self {
         self.apply(timestamp, None)
@@ -109,7 +119,8 @@ impl<V: Ord + Clone + fmt::Debug> Difference for LwwRegister<V> {
 }
 
 impl<V: Ord + fmt::Display> fmt::Display for LwwRegister<V> {
-    /// `tea@5`; `deleted@6`; `unwritten`.
+    /// Formats a value and its timestamp as `tea@5`, a tombstone as `deleted@6`, and a register
+    /// that was never written as `unwritten`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.last {
             Some(last) => last.fmt(f),

@@ -1,4 +1,4 @@
-//! A register that keeps concurrent writes, told apart by their vector clocks.
+//! A register that keeps concurrent writes and detects them with vector clocks.
 
 use alloc::format;
 use core::cmp::Ordering;
@@ -7,7 +7,9 @@ use smallvec::SmallVec;
 
 use crate::{CounterOverflow, Difference, Dot, Lattice, ReplicaId, VersionVector};
 
-/// A written value, and the clock that says which writes it replaces.
+/// One version in an [`MvRegister`]: a value and the vector clock of the write that produced it.
+///
+/// A version replaces every version with a smaller clock.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Version<V> {
@@ -16,12 +18,12 @@ pub struct Version<V> {
 }
 
 impl<V> Version<V> {
-    /// The writes that this one has seen, itself included.
+    /// Returns the vector clock, which covers this write and all writes that it observed.
     pub const fn clock(&self) -> &VersionVector {
         &self.clock
     }
 
-    /// The written value.
+    /// Returns the value that was written.
     pub const fn value(&self) -> &V {
         &self.value
     }
@@ -44,22 +46,27 @@ impl<V: Ord> Version<V> {
     }
 }
 
-/// One value, or the values of concurrent writes side by side; a write replaces what it has seen.
+/// A multi-value register (MV-Register), which uses vector clocks to keep the values of all
+/// concurrent writes.
 ///
-/// | concurrent operations | outcome |
+/// A write replaces the versions that it has observed. The register has no delete operation. To
+/// model deletion, use `MvRegister<Option<V>>` and write `None`, which replaces the observed
+/// versions and coexists with concurrent ones.
+///
+/// | Concurrent operations | Outcome |
 /// |---|---|
-/// | two writes | both values, side by side |
-/// | two writes under one clock (a broken writer) | one if the values are equal, else both, reported |
+/// | two writes | both values are kept |
+/// | two writes with the same clock (a faulty writer) | equal values are merged; different values are both kept and reported by [`conflicting_clocks`](Self::conflicting_clocks) |
 ///
-/// **Order and join.** `a <= b` when every version of `a` is in `b` or replaced there. The join keeps
-/// exactly the versions that no other one replaces: those whose clocks are maximal.
+/// **Order and join.** `a <= b` if `b` contains or replaces every version of `a`. The join keeps
+/// exactly the versions with maximal clocks, which no other version replaces.
 ///
-/// **Invariants.** No held version's clock is below another's; sorted by clock and value, so equal
-/// registers have equal bytes.
+/// **Invariants.** No stored version has a clock smaller than that of another stored version.
+/// Versions are sorted by clock and value, so equal registers encode to equal bytes.
 ///
-/// **Cost.** A join compares each pair of versions once, each in one pass over their clocks; decoding
-/// does the same. A clock for each version: 16 bytes for each replica that wrote. Where the writes of
-/// one store carry dots, [`MvCell`](crate::MvCell) needs no clocks.
+/// **Cost.** Joining and decoding compare each pair of versions, in one pass over the two clocks
+/// per pair. Each version has its own clock, which takes 16 bytes per replica that has written. If
+/// your writes already have dots, [`MvCell`](crate::MvCell) avoids the per-version clocks.
 ///
 /// ```
 /// use crdt::{Lattice, MvRegister, ReplicaId};
@@ -76,15 +83,14 @@ impl<V: Ord> Version<V> {
 /// # Ok::<(), crdt::CounterOverflow>(())
 /// ```
 ///
-/// **Deleting** is writing nothing: of an `MvRegister<Option<V>>` a `None` replaces what its writer has seen, and stands
-/// beside concurrent values.
-///
-/// **Not for** readers that cannot handle more than one value: use [`LwwRegister`].
+/// **When not to use it.** If readers cannot handle more than one value, use
+/// [`LwwRegister`](crate::LwwRegister).
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.2.2; DeCandia et al., *Dynamo*, 2007, section 4.4.
-///
-/// [`LwwRegister`]: crate::LwwRegister
+#[doc(alias = "MVRegister")]
+#[doc(alias = "MV-Register")]
+#[doc(alias = "multi-value register")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -93,22 +99,26 @@ pub struct MvRegister<V> {
 }
 
 impl<V> MvRegister<V> {
-    /// The versions that no other one replaces, in an order that depends on nothing but them.
+    /// Iterates over the current versions: those that no other write has replaced.
+    ///
+    /// Equal registers yield their versions in the same order.
     pub fn versions(&self) -> impl ExactSizeIterator<Item = &Version<V>> {
         self.versions.iter()
     }
 
-    /// The values of [`versions`](Self::versions), in the same order.
+    /// Iterates over the current values, in the same order as [`versions`](Self::versions).
     pub fn values(&self) -> impl ExactSizeIterator<Item = &V> {
         self.versions.iter().map(Version::value)
     }
 
-    /// Whether it was never written.
+    /// Returns `true` if the register has never been written.
     pub fn is_empty(&self) -> bool {
         self.versions.is_empty()
     }
 
-    /// The join of the clocks of all versions: what a write that has seen them has seen.
+    /// Returns the join of the vector clocks of all current versions.
+    ///
+    /// This is the causal history that a new write to this register observes.
     pub fn clock(&self) -> VersionVector {
         let mut clock = VersionVector::default();
         for version in &self.versions {
@@ -117,8 +127,10 @@ impl<V> MvRegister<V> {
         clock
     }
 
-    /// Each clock under which more than one value was written: the mark of a writer that lost its data
-    /// and kept its identity, or of two writers that share one.
+    /// Iterates over the vector clocks that several different values share.
+    ///
+    /// A shared clock indicates a fault: either a writer lost its data and kept its replica ID, or
+    /// two writers use the same replica ID.
     pub fn conflicting_clocks(&self) -> impl Iterator<Item = &VersionVector> {
         let same_clock = |a: &Version<V>, b: &Version<V>| a.clock == b.clock;
         let runs = self.versions.chunk_by(same_clock);
@@ -127,12 +139,14 @@ impl<V> MvRegister<V> {
 }
 
 impl<V: Ord + Clone + fmt::Debug> MvRegister<V> {
-    /// Writes `value` over all versions held, as `replica`, which must be the caller's own identity.
+    /// Replaces all current versions with `value` and returns the delta.
     ///
-    /// The clock is the join of the held ones with the entry of `replica` incremented.
+    /// `replica` must be the caller's own replica ID. The clock of the new version is the join of
+    /// the current clocks, with the entry for `replica` incremented.
     ///
     /// # Errors
-    /// If the entry of `replica` is at `u64::MAX` already; nothing has changed then.
+    /// [`CounterOverflow`] if the clock entry for `replica` is already `u64::MAX`. The register is
+    /// unchanged.
     #[must_use = "the delta is what other replicas join"]
     pub fn write(&mut self, replica: ReplicaId, value: V) -> Result<Self, CounterOverflow> {
         let mut clock = self.clock();
@@ -142,11 +156,14 @@ impl<V: Ord + Clone + fmt::Debug> MvRegister<V> {
         Ok(self.write_at(clock, value))
     }
 
-    /// Writes `value` under a clock that the caller made: for stores where one counter of a replica
-    /// counts its writes to all keys, and for versions that arrive one by one.
+    /// Writes `value` with a vector clock that the caller supplies, and returns the delta.
     ///
-    /// The clock must be above those of the versions that the write has seen, and not above others. A
-    /// version that is held, or replaced by one that is, changes nothing, and the delta is bottom.
+    /// Use this method if each replica has one counter for its writes to all keys, or to add
+    /// versions that arrive individually. `clock` must be greater than the clocks of the versions
+    /// that the write observed, and must not be greater than the clock of any other version.
+    ///
+    /// If the register already contains this version or a version that replaces it, the register is
+    /// unchanged and the delta is empty.
     #[must_use = "the delta is what other replicas join"]
     pub fn write_at(&mut self, clock: VersionVector, value: V) -> Self {
         let version = Version { clock, value };
@@ -214,7 +231,7 @@ impl<V: Ord> PartialOrd for MvRegister<V> {
 }
 
 impl<V: fmt::Display> fmt::Display for MvRegister<V> {
-    /// `{tea <1:1>, coffee <2:1>}`.
+    /// Formats each value with its vector clock, for example `{tea <1:1>, coffee <2:1>}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let versions = self.versions.iter();
         crate::text::list(

@@ -1,4 +1,4 @@
-//! The concurrent values of one key of a store whose clients bring their own context.
+//! The concurrent values of one key in a store whose clients send a causal context with each write.
 
 use core::fmt::{self, Debug};
 use core::hash::Hash;
@@ -8,26 +8,31 @@ use crate::{
     ReadContextError, Timestamp,
 };
 
-/// The values of one key of a Dynamo-like store: a put replaces what its client has read, and stands
-/// beside the rest, up to a limit.
+/// The concurrent values (siblings) of one key in a Dynamo-style store, implemented as a dotted
+/// version vector set.
 ///
-/// The server holds the [`CausalReplica`]; a client reads the values with a [`ReadContext`] and sends the
-/// context back with its put. It mints no dots and needs no identity, so there may be any number of
-/// clients. This is the dotted version vector set: dots for the values, one context for all.
+/// A put replaces the values that its client has read. All other values remain as siblings, up to a
+/// limit.
 ///
-/// | concurrent operations | outcome |
+/// The server owns the [`CausalReplica`]. A client receives a [`ReadContext`] with the values and
+/// sends that context back with its put. Clients generate no dots and need no replica IDs, so there
+/// can be any number of clients.
+///
+/// | Concurrent operations | Outcome |
 /// |---|---|
-/// | two puts | both values, side by side |
-/// | put and remove | the put stays |
-/// | two blind puts, even through one server | both values |
-/// | put beyond the limit | refused, nothing changes |
+/// | two puts | both values are kept |
+/// | put and remove | the value of the put is kept |
+/// | two blind puts (without a prior read), even at one server | both values are kept |
+/// | a put that would exceed the sibling limit | the put is rejected and changes nothing |
 ///
-/// **Order and join.** That of the [`DotStore`]. A join is never refused, so it may exceed the limit: values
-/// that were accepted elsewhere are not lost.
+/// **Order and join.** As for every [`DotStore`], the join keeps a value if the other replica also
+/// stores it or has not seen it. A join ignores the sibling limit, so values that another server
+/// has accepted are never lost.
 ///
-/// **Invariants.** Those of [`DotFun`].
+/// **Invariants.** The values are sorted by dot and the dots are unique, as in a [`DotFun`].
 ///
-/// **Cost.** A join is linear in the siblings; one dot for each, and one context for all.
+/// **Cost.** A join takes time linear in the number of siblings. The metadata is one dot per
+/// sibling and one causal context for all siblings.
 ///
 /// ```
 /// use crdt::{CausalReplica, ObjectId, ReadContext, ReplicaId, Siblings};
@@ -36,7 +41,7 @@ use crate::{
 /// let mut server = CausalReplica::<Siblings<&str>>::new(key, ReplicaId(1));
 /// server.put(&ReadContext::blind(key), "tea", 10)?;
 /// let anne = server.read_context();
-/// // Bob has read nothing, and writes while Anne has read the tea.
+/// // Anne has read "tea". Before she writes, Bob writes without reading.
 /// server.put(&ReadContext::blind(key), "water", 10)?;
 /// server.put(&anne, "coffee", 10)?;
 /// assert_eq!(server.values().collect::<Vec<_>>(), [&"water", &"coffee"]);
@@ -45,10 +50,13 @@ use crate::{
 /// # Ok::<(), crdt::PutError>(())
 /// ```
 ///
-/// **Not for** writers that hold a replica themselves: use [`MvCell`](crate::MvCell).
+/// **When not to use it.** If each writer has its own replica, use [`MvCell`](crate::MvCell).
 ///
-/// Source: Almeida, Baquero, Gonçalves, Preguiça, Fonte, *Scalable and Accurate Causality Tracking for
-/// Eventually Consistent Stores*, DAIS 2014; puts with a context: DeCandia et al., *Dynamo*, 2007, section 4.4.
+/// Source: Almeida, Baquero, Gonçalves, Preguiça, Fonte, *Scalable and Accurate Causality Tracking
+/// for Eventually Consistent Stores*, DAIS 2014. Puts with a context are from DeCandia et al.,
+/// *Dynamo*, 2007, section 4.4.
+#[doc(alias = "DVVSet")]
+#[doc(alias = "dotted version vector set")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -56,57 +64,64 @@ pub struct Siblings<V> {
     values: DotFun<V>,
 }
 
-/// A put would leave more siblings than allowed; read, and put with the context of the read. Nothing
-/// was changed.
+/// The error returned when a put would leave more siblings than the limit allows.
+///
+/// Nothing was changed. Read the key, then retry the put with the context of that read so that it
+/// replaces the siblings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[error("the put would leave more than {limit} siblings; read them first")]
 pub struct TooManySiblings {
-    /// The limit.
+    /// The maximum number of siblings that the put was allowed to leave.
     pub limit: usize,
 }
 
-/// Why a put was refused: the client's to repair, by reading again. Nothing was changed.
+/// The reason why a put to [`Siblings`] was rejected.
+///
+/// Nothing was changed. The client should read the key again and retry with the new context.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum PutError {
-    /// The context cannot be used here.
+    /// The read context belongs to another object, is too old, or is ahead of this replica.
     #[error(transparent)]
     Context(#[from] ReadContextError),
-    /// There would be too many siblings.
+    /// The put would exceed the sibling limit.
     #[error(transparent)]
     TooMany(#[from] TooManySiblings),
 }
 
 impl<V> Siblings<V> {
-    /// The siblings with their dots, ascending by dot.
+    /// Iterates over the siblings as `(dot, value)` pairs, in ascending dot order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (Dot, &V)> + '_ {
         self.values.iter()
     }
 
-    /// The values of the siblings, ascending by dot.
+    /// Iterates over the values of the siblings, in ascending dot order.
     pub fn values(&self) -> impl ExactSizeIterator<Item = &V> + '_ {
         self.values.values()
     }
 
-    /// Number of siblings.
+    /// Returns the number of siblings.
     pub fn len(&self) -> usize {
         self.values.len()
     }
 
-    /// Whether there is no value.
+    /// Returns `true` if the key has no value.
     pub fn is_empty(&self) -> bool {
         self.values.is_empty()
     }
 }
 
 impl<V: Clone + Ord + Debug + Hash> CausalReplica<Siblings<V>> {
-    /// Puts a value as a client that has read `seen`: it replaces what the client has read. Returns the
-    /// delta.
+    /// Writes `value` on behalf of a client and returns the delta.
+    ///
+    /// `seen` is the context of the client's read. The new value replaces the siblings that this
+    /// read returned.
     ///
     /// # Errors
-    /// [`PutError`], if the context cannot be used here, or more than `limit` siblings would be left.
+    /// [`PutError::Context`] if `seen` belongs to another object, is too old, or is ahead of this
+    /// replica. [`PutError::TooMany`] if the put would leave more than `limit` siblings.
     pub fn put(
         &mut self,
         seen: &ReadContext<Siblings<V>>,
@@ -121,10 +136,11 @@ impl<V: Clone + Ord + Debug + Hash> CausalReplica<Siblings<V>> {
 }
 
 impl<V: Clone + Ord + Debug + Hash> Edit<'_, Siblings<V>> {
-    /// Puts a value in place of the siblings that the author has seen.
+    /// Replaces the siblings that this change has observed with `value`.
     ///
     /// # Errors
-    /// [`TooManySiblings`], if more than `limit` siblings would be left. No event is minted then.
+    /// [`TooManySiblings`] if the put would leave more than `limit` siblings. In that case the put
+    /// generates no dot and changes nothing.
     pub fn put(&mut self, value: V, limit: usize) -> Result<(), TooManySiblings> {
         let (siblings, _, events) = self.parts();
         let unseen = siblings
@@ -138,7 +154,7 @@ impl<V: Clone + Ord + Debug + Hash> Edit<'_, Siblings<V>> {
         Ok(())
     }
 
-    /// Removes the siblings that the author has seen.
+    /// Removes the siblings that this change has observed. Concurrently written values survive.
     pub fn remove(&mut self) {
         self.inner().clear();
     }
@@ -210,7 +226,7 @@ impl<V: Clone + Ord + Debug + Hash> Cell for Siblings<V> {
 }
 
 impl<V: fmt::Display> fmt::Display for Siblings<V> {
-    /// `{1.3: tea, 2.1: coffee}`
+    /// Formats each sibling as `dot: value`, for example `{1.3: tea, 2.1: coffee}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.values, f)
     }

@@ -8,16 +8,23 @@ use core::ops::RangeBounds;
 use crate::iter::{LwwMapIter, iterator};
 use crate::{Behind, Difference, Horizon, Lattice, LwwMap, MemoryUse, Timestamp};
 
-/// A set in which the last insert or removal of each element wins (the "LWW-element set").
+/// A last-writer-wins set (LWW-Element-Set): for each element, the insert or remove with the
+/// highest timestamp wins.
 ///
-/// | concurrent operations on one element | outcome |
+/// | Concurrent operations on one element | Outcome |
 /// |---|---|
-/// | insert and remove | the higher timestamp; on a tie the insert |
-/// | two inserts, or two removals | one of the higher timestamp |
+/// | insert and remove | the higher timestamp wins; on a tie, the insert wins |
+/// | two inserts, or two removes | the operation with the higher timestamp is kept |
 ///
-/// **Order and join.** That of an [`LwwMap`] from elements to nothing, which it is.
+/// **Order and join.** The set is an [`LwwMap`] from elements to `()`, and is ordered and joined
+/// like that map.
 ///
-/// **Invariants**, **Cost** and **purges**: those of [`LwwMap`].
+/// **Invariants.** After a [`purge`](Self::purge) up to some timestamp, the set stores no tombstone
+/// at or below that timestamp. It also ignores inserts and removes at or below that timestamp.
+///
+/// **Cost.** Lookups, inserts and removes take O(log n) time. The set stores one timestamp per
+/// element, and one tombstone per removed element until it is purged. See [`LwwMap`] for the cost
+/// of joins.
 ///
 /// ```
 /// use crdt::{Lattice, LwwSet, Timestamp};
@@ -31,10 +38,14 @@ use crate::{Behind, Difference, Horizon, Lattice, LwwMap, MemoryUse, Timestamp};
 /// assert!(left.contains("tea"), "equal times: the insert");
 /// ```
 ///
-/// **Not for** timestamps that do not respect causality: an insert after a removal may have no effect.
+/// **When not to use it.** Do not use timestamps that can violate causality: an insert that follows
+/// a remove has no effect if its timestamp is lower.
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.3.3.
+#[doc(alias = "LWWSet")]
+#[doc(alias = "LWW-Set")]
+#[doc(alias = "LWW-Element-Set")]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -47,7 +58,7 @@ pub struct LwwSet<T: Ord + Clone> {
 }
 
 impl<T: Ord + Clone> LwwSet<T> {
-    /// Whether `element` is in the set; O(log n).
+    /// Returns `true` if `element` is in the set. Takes O(log n) time.
     pub fn contains<Q: Ord + ?Sized>(&self, element: &Q) -> bool
     where
         T: Borrow<Q>,
@@ -55,13 +66,16 @@ impl<T: Ord + Clone> LwwSet<T> {
         self.elements.contains_key(element)
     }
 
-    /// The elements, ascending.
+    /// Iterates over the elements in ascending order.
     pub fn iter(&self) -> LwwSetIter<'_, T> {
         let stored = self.elements.iter();
         LwwSetIter { stored }
     }
 
-    /// The elements in `bounds`, ascending; none if the bounds are reversed. O(log n) to the first.
+    /// Iterates over the elements within `bounds`, in ascending order.
+    ///
+    /// The iterator is empty if the bounds are reversed. Finding the start of the range takes O(log
+    /// n) time.
     pub fn range<Q, R>(&self, bounds: R) -> impl DoubleEndedIterator<Item = &T>
     where
         T: Borrow<Q>,
@@ -71,69 +85,80 @@ impl<T: Ord + Clone> LwwSet<T> {
         self.elements.range(bounds).map(|(element, ())| element)
     }
 
-    /// Number of elements.
+    /// Returns the number of elements, excluding tombstones.
     pub const fn len(&self) -> usize {
         self.elements.len()
     }
 
-    /// Whether there are no elements. There may be tombstones.
+    /// Returns `true` if the set has no elements. An empty set can still contain tombstones.
     pub const fn is_empty(&self) -> bool {
         self.elements.is_empty()
     }
 
-    /// What this set holds. `heap` gives the bytes that an element holds on the heap itself, present or
-    /// removed. Linear in the elements.
+    /// Counts the elements and tombstones of this set and estimates its memory use, in linear time.
+    ///
+    /// `heap` must return the number of heap bytes that an element owns. It is also called for
+    /// removed elements.
     pub fn memory_use(&self, heap: impl Fn(&T) -> usize) -> MemoryUse {
         self.elements.memory_use(|element, _| heap(element))
     }
 
-    /// The map that this set is: for timestamps and tombstones.
+    /// Returns the underlying map, which exposes timestamps and tombstones.
     pub const fn as_map(&self) -> &LwwMap<T, ()> {
         &self.elements
     }
 }
 
 impl<T: Ord + Clone + Debug> LwwSet<T> {
-    /// Adds `element`; O(log n). If that loses against what is held, or is not above the time up to
-    /// which was purged, nothing changes, and the delta is bottom.
+    /// Inserts `element` at `timestamp` and returns the delta. Takes O(log n) time.
+    ///
+    /// The set is unchanged and the delta is empty if the insert does not win over the stored
+    /// operation on `element`, or if the set has been purged up to `timestamp` or later.
     #[must_use = "the delta is what other replicas join"]
     pub fn insert(&mut self, element: T, timestamp: Timestamp) -> Self {
         let elements = self.elements.insert(element, (), timestamp);
         Self { elements }
     }
 
-    /// Removes `element`, which need not be there, and leaves a tombstone; O(log n). If that loses
-    /// against what is held, or is not above the time up to which was purged, nothing changes, and the
-    /// delta is bottom.
+    /// Removes `element` by writing a tombstone at `timestamp`, and returns the delta. Takes O(log
+    /// n) time.
+    ///
+    /// The element does not have to be present. The set is unchanged and the delta is empty if the
+    /// remove does not win over the stored operation on `element`, or if the set has been purged up
+    /// to `timestamp` or later.
     #[must_use = "the delta is what other replicas join"]
     pub fn remove(&mut self, element: T, timestamp: Timestamp) -> Self {
         let elements = self.elements.remove(element, timestamp);
         Self { elements }
     }
 
-    /// As [`join`](Lattice::join), but moves elements over; see [`LwwMap::join_owned`].
+    /// Joins `other` like [`join`](Lattice::join), but moves its elements instead of cloning them
+    /// where possible. See [`LwwMap::join_owned`].
     pub fn join_owned(&mut self, other: Self) -> bool {
         self.elements.join_owned(other.elements)
     }
 
-    /// As [`join`](Lattice::join), but refuses a state that has purged too little; see
-    /// [`LwwMap::join_checked`].
+    /// Joins the full state `other` like [`join`](Lattice::join), but rejects a state that is too
+    /// old for this set's purges. See [`LwwMap::join_checked`].
     ///
     /// # Errors
-    /// If it holds elements whose fate this side has forgotten; nothing has changed then.
+    /// [`Behind`] if `other` has purged less than this set and contains elements whose tombstones
+    /// this set may have purged. The set is unchanged.
     pub fn join_checked(&mut self, other: &Self) -> Result<bool, Behind> {
         self.elements.join_checked(&other.elements)
     }
 
-    /// Forgets the tombstones up to the horizon, and returns how many. There is no delta; see
-    /// [`LwwMap::purge`].
+    /// Garbage-collects the tombstones at or below the watermark `horizon`, and returns how many
+    /// were dropped.
+    ///
+    /// A purge produces no delta; see [`LwwMap::purge`].
     pub fn purge(&mut self, horizon: &Horizon) -> usize {
         self.elements.purge(horizon)
     }
 }
 
 iterator! {
-    /// The elements of an [`LwwSet`], ascending.
+    /// An iterator over the elements of an [`LwwSet`], in ascending order.
     LwwSetIter<T>(LwwMapIter<'a, T, ()>) -> &'a T, |(element, ())| Some(element)
 }
 
@@ -168,8 +193,8 @@ impl<T: Ord + Clone + Debug> Difference for LwwSet<T> {
     }
 }
 
-/// Many inserts at once, in any order. Where the delta is wanted, collect the inserts into a set of their own
-/// and join that.
+/// Inserts many `(element, timestamp)` pairs, in any order, without returning a delta. To get a
+/// delta, collect the pairs into a new set and join that set.
 impl<T: Ord + Clone + Debug> Extend<(T, Timestamp)> for LwwSet<T> {
     fn extend<I: IntoIterator<Item = (T, Timestamp)>>(&mut self, inserts: I) {
         let inserts = inserts
@@ -188,7 +213,9 @@ impl<T: Ord + Clone + Debug> FromIterator<(T, Timestamp)> for LwwSet<T> {
 }
 
 impl<T: Ord + Clone + fmt::Display> fmt::Display for LwwSet<T> {
-    /// `{tea@5, milk deleted@6}`, and ` purged@4` behind it if tombstones were forgotten.
+    /// Formats elements and tombstones with their timestamps, for example
+    /// `{tea@5, milk deleted@6}`. A set that was purged up to timestamp 4 has the suffix
+    /// ` purged@4`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let elements = self
             .elements

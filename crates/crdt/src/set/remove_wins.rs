@@ -11,33 +11,35 @@ use crate::{
     CausalContext, Cell, Dot, DotMap, DotStore, Edit, InvalidBytes, Knows, Stable, Timestamp,
 };
 
-/// A set in which a concurrent remove wins over an add.
+/// A set in which a remove wins over a concurrent add of the same element.
 ///
-/// Adds and removes of an element are kept until a later operation on it has seen them. An element is
-/// present while an add of it is live and no remove is.
+/// The set stores each add and remove of an element until a later operation that has observed it
+/// replaces it. An element is present if the set stores at least one add and no remove for it.
 ///
-/// | concurrent operations | outcome |
+/// | Concurrent operations on one element | Outcome |
 /// |---|---|
 /// | add and add | present |
-/// | add and remove | absent: the add had not seen the remove |
+/// | add and remove | absent, because the add did not observe the remove |
 /// | remove and remove | absent |
-/// | add, and remove of an element that is absent | absent: such a remove is recorded too |
-/// | add and clear | absent if the element was present to who cleared, else present |
+/// | add, and remove of an absent element | absent, because every remove is recorded |
+/// | add and clear | absent if the clear observed the element as present; otherwise present |
 ///
-/// **Order and join.** That of the [`DotStore`], element by element.
+/// **Order and join.** Each element is compared and joined separately. As for every [`DotStore`],
+/// the join keeps an add or a remove if the other replica also stores it or has not seen it.
 ///
-/// **Invariants.** Those of [`DotMap`]; no dot is both an add and a remove.
+/// **Invariants.** The invariants of [`DotMap`] apply. No dot is both an add and a remove.
 ///
-/// **Cost.** Look-ups and changes are logarithmic in the elements that hold anything, removed ones
-/// included: a removed element keeps its last remove as a tombstone, one element and one dot, until it
-/// is stable and purged ([`CausalReplica::purge`](crate::CausalReplica::purge)).
+/// **Cost.** Lookups and updates take O(log n) time, where n counts both present elements and
+/// tombstones. A removed element leaves a tombstone, which consists of the element and the dot of
+/// its last remove. [`CausalReplica::purge`](crate::CausalReplica::purge) can drop the tombstone
+/// once every replica has seen it.
 ///
 /// ```
 /// use crdt::{CausalReplica, ObjectId, RemoveWinsSet, ReplicaId};
 ///
 /// let mut a = CausalReplica::<RemoveWinsSet<&str>>::new(ObjectId(1), ReplicaId(1));
 /// let mut b = CausalReplica::<RemoveWinsSet<&str>>::new(ObjectId(1), ReplicaId(2));
-/// // A takes the right away, which b has never granted; b grants it at the same time.
+/// // A revokes a permission that Eve does not have yet, while B concurrently grants it.
 /// let (removed, added) = (a.change(|who| who.remove("eve")), b.change(|who| who.add("eve")));
 /// a.join(&added)?;
 /// b.join(&removed)?;
@@ -48,10 +50,13 @@ use crate::{
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** sets from which very many elements are removed and which are never purged: use
-/// [`AddWinsSet`](crate::AddWinsSet), which leaves nothing behind.
+/// **When not to use it.** If you remove very many elements and never purge, the tombstones
+/// accumulate. [`AddWinsSet`](crate::AddWinsSet) leaves no tombstones.
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.4.
+#[doc(alias = "RWSet")]
+#[doc(alias = "RW-Set")]
+#[doc(alias = "RWORSet")]
 #[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -67,7 +72,7 @@ pub struct RemoveWinsSet<E> {
 }
 
 impl<E: Ord> RemoveWinsSet<E> {
-    /// Whether `element` is present.
+    /// Returns `true` if `element` is in the set.
     pub fn contains<Q>(&self, element: &Q) -> bool
     where
         E: Borrow<Q>,
@@ -78,24 +83,29 @@ impl<E: Ord> RemoveWinsSet<E> {
             .is_some_and(RemoveWins::is_present)
     }
 
-    /// The elements that are present, in order. Passes over those that were removed and not purged.
+    /// Iterates over the elements in ascending order. The iterator has to skip over tombstones that
+    /// have not been purged.
     pub fn iter(&self) -> RemoveWinsSetIter<'_, E> {
         let stored = self.elements.iter();
         RemoveWinsSetIter { stored }
     }
 
-    /// Number of elements that are present. Linear in the elements that hold anything.
+    /// Returns the number of elements in the set. Takes time linear in the number of elements and
+    /// tombstones.
     pub fn len(&self) -> usize {
         self.iter().count()
     }
 
-    /// Whether no element is present. Linear in the removed elements before the first present one.
+    /// Returns `true` if the set has no elements. Takes time linear in the number of tombstones
+    /// that precede the first element.
     pub fn is_empty(&self) -> bool {
         self.iter().next().is_none()
     }
 
-    /// Number of elements that hold a remove: what [`CausalReplica::purge`](crate::CausalReplica::purge)
-    /// can free once they are stable. Linear in the elements that hold anything.
+    /// Returns the number of removed elements that still have a tombstone.
+    ///
+    /// [`CausalReplica::purge`](crate::CausalReplica::purge) can drop a tombstone once every
+    /// replica has seen it. Counting takes time linear in the number of elements and tombstones.
     pub fn tombstone_count(&self) -> usize {
         self.elements
             .values()
@@ -105,7 +115,8 @@ impl<E: Ord> RemoveWinsSet<E> {
 }
 
 iterator! {
-    /// The elements of a [`RemoveWinsSet`] that are present, in order.
+    /// An iterator over the elements of a [`RemoveWinsSet`], in ascending order. It skips removed
+    /// elements.
     RemoveWinsSetIter<E>(DotMapIter<'a, E, RemoveWins>) -> &'a E,
     |(element, marks)| marks.is_present().then_some(element)
 }
@@ -120,26 +131,30 @@ impl<'a, E: Ord> IntoIterator for &'a RemoveWinsSet<E> {
 }
 
 impl<E: Ord + Clone + Debug + Hash> Edit<'_, RemoveWinsSet<E>> {
-    /// Adds an element. It is present then, unless a remove that the author has not seen is live.
+    /// Adds `element`. The element stays absent if there is a concurrent remove, one that this
+    /// change has not observed.
     pub fn add(&mut self, element: E) {
         self.inner().update(element, |marks| marks.add());
     }
 
-    /// Adds elements.
+    /// Adds each of `elements` to the set.
     pub fn extend(&mut self, elements: impl IntoIterator<Item = E>) {
         for element in elements {
             self.add(element);
         }
     }
 
-    /// Removes an element. One that is absent is removed too: against concurrent adds.
+    /// Removes `element` and leaves a tombstone.
+    ///
+    /// The remove is recorded even if the element is absent, so that it overrides concurrent adds.
     pub fn remove(&mut self, element: E) {
         self.inner().update(element, |marks| marks.remove());
     }
 
-    /// Removes every element that is present to the author: of whose live adds and removes it has seen
-    /// an add and no remove. Elements that were absent to it stay as they are, so concurrent adds of them
-    /// stay too.
+    /// Removes every element that this change observes as present.
+    ///
+    /// An element counts as present if the change has observed a live add and no live remove of it.
+    /// Other elements get no tombstone, so concurrent adds of those elements survive.
     pub fn clear(&mut self) {
         let (set, _, events) = self.parts();
         let elements = set.elements.iter();
@@ -233,7 +248,7 @@ impl<E: Debug> Debug for RemoveWinsSet<E> {
 }
 
 impl<E: Ord + fmt::Display> fmt::Display for RemoveWinsSet<E> {
-    /// `{milk, tea}`
+    /// Formats the present elements, for example `{milk, tea}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;
         for (i, element) in self.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! A set whose elements are removed for good.
+//! A set in which removal is permanent.
 
 use alloc::collections::{BTreeSet, btree_set};
 use core::borrow::Borrow;
@@ -8,21 +8,23 @@ use core::fmt;
 use crate::memory_use::tree_bytes;
 use crate::{Difference, Lattice, MemoryUse};
 
-/// A set whose elements can be inserted, and then removed for good.
+/// A two-phase set (2P-Set): an element can be inserted and removed, but never inserted again after
+/// its removal.
 ///
-/// | concurrent operations on one element | outcome |
+/// | Concurrent operations on one element | Outcome |
 /// |---|---|
-/// | insert and remove | removed |
-/// | two inserts | inserted |
+/// | insert and remove | the element is removed |
+/// | two inserts | the element is present |
 ///
-/// **Order and join.** Each element goes from absent to inserted to removed, and never back; the join
-/// takes the later of both. Removing an element that was never seen bars it all the same: an insert
-/// that comes later, or comes to be known later, has no effect.
+/// **Order and join.** Each element moves from absent to inserted to removed, and never back. The
+/// join takes the later phase for each element. Removing an element that was never inserted also
+/// blocks it permanently: any insert that happens or arrives later has no effect.
 ///
-/// **Invariants.** No element is both inserted and removed.
+/// **Invariants.** No element is in both the inserted and the removed phase.
 ///
-/// **Cost.** Operations O(log n); a join O(log n) for each element of the other side. Each removed
-/// element is kept for good; no other metadata.
+/// **Cost.** Lookups, inserts and removes take O(log n) time. A join takes O(log n) time per
+/// element of the other set. Each removed element is kept forever as a tombstone. There is no other
+/// metadata.
 ///
 /// ```
 /// use crdt::{Lattice, TwoPhaseSet};
@@ -36,10 +38,14 @@ use crate::{Difference, Lattice, MemoryUse};
 /// assert!(!left.contains("job 7") && left.is_removed("job 7"));
 /// ```
 ///
-/// **Not for** elements that may come back: use [`LwwSet`](crate::LwwSet).
+/// **When not to use it.** If a removed element may be inserted again, use
+/// [`LwwSet`](crate::LwwSet).
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
-/// Types*, 2011, section 3.3.2. There an element must be in the set to be removed.
+/// Types*, 2011, section 3.3.2. Unlike this type, the paper allows removing only elements that are
+/// in the set.
+#[doc(alias = "2PSet")]
+#[doc(alias = "2P-Set")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct TwoPhaseSet<T> {
@@ -48,7 +54,7 @@ pub struct TwoPhaseSet<T> {
 }
 
 impl<T: Ord> TwoPhaseSet<T> {
-    /// Whether `element` is in the set; O(log n).
+    /// Returns `true` if `element` is in the set. Takes O(log n) time.
     pub fn contains<Q: Ord + ?Sized>(&self, element: &Q) -> bool
     where
         T: Borrow<Q>,
@@ -56,7 +62,8 @@ impl<T: Ord> TwoPhaseSet<T> {
         self.inserted.contains(element)
     }
 
-    /// Whether `element` was removed, and is barred for good; O(log n).
+    /// Returns `true` if `element` has been removed and so can never be inserted again. Takes O(log
+    /// n) time.
     pub fn is_removed<Q: Ord + ?Sized>(&self, element: &Q) -> bool
     where
         T: Borrow<Q>,
@@ -64,28 +71,30 @@ impl<T: Ord> TwoPhaseSet<T> {
         self.removed.contains(element)
     }
 
-    /// The elements, ascending.
+    /// Iterates over the elements in ascending order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + ExactSizeIterator {
         self.inserted.iter()
     }
 
-    /// The removed elements, ascending.
+    /// Iterates over the removed elements (the tombstones) in ascending order.
     pub fn removed(&self) -> impl DoubleEndedIterator<Item = &T> + ExactSizeIterator {
         self.removed.iter()
     }
 
-    /// Number of elements.
+    /// Returns the number of elements, excluding removed ones.
     pub fn len(&self) -> usize {
         self.inserted.len()
     }
 
-    /// Whether there are no elements.
+    /// Returns `true` if the set has no elements. Removed elements do not count.
     pub fn is_empty(&self) -> bool {
         self.inserted.is_empty()
     }
 
-    /// What this set holds; removed elements are its tombstones. `heap` gives the bytes that an element holds
-    /// on the heap itself. Linear in the elements.
+    /// Counts the elements of this set and estimates its memory use, in linear time. Removed
+    /// elements count as tombstones.
+    ///
+    /// `heap` must return the number of heap bytes that an element owns.
     pub fn memory_use(&self, heap: impl Fn(&T) -> usize) -> MemoryUse {
         let (live, tombstones) = (self.inserted.len(), self.removed.len());
         let held = self.inserted.iter().chain(&self.removed).map(heap);
@@ -100,7 +109,10 @@ impl<T: Ord> TwoPhaseSet<T> {
 }
 
 impl<T: Ord + Clone> TwoPhaseSet<T> {
-    /// Adds `element`; O(log n). The delta is bottom if it is there, or was removed.
+    /// Inserts `element` and returns the delta. Takes O(log n) time.
+    ///
+    /// If the element is already present or has been removed, the set is unchanged and the delta is
+    /// empty.
     #[must_use = "the delta is what other replicas join"]
     pub fn insert(&mut self, element: T) -> Self {
         match self.take_inserted(&element) {
@@ -112,8 +124,10 @@ impl<T: Ord + Clone> TwoPhaseSet<T> {
         }
     }
 
-    /// Removes `element` for good, also if it is not there; O(log n). The delta is bottom if it was
-    /// removed before.
+    /// Removes `element` permanently, even if it was never inserted, and returns the delta. Takes
+    /// O(log n) time.
+    ///
+    /// If the element has already been removed, the delta is empty.
     #[must_use = "the delta is what other replicas join"]
     pub fn remove(&mut self, element: T) -> Self {
         match self.take_removed(&element) {
@@ -177,7 +191,8 @@ impl<T: Ord> PartialOrd for TwoPhaseSet<T> {
     }
 }
 
-/// Many inserts at once. Where the delta is wanted, collect the elements into a set of their own and join that.
+/// Inserts many elements without returning a delta. To get a delta, collect the elements into a new
+/// set and join that set.
 impl<T: Ord + Clone> Extend<T> for TwoPhaseSet<T> {
     fn extend<I: IntoIterator<Item = T>>(&mut self, elements: I) {
         for element in elements {
@@ -205,7 +220,7 @@ impl<'a, T> IntoIterator for &'a TwoPhaseSet<T> {
 }
 
 impl<T: fmt::Display> fmt::Display for TwoPhaseSet<T> {
-    /// `{a, b} removed {c}`.
+    /// Formats the present and the removed elements, for example `{a, b} removed {c}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         crate::text::list(f, "{", &self.inserted, "}")?;
         crate::text::list(f, " removed {", &self.removed, "}")
