@@ -97,7 +97,7 @@ use crate::{CausalContext, Difference, Lattice};
 #[doc(alias = "causal CRDT")]
 #[doc(alias = "dot kernel")]
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
-#[must_use = "a delta must reach the other replicas"]
+#[must_use = "send this delta to the other replicas"]
 pub struct Causal<S> {
     store: S,
     context: CausalContext,
@@ -133,7 +133,7 @@ impl<S: DotStore> Causal<S> {
     /// [`difference`](Difference::difference), because a digest contains no timestamps. If the peer
     /// stores a write that is obsolete here, this delta always includes the dot of that write.
     /// `difference` omits the dot if the winning write replaces the peer's write anyway.
-    #[must_use = "the delta is what the peer lacks"]
+    #[must_use = "send this delta to the peer"]
     pub fn delta_since(&self, digest: &Digest) -> Self {
         Self {
             store: self.store.unknown_to(digest.context()),

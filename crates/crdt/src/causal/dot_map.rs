@@ -244,7 +244,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
         const {
             assert!(
                 !S::FORGETS_LOSERS,
-                "removing the winner would bring back what it has beaten: write a tombstone"
+                "cannot remove a key whose value type discards losing writes, because they could \
+                 reappear; write a tombstone instead"
             );
         }
         let (map, delta, events) = self.parts();

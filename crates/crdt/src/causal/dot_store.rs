@@ -65,7 +65,7 @@ pub trait DotStore: Clone + Debug + Default + Eq + Hash {
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool;
 
     /// Returns a store with only the live events whose dots are not in the causal context `known`.
-    #[must_use = "the part is what a peer lacks"]
+    #[must_use = "this returns a new store and does not modify the original"]
     fn unknown_to(&self, known: &impl Knows) -> Self;
 
     /// Returns the dots of the events in `other` that lose to an event in this store under the
@@ -92,7 +92,7 @@ pub trait DotStore: Clone + Debug + Default + Eq + Hash {
     /// A tombstone is dropped together with the events that it overrides, and only if all of them
     /// are in `stable`. [`Stability`](crate::Stability) explains why this is safe. The default does
     /// nothing, because most stores have no tombstones.
-    #[must_use = "the delta of a purge is made of these events"]
+    #[must_use = "the returned dots must be added to the delta of the purge"]
     fn purge(&mut self, stable: &Stable) -> CausalContext {
         let _ = stable;
         CausalContext::default()
@@ -179,7 +179,10 @@ pub(crate) fn digest_of_range(range: DotRange) -> u128 {
 ///
 /// Neither state was changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the dot {dot} carries two values: two writers use one identity")]
+#[error(
+    "dot {dot} identifies two different events, so two writers share a replica ID; \
+     give each writer its own ID"
+)]
 pub struct DotConflict {
     /// The dot that identifies two different events.
     pub dot: Dot,

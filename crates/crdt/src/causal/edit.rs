@@ -60,7 +60,10 @@ impl Events {
     /// If the replica has already generated `u64::MAX` dots, which is unreachable in practice.
     #[doc(alias = "generate dot")]
     pub fn mint(&mut self) -> Dot {
-        self.last = self.last.checked_add(1).expect("a replica has 2^64 events");
+        self.last = self
+            .last
+            .checked_add(1)
+            .expect("dot counter overflowed u64");
         let dot = Dot::new(self.replica, self.last);
         let (range, is_live) = (dot.into(), true);
         self.touched.push(Touched { range, is_live });
@@ -86,7 +89,7 @@ impl Events {
     ///
     /// Returns `true` if the event became obsolete; the caller must then remove it from the store.
     /// Call this method only for live events.
-    #[must_use = "an event that became obsolete must leave the store"]
+    #[must_use = "if this returns true, remove the event from the store"]
     pub fn make_obsolete(&mut self, dot: Dot) -> bool {
         let seen = self.has_seen(dot);
         if seen {
@@ -100,7 +103,7 @@ impl Events {
     ///
     /// The caller must remove the returned events from the store. The cost depends on the number of
     /// dot ranges, not on the number of events.
-    #[must_use = "events that became obsolete must leave the store"]
+    #[must_use = "remove the returned events from the store"]
     pub fn make_all_obsolete(&mut self, live: &CausalContext) -> CausalContext {
         let obsolete = match &self.seen {
             None => live.clone(),
@@ -162,7 +165,10 @@ impl Events {
         let minted = self.minted();
         let strange = delta.dot_ranges().find(|run| !run.is_within(&minted));
         if let Some(run) = strange {
-            panic!("I1: a change made {run} live; the events it minted are {minted}");
+            panic!(
+                "I1: a change stored the dots {run} but generated only {minted}; \
+                 get the dot of each new event from `Events::mint`"
+            );
         }
     }
 

@@ -78,7 +78,7 @@ pub struct CausalReplica<S> {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(bound(serialize = "", deserialize = "")))]
-#[must_use = "a later overwrite needs the context of the read"]
+#[must_use = "pass this context to the write that follows the read"]
 pub struct ReadContext<S> {
     object: ObjectId,
     context: CausalContext,
@@ -92,7 +92,11 @@ pub struct ReadContext<S> {
 #[non_exhaustive]
 pub enum ReadContextError {
     /// The context was read from a different object. This is a bug in the caller.
-    #[error("the context was read from object {}, this is object {}", .read.0, .here.0)]
+    #[error(
+        "the read context belongs to object {} and cannot be used to write object {}",
+        .read.0,
+        .here.0
+    )]
     WrongObject {
         /// The object that the context was read from.
         read: ObjectId,
@@ -104,14 +108,20 @@ pub enum ReadContextError {
     ///
     /// Other replicas purge tombstones on the assumption that every later change observes the
     /// reported events.
-    #[error("the context has not seen {unseen}, which was reported since; read again")]
+    #[error(
+        "the read context is too old: it lacks the events {unseen}, which this replica has since \
+         reported for garbage collection; read again"
+    )]
     TooOld {
         /// The reported events that the context lacks.
         unseen: Box<CausalContext>,
     },
     /// The context includes events that this replica has not received yet. Synchronise this replica
     /// with its peers, then retry.
-    #[error("the context has seen {missing}, which has not arrived here")]
+    #[error(
+        "the read context includes the events {missing}, which this replica has not received; \
+         synchronise the replica and retry"
+    )]
     NotYetHere {
         /// The events in the context that this replica lacks.
         missing: Box<CausalContext>,
@@ -125,7 +135,10 @@ pub enum ReadContextError {
 /// Nothing was joined. Continue under a new replica ID with [`CausalReplica::into_incarnation`].
 #[doc(alias = "duplicate replica ID")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("replica {replica} has minted {minted} events, but event {counter} of it was seen")]
+#[error(
+    "replica {replica} has generated {minted} events but received a reference to its event \
+     {counter}: the replica lost state or another writer uses its ID; switch to a new replica ID"
+)]
 pub struct IdentityReused {
     /// The replica ID that was reused.
     pub replica: ReplicaId,

@@ -18,7 +18,7 @@ use crate::{CausalContext, Difference, Digest, Lattice, ObjectId, ReplicaId};
 #[doc(alias = "stability report")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[must_use = "a report must reach those who purge"]
+#[must_use = "send this report to the replicas that purge tombstones"]
 pub struct Report {
     object: ObjectId,
     member: ReplicaId,
@@ -138,7 +138,7 @@ pub struct Stability {
 /// digest was passed to that method, so it cannot be persisted or sent.
 #[doc(alias = "stability certificate")]
 #[derive(Debug, PartialEq, Eq)]
-#[must_use = "what is stable may be purged"]
+#[must_use = "use this certificate to purge tombstones"]
 pub struct Stable {
     context: CausalContext,
 }
@@ -151,17 +151,20 @@ pub struct Stable {
 pub enum NotStable {
     /// The [`Stability`] has no members for this object. Members and reports of other objects do
     /// not count.
-    #[error("no members of the object are named")]
+    #[error("cannot purge: the object has no members; pass its writers to `Stability::new`")]
     NoMembers,
     /// A member has not reported yet, or has reported only an empty state.
-    #[error("member {member} has not reported any event")]
+    #[error("cannot purge yet: member {member} has not reported any events; wait for its report")]
     NotReported {
         /// The member whose report is missing or empty.
         member: ReplicaId,
     },
     /// A member reported events or removals that this replica has not received. Join that member's
     /// state first.
-    #[error("what member {member} reported has not arrived here")]
+    #[error(
+        "cannot purge yet: this replica lacks changes that member {member} reported; \
+         join that member's state first"
+    )]
     NotHere {
         /// The member whose changes this replica lacks.
         member: ReplicaId,
@@ -191,7 +194,10 @@ pub struct Frontier {
 #[doc(alias = "stale peer")]
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[error("the peer lacks {missing}, which every member had: start again from a member's state")]
+#[error(
+    "the peer lacks the events {missing}, which every member had seen when this replica purged \
+     tombstones; restart the peer from a member's state under a new replica ID"
+)]
 pub struct BehindFrontier {
     /// The stable events that the peer lacks.
     pub missing: Box<CausalContext>,

@@ -10,7 +10,7 @@ use crate::{Difference, Dot, Lattice, ReplicaId, VersionVector};
 /// Restoring a replica also returns this error if its dot counter is already so high that it could
 /// overflow. The cause is either the caller's argument or an invalid state. The state is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the count of replica {replica} would overflow")]
+#[error("the counter of replica {replica} would overflow 64 bits")]
 pub struct CounterOverflow {
     /// The replica whose counter would overflow.
     pub replica: ReplicaId,
@@ -81,7 +81,7 @@ impl GCounter {
     /// # Errors
     /// [`CounterOverflow`] if the count of `replica` would exceed `u64::MAX`. The counter is
     /// unchanged.
-    #[must_use = "the delta is what other replicas join"]
+    #[must_use = "send this delta to the other replicas"]
     pub fn increment(&mut self, replica: ReplicaId, by: u64) -> Result<Self, CounterOverflow> {
         if by == 0 {
             return Ok(Self::default());

@@ -65,7 +65,7 @@ impl PnCounter {
     /// # Errors
     /// [`CounterOverflow`] if the sum of the increments by `replica` would exceed `u64::MAX`. The
     /// counter is unchanged.
-    #[must_use = "the delta is what other replicas join"]
+    #[must_use = "send this delta to the other replicas"]
     pub fn increment(&mut self, replica: ReplicaId, by: u64) -> Result<Self, CounterOverflow> {
         Ok(Self {
             increments: self.increments.increment(replica, by)?,
@@ -80,7 +80,7 @@ impl PnCounter {
     /// # Errors
     /// [`CounterOverflow`] if the sum of the decrements by `replica` would exceed `u64::MAX`. The
     /// counter is unchanged.
-    #[must_use = "the delta is what other replicas join"]
+    #[must_use = "send this delta to the other replicas"]
     pub fn decrement(&mut self, replica: ReplicaId, by: u64) -> Result<Self, CounterOverflow> {
         Ok(Self {
             increments: GCounter::default(),

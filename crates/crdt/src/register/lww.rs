@@ -68,7 +68,7 @@ impl<V: Ord + Clone + fmt::Debug> LwwRegister<V> {
     ///
     /// If the write does not win over the register's current state, the register is unchanged and
     /// the delta is empty.
-    #[must_use = "the delta is what other replicas join"]
+    #[must_use = "send this delta to the other replicas"]
     pub fn write(&mut self, timestamp: Timestamp, value: V) -> Self {
         self.apply(timestamp, Some(value))
     }
@@ -77,7 +77,7 @@ impl<V: Ord + Clone + fmt::Debug> LwwRegister<V> {
     ///
     /// If the delete does not win over the register's current state, the register is unchanged and
     /// the delta is empty.
-    #[must_use = "the delta is what other replicas join"]
+    #[must_use = "send this delta to the other replicas"]
     pub fn delete(&mut self, timestamp: Timestamp) -> Self {
         self.apply(timestamp, None)
     }

@@ -147,7 +147,7 @@ impl<V: Ord + Clone + fmt::Debug> MvRegister<V> {
     /// # Errors
     /// [`CounterOverflow`] if the clock entry for `replica` is already `u64::MAX`. The register is
     /// unchanged.
-    #[must_use = "the delta is what other replicas join"]
+    #[must_use = "send this delta to the other replicas"]
     pub fn write(&mut self, replica: ReplicaId, value: V) -> Result<Self, CounterOverflow> {
         let mut clock = self.clock();
         let counter = clock.counter(replica).checked_add(1);
@@ -164,7 +164,7 @@ impl<V: Ord + Clone + fmt::Debug> MvRegister<V> {
     ///
     /// If the register already contains this version or a version that replaces it, the register is
     /// unchanged and the delta is empty.
-    #[must_use = "the delta is what other replicas join"]
+    #[must_use = "send this delta to the other replicas"]
     pub fn write_at(&mut self, clock: VersionVector, value: V) -> Self {
         let version = Version { clock, value };
         match self.admit(&version) {

@@ -70,7 +70,10 @@ pub struct Siblings<V> {
 /// replaces the siblings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[error("the put would leave more than {limit} siblings; read them first")]
+#[error(
+    "the put would leave more than {limit} siblings; read the key and retry with the context of \
+     that read"
+)]
 pub struct TooManySiblings {
     /// The maximum number of siblings that the put was allowed to leave.
     pub limit: usize,

@@ -114,7 +114,7 @@ impl<T: Ord + Clone + Debug> LwwSet<T> {
     ///
     /// The set is unchanged and the delta is empty if the insert does not win over the stored
     /// operation on `element`, or if the set has been purged up to `timestamp` or later.
-    #[must_use = "the delta is what other replicas join"]
+    #[must_use = "send this delta to the other replicas"]
     pub fn insert(&mut self, element: T, timestamp: Timestamp) -> Self {
         let elements = self.elements.insert(element, (), timestamp);
         Self { elements }
@@ -126,7 +126,7 @@ impl<T: Ord + Clone + Debug> LwwSet<T> {
     /// The element does not have to be present. The set is unchanged and the delta is empty if the
     /// remove does not win over the stored operation on `element`, or if the set has been purged up
     /// to `timestamp` or later.
-    #[must_use = "the delta is what other replicas join"]
+    #[must_use = "send this delta to the other replicas"]
     pub fn remove(&mut self, element: T, timestamp: Timestamp) -> Self {
         let elements = self.elements.remove(element, timestamp);
         Self { elements }

@@ -113,7 +113,7 @@ impl<T: Ord + Clone> TwoPhaseSet<T> {
     ///
     /// If the element is already present or has been removed, the set is unchanged and the delta is
     /// empty.
-    #[must_use = "the delta is what other replicas join"]
+    #[must_use = "send this delta to the other replicas"]
     pub fn insert(&mut self, element: T) -> Self {
         match self.take_inserted(&element) {
             true => Self {
@@ -128,7 +128,7 @@ impl<T: Ord + Clone> TwoPhaseSet<T> {
     /// O(log n) time.
     ///
     /// If the element has already been removed, the delta is empty.
-    #[must_use = "the delta is what other replicas join"]
+    #[must_use = "send this delta to the other replicas"]
     pub fn remove(&mut self, element: T) -> Self {
         match self.take_removed(&element) {
             true => Self {
