@@ -14,23 +14,32 @@ use crate::lazy::Lazy;
 use crate::set::lookup::Lookup;
 use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 
-/// A set in which a concurrent add wins over a remove (also known as OR-set). No tombstones.
+/// An observed-remove set (OR-Set), in which an add wins over a concurrent remove of the same
+/// element. It leaves no tombstones.
 ///
-/// | concurrent operations | outcome |
+/// | Concurrent operations on one element | Outcome |
 /// |---|---|
 /// | add and add | present |
-/// | add and remove | present: the remove had not seen the add |
+/// | add and remove | present, because the remove did not observe the add |
 /// | remove and remove | absent |
 ///
-/// **Order and join.** That of the [`DotStore`]: an element stays while any of its adds is live.
+/// **Order and join.** Each add has its own dot, and an element is present while at least one of
+/// its adds is live (stored). As for every [`DotStore`], the join keeps an add if the other replica
+/// also stores it or has not seen it.
 ///
-/// **Invariants.** No dot is live twice.
+/// **Invariants.** Each live dot occurs only once in the set.
 ///
-/// **Cost.** Look-up, add and remove take constant time, by an index of hashes that is made when it is first
-/// needed: by an edit, a look-up, [`len`](Self::len) or [`iter`](Self::iter). An edit looks at each live add of its element. A join that changes more than an eighth of the set drops the
-/// index. Joining takes a few operations for each 64 consecutive events of a writer and what differs; a delta what it
-/// touches.
-/// Each live add takes the element, a bit and 8 to 18 bytes of index; what was removed leaves nothing.
+/// **Cost.**
+///
+/// - Lookups, adds and removes take constant time, using a hash index. An add or a remove also
+///   visits each live add of its element.
+/// - The index is built on first use: by an edit, a lookup, [`len`](Self::len) or
+///   [`iter`](Self::iter). A join that changes more than an eighth of the set discards the index.
+/// - Joining a full state takes a few operations per 64 consecutive events of a writer, plus work
+///   proportional to the differences. Joining a delta takes time proportional to the data that the
+///   delta affects.
+/// - Each live add stores the element, one bit, and 8 to 18 bytes of index. Removed elements take
+///   no space.
 ///
 /// ```
 /// use crdt::{AddWinsSet, CausalReplica, ObjectId, ReplicaId};
@@ -47,11 +56,18 @@ use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Times
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** removals that must win over concurrent adds: use [`RemoveWinsSet`](crate::RemoveWinsSet). The
-/// hash has a fixed seed: whoever may choose elements freely can make look-ups of those slow, not wrong.
+/// **When not to use it.** If a remove must win over a concurrent add, use
+/// [`RemoveWinsSet`](crate::RemoveWinsSet). The hash index has a fixed seed, so an attacker who
+/// chooses the elements can make lookups of those elements slow. The results stay correct.
 ///
-/// Source: Bieniusa et al., *An Optimized Conflict-free Replicated Set*, 2012; the semantics are those of Shapiro et
-/// al., *A comprehensive study of Convergent and Commutative Replicated Data Types*, 2011, section 3.3.5.
+/// Source: Bieniusa et al., *An Optimized Conflict-free Replicated Set*, 2012. The semantics are
+/// from Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
+/// Types*, 2011, section 3.3.5.
+#[doc(alias = "ORSet")]
+#[doc(alias = "OR-Set")]
+#[doc(alias = "AWSet")]
+#[doc(alias = "ORSWOT")]
+#[doc(alias = "observed-remove set")]
 pub struct AddWinsSet<E> {
     /// The element of each live add.
     adds: DotBlocks<E>,
@@ -61,7 +77,7 @@ pub struct AddWinsSet<E> {
 }
 
 impl<E: Hash + Eq> AddWinsSet<E> {
-    /// Whether `element` is present.
+    /// Returns `true` if `element` is in the set.
     pub fn contains<Q>(&self, element: &Q) -> bool
     where
         E: Borrow<Q>,
@@ -71,8 +87,11 @@ impl<E: Hash + Eq> AddWinsSet<E> {
         lookup.contains(&self.adds, &lookup.wanted(element))
     }
 
-    /// The elements, each once, in the order of their first live adds (by writer, then as added). Where one has several
-    /// live adds, this takes memory for a pointer to each element.
+    /// Iterates over the elements, yielding each element once.
+    ///
+    /// Elements are ordered by the dot of their first live add: by replica ID, and then in the
+    /// order in which that replica added them. If any element has several live adds, the iterator
+    /// allocates one pointer per element to skip duplicates.
     pub fn iter(&self) -> AddWinsSetIter<'_, E> {
         let len = self.len();
         let seen = || HashSet::with_capacity_and_hasher(len, value_index::hasher());
@@ -82,12 +101,12 @@ impl<E: Hash + Eq> AddWinsSet<E> {
         }
     }
 
-    /// Number of elements.
+    /// Returns the number of distinct elements.
     pub fn len(&self) -> usize {
         self.lookup().distinct()
     }
 
-    /// Whether there is no element.
+    /// Returns `true` if the set has no elements.
     pub const fn is_empty(&self) -> bool {
         self.adds.len() == 0
     }
@@ -97,7 +116,8 @@ impl<E: Hash + Eq> AddWinsSet<E> {
     }
 }
 
-/// The elements of an [`AddWinsSet`], each once, in the order of their first live adds.
+/// An iterator over the distinct elements of an [`AddWinsSet`], in the order described at
+/// [`AddWinsSet::iter`].
 #[derive(Debug)]
 #[must_use = "iterators do nothing unless they are asked for items"]
 pub struct AddWinsSetIter<'a, E> {
@@ -126,8 +146,10 @@ impl<'a, E: Hash + Eq> IntoIterator for &'a AddWinsSet<E> {
 }
 
 impl<E: Eq + Clone + Debug + Hash> Edit<'_, AddWinsSet<E>> {
-    /// Adds an element. An element that is present gets a new add, so that a concurrent remove does not
-    /// take it away.
+    /// Adds `element`.
+    ///
+    /// This records a new add even if the element is already present, so that the element survives
+    /// a concurrent remove.
     pub fn add(&mut self, element: E) {
         let (set, delta, events) = self.parts();
         let lookup = set.lookup.get_mut_or_make(|| Lookup::of(&set.adds));
@@ -157,14 +179,15 @@ impl<E: Eq + Clone + Debug + Hash> Edit<'_, AddWinsSet<E>> {
         delta.insert_with(dot, element, digest);
     }
 
-    /// Adds elements.
+    /// Adds each of `elements` to the set.
     pub fn extend(&mut self, elements: impl IntoIterator<Item = E>) {
         for element in elements {
             self.add(element);
         }
     }
 
-    /// Removes what the author has seen of an element.
+    /// Removes `element` by discarding the adds of it that this change has observed. A concurrent
+    /// add keeps the element in the set.
     pub fn remove<Q>(&mut self, element: &Q)
     where
         E: Borrow<Q>,
@@ -184,7 +207,8 @@ impl<E: Eq + Clone + Debug + Hash> Edit<'_, AddWinsSet<E>> {
         }
     }
 
-    /// Removes what the author has seen of all elements.
+    /// Removes all elements by discarding the adds that this change has observed. Concurrently
+    /// added elements stay in the set.
     pub fn clear(&mut self) {
         let (set, delta, events) = self.parts();
         for dot in set.adds.iter().map(|(dot, _)| dot).collect::<Vec<_>>() {
@@ -389,7 +413,7 @@ impl<E: Debug> Debug for AddWinsSet<E> {
 }
 
 impl<E: Hash + Eq + fmt::Display> fmt::Display for AddWinsSet<E> {
-    /// `{milk, tea}`
+    /// Formats the elements, for example `{milk, tea}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;
         for (i, element) in self.iter().enumerate() {
@@ -409,7 +433,7 @@ mod wire {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     impl<E: Serialize> Serialize for AddWinsSet<E> {
-        /// The adds, grouped by writer, with their counters delta-coded.
+        /// Serialises the live adds grouped by replica, with delta encoding for the dot counters.
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
             self.adds.serialize(serializer)
         }
