@@ -14,15 +14,15 @@ const INLINE: usize = 3;
 /// Up to this number of replicas, looking at each is faster than a binary search.
 const FEW: usize = 8;
 
-/// A run of consecutive events of one replica, both ends included.
+/// An inclusive range of consecutive events of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct DotRange {
-    /// The writer.
+    /// The replica that generated the events.
     pub replica: ReplicaId,
-    /// Counter of the first event.
+    /// The counter of the first event.
     pub first: u64,
-    /// Counter of the last event.
+    /// The counter of the last event.
     pub last: u64,
 }
 
@@ -45,7 +45,8 @@ impl From<Dot> for DotRange {
 }
 
 impl fmt::Display for DotRange {
-    /// `1.3..9`, and a lone event as its dot.
+    /// Formats the range as `1.3..9` (events 3 to 9 of replica 1), or as a dot if it has only one
+    /// event.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", Dot::new(self.replica, self.first))?;
         match self.last == self.first {
@@ -55,20 +56,24 @@ impl fmt::Display for DotRange {
     }
 }
 
-/// The set of all events seen: for each replica a contiguous prefix plus out-of-order ranges.
+/// The exact set of events that a replica has seen, which may have gaps.
+///
+/// For each replica, the context stores a contiguous prefix of events plus the ranges that arrived
+/// out of order.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | events of two replicas | both have been seen |
+/// | two inserts | the context contains both events |
 ///
-/// **Order and join.** The order is inclusion, the join is union.
+/// **Order and join.** The order is set inclusion, and the join is set union.
 ///
-/// **Invariants.** Always compact: replicas sorted, none without events, ranges sorted and neither
-/// overlapping nor touching. So equal sets are equal values with equal bytes.
+/// **Invariants.** The representation is always compact. Replicas are sorted and each has at least
+/// one event. Ranges are sorted, and are neither overlapping nor adjacent. Equal sets therefore
+/// compare equal and have the same encoding.
 ///
-/// **Cost.** Union, difference and inclusion are linear in the number of ranges; one range for each
-/// replica when nothing is missing. Adding the next event of a replica is constant time. Up to three
-/// replicas without gaps need no allocation.
+/// **Cost.** Union, difference and the inclusion test are linear in the number of ranges. A context
+/// without gaps has one range per replica. Inserting the next event of a replica takes constant
+/// time. A context of up to three replicas without gaps does not allocate.
 ///
 /// ```
 /// use crdt::{CausalContext, Dot, ReplicaId};
@@ -81,27 +86,29 @@ impl fmt::Display for DotRange {
 /// assert_eq!(seen.to_string(), "<1:2>");
 /// ```
 ///
-/// **Not for** histories that never have gaps: a [`VersionVector`](crate::VersionVector) is smaller and faster.
+/// **Not for** histories that never have gaps. A [`VersionVector`](crate::VersionVector) is smaller
+/// and faster.
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.2.
+#[doc(alias("dot context", "dot cloud", "causal history"))]
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct CausalContext {
     replicas: SmallVec<[(ReplicaId, Ranges); INLINE]>,
 }
 
 impl CausalContext {
-    /// Whether nothing has been seen.
+    /// Returns `true` if the context contains no events.
     pub fn is_empty(&self) -> bool {
         self.replicas.is_empty()
     }
 
-    /// Whether `dot` has been seen.
+    /// Returns `true` if the context contains `dot`.
     pub fn contains(&self, dot: Dot) -> bool {
         self.of(dot.replica)
             .is_some_and(|r| r.contains(dot.counter))
     }
 
-    /// Whether a whole run of events has been seen, which an empty run has.
+    /// Returns `true` if the context contains every event in `range`, or if `range` is empty.
     pub fn contains_range(&self, range: DotRange) -> bool {
         range.last < range.first
             || self.of(range.replica).is_some_and(|r| {
@@ -119,7 +126,8 @@ impl CausalContext {
         (!runs.windows(2).any(overlap)).then(|| runs.into_iter().collect())
     }
 
-    /// Whether every event of `other` has been seen.
+    /// Returns `true` if this context contains every event of `other`.
+    #[doc(alias = "is_superset")]
     pub fn includes(&self, other: &Self) -> bool {
         let mut mine = Ascending::of(self);
         other.replicas.iter().all(|(replica, theirs)| {
@@ -128,29 +136,29 @@ impl CausalContext {
         })
     }
 
-    /// Whether all events `1..=counter` of `replica` have been seen.
+    /// Returns `true` if the context contains all events `1..=counter` of `replica`.
     pub fn includes_prefix(&self, replica: ReplicaId, counter: u64) -> bool {
         counter == 0 || self.of(replica).is_some_and(|r| r.prefix() >= counter)
     }
 
-    /// The largest counter seen of `replica`; 0 if none.
+    /// Returns the largest counter of `replica` in the context, or 0 if there is none.
     pub fn last_counter(&self, replica: ReplicaId) -> u64 {
         self.of(replica).map_or(0, Ranges::last)
     }
 
-    /// Number of events seen, at most `u64::MAX`.
+    /// Returns the number of events in the context, saturating at `u64::MAX`.
     pub fn event_count(&self) -> u64 {
         self.replicas
             .iter()
             .fold(0, |sum: u64, (_, r)| sum.saturating_add(r.count()))
     }
 
-    /// Number of ranges held: the measure of this context's size.
+    /// Returns the number of stored ranges, which determines the context's size in memory.
     pub fn range_count(&self) -> usize {
         self.replicas.iter().map(|(_, r)| r.as_slice().len()).sum()
     }
 
-    /// The events seen, as ranges sorted by replica and counter.
+    /// Iterates over the events as ranges, sorted by replica and then by counter.
     pub fn ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
         self.replicas.iter().flat_map(|(replica, ranges)| {
             ranges.as_slice().iter().map(|r| DotRange {
@@ -161,20 +169,27 @@ impl CausalContext {
         })
     }
 
-    /// The events seen, one by one. There may be very many; prefer [`ranges`](Self::ranges).
+    /// Iterates over the individual events.
+    ///
+    /// A small context can contain a very large number of events, so prefer
+    /// [`ranges`](Self::ranges).
     pub fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         self.ranges()
             .flat_map(|r| (r.first..=r.last).map(move |c| Dot::new(r.replica, c)))
     }
 
-    /// Adds an event; true if it was new. Counter 0 names no event and is ignored. The delta is the context
-    /// of this event alone.
+    /// Inserts an event. Returns `true` if the context did not already contain it.
+    ///
+    /// A dot with counter 0 is not a valid event and is ignored. The delta of this change is a
+    /// context that contains only `dot`.
     pub fn insert(&mut self, dot: Dot) -> bool {
         self.insert_range(dot.into())
     }
 
-    /// Adds a run of events; true if any was new. Counter 0 names no event; an empty run adds none. The
-    /// delta is the context of this run alone.
+    /// Inserts a range of events. Returns `true` if at least one of them was new.
+    ///
+    /// Counter 0 is not a valid event and is ignored, and an empty range inserts nothing. The delta
+    /// of this change is a context that contains only `range`.
     pub fn insert_range(&mut self, range: DotRange) -> bool {
         let first = range.first.max(1);
         if range.last < first {
@@ -191,7 +206,7 @@ impl CausalContext {
         self.replicas[i].1.insert(Range::new(first, range.last))
     }
 
-    /// The events seen here and not in `other`.
+    /// Returns the events that are in `self` but not in `other`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
         self.combine(other, |mine, theirs| match theirs {
@@ -200,7 +215,7 @@ impl CausalContext {
         })
     }
 
-    /// The events seen in both.
+    /// Returns the events that are in both contexts.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
         self.combine(other, |mine, theirs| match theirs {
@@ -209,7 +224,7 @@ impl CausalContext {
         })
     }
 
-    /// Whether any event has been seen by both.
+    /// Returns `true` if the two contexts have at least one event in common.
     pub fn intersects(&self, other: &Self) -> bool {
         let mut others = Ascending::of(other);
         self.replicas.iter().any(|(replica, mine)| {
@@ -219,7 +234,8 @@ impl CausalContext {
         })
     }
 
-    /// For each replica its contiguous prefix: what a version vector can say of this context.
+    /// Returns the largest version vector within this context: each replica's events up to its
+    /// first gap.
     pub fn prefix(&self) -> VersionVector {
         self.replicas
             .iter()
@@ -323,7 +339,7 @@ impl PartialOrd for CausalContext {
 }
 
 impl FromIterator<Dot> for CausalContext {
-    /// In `n log n` for `n` dots in any order, linear if they are ascending.
+    /// Builds a context from `n` dots in O(n log n), or in O(n) if they are in ascending order.
     fn from_iter<I: IntoIterator<Item = Dot>>(iter: I) -> Self {
         let mut dots: Vec<Dot> = iter.into_iter().collect();
         dots.sort_unstable();
@@ -334,7 +350,7 @@ impl FromIterator<Dot> for CausalContext {
 }
 
 impl FromIterator<DotRange> for CausalContext {
-    /// In `n log n` for `n` ranges in any order, linear if they are ascending.
+    /// Builds a context from `n` ranges in O(n log n), or in O(n) if they are in ascending order.
     fn from_iter<I: IntoIterator<Item = DotRange>>(iter: I) -> Self {
         let mut ranges: Vec<DotRange> = iter.into_iter().collect();
         sort_ranges(&mut ranges);
@@ -382,7 +398,8 @@ impl From<&VersionVector> for CausalContext {
 }
 
 impl fmt::Display for CausalContext {
-    /// `<1:7, 2:4+6..9+12>`: events 1 to 7 of replica 1; 1 to 4, 6 to 9 and 12 of replica 2.
+    /// Formats the context as, for example, `<1:7, 2:4+6..9+12>`. This means events 1 to 7 of
+    /// replica 1, and events 1 to 4, 6 to 9 and 12 of replica 2.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("<")?;
         for (i, (replica, ranges)) in self.replicas.iter().enumerate() {
@@ -417,8 +434,10 @@ mod wire {
     type Replica = (ReplicaId, Ranges);
 
     impl Serialize for CausalContext {
-        /// A list of (replica, ranges). In binary formats a replica is the gap to the one before, and so
-        /// are ranges; in JSON they read `[[1, ["1-17", 19]]]`.
+        /// Serialises the context as a list of (replica, ranges) pairs.
+        ///
+        /// Binary formats store each replica ID and each range as an offset from the previous one.
+        /// JSON looks like `[[1, ["1-17", 19]]]`.
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
             let replicas = self.replicas.iter();
             if serializer.is_human_readable() {

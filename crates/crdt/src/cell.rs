@@ -8,28 +8,36 @@ pub use multi_value::MvCell;
 
 use crate::{DotStore, InvalidBytes, Timestamp};
 
-/// A [`DotStore`] that is the whole content of one key.
+/// A [`DotStore`] that can be the value of one key in a [`CausalMap`](crate::CausalMap).
 pub trait Cell: DotStore {
-    /// Whether a non-bottom cell proves by itself which other events of its key are obsolete, because
-    /// its order on events is total. A listing of such a cell need not carry the sender's knowledge.
+    /// Whether a non-empty cell can be merged without its sender's causal context.
+    ///
+    /// This is true if the cell's writes are totally ordered, as in last-writer-wins. The current
+    /// write then determines which other writes to the key are obsolete, so a delta for the key can
+    /// omit the context.
+    #[doc(alias = "totally ordered")]
     const PROVES_ITSELF: bool;
 
-    /// Whether a reader sees anything: false for bottom and for a tombstone.
+    /// Returns `true` if the cell has a value that readers can see. An empty cell and a tombstone
+    /// have none.
     fn is_visible(&self) -> bool;
 
-    /// Number of values that a reader sees side by side: more than one is a conflict, and none if the cell is
-    /// not [visible](Self::is_visible).
+    /// Returns the number of concurrent values (siblings) that a reader sees.
+    ///
+    /// More than one value means a conflict. The count is 0 if the cell is not
+    /// [visible](Self::is_visible).
     fn sibling_count(&self) -> usize {
         usize::from(self.is_visible())
     }
 
-    /// The time of the tombstone, if the cell is nothing but one.
+    /// Returns the timestamp of the tombstone if the cell contains only a tombstone, and `None`
+    /// otherwise.
     fn tombstone(&self) -> Option<Timestamp>;
 
-    /// Checks what decoding cannot see of itself.
+    /// Checks the invariants of the cell that deserialisation alone does not guarantee.
     ///
     /// # Errors
-    /// The invariant that does not hold.
+    /// The [`InvalidBytes`] variant for the violated invariant.
     fn validate(&self) -> Result<(), InvalidBytes>;
 }
 

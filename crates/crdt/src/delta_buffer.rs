@@ -13,42 +13,50 @@ use crate::delta_buffer::inbox::Inbox;
 use crate::memory_use::tree_bytes;
 use crate::{Difference, MemoryUse, ReplicaId};
 
-/// One end of replication by deltas: what is still to be sent to each peer, and how far what each
-/// peer sent has been joined here.
+/// One replica's state for delta replication over a network that loses, duplicates and reorders
+/// messages.
 ///
-/// Deltas of one replica may only be joined by a peer that has all earlier ones (or what they
-/// brought): with one lost in between it would show a state that the replica never had. So every
-/// delta has a sequence number, a packet carries the join of all deltas that the peer has not
-/// acknowledged, and a packet that does not start where the receiver stands is refused.
+/// The buffer keeps each delta until all peers have acknowledged it. It also records how many of
+/// each peer's deltas this replica has joined.
 ///
-/// | packet that arrives | outcome |
+/// A peer may join a delta only if its state already includes all earlier deltas from the same
+/// sender. Otherwise the peer could expose a state that the sender never had. The buffer therefore
+/// gives each delta a sequence number. A [`Packet`] carries the join of all deltas that the peer
+/// has not acknowledged, and the receiver rejects a packet that would leave a gap.
+///
+/// | incoming packet | outcome |
 /// |---|---|
-/// | starts at or before the next delta, ends at or behind it | accepted: join the payload |
-/// | ends before the next delta | a duplicate: acknowledge it again |
-/// | starts behind the next delta | refused with [`Gap`]; its payload cannot be reached |
+/// | contains the next expected delta | accepted: join the payload |
+/// | ends before the next expected delta | duplicate: acknowledge it again |
+/// | starts after the next expected delta | rejected with [`Gap`]; the payload is not accessible |
 ///
-/// Deltas are not sent back to where they came from (BP), and of a received payload only what was
-/// new is sent on (RR). Without the second, replicas in a ring send the same news round for ever.
+/// The buffer avoids redundant traffic in two ways. It never sends a delta back to the peer that it
+/// came from (BP in Enes et al.). It also forwards only the part of a received payload that changed
+/// the local state (RR). Without RR, replicas connected in a ring would forward the same update
+/// forever.
 ///
-/// **Order and join.** Joining a packet that is accepted gives the same state as joining the full
-/// state that its sender had when it made the packet.
+/// **Order and join.** Joining an accepted packet has the same result as joining the full state
+/// that the sender had when it created the packet.
 ///
-/// **Invariants.** Sequence numbers are dense from 1. The state that a buffer starts from counts as
-/// the first delta, which is never kept; so a receiver that knows nothing of a sender refuses all
-/// that sends until a full state comes. A full state is a packet that starts at 1.
+/// **Invariants.** Sequence numbers are consecutive and start at 1. A non-empty initial state
+/// counts as delta 1, but is not stored in the buffer. A receiver that knows nothing about such a
+/// sender therefore rejects its packets until the full state arrives. A full state is sent as a
+/// packet that starts at 1.
 ///
-/// **Identities.** A buffer belongs to one run of one replica and is neither serialisable nor
-/// `Clone`. After a restart the sender takes a new [`ReplicaId`] and a new buffer; a receiver that
-/// has lost its state does the same.
+/// **Restarts.** A buffer is valid for one run of one replica, so it is neither serialisable nor
+/// `Clone`. After a restart, a sender must use a new [`ReplicaId`] and a new buffer. So must a
+/// receiver that has lost its state.
 ///
-/// **Purging.** A packet does not show what its sender had seen. Where replicas
-/// [purge](crate::CausalReplica::purge), each run of a peer shows its [`Digest`](crate::Digest) before its first
-/// packet is received, and only one that [`CausalReplica::check_peer`](crate::CausalReplica::check_peer) lets
-/// pass is received from; any other starts again from a member's state.
+/// **Purging.** A packet does not reveal which events its sender had seen. If replicas
+/// [purge](crate::CausalReplica::purge) tombstones, a peer must therefore send its
+/// [`Digest`](crate::Digest) after each start, before its first packet. Accept its packets only if
+/// the digest passes [`CausalReplica::check_peer`](crate::CausalReplica::check_peer). A peer that
+/// fails the check must start again from a member's state.
 ///
-/// **Cost.** At most `limit` deltas, three numbers for each peer and one for each sender. A packet
-/// costs the join of the deltas in it. Beyond the limit the oldest deltas are dropped, and peers
-/// that lack them get the full state instead.
+/// **Cost.** The buffer stores at most `limit` deltas, three integers per peer that it sends to,
+/// and one integer per peer that it receives from. Creating a packet costs the join of its deltas.
+/// When the buffer exceeds the limit, it drops the oldest deltas, and peers that still need them
+/// receive the full state instead.
 ///
 /// ```
 /// use crdt::{Causal, CausalReplica, DeltaBuffer, MvCell, ObjectId, ReplicaId};
@@ -73,12 +81,13 @@ use crate::{Difference, MemoryUse, ReplicaId};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// **Not for** states so large that a full one cannot be sent: exchange [`Digest`](crate::Digest)s,
-/// or use a [`MapReplica`](crate::MapReplica), which answers in parts.
+/// **Not for** states that are too large to send in full. Exchange [`Digest`](crate::Digest)s
+/// instead, or use a [`MapReplica`](crate::MapReplica), which can send its state in chunks.
 ///
 /// Sources: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 5,
 /// algorithm 2; Enes, Almeida, Baquero, Leitão, *Efficient Synchronization of State-based CRDTs*,
 /// ICDE 2019 (BP, RR).
+#[doc(alias("anti-entropy", "delta replication"))]
 #[derive(Debug)]
 pub struct DeltaBuffer<L> {
     /// Consecutive deltas, up to `last`.
@@ -108,25 +117,27 @@ struct Peer {
     dropped: u64,
 }
 
-/// An acknowledgement that cannot be true, or comes from a stranger. The peer is at fault; nothing
-/// was changed.
+/// The error returned for an acknowledgement from an unknown peer, or for deltas that were never
+/// sent.
+///
+/// The peer is at fault. The buffer is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AcknowledgeError {
-    /// Nothing was ever sent to this peer, or it was forgotten.
+    /// The buffer has never sent anything to this peer, or the peer has been removed.
     #[error("replica {peer} acknowledges, but nothing was sent to it")]
     UnknownPeer {
-        /// The peer.
+        /// The peer that sent the acknowledgement.
         peer: ReplicaId,
     },
-    /// The peer acknowledges more than was sent to it.
+    /// The peer acknowledged a delta that has not been sent to it.
     #[error("replica {peer} acknowledges delta {acknowledged}, but only {sent} were sent to it")]
     AheadOfSent {
-        /// The peer.
+        /// The peer that sent the acknowledgement.
         peer: ReplicaId,
-        /// The last delta that was sent to it.
+        /// The sequence number of the last delta sent to the peer.
         sent: u64,
-        /// What it acknowledges.
+        /// The sequence number that the peer acknowledged.
         acknowledged: u64,
     },
 }
@@ -138,7 +149,8 @@ impl Peer {
 }
 
 impl<L: Difference> DeltaBuffer<L> {
-    /// The buffer of a replica that is in this state now and keeps at most `limit` deltas.
+    /// Creates a buffer for a replica whose current state is `state`. The buffer keeps at most
+    /// `limit` deltas.
     pub fn new(state: &L, limit: usize) -> Self {
         Self {
             deltas: VecDeque::new(),
@@ -149,23 +161,25 @@ impl<L: Difference> DeltaBuffer<L> {
         }
     }
 
-    /// Sequence number of the last delta; 0 if there was none.
+    /// Returns the sequence number of the latest delta, or 0 if there has been none.
     pub const fn last(&self) -> u64 {
         self.last
     }
 
-    /// Number of deltas kept.
+    /// Returns the number of buffered deltas.
     pub fn len(&self) -> usize {
         self.deltas.len()
     }
 
-    /// Whether no delta is kept.
+    /// Returns `true` if no deltas are buffered.
     pub fn is_empty(&self) -> bool {
         self.deltas.is_empty()
     }
 
-    /// What this buffer holds: the number of deltas counts as the log. `heap` gives the bytes that a delta
-    /// holds on the heap. Linear in the deltas.
+    /// Estimates the memory that the buffer uses. Takes time linear in the number of deltas.
+    ///
+    /// `heap` must return the number of heap bytes owned by a delta. The number of deltas is
+    /// reported in [`MemoryUse::log`].
     pub fn memory_use(&self, heap: impl Fn(&L) -> usize) -> MemoryUse {
         let parts = [
             self.deltas.capacity() * size_of::<Buffered<L>>(),
@@ -183,29 +197,34 @@ impl<L: Difference> DeltaBuffer<L> {
         }
     }
 
-    /// The peers for which deltas are kept, ascending.
+    /// Iterates over the peers for which the buffer keeps deltas, in order of replica ID.
     pub fn peers(&self) -> impl Iterator<Item = ReplicaId> + '_ {
         self.peers.keys().copied()
     }
 
-    /// Adds the delta of a local mutation, for all peers. Bottom is not worth a number.
+    /// Queues the delta of a local change for all peers. An empty (bottom) delta is ignored.
     ///
     /// # Panics
-    /// If the buffer has numbered `u64::MAX` deltas.
+    /// If the sequence number would exceed `u64::MAX`.
     pub fn push(&mut self, delta: L) {
         self.add(None, delta);
     }
 
-    /// Adds what was new in a payload of `peer`, for all other peers.
+    /// Queues a delta received from `peer` for all other peers.
+    ///
+    /// `news` should be the effective delta: the part of the received payload that changed the
+    /// local state.
     ///
     /// # Panics
-    /// If the buffer has numbered `u64::MAX` deltas.
+    /// If the sequence number would exceed `u64::MAX`.
     pub fn push_from(&mut self, peer: ReplicaId, news: L) {
         self.add(Some(peer), news);
     }
 
-    /// Keeps deltas for `peer` from now on. [`packet_for`](Self::packet_for) does it too; a peer
-    /// that is added before the first delta needs no full state.
+    /// Registers `peer`, so that the buffer keeps deltas until that peer acknowledges them.
+    ///
+    /// [`packet_for`](Self::packet_for) also registers the peer. A peer that is registered before
+    /// the first delta does not need an initial full state.
     pub fn add_peer(&mut self, peer: ReplicaId) {
         let dropped = self.dropped();
         self.peers.entry(peer).or_insert(Peer {
@@ -215,12 +234,16 @@ impl<L: Difference> DeltaBuffer<L> {
         });
     }
 
-    /// What `peer` has not acknowledged yet, as one packet: the joined deltas without those that
-    /// came from it, or the full state if it needs some that are no longer kept. `None` if it is up
-    /// to date.
+    /// Builds a packet with everything that `peer` has not acknowledged, or returns `None` if the
+    /// peer is up to date.
     ///
-    /// `state` is that of this replica, with every pushed delta in it. Call it again to send again;
-    /// how often is the caller's choice. Linear in the deltas kept.
+    /// The packet contains the join of the unacknowledged deltas, except those that came from
+    /// `peer`. If the peer needs deltas that are no longer buffered, the packet contains the full
+    /// state instead.
+    ///
+    /// `state` must be this replica's current state, including every pushed delta. To retransmit,
+    /// call this method again; the caller decides how often. Takes time linear in the number of
+    /// buffered deltas.
     pub fn packet_for(&mut self, peer: ReplicaId, state: &L) -> Option<Packet<L>> {
         self.add_peer(peer);
         let known = self.peers.get_mut(&peer)?;
@@ -243,11 +266,14 @@ impl<L: Difference> DeltaBuffer<L> {
         Some(Packet::new(first, self.last, payload))
     }
 
-    /// Notes that `peer` has joined all deltas up to `sequence`, and drops those that no peer needs
-    /// any more. An older acknowledgement changes nothing.
+    /// Records that `peer` has joined all deltas up to `sequence`, and drops the deltas that no
+    /// peer still needs.
+    ///
+    /// An acknowledgement that is older than a previous one has no effect.
     ///
     /// # Errors
-    /// [`AcknowledgeError`], if the peer is unknown or was not sent so much. Nothing was changed.
+    /// [`AcknowledgeError`] if the peer is unknown or `sequence` has not been sent to it. The
+    /// buffer is unchanged.
     pub fn acknowledge(&mut self, peer: ReplicaId, sequence: u64) -> Result<(), AcknowledgeError> {
         let known = Self::sent_to(&mut self.peers, peer, sequence)?;
         known.acknowledged = known.acknowledged.max(sequence);
@@ -255,11 +281,12 @@ impl<L: Difference> DeltaBuffer<L> {
         Ok(())
     }
 
-    /// Notes that `peer` refused a packet, and will be sent all from where it stands.
+    /// Records that `peer` rejected a packet with `gap`, so that the next packet includes the
+    /// missing deltas.
     ///
     /// # Errors
-    /// [`AcknowledgeError`], if the peer is unknown or says it has joined more than it was sent.
-    /// Nothing was changed.
+    /// [`AcknowledgeError`] if the peer is unknown or claims to have joined deltas that were not
+    /// sent to it. The buffer is unchanged.
     pub fn refused(&mut self, peer: ReplicaId, gap: Gap) -> Result<(), AcknowledgeError> {
         let (joined, dropped) = (gap.expected.saturating_sub(1), self.dropped());
         let known = Self::sent_to(&mut self.peers, peer, joined)?;
@@ -270,30 +297,39 @@ impl<L: Difference> DeltaBuffer<L> {
         Ok(())
     }
 
-    /// Forgets a peer that is gone: no deltas are kept for it, and where it stood as a sender is
-    /// lost. If it comes back, each side starts with its full state, so both must forget.
+    /// Removes a peer that has left.
+    ///
+    /// The buffer stops keeping deltas for the peer and forgets which deltas it has received from
+    /// the peer. Both replicas must call this method, because each has to start with its full state
+    /// if they reconnect.
     pub fn forget_peer(&mut self, peer: ReplicaId) {
         self.peers.remove(&peer);
         self.inbox.forget(peer);
         self.drop_acknowledged();
     }
 
-    /// Looks at a packet from `peer`: whether it may be joined. Where its payload has been joined,
-    /// [`Accepted::joined`] says what to acknowledge.
+    /// Checks whether a packet from `peer` is a duplicate, can be joined, or would leave a gap.
+    ///
+    /// If the packet is accepted, join its payload and then call [`Accepted::joined`] to get the
+    /// sequence number to acknowledge.
     ///
     /// # Errors
-    /// [`Gap`], if deltas before the packet have not been joined here. Nothing was changed; tell
-    /// the sender, whose [`refused`](Self::refused) sends all from there.
+    /// [`Gap`] if this replica has not joined all deltas that precede the packet. The buffer is
+    /// unchanged. Send the error to the peer, which passes it to [`refused`](Self::refused) and
+    /// then resends the missing deltas.
     pub fn receive(&mut self, peer: ReplicaId, packet: Packet<L>) -> Result<Received<'_, L>, Gap> {
         self.inbox.receive(peer, packet)
     }
 
-    /// Receives a packet, joins it by `join_news`, which returns what was new, and keeps the news
-    /// for the other peers. Returns what to acknowledge, for a duplicate too.
+    /// Receives a packet, joins its payload, and queues the effective delta for the other peers.
+    ///
+    /// `join_news` must join the payload into the local state and return the effective delta: the
+    /// part that changed the state. This method returns the sequence number to acknowledge, even if
+    /// the packet is a duplicate.
     ///
     /// # Errors
-    /// [`ReceiveError::Gap`] as in [`receive`](Self::receive), or the error of `join_news`. Nothing
-    /// was changed here; the packet may come again.
+    /// [`ReceiveError::Gap`] as described for [`receive`](Self::receive), or [`ReceiveError::Join`]
+    /// if `join_news` fails. The buffer is unchanged, so the packet can be delivered again.
     pub fn receive_news<E>(
         &mut self,
         peer: ReplicaId,

@@ -2,41 +2,45 @@
 
 use core::fmt;
 
-/// The identity of one writer.
+/// The unique ID of one writer: one incarnation of one replica.
 ///
-/// An identity belongs to one incarnation of one replica: a replica that has lost its state, or part
-/// of it, goes on under a new identity. Otherwise it would give a [`Dot`] to two different events,
-/// and others would drop its new writes as already seen.
+/// A replica that has lost some or all of its state must continue under a new ID. Otherwise it
+/// would assign the same [`Dot`] to two different events, and other replicas would discard its new
+/// writes as already seen.
 ///
-/// The number is opaque here; of two identities of the same replica the later one must be larger.
+/// This crate does not interpret the number, except that a later incarnation of a replica must have
+/// a larger ID than an earlier one.
+#[doc(alias("actor ID", "site ID", "incarnation"))]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
 pub struct ReplicaId(pub u64);
 
-/// One event: the `counter`-th event of `replica`. Counters start at 1.
+/// The unique ID of an event: the replica that generated it and a per-replica counter that starts
+/// at 1.
 ///
-/// The derived order (replica first) is an arbitrary total order, used for sorted containers and as
-/// the last tie-break between events. It says nothing about causality.
+/// The derived order compares the replica first and then the counter. It is used in sorted
+/// containers and as the final tie-breaker between events. It does not reflect causality.
+#[doc(alias = "event ID")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Dot {
-    /// The writer.
+    /// The replica that generated the event.
     pub replica: ReplicaId,
-    /// Which of the writer's events, from 1.
+    /// The sequence number of the event at that replica, starting at 1.
     pub counter: u64,
 }
 
 impl Dot {
-    /// The `counter`-th event of `replica`.
+    /// Creates the dot for event number `counter` of `replica`.
     pub const fn new(replica: ReplicaId, counter: u64) -> Self {
         Self { replica, counter }
     }
 }
 
 impl fmt::Display for ReplicaId {
-    /// Small ids print as numbers; larger ones as `high~low`, the high half in decimal and the low
-    /// half in hexadecimal.
+    /// Formats an ID below 2^32 as a decimal number, and a larger ID as `high~low`: the upper 32
+    /// bits in decimal and the lower 32 bits in hexadecimal.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 >> 32 {
             0 => write!(f, "{}", self.0),

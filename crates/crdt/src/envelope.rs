@@ -31,83 +31,88 @@ const WITHOUT_SHAPE: u8 = 1;
 /// Magic, version and kind.
 const HEADER: usize = MAGIC.len() + 1 + 2;
 
-/// A type that can be put into an envelope.
+/// A type that can be stored in an *envelope*, the versioned binary format of [`encode`] and
+/// [`decode`].
 ///
-/// The kind says which type the bytes are of, and its [shape](Shape) what its keys, values and elements
-/// are and what is nested in it. A type of your own takes a kind from 0x8000 on, for itself alone; this
-/// crate uses none of those.
+/// An envelope identifies its contents by two numbers. The *kind* identifies the outer type. The
+/// [shape](Shape) also covers the types of its keys, values, elements and nested data. For your own
+/// type, choose a unique kind of 0x8000 or above; this crate does not use that range.
 pub trait Enveloped: Shape {
-    /// The number that stands for the type. Frozen: it never changes, and no other type ever gets
-    /// it.
+    /// The number that identifies this type in an envelope. It must never change or be reused for
+    /// another type.
+    #[doc(alias = "type tag")]
     const KIND: u16;
 }
 
-/// Why bytes were refused, or could not be made. Nothing was changed.
+/// The error returned when [`encode`] or [`decode`] fails.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnvelopeError {
-    /// More bytes than the caller takes.
+    /// The input is larger than the limit that the caller passed.
     #[error("an envelope of {size} bytes, the limit is {limit}")]
     TooLarge {
-        /// Number of bytes.
+        /// The size of the input in bytes.
         size: usize,
-        /// The most that the caller takes.
+        /// The caller's limit in bytes.
         limit: usize,
     },
-    /// The bytes do not start as an envelope does, or end before it does.
+    /// The input does not start with a valid, complete envelope header.
     #[error("not an envelope")]
     NotAnEnvelope,
-    /// A later version of this crate wrote them.
+    /// The envelope uses a newer format version than this version of the crate supports.
     #[error("envelope of version {version}, the latest that is known is {VERSION}")]
     UnknownVersion {
-        /// The version.
+        /// The format version in the envelope.
         version: u8,
     },
-    /// They are of another type.
+    /// The envelope contains a different type from the requested one.
     #[error("kind {found} instead of {expected}")]
     WrongKind {
-        /// The kind of the type that was asked for.
+        /// The kind of the requested type.
         expected: u16,
-        /// The kind that the bytes name.
+        /// The kind in the envelope.
         found: u16,
     },
-    /// They are of that type, with other keys, values or elements in it.
+    /// The envelope contains the requested outer type, but with different key, value or element
+    /// types.
     #[error("contents of shape {found:#010x} instead of {expected:#010x}")]
     WrongShape {
-        /// The shape of the type that was asked for.
+        /// The shape of the requested type.
         expected: u32,
-        /// The shape that the bytes name.
+        /// The shape in the envelope.
         found: u32,
     },
-    /// The payload is no value of the type, or none that a replica can have produced.
+    /// The payload is malformed or violates an invariant of the requested type.
     #[error("invalid payload: {cause}")]
     Invalid {
-        /// What the format says.
+        /// The underlying deserialisation error.
         #[source]
         cause: postcard::Error,
     },
-    /// Bytes are left behind the payload.
+    /// The input has extra bytes after the payload.
     #[error("{count} bytes behind the payload")]
     TrailingBytes {
-        /// Number of bytes.
+        /// The number of extra bytes.
         count: usize,
     },
-    /// A key, value or element cannot be encoded.
+    /// A key, value or element could not be serialised.
     #[error("cannot be encoded: {cause}")]
     Unencodable {
-        /// What the format says.
+        /// The underlying serialisation error.
         #[source]
         cause: postcard::Error,
     },
 }
 
-/// The bytes of a value: equal values give equal bytes.
+/// Serialises `value` into an envelope: a versioned binary format that identifies the value's type.
 ///
-/// An envelope is `CRDT`, one byte of version, the kind as two bytes and the shape as four (both
-/// little-endian), and the value in [postcard](https://docs.rs/postcard).
+/// Equal values produce equal bytes. An envelope consists of the magic bytes `CRDT`, a one-byte
+/// format version, the two-byte kind, the four-byte shape, and the value in
+/// [postcard](https://docs.rs/postcard) format. The kind and the shape are little-endian.
 ///
 /// # Errors
-/// [`EnvelopeError::Unencodable`], where the serialisation of a caller's own type fails.
+/// [`EnvelopeError::Unencodable`] if the `Serialize` implementation of one of the caller's types
+/// fails.
 ///
 /// ```
 /// use crdt::{EnvelopeError, ReplicaId, VersionVector, decode, encode};
@@ -119,6 +124,7 @@ pub enum EnvelopeError {
 /// assert_eq!(decode::<VersionVector>(&bytes, 5), Err(too_large));
 /// # Ok::<(), EnvelopeError>(())
 /// ```
+#[doc(alias = "serialize")]
 pub fn encode<T: Enveloped + Serialize>(value: &T) -> Result<Vec<u8>, EnvelopeError> {
     let mut bytes = Vec::from(MAGIC);
     bytes.push(VERSION);
@@ -127,16 +133,19 @@ pub fn encode<T: Enveloped + Serialize>(value: &T) -> Result<Vec<u8>, EnvelopeEr
     postcard::to_extend(value, bytes).map_err(|cause| EnvelopeError::Unencodable { cause })
 }
 
-/// The value that bytes hold, checked for all that its type promises. At most `limit` bytes are
-/// looked at, and lengths that the bytes announce are not believed: memory grows with what is
-/// really there.
+/// Deserialises a value from an envelope and validates the invariants of its type.
 ///
-/// Version 1 named no shape: there the contents are taken for what is asked for, and only what cannot be
-/// that is refused. What an earlier version wrote without something that is needed now is read by a type of
-/// [`legacy`](crate::legacy).
+/// Input longer than `limit` bytes is rejected. Length prefixes in the input are not trusted, so
+/// memory use grows only with the data that is actually present.
+///
+/// Envelopes of format version 1 have no shape. For these, the function assumes that the contents
+/// have the requested types, and fails only if they cannot be decoded as such. To read a format
+/// that lacks a field of the current type, use the types in [`legacy`](crate::legacy).
 ///
 /// # Errors
-/// [`EnvelopeError`].
+/// [`EnvelopeError`] if the input is too large, is malformed, has an unsupported version or
+/// contains another type.
+#[doc(alias = "deserialize")]
 pub fn decode<T: Enveloped + DeserializeOwned>(
     bytes: &[u8],
     limit: usize,
@@ -181,7 +190,7 @@ fn check_shape(expected: u32, bytes: &[u8]) -> Result<&[u8], EnvelopeError> {
     }
 }
 
-/// An object is its store, on another page.
+/// The kind of a [`Causal`] object is the kind of its store plus 0x100.
 impl<S: Enveloped> Enveloped for Causal<S> {
     const KIND: u16 = 0x100 + S::KIND;
 }
@@ -190,7 +199,7 @@ impl<S: Shape> Shape for Causal<S> {
     const SHAPE: u32 = shape_of("causal", &[S::SHAPE]);
 }
 
-/// A packet is what it carries, on another page.
+/// The kind of a [`Packet`] is the kind of its payload plus 0x1000.
 impl<L: Enveloped> Enveloped for Packet<L> {
     const KIND: u16 = 0x1000 + L::KIND;
 }

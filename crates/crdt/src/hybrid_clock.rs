@@ -4,7 +4,7 @@ use core::fmt;
 
 use crate::{ClockError, Timestamp};
 
-/// Milliseconds from 1970-01-01 to 2020-01-01 UTC, where the timestamps of a hybrid clock begin.
+/// The epoch of hybrid timestamps, 2020-01-01 UTC, in milliseconds since the Unix epoch.
 pub const HYBRID_EPOCH_UNIX_MS: u64 = 1_577_836_800_000;
 
 /// Bits of a timestamp that hold milliseconds: enough until the year 2159.
@@ -14,22 +14,26 @@ const LOGICAL_BITS: u32 = 12;
 /// Bits that hold the node slot.
 const SLOT_BITS: u32 = 10;
 
-/// A clock that follows physical time where it can and counts where it must.
+/// A hybrid logical clock (HLC): its timestamps follow physical time and are consistent with
+/// causality.
 ///
-/// Its timestamps are unique across nodes and strictly monotonic at each node. From the top: 42 bits
-/// of milliseconds since 2020-01-01 UTC, 12 bits of logical counter, 10 bits of node slot. The
-/// counter carries into the milliseconds, so that no rate of events is an error. A physical clock
-/// that steps back is ignored until it has caught up.
+/// Timestamps are unique across nodes and strictly increasing on each node. From the most
+/// significant bit, a timestamp consists of 42 bits of milliseconds since 2020-01-01 UTC, a 12-bit
+/// logical counter and a 10-bit node slot. The counter overflows into the milliseconds, so a high
+/// event rate never causes an error. If the physical clock jumps back, the hybrid clock ignores it
+/// until it has caught up.
 ///
-/// Physical time is an argument, in milliseconds since 1970 (times before 2020 count as 2020).
+/// The caller passes in physical time, in milliseconds since the Unix epoch. A time before 2020 is
+/// treated as the start of 2020.
 ///
-/// It is `Clone`, to be stored and compared, and not `Copy`: a copy gives the timestamps of the original once more,
-/// so only one of the two may go on.
+/// The clock is `Clone`, so that it can be stored and compared, but it is not `Copy`. A clone
+/// issues the same timestamps as the original, so keep using only one of the two.
 ///
-/// **Invariants.** A timestamp that it gives is larger than all that it has given and observed. What it has
-/// observed is at most the drift bound ahead of the physical time at which that was checked.
+/// **Invariants.** Each issued timestamp is larger than every timestamp that the clock has issued
+/// or observed before. Each observed timestamp was at most the drift bound ahead of physical time
+/// when the clock accepted it.
 ///
-/// **Cost.** Three numbers, a few shifts and comparisons.
+/// **Cost.** The state is three integers, and an operation takes a few shifts and comparisons.
 ///
 /// ```
 /// use crdt::{HybridClock, HYBRID_EPOCH_UNIX_MS};
@@ -43,10 +47,11 @@ const SLOT_BITS: u32 = 10;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// **Not for** more than 1,024 nodes, nor for nodes that have nobody to give them different slots: use dots to tell
-/// their writes apart, and a [`LamportClock`](crate::LamportClock) to order them.
+/// **Not for** more than 1,024 nodes, or nodes that cannot be assigned distinct slots. In those
+/// cases, identify writes by dots and order them with a [`LamportClock`](crate::LamportClock).
 ///
 /// Source: Kulkarni et al., *Logical Physical Clocks*, 2014.
+#[doc(alias("HLC", "hybrid logical clock"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(try_from = "Wire"))]
@@ -57,24 +62,27 @@ pub struct HybridClock {
     drift_bound_ms: u64,
 }
 
-/// A node slot that does not fit into a timestamp.
+/// The error returned when a node slot does not fit into the 10 bits that a hybrid timestamp has
+/// for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("node slot {slot} is over the largest, {max}", max = HybridClock::MAX_SLOT)]
 pub struct SlotTooLarge {
-    /// The slot asked for.
+    /// The requested slot.
     pub slot: u16,
 }
 
 impl HybridClock {
-    /// The largest node slot: at most 1024 nodes can mint hybrid timestamps.
+    /// The largest valid node slot. At most 1,024 nodes can issue hybrid timestamps.
     pub const MAX_SLOT: u16 = (1 << SLOT_BITS) - 1;
 
-    /// A clock for the node with this slot, which no other node of the store may have.
+    /// Creates a clock for the node with the given `slot`, which must be unique among the nodes of
+    /// a store.
     ///
-    /// `drift_bound_ms` is how far ahead of physical time a timestamp may lie, in milliseconds.
+    /// `drift_bound_ms` is the maximum number of milliseconds by which an observed timestamp may be
+    /// ahead of physical time.
     ///
     /// # Errors
-    /// If `slot` is over [`MAX_SLOT`](Self::MAX_SLOT).
+    /// [`SlotTooLarge`] if `slot` is greater than [`MAX_SLOT`](Self::MAX_SLOT).
     pub const fn new(slot: u16, drift_bound_ms: u64) -> Result<Self, SlotTooLarge> {
         if slot > Self::MAX_SLOT {
             return Err(SlotTooLarge { slot });
@@ -86,15 +94,19 @@ impl HybridClock {
         })
     }
 
-    /// The last timestamp given or observed; all later ones are larger.
+    /// Returns an upper bound on the timestamps issued or observed so far. All future timestamps
+    /// are larger.
+    ///
+    /// The result is the largest of those timestamps, with all slot bits set.
     pub const fn last(&self) -> Timestamp {
         Timestamp(self.last << SLOT_BITS | ((1 << SLOT_BITS) - 1))
     }
 
-    /// Gives the next timestamp.
+    /// Advances the clock and returns a new timestamp, given the current physical time.
     ///
     /// # Errors
-    /// [`ClockError::Exhausted`] when the milliseconds no longer fit, in the year 2159.
+    /// [`ClockError::Exhausted`] if the milliseconds no longer fit into 42 bits, which happens in
+    /// the year 2159.
     pub fn tick(&mut self, now_unix_ms: u64) -> Result<Timestamp, ClockError> {
         let physical = Self::physical(now_unix_ms)?;
         let next = self
@@ -109,21 +121,22 @@ impl HybridClock {
         Ok(Timestamp(next << SLOT_BITS | u64::from(self.slot)))
     }
 
-    /// Takes note of a timestamp seen in a message.
+    /// Advances the clock to at least `seen`, a timestamp received from another node.
     ///
     /// # Errors
-    /// [`ClockError::Ahead`] if it lies further ahead of `now_unix_ms` than the drift bound; the
-    /// clock is unchanged then, so one bad clock cannot carry all others away.
+    /// [`ClockError::Ahead`] if `seen` is more than the drift bound ahead of `now_unix_ms`. The
+    /// clock is then unchanged, so one node with a wrong clock cannot push all other clocks into
+    /// the future.
     pub fn observe(&mut self, seen: Timestamp, now_unix_ms: u64) -> Result<(), ClockError> {
         self.check(seen, now_unix_ms)?;
         self.last = self.last.max(seen.0 >> SLOT_BITS);
         Ok(())
     }
 
-    /// Whether a timestamp is within the drift bound.
+    /// Checks that `seen` is within the drift bound, without changing the clock.
     ///
     /// # Errors
-    /// [`ClockError::Ahead`] if it lies further ahead of `now_unix_ms`.
+    /// [`ClockError::Ahead`] if `seen` is more than the drift bound ahead of `now_unix_ms`.
     pub fn check(&self, seen: Timestamp, now_unix_ms: u64) -> Result<(), ClockError> {
         let ahead_ms = Self::unix_ms(seen).saturating_sub(now_unix_ms.max(HYBRID_EPOCH_UNIX_MS));
         if ahead_ms > self.drift_bound_ms {
@@ -135,18 +148,19 @@ impl HybridClock {
         Ok(())
     }
 
-    /// Sets the clock to continue after `last`, whatever physical time says: for a node that starts
-    /// again with the state it had.
+    /// Advances the clock to at least `last` without checking the drift bound.
+    ///
+    /// Use this when a node restarts from its stored state.
     pub fn resume(&mut self, last: Timestamp) {
         self.last = self.last.max(last.0 >> SLOT_BITS);
     }
 
-    /// The milliseconds since 1970 in a hybrid timestamp.
+    /// Returns the physical part of a hybrid timestamp, in milliseconds since the Unix epoch.
     pub const fn unix_ms(timestamp: Timestamp) -> u64 {
         HYBRID_EPOCH_UNIX_MS + (timestamp.0 >> (LOGICAL_BITS + SLOT_BITS))
     }
 
-    /// The node slot in a hybrid timestamp.
+    /// Returns the node slot of a hybrid timestamp.
     pub const fn slot_of(timestamp: Timestamp) -> u16 {
         (timestamp.0 & Self::MAX_SLOT as u64) as u16
     }
@@ -178,7 +192,8 @@ impl HybridClock {
 }
 
 impl fmt::Display for HybridClock {
-    /// `@4194304007 of slot 7`: the last timestamp, and the node.
+    /// Formats the clock as its last timestamp and its node slot, for example
+    /// `@4194304007 of slot 7`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of slot {}", self.last(), self.slot)
     }

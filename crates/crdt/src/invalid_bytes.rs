@@ -1,59 +1,66 @@
 //! Why bytes were refused.
 
-/// Decoded data that no replica can have produced. The sender, or the medium, is at fault; nothing
-/// was changed.
+/// The error returned for decoded data that violates an invariant of its type.
+///
+/// A correct replica cannot produce such data, so the sender is faulty or the data was corrupted in
+/// storage or in transit. The local state is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidBytes {
-    /// A list that must be strictly ascending is not.
+    /// A list that must be strictly ascending is out of order or has duplicates. The field names
+    /// the list.
     #[error("{0}: not in strictly ascending order")]
     Unsorted(&'static str),
-    /// A counter of zero: counters start at 1.
+    /// A counter is zero, but counters start at 1.
     #[error("a counter of zero names no event")]
     ZeroCounter,
-    /// Counters beyond `u64::MAX`.
+    /// A counter exceeds the largest allowed value.
     #[error("a counter is too large")]
     CounterOverflow,
-    /// A part that must hold something is empty.
+    /// A part of the data that must not be empty is empty. The field names the part.
     #[error("{0}: empty")]
     Empty(&'static str),
-    /// A cell holds a dot that its sender's knowledge does not.
+    /// A stored value has a dot that is missing from the accompanying causal context.
     #[error("a live dot lies outside the knowledge it came with")]
     LiveDotUnknown,
-    /// A covered dot lies outside the knowledge that the listing claims.
+    /// A delta for a key covers a dot that is missing from the delta's causal context.
     #[error("a covered dot lies outside the knowledge it came with")]
     CoveredDotUnknown,
-    /// The log of a replica names a dot that lies outside its knowledge.
+    /// The event log of a replica contains a dot that is missing from the map's base causal
+    /// context.
     #[error("the log names a dot that lies outside the knowledge")]
     LoggedDotUnknown,
-    /// The same dot is live in two places.
+    /// The same dot identifies two stored values.
     #[error("the same dot is live twice")]
     DotTwice,
-    /// A last-writer-wins cell with more than one entry.
+    /// A last-writer-wins cell has more than one entry.
     #[error("a last-writer-wins cell holds more than one entry")]
     Unresolved,
-    /// A cell lies outside the interval that lists it.
+    /// A delta for a key range contains a key outside that range.
     #[error("a listed key lies outside its interval")]
     KeyOutside,
-    /// An interval that ends before it starts.
+    /// An interval is empty or ends before it starts.
     #[error("an interval is empty or reversed")]
     EmptyInterval,
-    /// A listing without knowledge whose cell cannot stand for itself.
+    /// A delta for a key has no causal context, but its value cannot be merged without one.
     #[error("a listing names no knowledge, and its cell does not prove itself")]
     Unproven,
-    /// A part that another part of the same state replaces.
+    /// The state contains a part that another part of the same state supersedes. The field names
+    /// the part.
     #[error("{0}: obsolete where it stands")]
     Obsolete(&'static str),
-    /// Something that can be there once is there twice.
+    /// An item that must be unique appears twice. The field names the item.
     #[error("{0}: twice")]
     Twice(&'static str),
-    /// News without a growth of knowledge.
+    /// A join result lists newly known events, but also states that the causal context did not
+    /// grow.
     #[error("events are new, but knowledge has not grown")]
     NoGrowth,
-    /// Events that are left of a writer that is not among the closed ones.
+    /// A [`Closed`](crate::Closed) set lists surviving events of a writer that is not in the set.
     #[error("something is left of a writer that is not closed")]
     NotClosed,
-    /// Exceptions that the base already covers, or that are not in normal form.
+    /// The per-range causal contexts of a [`Knowledge`](crate::Knowledge) overlap its base or are
+    /// not in normal form.
     #[error("exceptions are not in normal form")]
     Exceptions,
 }

@@ -3,18 +3,24 @@
 use crate::ranges::Ranges;
 use crate::{CausalContext, Dot, DotRange, ReplicaId};
 
-/// Whether an event is known: asked of a [`CausalContext`] and of a base with something beyond it.
+/// A read-only set of events that a replica has seen.
+///
+/// Joins use this trait to query a causal context without depending on how it is stored. For
+/// example, [`CausalContext`] implements it, and so does [`Known`](crate::Known), the causal
+/// context of one map key.
 pub trait Knows {
-    /// Whether the event named by `dot` has been seen.
+    /// Returns `true` if the event `dot` has been seen.
     fn knows(&self, dot: Dot) -> bool;
 
-    /// All events seen, where they are at hand as one context: large stores then look for the few
-    /// events that a small delta names, instead of asking about each event of their own.
+    /// Returns all seen events as one [`CausalContext`], if they are stored in that form.
+    ///
+    /// This is an optimisation. With a context, a large store can look up the few events of a small
+    /// delta instead of testing each of its own events.
     fn as_context(&self) -> Option<&CausalContext> {
         None
     }
 
-    /// Whether any event of `range` has been seen.
+    /// Returns `true` if at least one event in `range` has been seen.
     fn knows_any(&self, range: DotRange) -> bool {
         if range.first == range.last {
             return self.knows(Dot::new(range.replica, range.first));
@@ -23,8 +29,10 @@ pub trait Knows {
         self.unknown_of(&events) != events
     }
 
-    /// Which of the 64 events of `replica` with counters from `first` on have been seen, as bits from
-    /// the lowest. Bits beyond the largest counter are not set.
+    /// Returns a bitmask of which of 64 consecutive events of `replica` have been seen.
+    ///
+    /// Bit `i`, counted from the least significant bit, stands for counter `first + i`. Bits for
+    /// counters above `u64::MAX` are zero.
     fn mask(&self, replica: ReplicaId, first: u64) -> u64 {
         (0..64).fold(0, |mask, bit| {
             let counter = first.checked_add(bit);
@@ -33,7 +41,9 @@ pub trait Knows {
         })
     }
 
-    /// Runs of counters of `replica` outside of which nothing has been seen, ascending and apart.
+    /// Iterates over inclusive counter ranges that cover all seen events of `replica`.
+    ///
+    /// The ranges are ascending and disjoint. They may also cover events that have not been seen.
     fn spans(&self, replica: ReplicaId) -> impl Iterator<Item = (u64, u64)> {
         let context = self.as_context();
         let ranges = context.and_then(|c| c.of(replica)).map(Ranges::as_slice);
@@ -42,7 +52,10 @@ pub trait Knows {
         ranges.map(|r| (r.first, r.last)).chain(all)
     }
 
-    /// The part of `events` that has not been seen, found by ranges where the events seen are at hand.
+    /// Returns the subset of `events` that has not been seen.
+    ///
+    /// The default implementation works on whole ranges if [`as_context`](Self::as_context) returns
+    /// a context, and tests each event otherwise.
     fn unknown_of(&self, events: &CausalContext) -> CausalContext {
         match self.as_context() {
             Some(seen) => events.difference(seen),

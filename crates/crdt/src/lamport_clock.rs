@@ -4,18 +4,21 @@ use core::fmt;
 
 use crate::{ClockError, Timestamp};
 
-/// A counter that gives each event a time above all that it has given and observed, so that an event
-/// that could have caused another has the smaller time. To observe a time adds nothing to it.
+/// A Lamport clock: a counter that issues timestamps consistent with causality.
 ///
-/// Two replicas can give the same time to concurrent events; a last-writer-wins order breaks such
-/// ties by value and dot.
+/// If one event could have caused another, the first event has the smaller timestamp. Observing a
+/// timestamp raises the counter to that value but does not increment it.
 ///
-/// It is `Clone`, to be stored and compared, and not `Copy`: a copy gives the timestamps of the original once more,
-/// so only one of the two may go on.
+/// Two replicas can issue the same timestamp for concurrent events. The last-writer-wins types
+/// break such ties by value and then by dot.
 ///
-/// **Invariants.** A timestamp that it gives is larger than all that it has given and observed.
+/// The clock is `Clone`, so that it can be stored and compared, but it is not `Copy`. A clone
+/// issues the same timestamps as the original, so keep using only one of the two.
 ///
-/// **Cost.** One number, one comparison.
+/// **Invariants.** Each issued timestamp is larger than every timestamp that the clock has issued
+/// or observed before.
+///
+/// **Cost.** The state is one integer, and an operation takes one comparison.
 ///
 /// ```
 /// use crdt::{LamportClock, Timestamp};
@@ -26,10 +29,12 @@ use crate::{ClockError, Timestamp};
 /// assert_eq!(clock.tick(), Ok(Timestamp(8)));
 /// ```
 ///
-/// **Not for** times that people read, or writes whose authors hear little of each other: of two clocks the one
-/// that has counted further wins, however long ago. [`HybridClock`](crate::HybridClock) follows physical time.
+/// **Not for** timestamps shown to people, or writers that rarely communicate. The clock with the
+/// higher count wins, even if its write happened much earlier. Use
+/// [`HybridClock`](crate::HybridClock), which follows physical time, instead.
 ///
 /// Source: Lamport, *Time, Clocks, and the Ordering of Events in a Distributed System*, 1978.
+#[doc(alias = "logical clock")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct LamportClock {
@@ -37,37 +42,38 @@ pub struct LamportClock {
 }
 
 impl LamportClock {
-    /// A clock whose next timestamp is larger than `last`.
+    /// Creates a clock whose next timestamp is larger than `last`.
     pub const fn starting_after(last: Timestamp) -> Self {
         Self { last }
     }
 
-    /// The last timestamp given or observed; all later ones are larger.
+    /// Returns the largest timestamp issued or observed so far. All future timestamps are larger.
     pub const fn last(&self) -> Timestamp {
         self.last
     }
 
-    /// Gives the next timestamp.
+    /// Advances the clock and returns a new timestamp.
     ///
     /// # Errors
-    /// [`ClockError::Exhausted`] after `u64::MAX`.
+    /// [`ClockError::Exhausted`] if the clock has reached `u64::MAX`.
     pub fn tick(&mut self) -> Result<Timestamp, ClockError> {
         self.last = Timestamp(self.last.0.checked_add(1).ok_or(ClockError::Exhausted)?);
         Ok(self.last)
     }
 
-    /// Takes note of a timestamp seen in a message.
+    /// Advances the clock to at least `seen`, a timestamp received from another replica.
     ///
-    /// Nothing bounds it: after `u64::MAX` this clock gives no more timestamps, and neither does any that hears of it. Refuse
-    /// what no honest sender can have counted to before it comes here, or use a [`HybridClock`](crate::HybridClock),
-    /// which refuses what is too far ahead.
+    /// `seen` is not validated. A clock that observes `u64::MAX` can issue no more timestamps, and
+    /// neither can any clock that learns the value from it. Reject implausibly large timestamps
+    /// before calling this method, or use a [`HybridClock`](crate::HybridClock), which rejects
+    /// timestamps that are too far ahead.
     pub fn observe(&mut self, seen: Timestamp) {
         self.last = self.last.max(seen);
     }
 }
 
 impl fmt::Display for LamportClock {
-    /// `@9`: the last timestamp.
+    /// Formats the clock as its last timestamp, for example `@9`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.last.fmt(f)
     }

@@ -2,13 +2,14 @@
 
 use core::fmt::Debug;
 
-/// A join-semilattice: a state that can absorb any other state of its type.
+/// A join-semilattice: a state that can be merged with any other state of the same type.
 ///
-/// `join` computes the least upper bound. It is total, commutative, associative and idempotent.
-/// `PartialOrd` is the order of the lattice and agrees with it: `a <= b` exactly when joining `a`
-/// into `b` leaves `b` as it was. `Default` is bottom, below every state.
+/// `join` computes the least upper bound of two states. It is total, commutative, associative and
+/// idempotent. `PartialOrd` must be the lattice order: `a <= b` if and only if joining `a` into `b`
+/// leaves `b` unchanged. `Default` must return *bottom*, the empty state that is below every other
+/// state.
 ///
-/// The functions in [`laws`](crate::laws) check an implementation.
+/// Use the functions in [`laws`](crate::laws) to test an implementation.
 ///
 /// ```
 /// use crdt::{Lattice, VersionVector, ReplicaId};
@@ -20,11 +21,13 @@ use core::fmt::Debug;
 /// assert_eq!(left.to_string(), "<1:2, 2:1>");
 /// assert!(!left.join(&right), "joining again changes nothing");
 /// ```
+#[doc(alias("CvRDT", "semilattice", "state-based CRDT"))]
 pub trait Lattice: Clone + Debug + Default + Eq + PartialOrd {
-    /// Joins `other` into `self` and says whether `self` grew.
+    /// Merges `other` into `self`. Returns `true` if `self` changed.
+    #[doc(alias = "merge")]
     fn join(&mut self, other: &Self) -> bool;
 
-    /// The join of two states, by value.
+    /// Consumes `self` and returns the join of `self` and `other`.
     #[must_use]
     fn joined(mut self, other: &Self) -> Self {
         self.join(other);
@@ -32,17 +35,17 @@ pub trait Lattice: Clone + Debug + Default + Eq + PartialOrd {
     }
 }
 
-/// A lattice that can say what one state has beyond another, and no more: optimal deltas.
+/// A lattice that can compute optimal deltas: the minimal part of one state that another state
+/// lacks.
 ///
-/// A state is the join of unique smallest parts (its join decomposition); the difference is the join of those
-/// parts of `self` that `other` lacks. Two types forget contents that such parts would need, and differ:
+/// Every state is the join of a unique set of irreducible parts, called its join decomposition. The
+/// difference is the join of the parts of `self` that `other` lacks. Two kinds of type discard data
+/// that such a decomposition would need, so their guarantee is weaker:
 ///
-/// - of an [`LwwCell`](crate::LwwCell), in whatever map it is, nothing can be left out of a difference, but none is
-///   the smallest;
-/// - an [`LwwMap`](crate::LwwMap) or [`LwwSet`](crate::LwwSet) that has purged sends a side that has purged less all
-///   entries from before the purge.
-///
-/// Source: Enes, Almeida, Baquero, Leitão, *Efficient Synchronization of State-based CRDTs*, ICDE 2019.
+/// - For an [`LwwCell`](crate::LwwCell), alone or in any map, the difference is minimal (nothing
+///   can be left out of it), but there may be no unique smallest difference.
+/// - For an [`LwwMap`](crate::LwwMap) or [`LwwSet`](crate::LwwSet) that has purged tombstones, the
+///   difference to a replica that has purged less contains all entries from before the purge.
 ///
 /// ```
 /// use crdt::{Difference, Lattice, ReplicaId, VersionVector};
@@ -53,14 +56,26 @@ pub trait Lattice: Clone + Debug + Default + Eq + PartialOrd {
 /// assert_eq!(news.to_string(), "<2:2>", "only what b did not have is worth forwarding");
 /// assert_eq!(b.join_news(&a), VersionVector::default(), "the second time nothing is");
 /// ```
+///
+/// Source: Enes, Almeida, Baquero, Leitão, *Efficient Synchronization of State-based CRDTs*,
+/// ICDE 2019.
+#[doc(alias("delta", "delta CRDT", "optimal delta"))]
 pub trait Difference: Lattice {
-    /// The smallest state `c` with `other ⊔ c = other ⊔ self`, for the two types above a small one: bottom if
-    /// `self <= other`.
+    /// Returns the delta that `other` needs in order to include `self`.
+    ///
+    /// The result is the smallest state `c` with `other ⊔ c = other ⊔ self`, and is bottom if
+    /// `self <= other`. [`Difference`] lists the types for which the result may not be the
+    /// smallest.
+    #[doc(alias = "diff")]
     #[must_use = "the difference is what the other side lacks"]
     fn difference(&self, other: &Self) -> Self;
 
-    /// Joins `other` into `self` and returns its effective part: what `self` did not have. Bottom if
-    /// nothing was new; so a receiver forwards only news.
+    /// Joins `other` into `self` and returns the effective delta: the part of `other` that `self`
+    /// lacked.
+    ///
+    /// The result is bottom if `self` did not change. A replica that relays updates only needs to
+    /// forward this result.
+    #[doc(alias = "effective delta")]
     #[must_use = "the news are what is worth forwarding"]
     fn join_news(&mut self, other: &Self) -> Self {
         let news = other.difference(self);

@@ -1,14 +1,15 @@
-//! Forms that earlier versions wrote, and that lack something which only their reader knows.
+//! Decoders for legacy formats that lack a field of the current types.
 //!
-//! All other old bytes are read by the types themselves. These decode as they were written, and become the present type
-//! once they are told what they lack.
+//! The types in this module decode the legacy bytes. The caller then supplies the missing field to
+//! convert them to the current type. All other legacy formats are decoded directly by the current
+//! types.
 
 use alloc::vec::Vec;
 use serde::Deserialize;
 
 use crate::{Digest, ObjectId, ReplicaId, Report, Stability};
 
-/// A [`Report`] from before reports named their object.
+/// A [`Report`] in the legacy format, which has no object ID.
 ///
 /// ```
 /// use crdt::ObjectId;
@@ -26,20 +27,25 @@ pub struct ReportWithoutObject {
     digest: Digest,
 }
 
-/// A [`Stability`] from before reports named their object.
+/// A [`Stability`] in the legacy format, whose reports have no object ID.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(transparent)]
 pub struct StabilityWithoutObject(Vec<(ReplicaId, Digest)>);
 
 impl ReportWithoutObject {
-    /// The report, on the caller's word that it is about `object`. That of another object can let a purge lose a remove.
+    /// Converts this value to a [`Report`] about `object`.
+    ///
+    /// The caller must supply the correct object, because it cannot be verified. With a report
+    /// about a different object, a purge can undo a removal.
     pub fn about(self, object: ObjectId) -> Report {
         Report::new(object, self.member, self.digest)
     }
 }
 
 impl StabilityWithoutObject {
-    /// All its reports, each as by [`ReportWithoutObject::about`].
+    /// Converts this value to a [`Stability`] whose reports are all about `object`.
+    ///
+    /// The caller must supply the correct object, as for [`ReportWithoutObject::about`].
     pub fn about(self, object: ObjectId) -> Stability {
         let mut stability = Stability::default();
         for (member, digest) in self.0 {

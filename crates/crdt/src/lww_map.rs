@@ -15,26 +15,29 @@ use crate::lww_order::LwwWrite;
 use crate::sorted_map::{Pairs, SortedMap};
 use crate::{Difference, Horizon, Lattice, MemoryUse, Timestamp};
 
-/// A map in which the last write to each key wins; a removal is a write of a tombstone.
+/// A map in which the last write to each key wins. Removing a key writes a tombstone.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | two inserts of one key | the higher timestamp; on a tie the smaller value |
-/// | insert and remove of one key | the higher timestamp; on a tie the insert |
-/// | any operation and a purge above its time | what the purging side holds; the other is late |
+/// | two inserts of one key | the higher timestamp wins; on a tie, the smaller value |
+/// | insert and remove of one key | the higher timestamp wins; on a tie, the insert |
+/// | a write, and a purge up to its timestamp or beyond | the purging replica's state wins; the write is dropped |
 ///
-/// **Order and join.** For each key that of [`LwwRegister`](crate::LwwRegister), as long as nothing was
-/// purged. A side that has purged up to time `p` says that it holds the outcome of every write up to
-/// `p`. So the join takes the higher `p` of both; a write at or below it counts only if the side with
-/// that `p` holds it; of the writes that count, the winner of each key stays.
+/// **Order and join.** Until a replica purges tombstones, each key behaves like an
+/// [`LwwRegister`](crate::LwwRegister). A map that has purged up to time `p` asserts that it
+/// reflects every write with a timestamp up to `p`. The join therefore takes the higher `p` of the
+/// two maps. A write at or below that `p` is considered only if the map with that `p` contains it.
+/// Of the remaining writes, the join keeps the winner for each key.
 ///
-/// **Invariants.** No tombstone at or below `p` is held. Nor does a write at or below `p` change
-/// anything.
+/// **Invariants.** The map contains no tombstone at or below `p`. A new write at or below `p` has
+/// no effect.
 ///
-/// **Cost.** Look-ups and writes O(log n); a join one pass over both sides, O(m log n) where the other
-/// side is much smaller, and nothing for chunks of entries that the two share; clones share all chunks.
-/// A timestamp for each key, and a tombstone for each removed key until it is purged. After a purge a
-/// [`difference`](Difference::difference) to a side that has purged less holds all older entries.
+/// **Cost.** Lookups and writes take O(log n). A join makes one pass over both maps, or takes
+/// O(m log n) if the other map has a much smaller size m. Entries are stored in chunks that clones
+/// share, and a join skips shared chunks. The map stores a timestamp for each key, and a tombstone
+/// for each removed key until it is purged. After a purge, the
+/// [`difference`](Difference::difference) to a map that has purged less contains all entries from
+/// before the purge.
 ///
 /// ```
 /// use crdt::{Lattice, LwwMap, Timestamp};
@@ -50,12 +53,14 @@ use crate::{Difference, Horizon, Lattice, MemoryUse, Timestamp};
 /// assert_eq!(left.get("colour"), Some(&"blue"));
 /// ```
 ///
-/// **Not for** keys where no concurrent write may be lost, nor for maps with many removals whose
-/// replicas exchange deltas only: a horizon travels with states and differences, not with the deltas of
-/// writes. [`CausalMap`](crate::CausalMap) forgets tombstones without being sent whole.
+/// **Not for** keys where no concurrent write may be lost. Also avoid it for maps with many
+/// removals whose replicas exchange only the deltas of writes, because `p` propagates only with
+/// full states and differences. [`CausalMap`](crate::CausalMap) can discard tombstones without
+/// sending its full state.
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
-/// Types*, 2011, section 3.2.1, for each key; the purge is our own.
+/// Types*, 2011, section 3.2.1, applied to each key. Purging is specific to this crate.
+#[doc(alias = "last-writer-wins map")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct LwwMap<K: Ord + Clone, V: Ord + Clone> {
@@ -67,19 +72,23 @@ pub struct LwwMap<K: Ord + Clone, V: Ord + Clone> {
     visible: usize,
 }
 
-/// The other side has purged less, and holds entries whose fate has been forgotten here. Nothing was
-/// changed: it must be given this side's whole state before its own may be joined.
+/// The error returned by [`LwwMap::join_checked`] when the other map is too stale to join.
+///
+/// The other map has purged less than this map, and contains old entries whose tombstones this map
+/// may have discarded. This map is unchanged. The other replica must join this map's full state
+/// before its own state can be joined here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{entries} entries are not above {purged_up_to}, up to which this side has purged")]
 pub struct Behind {
-    /// Up to which time this side has purged.
+    /// The timestamp up to which this map has purged tombstones.
     pub purged_up_to: Timestamp,
-    /// How many such entries the other side holds.
+    /// The number of entries in the other map that caused the error.
     pub entries: usize,
 }
 
 impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
-    /// The value of `key`; `None` if it was never written, or removed. O(log n).
+    /// Returns the value of `key`, or `None` if the key was never written or was removed. Takes
+    /// O(log n).
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -87,7 +96,7 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
         self.entries.get(key).and_then(|write| write.value.as_ref())
     }
 
-    /// Whether `key` has a value; O(log n).
+    /// Returns `true` if `key` has a value. Takes O(log n).
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -95,7 +104,9 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
         self.get(key).is_some()
     }
 
-    /// When `key` was last written or removed; `None` if never, or if that was purged. O(log n).
+    /// Returns the timestamp of the last insert or removal of `key`. Takes O(log n).
+    ///
+    /// Returns `None` if the key was never written or its tombstone has been purged.
     pub fn timestamp<Q: Ord + ?Sized>(&self, key: &Q) -> Option<Timestamp>
     where
         K: Borrow<Q>,
@@ -103,24 +114,26 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
         self.entries.get(key).map(|write| write.timestamp)
     }
 
-    /// The keys that have values, with these, in key order.
+    /// Iterates over the keys and values in key order, skipping tombstones.
     pub fn iter(&self) -> LwwMapIter<'_, K, V> {
         let stored = self.entries.pairs();
         LwwMapIter { stored }
     }
 
-    /// The keys that have values, in order.
+    /// Iterates over the keys that have a value, in ascending order.
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> {
         self.iter().map(|(key, _)| key)
     }
 
-    /// The values, in key order.
+    /// Iterates over the values in key order.
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// As [`iter`](Self::iter), for the keys in `bounds`; none if the bounds are reversed. O(log n) to
-    /// the first.
+    /// Iterates over the keys in `bounds` and their values, in key order, skipping tombstones.
+    ///
+    /// The iterator is empty if the bounds are reversed. Finding the start of the range takes
+    /// O(log n).
     pub fn range<Q, R>(&self, bounds: R) -> impl DoubleEndedIterator<Item = (&K, &V)>
     where
         K: Borrow<Q>,
@@ -131,28 +144,31 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
         entries.filter_map(|(key, write)| Some((key, write.value.as_ref()?)))
     }
 
-    /// Number of keys that have values.
+    /// Returns the number of keys that have a value.
     pub const fn len(&self) -> usize {
         self.visible
     }
 
-    /// Whether no key has a value. There may be tombstones.
+    /// Returns `true` if no key has a value. The map may still contain tombstones.
     pub const fn is_empty(&self) -> bool {
         self.visible == 0
     }
 
-    /// Number of removed keys that are remembered.
+    /// Returns the number of tombstones: removed keys that have not been purged.
     pub const fn tombstone_count(&self) -> usize {
         self.entries.len() - self.visible
     }
 
-    /// Up to which time tombstones have been forgotten, here or at a side that was joined.
+    /// Returns the timestamp up to which tombstones have been purged, by this map or by a map
+    /// joined into it.
     pub const fn purged_up_to(&self) -> Option<Timestamp> {
         self.purged_up_to
     }
 
-    /// What this map holds. `heap` gives the bytes that a key and its value hold on the heap themselves; of a
-    /// tombstone there is no value. Linear in the entries.
+    /// Estimates the memory that the map uses. Takes O(n).
+    ///
+    /// `heap` must return the number of heap bytes owned by a key and its value. The value is
+    /// `None` for a tombstone.
     ///
     /// ```
     /// use crdt::{LwwMap, Timestamp};
@@ -211,7 +227,7 @@ impl<K: Ord + Clone, V: Ord + Clone> LwwMap<K, V> {
 }
 
 iterator! {
-    /// The keys of an [`LwwMap`] that have values, with these, in key order.
+    /// An iterator over the keys and values of an [`LwwMap`] in key order. It skips tombstones.
     LwwMapIter<K, V>(Pairs<'a, K, LwwWrite<V>>) -> (&'a K, &'a V),
     |(key, write)| Some((key, write.value.as_ref()?))
 }
@@ -277,7 +293,8 @@ where
     K: Ord + Clone + fmt::Display,
     V: Ord + Clone + fmt::Display,
 {
-    /// `{apple: red@5, pear: deleted@6}`, and ` purged@4` behind it if tombstones were forgotten.
+    /// Formats the map as, for example, `{apple: red@5, pear: deleted@6}`. A suffix such as
+    /// `purged@4` follows if tombstones have been purged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let entries = self
             .entries

@@ -5,12 +5,12 @@ use core::sync::atomic::{AtomicU64, Ordering};
 
 use crate::{ClockError, HybridClock, Timestamp};
 
-/// A [`HybridClock`] that threads share without a lock.
+/// A lock-free [`HybridClock`] that can be shared between threads.
 ///
-/// All timestamps given are different, and each is larger than every one that was given or observed
-/// before the call began.
+/// **Invariants.** All issued timestamps are distinct. Each is larger than every timestamp that was
+/// issued or observed before the call began.
 ///
-/// **Cost.** One compare-and-swap, repeated while other threads win.
+/// **Cost.** An operation takes one compare-and-swap, which is retried under contention.
 ///
 /// ```
 /// use crdt::{HYBRID_EPOCH_UNIX_MS, HybridClock, SharedHybridClock};
@@ -25,9 +25,10 @@ use crate::{ClockError, HybridClock, Timestamp};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// **Not for** one thread: [`HybridClock`] does the same without an atomic.
+/// **Not for** use by a single thread. [`HybridClock`] behaves the same without atomic operations.
 ///
 /// Source: Kulkarni et al., *Logical Physical Clocks*, 2014.
+#[doc(alias("HLC", "atomic HLC"))]
 #[derive(Debug)]
 pub struct SharedHybridClock {
     /// What the clock's own `last` is; that of `settings` is not looked at.
@@ -36,7 +37,7 @@ pub struct SharedHybridClock {
 }
 
 impl SharedHybridClock {
-    /// Shares a clock; it goes on where the clock stood.
+    /// Creates a shared clock that continues from the current state of `clock`.
     pub const fn new(clock: HybridClock) -> Self {
         Self {
             last: AtomicU64::new(clock.position()),
@@ -44,28 +45,29 @@ impl SharedHybridClock {
         }
     }
 
-    /// The last timestamp given or observed; all later ones are larger.
+    /// Returns an upper bound on the timestamps issued or observed so far. All future timestamps
+    /// are larger.
     pub fn last(&self) -> Timestamp {
         self.snapshot().last()
     }
 
-    /// The clock as it stands now.
+    /// Returns a copy of the clock's current state.
     pub fn snapshot(&self) -> HybridClock {
         self.settings.at(self.last.load(Ordering::Acquire))
     }
 
-    /// Gives the next timestamp.
+    /// Advances the clock and returns a new timestamp, given the current physical time.
     ///
     /// # Errors
-    /// As [`HybridClock::tick`].
+    /// The same as [`HybridClock::tick`].
     pub fn tick(&self, now_unix_ms: u64) -> Result<Timestamp, ClockError> {
         self.update(|clock| clock.tick(now_unix_ms))
     }
 
-    /// Takes note of a timestamp seen in a message.
+    /// Advances the clock to at least `seen`, a timestamp received from another node.
     ///
     /// # Errors
-    /// As [`HybridClock::observe`].
+    /// The same as [`HybridClock::observe`].
     pub fn observe(&self, seen: Timestamp, now_unix_ms: u64) -> Result<(), ClockError> {
         self.update(|clock| clock.observe(seen, now_unix_ms))
     }
@@ -91,7 +93,7 @@ impl SharedHybridClock {
 }
 
 impl fmt::Display for SharedHybridClock {
-    /// As the clock that is shared.
+    /// Formats the clock in the same way as a [`HybridClock`].
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.snapshot().fmt(f)
     }

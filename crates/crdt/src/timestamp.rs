@@ -2,11 +2,11 @@
 
 use core::fmt;
 
-/// A logical or hybrid time: larger is later.
+/// A logical or hybrid timestamp. A larger value is later.
 ///
-/// A [`LamportClock`](crate::LamportClock) counts with it; a [`HybridClock`](crate::HybridClock)
-/// packs milliseconds, a logical counter and a node slot into it. The two must not be mixed in one
-/// store.
+/// A [`LamportClock`](crate::LamportClock) uses the value as a plain counter. A
+/// [`HybridClock`](crate::HybridClock) packs milliseconds, a logical counter and a node slot into
+/// it. Do not mix the two kinds in one store.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -24,17 +24,17 @@ impl fmt::Debug for Timestamp {
     }
 }
 
-/// Why a clock refused. The clock is unchanged.
+/// The error returned when a clock cannot issue or accept a timestamp. The clock is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClockError {
-    /// No larger timestamp exists.
+    /// The clock has reached its maximum value and cannot issue a larger timestamp.
     #[error("the clock has reached its largest timestamp")]
     Exhausted,
-    /// A timestamp lies further ahead of physical time than the drift bound allows.
+    /// A timestamp is further ahead of physical time than the drift bound allows.
     #[error("timestamp is {ahead_ms} ms ahead of this node's clock, the bound is {bound_ms} ms")]
     Ahead {
-        /// How far ahead of physical time, in milliseconds.
+        /// How far the timestamp is ahead of physical time, in milliseconds.
         ahead_ms: u64,
         /// The drift bound, in milliseconds.
         bound_ms: u64,

@@ -14,21 +14,23 @@ type Entry = (ReplicaId, u64);
 /// Up to this number of replicas, comparing two lists of them in place is faster than a call.
 const SHORT: usize = 8;
 
-/// For each replica the number of its events that are in a causal history without gaps.
+/// A version vector: for each replica, the number of its events in a causal history that has no
+/// gaps.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | events of two replicas | both count; until they are joined neither vector includes the other |
+/// | increments at two replicas | the two vectors are concurrent, and their join counts both events |
 ///
-/// **Order and join.** `a <= b` when `b` has at least as many events of every replica; two vectors
-/// may be concurrent. The join is the maximum for each replica.
+/// **Order and join.** `a <= b` if every counter of `b` is at least the corresponding counter of
+/// `a`. Two vectors can be concurrent. The join takes the maximum for each replica.
 ///
-/// **Invariants.** Sorted by replica, no replica twice, no zero counters; so equal vectors have equal
-/// bytes.
+/// **Invariants.** Entries are sorted by replica, no replica appears twice, and no counter is zero.
+/// Equal vectors therefore have the same encoding.
 ///
-/// **Cost.** Comparing, joining and dominance are linear in the replicas, and do without a search where
-/// both vectors count the same ones; no allocation up to four replicas. Encoded, replicas are gaps from
-/// one to the next (in text formats, plain).
+/// **Cost.** Comparison, join and the dominance test are linear in the number of replicas. They
+/// need no search if both vectors list the same replicas. A vector of up to four replicas does not
+/// allocate. Binary formats store each replica ID as the difference from the previous ID; text
+/// formats store the ID itself.
 ///
 /// ```
 /// use crdt::{ReplicaId, VersionVector};
@@ -41,12 +43,14 @@ const SHORT: usize = 8;
 /// assert!(left.is_concurrent(&right));
 /// ```
 ///
-/// **Not for** histories with gaps: a vector cannot say "events 1 and 3". [`CausalContext`] can.
+/// **Not for** histories with gaps: a vector cannot represent "events 1 and 3, but not 2". Use
+/// [`CausalContext`] instead.
 ///
-/// Source: Parker et al., *Detection of Mutual Inconsistency in Distributed Systems*, 1983; in a store: DeCandia et al.,
-/// *Dynamo*, 2007, section 4.4.
+/// Sources: Parker et al., *Detection of Mutual Inconsistency in Distributed Systems*, 1983; for
+/// use in a store, DeCandia et al., *Dynamo*, 2007, section 4.4.
 ///
 /// [`CausalContext`]: crate::CausalContext
+#[doc(alias("vector clock", "VectorClock", "VClock"))]
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct VersionVector {
     /// The replicas, ascending, and behind them their counters in the same order, so that either half
@@ -55,39 +59,42 @@ pub struct VersionVector {
 }
 
 impl VersionVector {
-    /// Number of events of `replica`; 0 if none.
+    /// Returns the counter of `replica`, or 0 if the vector has no entry for it.
     pub fn counter(&self, replica: ReplicaId) -> u64 {
         self.position(replica).map_or(0, |i| self.halves().1[i])
     }
 
-    /// Whether the history holds `dot`.
+    /// Returns `true` if the vector covers the event `dot`.
     pub fn contains(&self, dot: Dot) -> bool {
         dot.counter <= self.counter(dot.replica)
     }
 
-    /// Whether nothing has been seen.
+    /// Returns `true` if the vector covers no events.
     pub fn is_empty(&self) -> bool {
         self.numbers.is_empty()
     }
 
-    /// Number of replicas with at least one event.
+    /// Returns the number of replicas with at least one event.
     pub fn replica_count(&self) -> usize {
         self.numbers.len() / 2
     }
 
-    /// The replicas and their counters, sorted by replica.
+    /// Iterates over the replicas and their counters, in order of replica ID.
     pub fn iter(&self) -> impl Iterator<Item = (ReplicaId, u64)> + '_ {
         let (replicas, counters) = self.halves();
         let replicas = replicas.iter().map(|replica| ReplicaId(*replica));
         replicas.zip(counters.iter().copied())
     }
 
-    /// Whether neither vector holds all of the other.
+    /// Returns `true` if each vector covers an event that the other does not.
     pub fn is_concurrent(&self, other: &Self) -> bool {
         self.partial_cmp(other).is_none()
     }
 
-    /// Whether this history holds all of `other`: `self >= other`, and cheaper to ask.
+    /// Returns `true` if this vector covers every event of `other`.
+    ///
+    /// This is equivalent to `self >= other`, but faster.
+    #[doc(alias = "descends")]
     #[inline]
     pub fn dominates(&self, other: &Self) -> bool {
         let (mine, theirs) = (self.halves(), other.halves());
@@ -102,23 +109,30 @@ impl VersionVector {
         })
     }
 
-    /// Counts one more event of `replica` and returns its dot. The delta is the vector of this dot alone.
+    /// Increments the counter of `replica` and returns the dot of the new event.
     ///
-    /// `replica` must be the caller's own identity, of which no copy of the vector counts too: nothing here keeps two
-    /// events from getting one dot. [`CausalReplica`](crate::CausalReplica) does.
+    /// The delta of this change is a vector that contains only the returned dot.
+    ///
+    /// `replica` must be the caller's own ID, and no other copy of the vector may be incremented
+    /// under that ID. Otherwise two events get the same dot. This type does not enforce the rule;
+    /// [`CausalReplica`](crate::CausalReplica) does.
     ///
     /// # Panics
-    /// If `replica` already has `u64::MAX` events: a vector that comes from outside may say so, and
-    /// [`try_increment`](Self::try_increment) gives an error then.
+    /// If the counter of `replica` is already `u64::MAX`. A vector from an untrusted source can
+    /// contain that value, so use [`try_increment`](Self::try_increment) for such vectors.
     pub fn increment(&mut self, replica: ReplicaId) -> Dot {
         self.try_increment(replica)
             .expect("a replica has 2^64 events")
     }
 
-    /// As [`increment`](Self::increment), of a vector that may come from anywhere.
+    /// Increments the counter of `replica` and returns the new dot, or an error on overflow.
+    ///
+    /// Use this instead of [`increment`](Self::increment) if the vector comes from an untrusted
+    /// source.
     ///
     /// # Errors
-    /// [`CounterOverflow`], if `replica` already has `u64::MAX` events. Nothing was changed.
+    /// [`CounterOverflow`] if the counter of `replica` is already `u64::MAX`. The vector is
+    /// unchanged.
     ///
     /// ```
     /// use crdt::{CounterOverflow, Dot, ReplicaId, VersionVector};
@@ -136,8 +150,9 @@ impl VersionVector {
         Ok(dot)
     }
 
-    /// Raises the counter of the dot's replica to at least the dot's counter. The delta is the vector of
-    /// this dot alone.
+    /// Raises the counter of `dot.replica` to at least `dot.counter`.
+    ///
+    /// The delta of this change is a vector that contains only `dot`.
     pub fn raise(&mut self, dot: Dot) {
         match self.position(dot.replica) {
             Ok(i) => {

@@ -6,27 +6,34 @@ use crate::cell::Cell;
 use crate::lww_order::write_order;
 use crate::{CausalContext, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 
-/// One write or delete, with the dot that names it.
+/// A last-writer-wins write or delete, with the dot that identifies it.
 ///
-/// Its order is the frozen order of last-writer-wins, and is total on events: the higher timestamp
-/// wins; at equal timestamps a value beats a tombstone, and the smaller value beats the larger; at
-/// equal values the smaller dot wins. Without the last rule two events of equal time and value would
-/// each survive on one replica, be obsolete to the other, and both be lost at the next exchange.
+/// Entries are totally ordered by these rules, which will never change:
 ///
-/// In JSON a tombstone has no `value`, and a value that is `null` is one. Earlier versions wrote `null` for both; it is
-/// read as a value if `V` can be `null`, as `()` and options can, and else as a tombstone.
+/// 1. The higher timestamp wins.
+/// 2. If the timestamps are equal, a value wins over a tombstone, and the smaller value wins over
+///    the larger.
+/// 3. If the values are also equal, the smaller dot wins.
+///
+/// The third rule prevents data loss. Without it, two replicas could each keep a different one of
+/// two equal writes and treat the other as obsolete. Their next exchange would then remove both
+/// writes.
+///
+/// In JSON, a tombstone has no `value` field. `"value": null` is decoded as a value if `V` can be
+/// `null`, as `()` and `Option` can. Otherwise it is decoded as a tombstone, because the legacy
+/// format uses `null` for tombstones.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct LwwEntry<V> {
-    /// The event.
+    /// The ID of the write.
     pub dot: Dot,
-    /// When it was written.
+    /// The timestamp of the write.
     pub timestamp: Timestamp,
     /// The value, or `None` for a tombstone.
     pub value: Option<V>,
 }
 
 impl<V: Ord> LwwEntry<V> {
-    /// Compares two events in the order of last-writer-wins; the greater one wins.
+    /// Compares two entries in last-writer-wins order. The greater entry wins.
     pub fn event_order(&self, other: &Self) -> Ordering {
         let writes = write_order(
             (self.timestamp, self.value.as_ref()),
@@ -35,35 +42,41 @@ impl<V: Ord> LwwEntry<V> {
         writes.then_with(|| other.dot.cmp(&self.dot))
     }
 
-    /// Whether this event wins over `other`.
+    /// Returns `true` if this entry wins over `other` in last-writer-wins order.
     pub fn wins_over(&self, other: &Self) -> bool {
         self.event_order(other).is_gt()
     }
 }
 
-/// A key whose last write wins: at most one live event, a value or a tombstone.
+/// A last-writer-wins register for use in causal types. It holds at most one write: a value or a
+/// tombstone.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | two writes | the higher timestamp; on a tie the smaller value, then the smaller dot |
-/// | write and delete | the higher timestamp; on a tie the write |
+/// | two writes | the higher timestamp wins; on a tie, the smaller value, then the smaller dot |
+/// | write and delete | the higher timestamp wins; on a tie, the write |
 ///
-/// **Order and join.** That of the [`DotStore`]; after the join only the winner stays live. A difference
-/// names no loser that its winner beats, and without any dot that it does name it would not do. Still no
-/// least one exists in general: of a state that knows of two lost events and one that knows of neither,
-/// the difference says that both are obsolete. A state that holds the first live and says that of the
-/// second does as much and is smaller, and so is the one with the two exchanged; nothing below both will
-/// do. Nobody can make either, as the contents of what lost are forgotten.
+/// **Order and join.** The cell follows the rules of [`DotStore`], and a join keeps only the
+/// winning write.
 ///
-/// A winner gives way to a greater event and to nothing else: what it has beaten is forgotten, and were it
-/// removed, the beaten write would come back on a replica that hears of it late, and on no other. So the
-/// keys of an [`OrMap`](crate::OrMap) of these cannot be removed: that does not compile. Delete by a
-/// tombstone, or put an [`MvCell`](crate::MvCell) of timestamps and values inside and read the largest.
+/// A difference is minimal: it omits the dots of writes that its winner beats, and it needs every
+/// dot that it contains. However, a unique smallest difference does not always exist. Suppose that
+/// one state has seen two losing writes and another state has seen neither. Their difference marks
+/// both writes as obsolete. A smaller state that holds either losing write and marks the other as
+/// obsolete would have the same effect, and nothing below both of those states would. No replica
+/// can construct them, because the values of losing writes are discarded.
 ///
-/// **Invariants.** At most one event is live: of two that have not seen each other the greater, in the order
-/// of [`LwwEntry::event_order`].
+/// **Invariants.** At most one write is live. Of two concurrent writes, the greater one by
+/// [`LwwEntry::event_order`] stays.
 ///
-/// **Cost.** A join compares two entries: constant time apart from comparing equal-timed values.
+/// A winning write can be replaced only by a greater write; it cannot be removed. The cell does not
+/// remember the writes that lost. If the winner were removed, a losing write would reappear on just
+/// those replicas that receive it late. For this reason, removing a key from an
+/// [`OrMap`](crate::OrMap) of these cells does not compile. Write a tombstone instead, or store
+/// timestamps and values in an [`MvCell`](crate::MvCell) and read the largest.
+///
+/// **Cost.** A join compares two entries. That takes constant time, plus a comparison of the values
+/// if the timestamps are equal.
 ///
 /// ```
 /// use crdt::{Cell, CausalContext, Dot, DotStore, LwwCell, ReplicaId, Timestamp};
@@ -77,10 +90,11 @@ impl<V: Ord> LwwEntry<V> {
 /// assert_eq!(left.value(), Some(&"coffee"), "equal times: the smaller value");
 /// ```
 ///
-/// **Not for** values where no concurrent write may be lost: use [`MvCell`](crate::MvCell).
+/// **Not for** values where no concurrent write may be lost. Use [`MvCell`](crate::MvCell) instead.
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
-/// Types*, 2011, section 3.2.2, with an order that is total on events.
+/// Types*, 2011, section 3.2.2, extended with a total order on events.
+#[doc(alias = "last-writer-wins")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -89,7 +103,7 @@ pub struct LwwCell<V> {
 }
 
 impl<V> LwwCell<V> {
-    /// A cell that holds one event; `value` is `None` for a tombstone.
+    /// Creates a cell that holds one write. A `value` of `None` creates a tombstone.
     pub const fn entry(dot: Dot, timestamp: Timestamp, value: Option<V>) -> Self {
         Self {
             live: Some(LwwEntry {
@@ -100,25 +114,24 @@ impl<V> LwwCell<V> {
         }
     }
 
-    /// The live event, a tombstone included.
+    /// Returns the current entry, which may be a tombstone, or `None` if the cell is empty.
     pub const fn live(&self) -> Option<&LwwEntry<V>> {
         self.live.as_ref()
     }
 
-    /// The visible value.
+    /// Returns the current value, or `None` if the cell is empty or holds a tombstone.
     pub fn value(&self) -> Option<&V> {
         self.live.as_ref().and_then(|e| e.value.as_ref())
     }
 
-    /// When the live event was written.
+    /// Returns the timestamp of the current value or tombstone, or `None` if the cell is empty.
     pub fn timestamp(&self) -> Option<Timestamp> {
         self.live.as_ref().map(|e| e.timestamp)
     }
 }
 
 impl<V: Ord> LwwCell<V> {
-    /// Writes a new event over the cell; it stays as it was if what it holds wins. True if the new
-    /// event is live.
+    /// Stores `new` unless the current entry wins over it. Returns `true` if `new` was stored.
     pub fn write(&mut self, new: LwwEntry<V>) -> bool {
         if self.live.as_ref().is_some_and(|held| held.wins_over(&new)) {
             return false;
@@ -199,7 +212,9 @@ impl<V: Clone + Ord + core::fmt::Debug + core::hash::Hash> DotStore for LwwCell<
 }
 
 impl<V: Clone + Ord + core::fmt::Debug + core::hash::Hash> Edit<'_, LwwCell<V>> {
-    /// Writes a value, or deletes it with `None`. False if what is there wins: then nothing changes.
+    /// Writes `value`, or a tombstone if `value` is `None`.
+    ///
+    /// Returns `false` and changes nothing if the current entry wins over the new write.
     pub fn write(&mut self, timestamp: Timestamp, value: Option<V>) -> bool {
         let dot_wins = |held: &LwwEntry<V>, dot: Dot| {
             let new = (timestamp, value.as_ref());

@@ -6,18 +6,20 @@ use core::hash::Hash;
 use crate::cell::Cell;
 use crate::{Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 
-/// A register that keeps every concurrent write as a sibling; a write replaces the siblings it has seen.
+/// A multi-value register: concurrent writes are kept as siblings, and a write replaces the
+/// siblings that its author has seen.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | two writes | both values, side by side |
-/// | write and delete | the write stays |
+/// | two writes | both values are kept as siblings |
+/// | write and delete | the written value is kept |
 ///
-/// **Order and join.** That of the [`DotStore`].
+/// **Order and join.** The cell follows the rules of [`DotStore`].
 ///
-/// **Invariants.** Sorted by dot, no dot twice.
+/// **Invariants.** Siblings are sorted by dot, and no dot appears twice.
 ///
-/// **Cost.** A join is linear in the siblings; one live dot for each; nothing for what was deleted.
+/// **Cost.** A join is linear in the number of siblings. The cell stores one dot per sibling, and
+/// nothing for deleted values.
 ///
 /// ```
 /// use crdt::{CausalReplica, MvCell, ObjectId, ReplicaId};
@@ -33,11 +35,13 @@ use crate::{Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** readers that cannot handle more than one value: use [`LwwCell`](crate::LwwCell). Where no
-/// context can be shared and each version must carry its own clock: [`MvRegister`](crate::MvRegister).
+/// **Not for** readers that cannot handle more than one value. Use [`LwwCell`](crate::LwwCell)
+/// instead. If there is no shared causal context and each version must carry its own vector clock,
+/// use [`MvRegister`](crate::MvRegister).
 ///
-/// Source: DeCandia et al., *Dynamo*, 2007, section 4.4; Almeida et al., *Scalable and Accurate Causality Tracking
-/// for Eventually Consistent Stores*, 2014.
+/// Sources: DeCandia et al., *Dynamo*, 2007, section 4.4; Almeida et al., *Scalable and Accurate
+/// Causality Tracking for Eventually Consistent Stores*, 2014.
+#[doc(alias("multi-value register", "MVReg"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -46,17 +50,17 @@ pub struct MvCell<V> {
 }
 
 impl<V> MvCell<V> {
-    /// The siblings with their dots, ascending by dot.
+    /// Iterates over the siblings and their dots, in dot order.
     pub fn siblings(&self) -> impl ExactSizeIterator<Item = (Dot, &V)> + '_ {
         self.siblings.iter()
     }
 
-    /// The values of the siblings, ascending by dot.
+    /// Iterates over the values of the siblings, in dot order.
     pub fn values(&self) -> impl ExactSizeIterator<Item = &V> + '_ {
         self.siblings.values()
     }
 
-    /// Replaces all siblings by a new write.
+    /// Replaces all siblings with `value`, written under `dot`.
     pub fn write(&mut self, dot: Dot, value: V) {
         self.siblings.clear();
         self.siblings.insert(dot, value);
@@ -69,12 +73,12 @@ impl<V> MvCell<V> {
 }
 
 impl<V: Clone + Ord + Debug + Hash> Edit<'_, MvCell<V>> {
-    /// Writes a value over the siblings that the author has seen.
+    /// Writes `value`, replacing the siblings that the author of the change has seen.
     pub fn set(&mut self, value: V) {
         self.inner().replace(value);
     }
 
-    /// Removes the siblings that the author has seen.
+    /// Removes the siblings that the author of the change has seen.
     pub fn unset(&mut self) {
         self.inner().clear();
     }
@@ -94,7 +98,7 @@ impl<V> Default for MvCell<V> {
 }
 
 impl<V> FromIterator<(Dot, V)> for MvCell<V> {
-    /// The cell with these siblings. Of two under one dot the first stays.
+    /// Builds a cell from siblings. If a dot occurs more than once, its first value is kept.
     fn from_iter<I: IntoIterator<Item = (Dot, V)>>(iter: I) -> Self {
         Self {
             siblings: iter.into_iter().collect(),
@@ -155,7 +159,7 @@ impl<V: Clone + Ord + Debug + Hash> Cell for MvCell<V> {
 }
 
 impl<V: fmt::Display> fmt::Display for MvCell<V> {
-    /// `{1.3: tea, 2.1: coffee}`
+    /// Formats the siblings with their dots, for example `{1.3: tea, 2.1: coffee}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.siblings, f)
     }

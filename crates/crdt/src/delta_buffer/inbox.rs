@@ -12,45 +12,49 @@ pub(super) struct Inbox {
     joined: BTreeMap<ReplicaId, u64>,
 }
 
-/// A packet starts behind the next delta that may be joined: an earlier one was lost, is late, or
-/// went to a state that this receiver no longer has. Nothing was changed.
+/// The error returned when a packet starts after the next delta that the receiver expects.
+///
+/// An earlier delta was lost or delayed, or the receiver has lost the state that included it. The
+/// receiver is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[error("the packet starts at delta {first}, the next one to join is {expected}")]
 pub struct Gap {
-    /// Sequence number of the delta that is to be joined next.
+    /// The sequence number of the next delta that the receiver expects.
     pub expected: u64,
-    /// Sequence number of the first delta in the packet.
+    /// The sequence number of the first delta in the packet.
     pub first: u64,
 }
 
-/// Why a packet was not joined.
+/// The error returned when a received packet could not be joined.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReceiveError<E> {
-    /// Earlier deltas are missing.
+    /// The receiver is missing deltas that precede the packet.
     #[error(transparent)]
     Gap(#[from] Gap),
-    /// The state refused to join the payload.
+    /// Joining the payload into the local state failed.
     #[error(transparent)]
     Join(E),
 }
 
-/// A packet that was not refused.
+/// The result of receiving a packet that leaves no gap in the sender's sequence of deltas.
 #[derive(Debug)]
 #[must_use = "a payload must be joined, and both are to be acknowledged"]
 pub enum Received<'a, L> {
-    /// Everything in it has been joined before.
+    /// The receiver has already joined every delta in the packet.
     Duplicate {
-        /// What to acknowledge.
+        /// The sequence number to acknowledge to the sender.
         acknowledge: u64,
     },
-    /// It brings deltas that have not been joined.
+    /// The packet contains deltas that the receiver has not joined yet.
     News(Accepted<'a, L>),
 }
 
-/// A payload that may be joined now. Until [`joined`](Self::joined) is called nothing has changed,
-/// and the packet may come again.
+/// The payload of an accepted packet, ready to be joined.
+///
+/// The buffer records the packet only when you call [`joined`](Self::joined). Until then, the
+/// packet can be delivered again.
 #[derive(Debug)]
 #[must_use = "join the payload, then call `joined`"]
 pub struct Accepted<'a, L> {
@@ -61,12 +65,12 @@ pub struct Accepted<'a, L> {
 }
 
 impl<L> Accepted<'_, L> {
-    /// What to join.
+    /// Returns the state or delta to join into the local state.
     pub const fn payload(&self) -> &L {
         &self.payload
     }
 
-    /// Notes that the payload has been joined; returns the sequence number to acknowledge.
+    /// Records that the payload has been joined, and returns the sequence number to acknowledge.
     #[must_use = "the sender keeps its deltas until they are acknowledged"]
     pub fn joined(self) -> u64 {
         self.inbox.joined.insert(self.sender, self.last);

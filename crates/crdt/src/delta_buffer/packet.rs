@@ -2,10 +2,12 @@
 
 use core::fmt;
 
-/// The joined deltas `first..=last` of one sender, or its full state, which starts at 1.
+/// A message between two delta buffers: the join of the sender's deltas `first..=last`.
 ///
-/// Its payload is reached by [`DeltaBuffer::receive`](crate::DeltaBuffer::receive) alone, which
-/// refuses a packet that may not be joined yet.
+/// A full state is sent as a packet with `first` equal to 1.
+///
+/// The payload is accessible only through [`DeltaBuffer::receive`](crate::DeltaBuffer::receive),
+/// which rejects the packet if earlier deltas are missing:
 ///
 /// ```compile_fail
 /// use crdt::{Packet, VersionVector};
@@ -15,6 +17,7 @@ use core::fmt;
 /// ```
 ///
 /// **Invariants.** `1 <= first <= last`.
+#[doc(alias = "delta interval")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[must_use = "the packet must reach the peer it was made for"]
@@ -34,12 +37,12 @@ impl<L> Packet<L> {
         }
     }
 
-    /// Sequence number of the first delta in it.
+    /// Returns the sequence number of the first delta in the packet.
     pub const fn first(&self) -> u64 {
         self.first
     }
 
-    /// Sequence number of the last delta in it.
+    /// Returns the sequence number of the last delta in the packet.
     pub const fn last(&self) -> u64 {
         self.last
     }
@@ -50,7 +53,7 @@ impl<L> Packet<L> {
 }
 
 impl<L: fmt::Display> fmt::Display for Packet<L> {
-    /// `2..5: <1:3>`: deltas 2 to 5.
+    /// Formats the sequence numbers and the payload, for example `2..5: <1:3>` for deltas 2 to 5.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}..{}: {}", self.first, self.last, self.payload)
     }

@@ -10,12 +10,15 @@ use alloc::vec::Vec;
 
 use crate::{Dot, DotRange, LwwEntry, ObjectId, ReplicaId, Timestamp};
 
-/// A type whose contents an [envelope](crate::encode) can name, so that a set of numbers is not read as a
-/// set of texts.
+/// A type with a schema fingerprint, which an [envelope](crate::encode) stores to detect type
+/// mismatches.
 ///
-/// Keys, values and elements need it. It is there for the usual types of the standard library and for those
-/// of this crate; a type of your own names itself and what is inside it. Give it another name whenever its
-/// serialisation changes.
+/// For example, the fingerprint prevents a set of integers from being decoded as a set of strings.
+///
+/// Keys, values and elements must implement this trait. It is implemented for common standard
+/// library types and for the types of this crate. For your own type, call [`shape_of`] with a
+/// unique name and the shapes of its fields. Change the name whenever the type's serialised form
+/// changes.
 ///
 /// ```
 /// use crdt::{EnvelopeError, GSet, Shape, decode, encode, shape_of};
@@ -35,13 +38,18 @@ use crate::{Dot, DotRange, LwwEntry, ObjectId, ReplicaId, Timestamp};
 /// assert!(matches!(as_texts, Err(EnvelopeError::WrongShape { .. })));
 /// # Ok::<(), EnvelopeError>(())
 /// ```
+#[doc(alias("schema", "fingerprint"))]
 pub trait Shape {
-    /// A digest of the form: equal for types whose bytes mean the same, and but for one in 2^32 pairs
-    /// different for all others. Frozen with the serialisation of the type. Made by [`shape_of`].
+    /// The fingerprint of the type's serialised form, computed with [`shape_of`].
+    ///
+    /// Types whose encodings have the same meaning have the same fingerprint. Other types have
+    /// different fingerprints, except for a collision in about one of 2^32 pairs. The fingerprint
+    /// must not change unless the serialised form changes.
     const SHAPE: u32;
 }
 
-/// The shape of a type with this name that is made of these parts, in this order.
+/// Computes the [`Shape`] fingerprint of a type from its name and the shapes of its parts. The
+/// order of the parts matters.
 pub const fn shape_of(name: &str, parts: &[u32]) -> u32 {
     let mut hash = Fnv::new();
     let (name, mut i) = (name.as_bytes(), 0);

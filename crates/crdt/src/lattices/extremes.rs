@@ -5,18 +5,19 @@ use core::fmt;
 
 use crate::{Difference, Lattice};
 
-/// The largest value seen so far.
+/// A register that keeps the largest value written to it.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | two values are raised to | the larger one |
+/// | two calls to `raise` | the larger value wins |
 ///
-/// **Order and join.** The order of the values, with "nothing yet" below them all; the join is the
-/// larger one. Bottom is "nothing yet" and not `T::default()`, which for signed numbers is no bottom.
+/// **Order and join.** States are ordered by value, and the join keeps the larger value. Bottom is
+/// the empty register. It is not `T::default()`, because that is not the smallest value of a signed
+/// type.
 ///
-/// **Invariants.** None: every value is a state.
+/// **Invariants.** None: every value is a valid state.
 ///
-/// **Cost.** One comparison; one value; no metadata.
+/// **Cost.** A join takes one comparison. The state is one value, with no metadata.
 ///
 /// ```
 /// use crdt::{Lattice, Max};
@@ -29,10 +30,12 @@ use crate::{Difference, Lattice};
 /// assert_eq!(left.raise(4), Max::default(), "a smaller value is no news");
 /// ```
 ///
-/// **Not for** values that must be able to go down again: use [`LwwRegister`](crate::LwwRegister).
+/// **Not for** values that must be able to decrease. Use [`LwwRegister`](crate::LwwRegister)
+/// instead.
 ///
-/// Source: Shapiro et al., *Conflict-free Replicated Data Types*, 2011, section 2.2 (a chain is a
-/// join-semilattice).
+/// Source: Shapiro et al., *Conflict-free Replicated Data Types*, 2011, section 2.2 (a totally
+/// ordered set is a join-semilattice).
+#[doc(alias = "max register")]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -49,17 +52,19 @@ pub struct Max<T> {
 }
 
 impl<T: Ord + Clone + fmt::Debug> Max<T> {
-    /// The state that has seen `value` alone.
+    /// Creates a register that holds `value`.
     pub const fn of(value: T) -> Self {
         Self { value: Some(value) }
     }
 
-    /// The largest value seen; `None` if none was.
+    /// Returns the largest value written, or `None` if the register is empty.
     pub const fn get(&self) -> Option<&T> {
         self.value.as_ref()
     }
 
-    /// Sees `value`. The delta is bottom if it is not larger than what was seen.
+    /// Raises the register to at least `value` and returns the delta.
+    ///
+    /// The delta is bottom if the register already holds an equal or larger value.
     #[must_use = "the delta is what other replicas join"]
     pub fn raise(&mut self, value: T) -> Self {
         let delta = Self::of(value);
@@ -96,7 +101,7 @@ impl<T: Ord + Clone + fmt::Debug> Difference for Max<T> {
 }
 
 impl<T: fmt::Display> fmt::Display for Max<T> {
-    /// `max(7)`; `max()` is bottom.
+    /// Formats the register as `max(7)`, or as `max()` if it is empty.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.value {
             Some(value) => write!(f, "max({value})"),
@@ -105,18 +110,18 @@ impl<T: fmt::Display> fmt::Display for Max<T> {
     }
 }
 
-/// The smallest value seen so far.
+/// A register that keeps the smallest value written to it.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | two values are lowered to | the smaller one |
+/// | two calls to `lower` | the smaller value wins |
 ///
-/// **Order and join.** The order of the values turned round: a smaller value is a larger state, and
-/// "nothing yet" is bottom. The join is the smaller value.
+/// **Order and join.** The lattice order is the reverse of the value order: a smaller value is a
+/// greater state. The join keeps the smaller value. Bottom is the empty register.
 ///
-/// **Invariants.** None: every value is a state.
+/// **Invariants.** None: every value is a valid state.
 ///
-/// **Cost.** One comparison; one value; no metadata.
+/// **Cost.** A join takes one comparison. The state is one value, with no metadata.
 ///
 /// ```
 /// use crdt::{Lattice, Min};
@@ -128,9 +133,11 @@ impl<T: fmt::Display> fmt::Display for Max<T> {
 /// assert!(earliest > Min::of(25), "the order is that of the lattice");
 /// ```
 ///
-/// **Not for** values that must be able to go up again: use [`LwwRegister`](crate::LwwRegister).
+/// **Not for** values that must be able to increase. Use [`LwwRegister`](crate::LwwRegister)
+/// instead.
 ///
-/// Source: as [`Max`], on the opposite chain.
+/// Source: see [`Max`]; this type uses the reversed order.
+#[doc(alias = "min register")]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -147,19 +154,21 @@ pub struct Min<T> {
 }
 
 impl<T: Ord + Clone + fmt::Debug> Min<T> {
-    /// The state that has seen `value` alone.
+    /// Creates a register that holds `value`.
     pub const fn of(value: T) -> Self {
         Self {
             value: Some(Reverse(value)),
         }
     }
 
-    /// The smallest value seen; `None` if none was.
+    /// Returns the smallest value written, or `None` if the register is empty.
     pub fn get(&self) -> Option<&T> {
         self.value.as_ref().map(|value| &value.0)
     }
 
-    /// Sees `value`. The delta is bottom if it is not smaller than what was seen.
+    /// Lowers the register to at most `value` and returns the delta.
+    ///
+    /// The delta is bottom if the register already holds an equal or smaller value.
     #[must_use = "the delta is what other replicas join"]
     pub fn lower(&mut self, value: T) -> Self {
         let delta = Self::of(value);
@@ -196,7 +205,7 @@ impl<T: Ord + Clone + fmt::Debug> Difference for Min<T> {
 }
 
 impl<T: fmt::Display> fmt::Display for Min<T> {
-    /// `min(7)`; `min()` is bottom.
+    /// Formats the register as `min(7)`, or as `min()` if it is empty.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.value {
             Some(value) => write!(f, "min({})", value.0),

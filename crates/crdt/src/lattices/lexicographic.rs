@@ -5,20 +5,21 @@ use core::fmt;
 
 use crate::{Difference, Lattice};
 
-/// A version, and a state that counts for that version only.
+/// A version paired with a state, where a higher version replaces the state of a lower one.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | two in the same version | what the second part makes of them |
-/// | two in different versions | the one in the higher version; the other is dropped |
+/// | two updates with the same version | the two states are joined |
+/// | two updates with different versions | the higher version wins; the other update is discarded |
 ///
-/// **Order and join.** The higher first part wins with its second part; at equal first parts the
-/// second parts are joined. The first part must be a chain (totally ordered, hence `A: Ord`): where
-/// two first parts could be concurrent this would not be a lattice. "Nothing yet" is bottom.
+/// **Order and join.** The pair with the higher version wins, together with its state. If the
+/// versions are equal, the states are joined. Versions must be totally ordered (`A: Ord`), because
+/// the pair would not be a lattice if two versions could be concurrent. Bottom is the empty pair,
+/// which has no version.
 ///
-/// **Invariants.** None: any version with any state is a state.
+/// **Invariants.** None: any version can be paired with any state.
 ///
-/// **Cost.** One comparison of versions, then at most a join of the second part.
+/// **Cost.** A join compares the two versions and then joins the states at most once.
 ///
 /// ```
 /// use crdt::{Lattice, LexicographicPair, Max};
@@ -33,8 +34,8 @@ use crate::{Difference, Lattice};
 /// assert_eq!(left.to_string(), "(2: max(10))");
 /// ```
 ///
-/// **Not for** a first part that is only partially ordered, such as a [`VersionVector`]: use
-/// [`Pair`] or [`MvRegister`].
+/// **Not for** versions that are only partially ordered, such as a [`VersionVector`]. Use [`Pair`]
+/// or [`MvRegister`] instead.
 ///
 /// Source: Baquero, Almeida, Cunha, Ferreira, *Composition in State-based Replicated Data Types*,
 /// 2017, section 4 (lexicographic products).
@@ -42,6 +43,7 @@ use crate::{Difference, Lattice};
 /// [`VersionVector`]: crate::VersionVector
 /// [`Pair`]: crate::Pair
 /// [`MvRegister`]: crate::MvRegister
+#[doc(alias = "lexicographic product")]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -58,25 +60,27 @@ pub struct LexicographicPair<A, B> {
 }
 
 impl<A: Ord + Clone + fmt::Debug, B: Lattice> LexicographicPair<A, B> {
-    /// The version `first` with the state `second`.
+    /// Creates a pair with version `first` and state `second`.
     pub const fn of(first: A, second: B) -> Self {
         Self {
             parts: Some((first, second)),
         }
     }
 
-    /// The version; `None` at bottom.
+    /// Returns the version, or `None` if the pair is empty.
     pub fn first(&self) -> Option<&A> {
         self.parts.as_ref().map(|parts| &parts.0)
     }
 
-    /// The state in that version; `None` at bottom.
+    /// Returns the state of the current version, or `None` if the pair is empty.
     pub fn second(&self) -> Option<&B> {
         self.parts.as_ref().map(|parts| &parts.1)
     }
 
-    /// Moves to the version `first` with the state `second`. Below the version that is held nothing
-    /// changes and the delta is bottom; at the same version `second` is joined.
+    /// Moves to version `first` with state `second`, and returns the delta.
+    ///
+    /// If `first` is lower than the current version, nothing changes and the delta is bottom. If
+    /// `first` equals the current version, `second` is joined into the current state.
     #[must_use = "the delta is what other replicas join"]
     pub fn restart(&mut self, first: A, second: B) -> Self {
         let delta = Self::of(first, second);
@@ -86,8 +90,10 @@ impl<A: Ord + Clone + fmt::Debug, B: Lattice> LexicographicPair<A, B> {
         }
     }
 
-    /// Applies a delta mutator to the second part, in the version that is held. At bottom there is
-    /// nothing to apply it to, and the delta is bottom.
+    /// Applies `mutate` to the state of the current version, and returns the delta of the pair.
+    ///
+    /// `mutate` must change the state and return the delta of that change. If the pair is empty,
+    /// `mutate` is not called and the delta is bottom.
     #[must_use = "the delta is what other replicas join"]
     pub fn update(&mut self, mutate: impl FnOnce(&mut B) -> B) -> Self {
         let Some((first, second)) = &mut self.parts else {
@@ -137,7 +143,7 @@ impl<A: Ord + Clone + fmt::Debug, B: Difference> Difference for LexicographicPai
 }
 
 impl<A: fmt::Display, B: fmt::Display> fmt::Display for LexicographicPair<A, B> {
-    /// `(version: state)`; `()` is bottom.
+    /// Formats the pair as `(version: state)`, or as `()` if it is empty.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.parts {
             Some((first, second)) => write!(f, "({first}: {second})"),

@@ -11,19 +11,21 @@ use crate::laws::product_order;
 use crate::memory_use::tree_bytes;
 use crate::{Difference, Lattice, MemoryUse};
 
-/// A map whose values are lattices; a key that is not there stands for bottom.
+/// A grow-only map whose values are lattices. A missing key is equivalent to a bottom (empty)
+/// value.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | updates of two keys | both |
-/// | two updates of one key | what the values make of them |
+/// | updates of different keys | both take effect |
+/// | two updates of one key | the two values are joined |
 ///
-/// **Order and join.** For each key that of its values.
+/// **Order and join.** Maps are compared and joined key by key.
 ///
-/// **Invariants.** No entry at bottom is kept, so equal maps are equal values with equal bytes.
+/// **Invariants.** The map never stores a bottom value, so equivalent maps compare equal and have
+/// the same encoding.
 ///
-/// **Cost.** A join takes O(log n) for each entry of the other side, besides the joins of values; no
-/// metadata of its own.
+/// **Cost.** A join takes O(log n) for each entry of the other map, plus the joins of the values.
+/// The map adds no metadata.
 ///
 /// ```
 /// use crdt::{Lattice, MapOf, Max};
@@ -37,18 +39,20 @@ use crate::{Difference, Lattice, MemoryUse};
 /// assert_eq!(left.to_string(), "{height: max(180)}");
 /// ```
 ///
-/// **Not for** maps from which keys are removed: use [`LwwMap`](crate::LwwMap) or
-/// [`CausalMap`](crate::CausalMap), which also have cheap snapshots and say which keys a join has changed.
+/// **Not for** maps that need to remove keys. Use [`LwwMap`](crate::LwwMap) or
+/// [`CausalMap`](crate::CausalMap) instead. Both also offer cheap snapshots and report which keys a
+/// join changed.
 ///
 /// Source: Baquero, Almeida, Cunha, Ferreira, *Composition in State-based Replicated Data Types*,
 /// 2017, section 4 (functions to a lattice).
+#[doc(alias("GMap", "grow-only map"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct MapOf<K, L> {
     entries: BTreeMap<K, L>,
 }
 
 impl<K: Ord, L> MapOf<K, L> {
-    /// The value of `key`; `None` if it is at bottom. O(log n).
+    /// Returns the value of `key`, or `None` if the value is bottom. Takes O(log n).
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&L>
     where
         K: Borrow<Q>,
@@ -56,7 +60,7 @@ impl<K: Ord, L> MapOf<K, L> {
         self.entries.get(key)
     }
 
-    /// Whether `key` is not at bottom. O(log n).
+    /// Returns `true` if `key` has a value other than bottom. Takes O(log n).
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -64,7 +68,9 @@ impl<K: Ord, L> MapOf<K, L> {
         self.entries.contains_key(key)
     }
 
-    /// The entries of a range of keys that are not at bottom, in key order. O(log n) to start.
+    /// Iterates over the entries whose keys are in `range`, in key order.
+    ///
+    /// Keys with a bottom value are not included. Finding the first entry takes O(log n).
     ///
     /// # Panics
     /// If the range ends before it starts, as [`BTreeMap::range`] does.
@@ -77,33 +83,34 @@ impl<K: Ord, L> MapOf<K, L> {
         self.entries.range(range)
     }
 
-    /// The entries that are not at bottom, in key order.
+    /// Iterates over the entries in key order. Keys with a bottom value are not included.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &L)> + ExactSizeIterator {
         self.entries.iter()
     }
 
-    /// The keys that are not at bottom, in order.
+    /// Iterates over the keys that have a value other than bottom, in ascending order.
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + ExactSizeIterator {
         self.entries.keys()
     }
 
-    /// The values that are not at bottom, in key order.
+    /// Iterates over the values other than bottom, in key order.
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &L> + ExactSizeIterator {
         self.entries.values()
     }
 
-    /// Number of entries that are not at bottom.
+    /// Returns the number of keys that have a value other than bottom.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether every key is at bottom.
+    /// Returns `true` if no key has a value other than bottom.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// What this map holds. `heap` gives the bytes that a key and its value hold on the heap themselves. Linear
-    /// in the entries.
+    /// Estimates the memory that the map uses. Takes O(n).
+    ///
+    /// `heap` must return the number of heap bytes owned by a key and its value.
     pub fn memory_use(&self, heap: impl Fn(&K, &L) -> usize) -> MemoryUse {
         let held = self.entries.iter().map(|(key, value)| heap(key, value));
         MemoryUse {
@@ -115,7 +122,10 @@ impl<K: Ord, L> MapOf<K, L> {
 }
 
 impl<K: Ord + Clone, L: Lattice> MapOf<K, L> {
-    /// Applies a delta mutator to the value of `key`; O(log n).
+    /// Applies `mutate` to the value of `key`, and returns the delta of the map. Takes O(log n).
+    ///
+    /// `mutate` must change the value and return the delta of that change. A missing key starts as
+    /// bottom.
     #[must_use = "the delta is what other replicas join"]
     pub fn update(&mut self, key: K, mutate: impl FnOnce(&mut L) -> L) -> Self {
         let delta = match self.entries.get_mut(&key) {
@@ -191,7 +201,7 @@ impl<K: Ord, L: PartialOrd> PartialOrd for MapOf<K, L> {
     }
 }
 
-/// Joins the values of a key that comes more than once.
+/// Builds a map from entries. If a key occurs more than once, its values are joined.
 impl<K: Ord, L: Lattice> FromIterator<(K, L)> for MapOf<K, L> {
     fn from_iter<I: IntoIterator<Item = (K, L)>>(iter: I) -> Self {
         let mut map = Self::default();
@@ -200,8 +210,10 @@ impl<K: Ord, L: Lattice> FromIterator<(K, L)> for MapOf<K, L> {
     }
 }
 
-/// Joins each value to what is held under its key. Where the delta is wanted, collect the entries into a map of
-/// their own and join that.
+/// Joins each value into the current value of its key.
+///
+/// This returns no delta. If you need one, collect the entries into a separate map and join that
+/// map.
 impl<K: Ord, L: Lattice> Extend<(K, L)> for MapOf<K, L> {
     fn extend<I: IntoIterator<Item = (K, L)>>(&mut self, iter: I) {
         for (key, value) in iter {

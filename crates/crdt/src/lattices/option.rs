@@ -2,17 +2,17 @@
 
 use crate::{Difference, Lattice};
 
-/// `None` lies below every `Some`, `Some` of bottom included.
+/// Makes a lattice optional. `None` is below every `Some`, including `Some` of bottom.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | two that are set | the join of the two |
+/// | both replicas set a value | the two values are joined |
 ///
-/// **Order and join.** Two that are there are joined; one that is there wins over none.
+/// **Order and join.** Two `Some` values are joined. `Some` wins over `None`.
 ///
-/// **Invariants.** None of its own.
+/// **Invariants.** Only those of the inner lattice.
 ///
-/// **Cost.** That of the content.
+/// **Cost.** The same as the inner lattice.
 ///
 /// ```
 /// use crdt::{Lattice, Max};
@@ -23,8 +23,10 @@ use crate::{Difference, Lattice};
 /// assert!(!unset.join(&None));
 /// ```
 ///
-/// **Not for** taking something back: a `Some` never becomes `None` again. An [`EnableWinsFlag`](crate::EnableWinsFlag) can be
-/// lowered, an [`LwwRegister`](crate::LwwRegister) deleted. JSON writes `Some` of what is `null` as `None`.
+/// **Not for** values that must be unset later: a `Some` never becomes `None` again. Use an
+/// [`EnableWinsFlag`](crate::EnableWinsFlag), which can be disabled, or an
+/// [`LwwRegister`](crate::LwwRegister), whose value can be deleted. Also note that JSON cannot
+/// distinguish `None` from `Some` of a value that serialises as `null`.
 ///
 /// Source: Baquero, Almeida, Cunha, Ferreira, *Composition in State-based Replicated Data Types*,
 /// 2017, section 4 (linear sums).

@@ -6,18 +6,18 @@ use core::fmt;
 use crate::laws::product_order;
 use crate::{Difference, Lattice};
 
-/// Two states that are joined each on its own.
+/// The product of two lattices: two states that are joined independently.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | one on each part | both |
-/// | two on the same part | what that part makes of them |
+/// | updates of different components | both take effect |
+/// | two updates of one component | that component's join decides |
 ///
-/// **Order and join.** Componentwise: `(a, b) <= (c, d)` when `a <= c` and `b <= d`.
+/// **Order and join.** Both are componentwise: `(a, b) <= (c, d)` if `a <= c` and `b <= d`.
 ///
-/// **Invariants.** None: any two states make one.
+/// **Invariants.** None: any two states form a valid pair.
 ///
-/// **Cost.** The sum of the parts; no metadata of its own.
+/// **Cost.** The sum of the costs of the components. The pair adds no metadata.
 ///
 /// ```
 /// use crdt::{Lattice, Max, Min, Pair};
@@ -29,22 +29,25 @@ use crate::{Difference, Lattice};
 /// assert_eq!(left.to_string(), "(min(3), max(9))");
 /// ```
 ///
-/// **Not for** a part that must be reset when the other one changes: use
-/// [`LexicographicPair`](crate::LexicographicPair).
+/// **Not for** a component that must be reset when the other component changes. Use
+/// [`LexicographicPair`](crate::LexicographicPair) instead.
 ///
 /// Source: Baquero, Almeida, Cunha, Ferreira, *Composition in State-based Replicated Data Types*,
 /// 2017, section 4 (products).
+#[doc(alias = "product lattice")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Pair<A, B> {
-    /// The first part.
+    /// The first component.
     pub first: A,
-    /// The second part.
+    /// The second component.
     pub second: B,
 }
 
 impl<A: Lattice, B: Lattice> Pair<A, B> {
-    /// Applies a delta mutator to the first part.
+    /// Applies `mutate` to the first component, and returns the delta of the pair.
+    ///
+    /// `mutate` must change the component and return the delta of that change.
     #[must_use = "the delta is what other replicas join"]
     pub fn update_first(&mut self, mutate: impl FnOnce(&mut A) -> A) -> Self {
         Self {
@@ -53,7 +56,9 @@ impl<A: Lattice, B: Lattice> Pair<A, B> {
         }
     }
 
-    /// Applies a delta mutator to the second part.
+    /// Applies `mutate` to the second component, and returns the delta of the pair.
+    ///
+    /// `mutate` must change the component and return the delta of that change.
     #[must_use = "the delta is what other replicas join"]
     pub fn update_second(&mut self, mutate: impl FnOnce(&mut B) -> B) -> Self {
         Self {

@@ -8,18 +8,19 @@ use core::fmt;
 use crate::memory_use::tree_bytes;
 use crate::{Difference, Lattice, MemoryUse};
 
-/// A set that only grows; also known as [`GSet`](crate::GSet).
+/// A grow-only set: elements can be inserted but never removed. Also available as
+/// [`GSet`](crate::GSet).
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | two inserts | both elements |
+/// | two inserts | the set contains both elements |
 ///
-/// **Order and join.** The order is inclusion, the join is union.
+/// **Order and join.** The order is set inclusion, and the join is set union.
 ///
-/// **Invariants.** None: every set is a state.
+/// **Invariants.** None: every set is a valid state.
 ///
-/// **Cost.** An insert takes O(log n); a join one insert for each element of the other side; the
-/// elements and no metadata.
+/// **Cost.** An insert takes O(log n). A join performs one insert for each element of the other
+/// set. The set stores no metadata.
 ///
 /// ```
 /// use crdt::{Lattice, SetUnion};
@@ -33,11 +34,12 @@ use crate::{Difference, Lattice, MemoryUse};
 /// assert_eq!(left.to_string(), "{coffee, tea}");
 /// ```
 ///
-/// **Not for** sets from which elements are removed: use [`TwoPhaseSet`](crate::TwoPhaseSet) or
-/// [`LwwSet`](crate::LwwSet).
+/// **Not for** sets that need to remove elements. Use [`TwoPhaseSet`](crate::TwoPhaseSet) or
+/// [`LwwSet`](crate::LwwSet) instead.
 ///
 /// Source: Shapiro et al., *A comprehensive study of Convergent and Commutative Replicated Data
 /// Types*, 2011, section 3.3.1.
+#[doc(alias("G-Set", "grow-only set"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
@@ -46,7 +48,7 @@ pub struct SetUnion<T> {
 }
 
 impl<T: Ord> SetUnion<T> {
-    /// Whether `element` is in the set; O(log n).
+    /// Returns `true` if the set contains `element`. Takes O(log n).
     pub fn contains<Q: Ord + ?Sized>(&self, element: &Q) -> bool
     where
         T: Borrow<Q>,
@@ -54,22 +56,24 @@ impl<T: Ord> SetUnion<T> {
         self.elements.contains(element)
     }
 
-    /// The elements, ascending.
+    /// Iterates over the elements in ascending order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + ExactSizeIterator {
         self.elements.iter()
     }
 
-    /// Number of elements.
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         self.elements.len()
     }
 
-    /// Whether there are no elements.
+    /// Returns `true` if the set has no elements.
     pub fn is_empty(&self) -> bool {
         self.elements.is_empty()
     }
 
-    /// What this set holds. `heap` gives the bytes that an element holds on the heap itself. Linear in the elements.
+    /// Estimates the memory that the set uses. Takes O(n).
+    ///
+    /// `heap` must return the number of heap bytes owned by an element.
     pub fn memory_use(&self, heap: impl Fn(&T) -> usize) -> MemoryUse {
         let held = self.elements.iter().map(heap);
         MemoryUse {
@@ -81,7 +85,9 @@ impl<T: Ord> SetUnion<T> {
 }
 
 impl<T: Ord + Clone> SetUnion<T> {
-    /// Adds `element`; O(log n). The delta is bottom if it was there.
+    /// Inserts `element` and returns the delta. Takes O(log n).
+    ///
+    /// The delta is bottom if the set already contained the element.
     #[must_use = "the delta is what other replicas join"]
     pub fn insert(&mut self, element: T) -> Self {
         if self.elements.contains(&element) {
@@ -93,7 +99,7 @@ impl<T: Ord + Clone> SetUnion<T> {
 }
 
 impl<T> SetUnion<T> {
-    /// The elements, by value.
+    /// Consumes the set and returns its elements.
     pub fn into_elements(self) -> BTreeSet<T> {
         self.elements
     }
@@ -144,7 +150,10 @@ impl<T: Ord> FromIterator<T> for SetUnion<T> {
     }
 }
 
-/// Many inserts at once. Where the delta is wanted, collect the elements into a set of their own and join that.
+/// Inserts all the elements.
+///
+/// This returns no delta. If you need one, collect the elements into a separate set and join that
+/// set.
 impl<T: Ord> Extend<T> for SetUnion<T> {
     fn extend<I: IntoIterator<Item = T>>(&mut self, elements: I) {
         self.elements.extend(elements);

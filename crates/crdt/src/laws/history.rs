@@ -40,32 +40,37 @@ impl EventSet {
     }
 }
 
-/// One change: what was done, by whom, and what its author had seen.
+/// One change in a test run: the operation, the replica that performed it, and the changes that the
+/// replica had seen.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Event<O> {
-    /// What was done.
+    /// The operation that was performed.
     pub op: O,
-    /// Which change of which replica it is: the `counter`-th, from 1. Types that mint one dot for each
-    /// change mint this one; others may use it as a name.
+    /// The ID of the change: its replica and its sequence number at that replica, starting at 1.
+    ///
+    /// A type that generates one dot per change generates exactly this dot. For other types it is
+    /// just a unique ID.
     pub dot: Dot,
     pub(crate) index: usize,
     pub(crate) seen: EventSet,
 }
 
 impl<O> Event<O> {
-    /// Who made it.
+    /// Returns the replica that made the change.
     pub const fn replica(&self) -> ReplicaId {
         self.dot.replica
     }
 }
 
-/// The changes that are visible at a replica, and which of them had seen which.
+/// The changes that are visible at one replica, and the visibility relation between them.
 ///
-/// This is an abstract execution: a specification says from it, and from nothing else, what a reader
-/// sees. It holds with every event also those that its author had seen.
+/// This is an *abstract execution*. A specification computes the value that a reader must see from
+/// the history alone. The history is causally closed: if it contains an event, it also contains
+/// every event that the event's author had seen.
 ///
-/// Source: Burckhardt, Gotsman, Yang, Zawirski, *Replicated Data Types: Specification, Verification,
-/// Optimality*, POPL 2014, section 3.
+/// Source: Burckhardt, Gotsman, Yang, Zawirski, *Replicated Data Types: Specification,
+/// Verification, Optimality*, POPL 2014, section 3.
+#[doc(alias = "abstract execution")]
 #[derive(Debug, Clone, Copy)]
 pub struct History<'a, O> {
     events: &'a [Event<O>],
@@ -82,7 +87,8 @@ impl<'a, O> History<'a, O> {
         self.events().all(|event| self.visible.includes(event.seen))
     }
 
-    /// The visible events, in an order in which an event stands behind all that its author had seen.
+    /// Iterates over the visible events in causal order: each event comes after all events that its
+    /// author had seen.
     pub fn events(&self) -> impl Iterator<Item = &'a Event<O>> + use<'a, O> {
         let (events, visible) = (self.events, self.visible);
         events
@@ -90,26 +96,33 @@ impl<'a, O> History<'a, O> {
             .filter(move |event| visible.contains(event.index))
     }
 
-    /// Whether the author of `later` had seen `earlier`. Neither has seen the other: they are concurrent.
+    /// Returns `true` if the replica that made `later` had already seen `earlier`.
     ///
-    /// The relation holds what had arrived, so it need not be transitive where a delta overtook another:
-    /// an author may have seen an event, and not what that one's author had seen. Mind this where the
-    /// effect of an operation depends on the state in which it is made.
+    /// Two events are concurrent if neither sees the other.
+    ///
+    /// The relation reflects which deltas had actually arrived, so it is not always transitive. If
+    /// deltas are reordered, a replica can see an event without seeing everything that the event's
+    /// author had seen. Take this into account if an operation's effect depends on the state in
+    /// which it runs.
+    #[doc(alias = "visibility")]
     pub const fn sees(&self, later: &Event<O>, earlier: &Event<O>) -> bool {
         later.seen.contains(earlier.index)
     }
 
-    /// Whether a visible event that had seen `event` satisfies `undoes`: what most specifications ask.
+    /// Returns `true` if some visible event had seen `event` and has an operation for which
+    /// `undoes` returns `true`.
     ///
-    /// Linear in the visible events.
+    /// Most specifications need this test, for example to check whether a remove cancels an add.
+    /// Takes time linear in the number of visible events.
     pub fn is_undone(&self, event: &Event<O>, mut undoes: impl FnMut(&O) -> bool) -> bool {
         self.events()
             .any(|later| self.sees(later, event) && undoes(&later.op))
     }
 
-    /// The visible events that no visible event which had seen them satisfies `undoes` for.
+    /// Iterates over the visible events that no later visible event undoes.
     ///
-    /// Quadratic in the visible events.
+    /// An event is undone if another visible event had seen it and `undoes(later_op, event)`
+    /// returns `true`. Takes time quadratic in the number of visible events.
     pub fn survivors(
         &self,
         mut undoes: impl FnMut(&O, &Event<O>) -> bool,

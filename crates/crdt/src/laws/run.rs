@@ -36,18 +36,24 @@ pub(crate) struct Run<S: Subject> {
     deltas: Vec<S::State>,
 }
 
-/// Plays a script and checks the subject against its specification and all laws.
+/// Runs a script and checks the subject against its specification and all laws.
 ///
-/// After every step: what was joined is the least upper bound and `join` says truly whether it grew; the
-/// delta of a change does what the change did; and a replica shows what its visible history
-/// specifies. (A replica that single deltas reached out of order shows states that no reader need
-/// understand; its value is compared again when the missing deltas have arrived.) Afterwards: the laws of
-/// the lattice and of the difference, on states and deltas picked from all that were reached; deltas in
-/// other orders and with duplicates add up to the same state; and when all states have been
-/// exchanged, all replicas are equal, hash equally, and show what the whole history specifies.
+/// After each step, the function checks that:
+///
+/// - A join produced the least upper bound, and returned `true` exactly if the state changed.
+/// - Joining the delta of a change has the same effect as the change itself.
+/// - The replica's value matches the specification for its visible history. This check is postponed
+///   while the replica lacks deltas that causally precede deltas it has received.
+///
+/// After the last step, the function checks that:
+///
+/// - The lattice and difference laws hold on a sample of the states and deltas that were reached.
+/// - Joining the deltas in other orders and with duplicates produces the same state.
+/// - After exchanging their states, all replicas are equal, have equal hashes, and match the
+///   specification for the full history.
 ///
 /// # Errors
-/// The first law that does not hold, with the script up to the step that shows it.
+/// The first violated law, with the script up to the failing step.
 pub fn check_script<S: Subject>(script: &Script) -> Result<(), LawViolation> {
     let mut run = Run::<S>::new(script.replica_count());
     run.check_value(0)
@@ -68,13 +74,15 @@ pub fn check_script<S: Subject>(script: &Script) -> Result<(), LawViolation> {
         .map_err(|violation| violation.in_script(script, script.steps.len()))
 }
 
-/// Every state that a script reaches: bottom, the state after each step and the delta of each change,
-/// and at the end the states of all replicas, which are equal by then but were reached by different
-/// routes. Equal states are not left out, so that their encodings can be compared, for instance by
+/// Runs a script and returns every state that it reaches.
+///
+/// The result contains bottom, the state after each step, the delta of each change, and finally the
+/// state of each replica after a full exchange. The final states are equal but were reached in
+/// different ways. Duplicates are kept so that you can compare their encodings, for example with
 /// [`check_canonical`](crate::laws::check_canonical).
 ///
 /// # Errors
-/// The first law that a step breaks.
+/// The first law that a step violates.
 pub fn reached_states<S: Subject>(script: &Script) -> Result<Vec<S::State>, LawViolation> {
     let mut run = Run::<S>::new(script.replica_count());
     let mut reached = vec![S::State::default()];

@@ -3,56 +3,60 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-/// One step of a [`Script`]. Replicas and deltas are counted from 0, modulo how many there are; the two
-/// numbers of a change mean what [`Subject::op`](crate::laws::Subject::op) makes of them. So any numbers
-/// are a step, and any part of a script is a script: failures shrink.
+/// One step of a [`Script`].
+///
+/// Replicas and deltas are indexed from 0, modulo the number that exist.
+/// [`Subject::op`](crate::laws::Subject::op) converts the `what` and `which` of a change into an
+/// operation. Any numbers therefore form a valid step, and any subsequence of a script is a valid
+/// script. This lets test frameworks shrink a failing script.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Step {
-    /// A replica makes a change.
+    /// A replica performs an operation.
     Change {
-        /// Where.
+        /// The index of the replica that performs the operation.
         at: u8,
-        /// Which kind of operation.
+        /// Selects the kind of operation.
         what: u8,
-        /// Which element, key or value.
+        /// Selects the element, key or value.
         which: u8,
     },
-    /// A replica joins the whole state of another.
+    /// A replica joins the full state of another replica.
     Join {
-        /// The sender.
+        /// The index of the sending replica.
         from: u8,
-        /// The receiver.
+        /// The index of the receiving replica.
         to: u8,
     },
-    /// The delta of any change made so far arrives somewhere, in whatever order, perhaps again.
+    /// A replica joins the delta of any earlier change. Deltas may arrive in any order and more
+    /// than once.
     Deliver {
-        /// Which change.
+        /// The index of the change whose delta is delivered.
         delta: u8,
-        /// The receiver.
+        /// The index of the receiving replica.
         to: u8,
     },
 }
 
 impl Step {
-    /// A replica makes a change.
+    /// Creates a step in which replica `at` performs the operation selected by `what` and `which`.
     pub const fn change(at: u8, what: u8, which: u8) -> Self {
         Self::Change { at, what, which }
     }
 
-    /// The whole state of one replica arrives at another.
+    /// Creates a step in which replica `to` joins the full state of replica `from`.
     pub const fn join(from: u8, to: u8) -> Self {
         Self::Join { from, to }
     }
 
-    /// The delta of one change arrives at a replica.
+    /// Creates a step in which replica `to` joins the delta of change number `delta`.
     pub const fn deliver(delta: u8, to: u8) -> Self {
         Self::Deliver { delta, to }
     }
 }
 
 impl fmt::Display for Step {
-    /// Rust that makes the step.
+    /// Formats the step as the Rust expression that constructs it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Change { at, what, which } => write!(f, "Step::change({at}, {what}, {which})"),
@@ -68,10 +72,12 @@ impl fmt::Debug for Step {
     }
 }
 
-/// What happens to a few replicas of a type. Loss needs no step: what is not delivered is lost.
+/// A test scenario: a sequence of changes and message deliveries on a few replicas.
 ///
-/// It prints, also by `Debug`, as the Rust that makes it, so a failure that has been shrunk can be
-/// pasted into a test.
+/// There is no step for message loss; a delta that is never delivered is lost.
+///
+/// Both `Display` and `Debug` print the Rust expression that constructs the script, so you can
+/// paste a shrunk failure into a test.
 ///
 /// ```
 /// use crdt::laws::{Script, Step};
@@ -83,14 +89,14 @@ impl fmt::Debug for Step {
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Script {
-    /// Number of replicas: 2 to 5, and any other number modulo 4.
+    /// The number of replicas, from 2 to 5. Other values are mapped into that range modulo 4.
     pub replicas: u8,
-    /// What happens, in this order. Changes behind the 128th are left out.
+    /// The steps, in execution order. Changes after the 128th are skipped.
     pub steps: Vec<Step>,
 }
 
 impl Script {
-    /// A script of these steps.
+    /// Creates a script that runs `steps` on the given number of replicas.
     pub fn new(replicas: u8, steps: impl IntoIterator<Item = Step>) -> Self {
         Self {
             replicas,
@@ -98,14 +104,14 @@ impl Script {
         }
     }
 
-    /// Number of replicas: 2 to 5.
+    /// Returns the effective number of replicas, from 2 to 5.
     pub const fn replica_count(&self) -> usize {
         2 + (self.replicas as usize + 2) % 4
     }
 }
 
 impl fmt::Display for Script {
-    /// Rust that makes the script.
+    /// Formats the script as the Rust expression that constructs it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "Script::new({}, [", self.replica_count())?;
         for step in &self.steps {

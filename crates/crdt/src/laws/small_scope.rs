@@ -10,19 +10,20 @@ use crate::laws::{
     check_least_difference, join,
 };
 
-/// A scope that is small enough to try everything in it.
+/// The bounds for an exhaustive search by [`check_small_scope`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SmallScope {
-    /// Number of replicas: 2 to 5.
+    /// The number of replicas, from 2 to 5.
     pub replicas: u8,
-    /// Number of changes in one history.
+    /// The maximum number of changes in one history.
     pub changes: usize,
-    /// The operations that every replica may make, as the two numbers of a change.
+    /// The operations that each replica may perform, as the `(what, which)` pairs of a
+    /// [`Step::Change`].
     pub choices: Vec<(u8, u8)>,
 }
 
 impl SmallScope {
-    /// Three replicas and two changes, each one of these.
+    /// Creates a scope of three replicas and two changes, where each change is one of `choices`.
     pub fn of(choices: impl IntoIterator<Item = (u8, u8)>) -> Self {
         Self {
             replicas: 3,
@@ -31,7 +32,7 @@ impl SmallScope {
         }
     }
 
-    /// The same choices with another number of replicas and of changes.
+    /// Returns this scope with the given numbers of replicas and changes.
     #[must_use]
     pub fn with(self, replicas: u8, changes: usize) -> Self {
         Self {
@@ -42,20 +43,23 @@ impl SmallScope {
     }
 }
 
-/// Explores, breadth first, every state of the replicas that any script of a scope can reach, however its
-/// changes, deltas and whole states cross each other; returns the number of different states, so
-/// that a test can assert that it was not vacuous.
+/// Checks a subject in every state that is reachable within `scope`, using breadth-first search.
 ///
-/// Every step is checked as by [`check_script`](crate::laws::check_script). In every state, the laws of the lattice
-/// and of the difference are checked on all pairs and triples of the states and deltas that exist
-/// together, and everything is exchanged, after which all replicas must be equal. The first violation found is one of
-/// the shortest.
+/// The search covers all interleavings of changes, delta deliveries and full-state joins. It
+/// returns the number of distinct states, so that a test can assert that the search was not
+/// trivial.
 ///
-/// A state is told from another by 64 bits of hash. The number of states grows steeply with the
-/// number of changes: begin with two on three replicas, or three on two.
+/// Each step is checked as in [`check_script`](crate::laws::check_script). In each state of the
+/// search, the lattice and difference laws are checked on all pairs and triples of the current
+/// replica states and deltas. The replicas then exchange their states and must all be equal. The
+/// first violation found has a script of minimal length.
+///
+/// States are identified by a 64-bit hash. Their number grows steeply with the number of changes,
+/// so start with two changes on three replicas, or three changes on two replicas.
 ///
 /// # Errors
-/// The first law that does not hold, with the script that shows it.
+/// The first violated law, with a script that reproduces the violation.
+#[doc(alias = "model checking")]
 pub fn check_small_scope<S: Subject>(scope: &SmallScope) -> Result<usize, LawViolation> {
     let replicas = Script::new(scope.replicas, []).replica_count();
     let start = Run::<S>::new(replicas);

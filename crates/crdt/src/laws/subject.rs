@@ -6,57 +6,72 @@ use core::hash::Hash;
 use crate::laws::History;
 use crate::{Difference, ReplicaId, Timestamp};
 
-/// Two small numbers that choose an operation, and a time that it may use.
+/// The generated input from which [`Subject::op`] builds an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Choice {
-    /// Which kind of operation.
+    /// Selects the kind of operation.
     pub what: u8,
-    /// Which element, key or value.
+    /// Selects the element, key or value.
     pub which: u8,
-    /// A Lamport time at the replica where the operation is made: above the times of all that has
-    /// arrived there. Concurrent operations often get equal times.
+    /// A Lamport timestamp that the operation may use.
+    ///
+    /// It is larger than the timestamps of all operations that the replica has seen. Concurrent
+    /// operations often get equal timestamps.
     pub time: Timestamp,
 }
 
-/// A replicated type under test, as one replica of it.
+/// An adapter that lets the test harness drive one replica of a replicated type.
 ///
-/// Implement it for a small struct in your tests: usually the state and the replica's identity, or a
-/// handle such as [`CausalReplica`](crate::CausalReplica). [`check_script`](crate::laws::check_script) and
-/// [`check_small_scope`](crate::laws::check_small_scope) do the rest. The [module](crate::laws) has an example.
+/// Implement this trait for a small struct in your tests. The struct usually holds the state and
+/// the replica ID, or a handle such as [`CausalReplica`](crate::CausalReplica). Then call
+/// [`check_script`](crate::laws::check_script) or
+/// [`check_small_scope`](crate::laws::check_small_scope) with it. The
+/// [module documentation](crate::laws) has an example.
+#[doc(alias = "system under test")]
 pub trait Subject {
-    /// What replicas exchange.
+    /// The type of the states and deltas that replicas exchange.
     type State: Difference + Hash;
-    /// A change that a user can make.
+    /// An operation that a user can perform on a replica.
     type Op: Clone + Debug;
-    /// What a reader sees.
+    /// The value that a user reads from a replica.
     type Value: PartialEq + Debug;
 
-    /// Whether a difference is the least of all states that do the same job. False only for types whose
-    /// join forgets contents: then a state with the forgotten content may be smaller, but nobody can make
-    /// it from what is left.
+    /// Whether `difference` returns the unique smallest delta that brings the other state up to
+    /// date.
+    ///
+    /// Set this to `false` only for a type whose join discards data. For such a type, a smaller
+    /// delta may exist in theory, but it would contain discarded data and so cannot be constructed.
     const DIFFERENCE_IS_LEAST: bool = true;
 
-    /// An empty replica that writes under this identity.
+    /// Creates an empty replica that writes under the ID `replica`.
     fn new(replica: ReplicaId) -> Self;
 
-    /// The state now.
+    /// Returns the replica's current state.
     fn state(&self) -> &Self::State;
 
-    /// Joins a state or a delta; true if the state grew.
+    /// Joins a state or a delta into the replica. Returns `true` if the state changed.
     fn join(&mut self, other: &Self::State) -> bool;
 
-    /// The operation that a choice stands for. Any choice is an operation: take the numbers modulo what
-    /// there is.
+    /// Converts a generated choice into an operation.
+    ///
+    /// Every choice must produce an operation, so reduce its numbers modulo the number of
+    /// alternatives.
     fn op(choice: Choice) -> Self::Op;
 
-    /// Makes a change and returns its delta. An operation that is refused in the present state changes
-    /// nothing and returns bottom.
+    /// Performs an operation and returns its delta.
+    ///
+    /// If the operation is not allowed in the current state, this method must change nothing and
+    /// return bottom.
     fn apply(&mut self, op: &Self::Op) -> Self::State;
 
-    /// What a reader of a state sees.
+    /// Returns the value that a user reads from `state`.
     fn value(state: &Self::State) -> Self::Value;
 
-    /// The specification: what a reader must see where exactly this history has arrived. Write it in the
-    /// plainest way, from the events and from who saw whom, and share no code with the type.
+    /// Returns the value that a replica must have after receiving exactly `history`. This is the
+    /// type's specification.
+    ///
+    /// Write it as simply as possible, using only the events and their visibility relation. Do not
+    /// share code with the implementation under test.
+    #[doc(alias("specification", "oracle"))]
     fn expected(history: &History<'_, Self::Op>) -> Self::Value;
 }

@@ -11,17 +11,21 @@ where
     K: Ord + Clone + Debug,
     V: Ord + Clone + Debug,
 {
-    /// Writes `value` to `key`; O(log n). A write that loses against what is held, or is not above the
-    /// time up to which was purged, changes nothing, and its delta is bottom.
+    /// Writes `value` to `key` and returns the delta. Takes O(log n).
+    ///
+    /// Nothing changes, and the delta is bottom, if the write loses to the current entry or if
+    /// `timestamp` is at or below [`purged_up_to`](Self::purged_up_to).
     #[must_use = "the delta is what other replicas join"]
     pub fn insert(&mut self, key: K, value: V, timestamp: Timestamp) -> Self {
         let value = Some(value);
         self.write(key, LwwWrite { timestamp, value })
     }
 
-    /// Removes `key`, which need not be there, and leaves a tombstone; O(log n). A removal that loses
-    /// against what is held, or is not above the time up to which was purged, changes nothing, and its
-    /// delta is bottom.
+    /// Removes `key` by writing a tombstone, and returns the delta. Takes O(log n).
+    ///
+    /// The key does not have to exist. Nothing changes, and the delta is bottom, if the tombstone
+    /// loses to the current entry or if `timestamp` is at or below
+    /// [`purged_up_to`](Self::purged_up_to).
     #[must_use = "the delta is what other replicas join"]
     pub fn remove(&mut self, key: K, timestamp: Timestamp) -> Self {
         let value = None;
@@ -39,15 +43,21 @@ where
         Self::of_ascending([(key, write)])
     }
 
-    /// As [`join`](Lattice::join), but moves entries over from chunks that `other` alone holds.
+    /// Joins `other` by value. Returns `true` if this map changed.
+    ///
+    /// The result is the same as with [`join`](Lattice::join), but entries are moved instead of
+    /// cloned unless `other` shares them with another map.
     pub fn join_owned(&mut self, other: Self) -> bool {
         self.merge(other.purged_up_to, untold, |entries, winners| {
             entries.merge_owned(other.entries, winners)
         })
     }
 
-    /// Joins `other`, as [`join`](Lattice::join) does, and says which keys changed; none is ever in conflict.
-    /// Costs what the join costs, and a logarithmic search for each value that `other` has purged beneath.
+    /// Joins `other`, like [`join`](Lattice::join), and reports which keys changed.
+    ///
+    /// The report never lists a conflicting key, because each key has one winner. In addition to
+    /// the join, this costs one O(log n) search for each local value whose timestamp is covered by
+    /// a newer purge in `other`.
     ///
     /// ```
     /// use crdt::{LwwMap, Timestamp};
@@ -102,12 +112,18 @@ where
         report.removed.sort_unstable();
     }
 
-    /// As [`join`](Lattice::join), but refuses a whole state whose sender has purged less than this
-    /// side and holds entries whose fate this side has forgotten. The plain join drops such entries: its
-    /// sender has either missed removals, or made writes below a horizon that it had promised to keep.
+    /// Joins `other`, like [`join`](Lattice::join), but returns an error instead of dropping stale
+    /// entries.
+    ///
+    /// `other` must be a full state. An entry of `other` is stale if this map has purged further
+    /// than `other`, the entry's timestamp is in the purged range, and this map has no equal or
+    /// newer entry for the key. A stale entry means that the sender either missed a removal or
+    /// broke its [`Promise`](crate::Promise) not to write such a low timestamp. A plain join drops
+    /// stale entries silently.
     ///
     /// # Errors
-    /// If there are such entries; nothing has changed then. The sender must be given this side's state.
+    /// [`Behind`] if `other` has stale entries. This map is unchanged. Send this map's full state
+    /// to the other replica.
     pub fn join_checked(&mut self, other: &Self) -> Result<bool, Behind> {
         let Some(purged_up_to) = self
             .purged_up_to
@@ -128,12 +144,14 @@ where
         }
     }
 
-    /// Forgets the tombstones up to the horizon, and returns how many; O(n).
+    /// Discards the tombstones at or below `horizon`, and returns how many there were. Takes O(n).
     ///
-    /// There is no delta: what tells others is the state, or its [`difference`](crate::Difference::difference) to theirs.
+    /// A purge has no delta. Other replicas learn of it from the full state or from a
+    /// [`difference`](crate::Difference::difference).
     ///
-    /// The horizon must have been made for the writes to this map: its counters count them, and its times are their
-    /// timestamps. The map does not count its writes, so each gets a dot beside it:
+    /// `horizon` must be computed from promises about this map: their counters must count this
+    /// map's writes, and their times must refer to this map's timestamps. The map does not count
+    /// its writes, so the caller must track a dot for each write:
     ///
     /// ```
     /// use crdt::{CausalContext, Dot, Lattice, LwwMap, OwnerView, Promise, Promises, ReplicaId, Timestamp};
@@ -142,7 +160,7 @@ where
     /// let mut owners = OwnerView::default();
     /// owners.record(0, here);
     /// owners.record(1, there);
-    /// // Every write is counted by who makes it, and travels with its dot.
+    /// // Each replica numbers its own writes, and sends each write with its dot.
     /// let (mut map, mut seen) = (LwwMap::default(), CausalContext::default());
     /// let _delta = map.insert("tea", 1, Timestamp(1));
     /// seen.insert(Dot::new(here, 1));
@@ -150,7 +168,7 @@ where
     /// seen.insert(Dot::new(here, 2));
     /// let on_its_way = (LwwMap::from_iter([("rice", 2, Timestamp(3))]), Dot::new(there, 1));
     ///
-    /// // The other replica has written once, and its clock stands at 7: all that it writes from now on is above.
+    /// // The other replica has written once, and promises that its later timestamps are above 7.
     /// let mut promises = Promises::default();
     /// promises.record(there, Promise { time: Timestamp(7), counter: 1 });
     /// let clock = Timestamp(9);
@@ -163,8 +181,10 @@ where
     /// assert_eq!((map.len(), map.tombstone_count()), (1, 0));
     /// ```
     ///
-    /// A promise with the counter 0 says that nothing was written before it. Where that is not so it certifies what
-    /// nobody has seen, and the purge bars it: a write that arrives later, at or below the horizon, is dropped.
+    /// A promise with counter 0 states that the replica had written nothing when it made the
+    /// promise. If that is false, the horizon covers writes that have not arrived. After the purge,
+    /// the map drops any write that arrives with a timestamp at or below the horizon.
+    #[doc(alias = "garbage collection")]
     pub fn purge(&mut self, horizon: &Horizon) -> usize {
         if self.is_past(horizon.time()) {
             return 0;
@@ -269,8 +289,10 @@ impl<K, V: Ord, F: FnMut(&K, bool, bool)> Policy<K, LwwWrite<V>> for Winners<F> 
     }
 }
 
-/// Many writes at once, in any order, each as by [`insert`](LwwMap::insert). Where the delta is wanted,
-/// collect the writes into a map of their own and join that.
+/// Applies many writes, in any order, with the same effect as [`insert`](LwwMap::insert) for each.
+///
+/// This returns no delta. If you need one, collect the writes into a separate map and join that
+/// map.
 impl<K, V> Extend<(K, V, Timestamp)> for LwwMap<K, V>
 where
     K: Ord + Clone + Debug,

@@ -20,35 +20,45 @@ use crate::{
     ReplicaId, Timestamp,
 };
 
-/// A map whose keys share one causal knowledge, so that a removal leaves nothing behind.
+/// A replicated map whose keys share one causal context, so that a removed key needs no permanent
+/// metadata.
 ///
-/// Every mutation, a delete included, is one event with one dot, and touches one key. What is live
-/// under a key is a [`Cell`]; which events have been seen is the [`Knowledge`].
+/// Every write or delete is an event that has one dot and affects one key. A [`Cell`] holds the
+/// *live* events of a key: those that have not been overwritten or removed. The map's [`Knowledge`]
+/// is its causal context, which records the events that it has seen.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | on different keys | independent |
-/// | on one key | as the cell says: [`LwwCell`](crate::LwwCell), [`MvCell`](crate::MvCell) |
+/// | on different keys | both take effect |
+/// | on one key | the cell type decides; see [`LwwCell`](crate::LwwCell) and [`MvCell`](crate::MvCell) |
 ///
-/// **Order and join.** For each key the cells are joined under what each side knows of that key: a
-/// live event stays if the other side has it too or has not seen it.
+/// **Order and join.** The cells of each key are joined using each map's causal context for that
+/// key. A live event survives if the other map also holds it or has not seen it.
 ///
 /// **Invariants.**
-/// - I1 Live dots are known.
-/// - I2 A dot that is known for a key and not live there is obsolete: a copy that arrives later is
-///   dropped.
-/// - I3 Equal bases and no exceptions imply equal visible entries.
-/// - I5 The visible cell of a key is what its known events resolve to.
 ///
-/// A write of a cell that [proves itself](Cell::PROVES_ITSELF) tells others that they know its live event of every key. So
-/// its delta may say more than the full state of a writer that has heard of single keys alone.
+/// - I1: Every live dot is in the causal context.
+/// - I2: A dot that is in a key's causal context but is not live under that key is obsolete. The
+///   map drops any copy of it that arrives later.
+/// - I3: Two maps have the same visible entries if their [base](Knowledge::base) contexts are equal
+///   and neither has additional context for any key range.
+/// - I5: The visible cell of a key is the result of resolving all known events of that key.
 ///
-/// **Cost.** A look-up or update is constant time; a new key is logarithmic, or constant where keys come in
-/// ascending order. Joining a listing costs what it lists. A snapshot (`clone`) is constant time and shares
-/// structure: while it is kept, the first change copies a pointer for each 32 keys, and every change the block
-/// that it touches. A snapshot has no index of hashes, so its own look-ups are logarithmic. Memory for
-/// each live key is the key, the cell and its dot, and about 30 bytes; deleted keys cost nothing once their
-/// tombstones are purged, and in multi-value maps at once.
+/// The delta of a write to a [totally ordered](Cell::PROVES_ITSELF) cell adds the cell's live dot
+/// to the receiver's context for all keys. The writer may know that dot for one key only, so the
+/// delta can carry more causal information than the writer's full state.
+///
+/// **Cost.** Looking up or updating a key takes constant time. Inserting a new key takes
+/// logarithmic time, or constant time if keys arrive in ascending order. Joining a [`Listing`]
+/// takes time proportional to its contents.
+///
+/// A snapshot (`clone`) takes constant time and shares memory with the map. While a snapshot
+/// exists, the first change copies one pointer per 32 keys, and each change copies the block that
+/// it modifies. A snapshot has no hash index, so its lookups take logarithmic time.
+///
+/// Each live key uses memory for the key, the cell and its dot, plus about 30 bytes. A deleted key
+/// uses no memory once its tombstone is purged. Multi-value maps have no tombstones and free a
+/// deleted key immediately.
 ///
 /// ```
 /// use crdt::{MapReplica, MvCell, ReplicaId, Lattice};
@@ -68,7 +78,7 @@ use crate::{
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **Not for** sequences or text: use a library made for them.
+/// **Not for** sequences or text. Use a dedicated library for those.
 ///
 /// Sources: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018; Gonçalves et al.,
 /// *DottedDB*, SRDS 2017; Novik et al., *Peer-to-Peer Replication in WinFS*, 2006.
@@ -99,7 +109,7 @@ impl<K: Clone, C> Seen<'_, K, C> {
 }
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
-    /// The cell of `key`; `None` if nothing is live there, not even a tombstone.
+    /// Returns the cell of `key`, or `None` if the key has neither a value nor a tombstone.
     pub fn get<Q>(&self, key: &Q) -> Option<&C>
     where
         K: Borrow<Q>,
@@ -108,34 +118,36 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         self.entries.get(key)
     }
 
-    /// All cells in key order, tombstones included.
+    /// Iterates over all keys and cells in key order, including tombstones.
     pub fn entries(&self) -> impl DoubleEndedIterator<Item = (&K, &C)> + '_ {
         self.entries.iter()
     }
 
-    /// The cells that a reader sees, in key order.
+    /// Iterates over the keys and cells in key order, skipping tombstones.
     pub fn visible(&self) -> CausalMapIter<'_, K, C> {
         let stored = self.entries.iter();
         CausalMapIter { stored }
     }
 
-    /// The same as [`visible`](Self::visible).
+    /// Iterates over the keys and cells in key order, skipping tombstones. Equivalent to
+    /// [`visible`](Self::visible).
     pub fn iter(&self) -> CausalMapIter<'_, K, C> {
         self.visible()
     }
 
-    /// The keys under which a reader sees something, in order.
+    /// Iterates over the keys that have a visible value, in ascending order.
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + '_ {
         self.visible().map(|(key, _)| key)
     }
 
-    /// The cells that a reader sees, in key order.
+    /// Iterates over the cells in key order, skipping tombstones.
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &C> + '_ {
         self.visible().map(|(_, cell)| cell)
     }
 
-    /// The cells of a range of keys that a reader sees, in key order. Logarithmic to start, even if
-    /// the range is empty.
+    /// Iterates over the keys in `range` and their cells, in key order, skipping tombstones.
+    ///
+    /// Finding the start takes logarithmic time, even if the range is empty.
     pub fn range<Q, R>(&self, range: R) -> impl DoubleEndedIterator<Item = (&K, &C)> + '_
     where
         K: Borrow<Q>,
@@ -146,7 +158,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         cells.filter(|(_, cell)| cell.is_visible())
     }
 
-    /// Whether a reader sees anything under `key`: not under a tombstone.
+    /// Returns `true` if `key` has a visible value. A tombstone does not count.
     pub fn contains_key<Q>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -155,14 +167,13 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         self.get(key).is_some_and(Cell::is_visible)
     }
 
-    /// The map as it is now: constant time, whatever its size, since both share what neither
-    /// changes.
+    /// Returns a copy-on-write snapshot of the map in constant time.
     #[must_use = "a snapshot changes nothing"]
     pub fn snapshot(&self) -> Self {
         self.clone()
     }
 
-    /// The cells of an interval, in key order.
+    /// Iterates over the keys in `interval` and their cells, in key order, including tombstones.
     pub fn within<'a>(
         &'a self,
         interval: &'a Interval<K>,
@@ -174,34 +185,35 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         within.into_iter().flatten()
     }
 
-    /// The cells behind `key`, in key order.
+    /// Iterates over the keys greater than `key` and their cells, in key order, including
+    /// tombstones.
     pub fn after(&self, key: &K) -> impl DoubleEndedIterator<Item = (&K, &C)> + '_ {
         let behind = (Bound::Excluded(key), Bound::Unbounded);
         let bounds = self.entries.bounds::<K, _>(&behind);
         self.entries.between(bounds)
     }
 
-    /// Number of keys under which a reader sees something.
+    /// Returns the number of keys that have a visible value.
     pub const fn len(&self) -> usize {
         self.visible
     }
 
-    /// Whether a reader sees nothing. There may be tombstones.
+    /// Returns `true` if no key has a visible value. The map may still contain tombstones.
     pub const fn is_empty(&self) -> bool {
         self.visible == 0
     }
 
-    /// Number of [`entries`](Self::entries): keys with something live, tombstones included.
+    /// Returns the number of stored [`entries`](Self::entries), including tombstones.
     pub const fn entry_count(&self) -> usize {
         self.entries.len()
     }
 
-    /// What is known of each key.
+    /// Returns the map's causal context: the events that it has seen for each key.
     pub const fn knowledge(&self) -> &Knowledge<K> {
         &self.knowledge
     }
 
-    /// Joins a listing.
+    /// Joins the delta for one key or key range, and returns a description of the changes.
     pub fn join_listing(&mut self, listing: &Listing<K, C>) -> Joined<K> {
         let mut changed = SmallVec::new();
         let joined = self.join_and_see(listing, |seen| changed.extend(seen.changed()));
@@ -349,13 +361,15 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         named.collect()
     }
 
-    /// Joins `other` unless it holds a dot with another value than here, or under another key.
+    /// Joins `other` after checking that the two maps do not use one dot for different writes.
     ///
-    /// [`Lattice::join`] does not look for such dots: correct replicas never make them. This looks at every
-    /// event of both sides first.
+    /// A dot conflicts if it has different values in the two maps or appears under different keys.
+    /// Correct replicas never produce such dots, so [`Lattice::join`] does not look for them. This
+    /// method first inspects every live event of both maps. Returns `true` if this map changed.
     ///
     /// # Errors
-    /// The dot, if there is one: two writers use one identity. Nothing was changed.
+    /// [`DotConflict`] if there is a conflicting dot, which means that two writers use the same
+    /// replica ID. The map is unchanged.
     pub fn join_checked(&mut self, other: &Self) -> Result<bool, DotConflict> {
         match self.conflict(other) {
             Some(dot) => Err(DotConflict { dot }),
@@ -457,7 +471,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
 }
 
 iterator! {
-    /// The cells of a [`CausalMap`] that a reader sees, in key order.
+    /// An iterator over the keys and cells of a [`CausalMap`] in key order. It skips tombstones.
     CausalMapIter<K, C: Cell>(entries::Iter<'a, K, C>) -> (&'a K, &'a C),
     |(key, cell)| cell.is_visible().then_some((key, cell))
 }
@@ -489,9 +503,13 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> Lattice for CausalMap<K, C> {
 }
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> Difference for CausalMap<K, C> {
-    /// For each key the live events that are not known there, what is known here alone, and the
-    /// events that are obsolete here and live there. Linear in both maps;
-    /// [`MapReplica::delta_since`] costs what is missing, and needs no map of the peer.
+    /// Returns the delta that `other` needs in order to include this map.
+    ///
+    /// For each key, the delta contains the live events that `other` has not seen, the causal
+    /// context that `other` lacks, and the dots that are obsolete here but still live in `other`.
+    ///
+    /// This takes time linear in the size of both maps. [`MapReplica::delta_since`] takes time
+    /// proportional to the missing events, and needs only the peer's causal context.
     ///
     /// [`MapReplica::delta_since`]: crate::MapReplica::delta_since
     fn difference(&self, other: &Self) -> Self {

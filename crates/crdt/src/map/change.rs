@@ -4,19 +4,20 @@ use smallvec::SmallVec;
 
 use crate::Dot;
 
-/// What became of a key, as a reader sees it.
+/// How a join changed the visible value of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Change {
-    /// Nothing was visible, and one value is.
+    /// The key had no value and now has one.
     Added,
-    /// Something was visible, and nothing is.
+    /// The key had at least one value and now has none.
     Removed,
-    /// Something was visible, and one value is; it may be an equal one, written again.
+    /// The key had at least one value and now has exactly one. The new value may equal the old one.
     Overwritten,
-    /// More than one value is visible, whatever was before.
+    /// The key now has several concurrent values, regardless of how many it had before.
     Conflicting,
-    /// The cell changed, but nothing was visible and nothing is: a tombstone came or went.
+    /// The key has no value before or after the join, but its cell changed: a tombstone was added,
+    /// replaced or removed.
     Hidden,
 }
 
@@ -33,7 +34,9 @@ impl Change {
     }
 }
 
-/// What joining a listing changed: enough to bring an index up to date without comparing maps.
+/// The changes made by joining a [`Listing`](crate::Listing) into a map.
+///
+/// Use this to update a secondary index without comparing the old and new maps.
 ///
 /// ```
 /// use crdt::{Change, MapReplica, MvCell, ReplicaId};
@@ -53,11 +56,12 @@ impl Change {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Joined<K> {
-    /// Keys whose cells changed, each once.
+    /// The keys whose cells changed, with the kind of change. Each key appears once.
     pub changed: SmallVec<[(K, Change); 1]>,
-    /// Events that are now known of all keys and were not, with the key that each touched.
+    /// The events that the join added to the base causal context (the part common to all keys),
+    /// each with the key that it affected.
     pub based: SmallVec<[(Dot, K); 1]>,
-    /// Whether more is known than before.
+    /// Whether the map's causal context grew.
     pub knowledge_grew: bool,
 }
 

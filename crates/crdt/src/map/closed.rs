@@ -6,23 +6,27 @@ use core::cmp::Ordering;
 
 use crate::{CausalContext, Difference, DotRange, Lattice, ReplicaId};
 
-/// The closed writers, and the events that each of them has left.
+/// The set of closed (sealed) writers, with the surviving events of each.
 ///
-/// A writer that has lost its data never writes again. Once it is certain that nobody holds an event of
-/// it that is not known everywhere, the writer is *closed*: all its events, to the last that could ever
-/// be numbered, count as known for every key, so that nothing waits for those that were lost. What it
-/// has left is kept here: an event of a closed writer that is not in it is **lost** for good.
+/// A replica that loses its data never writes under its old ID again. That writer can be *closed*
+/// once it is certain that all of its surviving events are known to all replicas. Closing adds
+/// every possible dot of the writer to the causal context of every key, so that no replica waits
+/// for events that no longer exist. This type records which events survived. Every other event of a
+/// closed writer is permanently **lost**.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | closing two writers | both are closed |
-/// | closing one writer at two replicas | what is left at either is left |
+/// | closing two writers | both writers are closed |
+/// | closing one writer at two replicas | an event survives if either replica recorded it |
 ///
-/// **Order and join.** Union of the writers, and of what they have left.
+/// **Order and join.** The order is set inclusion. The join is the union of the writers and the
+/// union of their surviving events.
 ///
-/// **Invariants.** What is left is of closed writers, and no run of it goes to the last number there is.
+/// **Invariants.** Every surviving event belongs to a closed writer. No range of surviving events
+/// ends at `u64::MAX`.
 ///
-/// **Cost.** An id for each loss of data, with a range for each gap that the loss has left.
+/// **Cost.** The set stores one replica ID per data loss, plus one range for each gap that the loss
+/// left in the writer's events.
 ///
 /// ```
 /// use crdt::{CausalContext, Closed, Dot, Lattice, ReplicaId};
@@ -30,7 +34,7 @@ use crate::{CausalContext, Difference, DotRange, Lattice, ReplicaId};
 /// let dead = ReplicaId(7);
 /// let seen: CausalContext = [1, 2, 3].map(|counter| Dot::new(dead, counter)).into_iter().collect();
 /// let (mut here, mut there) = (Closed::default(), Closed::default());
-/// // Only the first two of its events were with anyone when the writer was closed.
+/// // Only the writer's first two events had reached another replica when it was closed.
 /// let left = seen.ranges().next().map(|run| crdt::DotRange { last: 2, ..run });
 /// here.record(dead, &left.into_iter().collect());
 /// there.join(&here);
@@ -38,9 +42,11 @@ use crate::{CausalContext, Difference, DotRange, Lattice, ReplicaId};
 /// assert_eq!(there.lost_of(&seen).to_string(), "<7:0+3>");
 /// ```
 ///
-/// **Not for** writers that may come back: an event of theirs that turns up later counts as lost.
+/// **Not for** writers that may return. If one of their events turns up after closing, it is
+/// treated as lost.
 ///
-/// Source: our own.
+/// Source: specific to this crate.
+#[doc(alias("sealed", "sealed incarnations"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Closed {
@@ -49,29 +55,32 @@ pub struct Closed {
 }
 
 impl Closed {
-    /// Whether no writer is closed.
+    /// Returns `true` if no writer is closed.
     pub fn is_empty(&self) -> bool {
         self.writers.is_empty()
     }
 
-    /// Whether `writer` is closed.
+    /// Returns `true` if `writer` is closed.
     pub fn contains(&self, writer: ReplicaId) -> bool {
         self.writers.contains(&writer)
     }
 
-    /// The closed writers, ascending.
+    /// Iterates over the closed writers in order of replica ID.
     pub fn writers(&self) -> impl Iterator<Item = ReplicaId> + '_ {
         self.writers.iter().copied()
     }
 
-    /// Their events that are left.
+    /// Returns the surviving events of all closed writers.
+    #[doc(alias = "surviving dots")]
     pub const fn left(&self) -> &CausalContext {
         &self.left
     }
 
-    /// Notes a closed writer with the events of it that are left; true if that was news. Events of other
-    /// writers, and runs that go to the last number there is, are not taken.
-    /// [`MapReplica::close`](crate::MapReplica::close) does it for its map.
+    /// Records that `writer` is closed and that its events in `left` survived. Returns `true` if
+    /// the set changed.
+    ///
+    /// Events of other writers, and ranges that end at `u64::MAX`, are ignored.
+    /// [`MapReplica::close`](crate::MapReplica::close) calls this method for its own map.
     pub fn record(&mut self, writer: ReplicaId, left: &CausalContext) -> bool {
         let is_new = self.writers.insert(writer);
         let runs = left.ranges();
@@ -81,7 +90,8 @@ impl Closed {
         self.left.join(&left) | is_new
     }
 
-    /// The events of `context` that are lost for good.
+    /// Returns the events in `context` that are permanently lost: they belong to a closed writer
+    /// and did not survive.
     pub fn lost_of(&self, context: &CausalContext) -> CausalContext {
         let of_closed = context.ranges().filter(|r| self.contains(r.replica));
         let of_closed: CausalContext = of_closed.collect();
@@ -125,7 +135,8 @@ impl Lattice for Closed {
 }
 
 impl Difference for Closed {
-    /// A writer is named if it is new, or if something new is left of it.
+    /// Returns the writers and surviving events that `other` lacks. A writer that `other` already
+    /// has is included only if it has additional surviving events.
     fn difference(&self, other: &Self) -> Self {
         let left = self.left.difference(&other.left);
         let new = self.writers.difference(&other.writers).copied();

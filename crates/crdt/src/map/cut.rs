@@ -3,22 +3,23 @@
 use core::cmp::Ordering;
 use core::ops::Bound;
 
-/// A place between keys: where an interval starts or ends.
+/// A bound of a key range: a position between keys at which an [`Interval`] starts or ends.
+#[doc(alias("bound", "range bound"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Cut<K> {
-    /// Before every key.
+    /// The position before all keys.
     BelowAll,
-    /// Just before this key.
+    /// The position immediately before this key.
     Before(K),
-    /// Just after this key.
+    /// The position immediately after this key.
     After(K),
-    /// After every key.
+    /// The position after all keys.
     AboveAll,
 }
 
 impl<K: Ord> Cut<K> {
-    /// Whether the cut lies before `key`.
+    /// Returns `true` if this bound is positioned before `key`.
     pub fn is_before(&self, key: &K) -> bool {
         match self {
             Self::BelowAll => true,
@@ -70,7 +71,8 @@ impl<K: Ord> PartialOrd for Cut<K> {
     }
 }
 
-/// The keys from one cut to another. Never empty of cuts: `start < end`.
+/// A range of keys between two bounds. The bounds always satisfy `start < end`.
+#[doc(alias = "key range")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Interval<K> {
@@ -79,12 +81,12 @@ pub struct Interval<K> {
 }
 
 impl<K: Ord> Interval<K> {
-    /// The interval from `start` to `end`; `None` if that would be empty.
+    /// Creates the interval from `start` to `end`. Returns `None` unless `start < end`.
     pub fn new(start: Cut<K>, end: Cut<K>) -> Option<Self> {
         (start < end).then_some(Self { start, end })
     }
 
-    /// Every key.
+    /// Returns the interval that contains all keys.
     pub const fn all() -> Self {
         Self {
             start: Cut::BelowAll,
@@ -92,7 +94,7 @@ impl<K: Ord> Interval<K> {
         }
     }
 
-    /// One key alone.
+    /// Returns the interval that contains only `key`.
     pub fn of_key(key: &K) -> Self
     where
         K: Clone,
@@ -103,17 +105,17 @@ impl<K: Ord> Interval<K> {
         }
     }
 
-    /// Where the interval starts.
+    /// Returns the lower bound.
     pub const fn start(&self) -> &Cut<K> {
         &self.start
     }
 
-    /// Where the interval ends.
+    /// Returns the upper bound.
     pub const fn end(&self) -> &Cut<K> {
         &self.end
     }
 
-    /// Whether the interval holds `key`.
+    /// Returns `true` if the interval contains `key`.
     pub fn contains(&self, key: &K) -> bool {
         self.start.is_before(key) && !self.end.is_before(key)
     }

@@ -25,7 +25,8 @@ fn entries<K: Display, V: Display>(
 }
 
 impl<V: Display> Display for LwwCell<V> {
-    /// `tea@5`, `deleted@5`, or `absent`.
+    /// Formats the cell as `tea@5` for a value, `deleted@5` for a tombstone, or `absent` if it is
+    /// empty.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.live().map(|live| (&live.value, live.timestamp)) {
             None => f.write_str("absent"),
@@ -36,8 +37,8 @@ impl<V: Display> Display for LwwCell<V> {
 }
 
 impl<K: Ord + Clone + Debug + Display + Hash, C: Cell + Display> Display for CausalMap<K, C> {
-    /// `{drink: {1.1: tea, 2.1: coffee}} <1:1, 2:1>`: the cells, tombstones included, and what is
-    /// known.
+    /// Formats the cells, including tombstones, and then the causal context. For example:
+    /// `{drink: {1.1: tea, 2.1: coffee}} <1:1, 2:1>`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         entries(f, self.entries())?;
         write!(f, " {}", self.knowledge())
@@ -45,14 +46,14 @@ impl<K: Ord + Clone + Debug + Display + Hash, C: Cell + Display> Display for Cau
 }
 
 impl<K: Ord + Hash + Clone + Debug + Display, C: Cell + Display> Display for MapReplica<K, C> {
-    /// `2: {drink: {1.1: tea}} <1:1>`: who writes, and the map.
+    /// Formats the replica ID and then the map, for example `2: {drink: {1.1: tea}} <1:1>`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.id(), self.map())
     }
 }
 
 impl Display for Closed {
-    /// `{7} leaving <7:3>`: the writers, and their events that are left.
+    /// Formats the closed writers and then their surviving events, for example `{7} leaving <7:3>`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         text::list(f, "{", self.writers(), "}")?;
         write!(f, " leaving {}", self.left())
@@ -60,7 +61,8 @@ impl Display for Closed {
 }
 
 impl<K: Ord + Display> Display for Interval<K> {
-    /// `[a, b)`: brackets include a key, parentheses do not; `..` is an end of the key space.
+    /// Formats the range as, for example, `[a, b)`. A bracket includes the key, a parenthesis
+    /// excludes it, and `..` means unbounded.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.start() {
             Cut::BelowAll | Cut::AboveAll => f.write_str("(..")?,
@@ -76,7 +78,8 @@ impl<K: Ord + Display> Display for Interval<K> {
 }
 
 impl<K: Display, C: Cell + Display> Display for KeyListing<K, C> {
-    /// `drink: {1.1: tea} knowing <1:1>, covering 1.1`
+    /// Formats the key, the cell, the causal context and the covered dots. For example:
+    /// `drink: {1.1: tea} knowing <1:1>, covering 1.1`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.key(), self.cell())?;
         if let Claim::Context(known) = self.claim() {
@@ -91,7 +94,8 @@ impl<K: Display, C: Cell + Display> Display for KeyListing<K, C> {
 }
 
 impl<K: Ord + Display, C: Cell + Display> Display for IntervalListing<K, C> {
-    /// `[a, b): {a: {1.1: tea}} knowing <1:1>`
+    /// Formats the key range, the cells and the causal context. For example:
+    /// `[a, b): {a: {1.1: tea}} knowing <1:1>`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: ", self.interval())?;
         entries(f, self.cells().iter().map(|(key, cell)| (key, cell)))?;
@@ -100,7 +104,7 @@ impl<K: Ord + Display, C: Cell + Display> Display for IntervalListing<K, C> {
 }
 
 impl<K: Ord + Display, C: Cell + Display> Display for Listing<K, C> {
-    /// That of the listing of a key, or of an interval.
+    /// Formats the contained [`KeyListing`] or [`IntervalListing`].
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Key(listing) => Display::fmt(listing, f),
@@ -110,7 +114,8 @@ impl<K: Ord + Display, C: Cell + Display> Display for Listing<K, C> {
 }
 
 impl Display for OwnerView {
-    /// `{0: 1 < 11, 1: 5}`: the incarnations at each position, the current one last.
+    /// Formats the incarnations at each position with the current one last, for example
+    /// `{0: 1 < 11, 1: 5}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;
         let mut before = None;
@@ -127,14 +132,15 @@ impl Display for OwnerView {
 }
 
 impl Display for Promise {
-    /// `above @300 after 2`: all events after the second have timestamps above 300.
+    /// Formats the promise as, for example, `above @300 after 2`: all events after the second have
+    /// timestamps above 300.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "above {} after {}", self.time, self.counter)
     }
 }
 
 impl Display for Promises {
-    /// `{11: above @300 after 2}`
+    /// Formats each replica ID with its promise, for example `{11: above @300 after 2}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         entries(f, self.iter())
     }

@@ -5,14 +5,17 @@ use alloc::vec::Vec;
 
 use crate::{CausalContext, Dot, DotRange, ReplicaId};
 
-/// Names the key of each event that a peer might still lack.
+/// An index from the dot of each event to the key that the event affected.
 ///
-/// **Invariants.** I4: the log names the key of every event of the base outside what it has trimmed. Asked
-/// for one that it cannot name, it says so, and the answer to the peer is a transfer, never a guess.
-/// Trimming costs transfers, never correctness.
+/// A replica uses the log during anti-entropy to find the keys of the events that a peer lacks.
 ///
-/// **Cost.** One entry for each event until it is trimmed; logarithmic time to note and to name.
-/// Events far ahead of the others cost no more than any other.
+/// **Invariants.** I4: The log has the key of every event in the map's base causal context, except
+/// for trimmed events. If a peer lacks a trimmed event, the lookup fails and the peer needs a full
+/// state transfer. Trimming can therefore cause transfers, but never affects correctness.
+///
+/// **Cost.** The log stores one entry per event until the event is trimmed. Insertion and lookup
+/// take logarithmic time. An event whose counter is far ahead of the others costs no more than any
+/// other event.
 ///
 /// ```
 /// use crdt::{Dot, EventLog, ReplicaId};
@@ -25,9 +28,11 @@ use crate::{CausalContext, Dot, DotRange, ReplicaId};
 /// assert!(log.iter().eq([(second, &"milk")]), "who lacks the first event needs a transfer");
 /// ```
 ///
-/// **Not for** replaying what happened: it holds no values, and is no lattice. Each replica trims its own.
+/// **Not for** replaying history: the log contains no values. It is not a lattice, and each replica
+/// trims its own log independently.
 ///
 /// Source: Gonçalves et al., *DottedDB*, SRDS 2017 (the dot-key map).
+#[doc(alias = "dot-key map")]
 #[derive(Debug, Clone)]
 pub struct EventLog<K> {
     writers: BTreeMap<ReplicaId, Keys<K>>,
@@ -132,22 +137,22 @@ impl<K> Default for EventLog<K> {
 }
 
 impl<K> EventLog<K> {
-    /// Number of events that can be named.
+    /// Returns the number of events in the log.
     pub const fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether no event can be named.
+    /// Returns `true` if the log contains no events.
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The key that an event touched, if the log still names it.
+    /// Returns the key that the event `dot` affected, or `None` if the event is not in the log.
     pub fn key(&self, dot: Dot) -> Option<&K> {
         self.writers.get(&dot.replica)?.get(dot.counter)
     }
 
-    /// All events with their keys, ascending by dot.
+    /// Iterates over the events and their keys, in dot order.
     pub fn iter(&self) -> impl Iterator<Item = (Dot, &K)> + '_ {
         self.writers.iter().flat_map(|(replica, keys)| {
             keys.iter()
@@ -166,13 +171,15 @@ impl<K> EventLog<K> {
         })
     }
 
-    /// Notes the key that an event touched.
+    /// Records that the event `dot` affected `key`.
     pub fn note(&mut self, dot: Dot, key: K) {
         let keys = self.writers.entry(dot.replica).or_default();
         self.len += usize::from(keys.insert(dot.counter, key));
     }
 
-    /// Forgets events that every owner is known to have; returns them.
+    /// Removes the events in `known_to_all` and returns their dots.
+    ///
+    /// Pass the events that every replica is known to have.
     pub fn trim(&mut self, known_to_all: &CausalContext) -> Vec<Dot> {
         let mut trimmed = Vec::new();
         for range in known_to_all.ranges() {
@@ -188,7 +195,9 @@ impl<K> EventLog<K> {
         trimmed
     }
 
-    /// Forgets the oldest events of the longest list until at most `limit` remain; returns them.
+    /// Shrinks the log to at most `limit` events, and returns the removed dots.
+    ///
+    /// It repeatedly removes the oldest events of the writer that has the most entries.
     pub fn trim_to(&mut self, limit: usize) -> Vec<Dot> {
         let mut trimmed = Vec::new();
         while self.len > limit {

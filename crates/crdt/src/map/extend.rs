@@ -8,11 +8,12 @@ use crate::map::map_replica::{MapReplica, Written};
 use crate::{Cell, Dot};
 
 impl<K: Ord + Hash + Clone + Debug, C: Cell> MapReplica<K, C> {
-    /// Writes many keys, each with an item of its own, and returns the listings that tell others: one for
-    /// each item, in their order.
+    /// Writes several keys, and returns one delta per item, in the order of `items`.
+    ///
+    /// For each key and item, `change` receives the key's cell, a new dot and the item.
     ///
     /// # Panics
-    /// As [`write`](Self::write).
+    /// In the same cases as [`write`](Self::write).
     ///
     /// ```
     /// use crdt::{MapReplica, MvCell, ReplicaId};

@@ -9,24 +9,28 @@ use crate::map::cut::Interval;
 use crate::map::exceptions::Exceptions;
 use crate::{CausalContext, Difference, Dot, DotRange, Knows, Lattice, ReplicaId};
 
-/// Which events a replica has seen of each key.
+/// The causal context of a map: the events that a replica has seen, tracked per key range.
 ///
-/// `known(k) = base + exception(k)`. The base holds for every key; an exception holds for an interval
-/// of keys and names events beyond the base. Knowing an event that is not live means that the event is
-/// obsolete (invariant I2), so knowledge of one key must never be mistaken for knowledge of all.
+/// The context of a key `k` is `base + exception(k)`. The *base* is the context common to all keys.
+/// An *exception* is additional context that applies to one key range only. The distinction matters
+/// because an event that is known but not live is treated as obsolete (invariant I2 of
+/// [`CausalMap`](crate::CausalMap)). Applying one key's context to all keys would discard writes
+/// that the replica has not received.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | learning of two keys, or of two events | all that either has learnt |
+/// | two replicas learn about different keys or events | the join contains everything that either learned |
 ///
-/// **Order and join.** `a <= b` when `b` knows of each key all that `a` knows; the join unites what is
-/// known of each key.
+/// **Order and join.** `a <= b` if, for every key, the context in `b` includes the context in `a`.
+/// The join is the union of the contexts for each key.
 ///
-/// **Invariants.** The base holds every event that is known of the whole key space; no exception
-/// names an event of the base; exceptions are in normal form. So equal knowledge is equal values.
+/// **Invariants.** The base contains every event that is known for all keys. No exception contains
+/// an event of the base. Exceptions are stored in a normal form. Equivalent contexts therefore
+/// compare equal.
 ///
-/// **Cost.** Asking is a search in a list of contexts, empty in most replicas, plus a look-up in one
-/// or two contexts. Joining a key's knowledge is linear in the exceptions only if there are any.
+/// **Cost.** A query searches the list of exceptions, which is empty on most replicas, and then
+/// looks in one or two contexts. Joining the context of one key takes additional time linear in the
+/// number of exceptions, if there are any.
 ///
 /// ```
 /// use crdt::{Knowledge, Lattice, MapReplica, MvCell, ReplicaId};
@@ -35,7 +39,8 @@ use crate::{CausalContext, Difference, Dot, DotRange, Knows, Lattice, ReplicaId}
 /// let _tea = a.write("tea", |cell, dot| cell.write(dot, 1));
 /// let _milk = a.write("milk", |cell, dot| cell.write(dot, 2));
 /// assert_eq!(a.knowledge().base().to_string(), "<1:2>");
-/// // Who has been told of one key, by a read, knows nothing of the others. The event of that key touched no other.
+/// // B receives only "milk", as in a read repair. Event 2 affected no other key, so it enters
+/// // B's base. Event 1 is known for "milk" only.
 /// let mut b: MapReplica<&str, MvCell<u8>> = MapReplica::new(ReplicaId(2));
 /// b.join(&a.list_key("milk"));
 /// assert_eq!(b.knowledge().base().to_string(), "<1:0+2>");
@@ -46,19 +51,23 @@ use crate::{CausalContext, Difference, Dot, DotRange, Knows, Lattice, ReplicaId}
 /// assert_eq!(both, *a.knowledge());
 /// ```
 ///
-/// **Not for** objects with one context: [`CausalContext`] is that. Nor for replicas that only ever learn of single
-/// keys: each of these is an exception until its events are known of all keys.
+/// **Not for** objects that need only one context; use [`CausalContext`] for those. Also avoid it
+/// for replicas that only ever receive individual keys, because each such key needs an exception
+/// until its events enter the base.
 ///
-/// Source: Novik et al., *Peer-to-Peer Replication in WinFS*, 2006 (knowledge with exceptions);
+/// Sources: Novik et al., *Peer-to-Peer Replication in WinFS*, 2006 (knowledge with exceptions);
 /// Gonçalves et al., *DottedDB*, SRDS 2017.
+#[doc(alias("causal context", "map context"))]
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Knowledge<K> {
     base: CausalContext,
     exceptions: Exceptions<K>,
 }
 
-/// A base with something beyond it, borrowed: what is known of one key. Joins ask it without ever
-/// building the sum.
+/// A borrowed view of one key's causal context: the map's base context plus any additional context
+/// for that key.
+///
+/// Joins query this view directly, without computing the union of the two parts.
 #[derive(Debug, Clone, Copy)]
 pub struct Known<'a> {
     base: &'a CausalContext,
@@ -66,12 +75,12 @@ pub struct Known<'a> {
 }
 
 impl<'a> Known<'a> {
-    /// What is known beyond the base.
+    /// Returns the events known for this key in addition to the base context, if there are any.
     pub const fn beyond(&self) -> Option<&'a CausalContext> {
         self.beyond
     }
 
-    /// The sum, as a context of its own.
+    /// Returns the union of the base context and the additional context as an owned value.
     pub fn to_context(&self) -> CausalContext {
         let mut context = self.base.clone();
         if let Some(beyond) = self.beyond {
@@ -80,7 +89,7 @@ impl<'a> Known<'a> {
         context
     }
 
-    /// Whether all of `context` is known.
+    /// Returns `true` if every event in `context` is known for this key.
     pub fn includes(&self, context: &CausalContext) -> bool {
         match self.beyond {
             None => self.base.includes(context),
@@ -111,12 +120,12 @@ impl Knows for Known<'_> {
 }
 
 impl<K: Ord + Clone> Knowledge<K> {
-    /// What is known of every key.
+    /// Returns the base context: the events that are known for all keys.
     pub const fn base(&self) -> &CausalContext {
         &self.base
     }
 
-    /// What is known of `key`.
+    /// Returns the causal context of `key`.
     pub fn of_key(&self, key: &K) -> Known<'_> {
         Known {
             base: &self.base,
@@ -124,17 +133,19 @@ impl<K: Ord + Clone> Knowledge<K> {
         }
     }
 
-    /// Number of intervals with an exception.
+    /// Returns the number of exceptions: key ranges that have context in addition to the base.
     pub fn exception_count(&self) -> usize {
         self.exceptions.len()
     }
 
-    /// The intervals in which more than the base is known, and what, in key order.
+    /// Iterates in key order over the key ranges that have context in addition to the base, each
+    /// with that additional context.
     pub fn exceptions(&self) -> impl Iterator<Item = (Interval<K>, &Arc<CausalContext>)> + '_ {
         self.exceptions.iter()
     }
 
-    /// `interval`, split where knowledge changes, with what is known in each part.
+    /// Splits `interval` into ranges whose keys share one causal context, and returns each range
+    /// with its context.
     pub fn within(&self, interval: &Interval<K>) -> Vec<(Interval<K>, Known<'_>)> {
         let parts = self.exceptions.within(interval).into_iter();
         parts
@@ -150,7 +161,7 @@ impl<K: Ord + Clone> Knowledge<K> {
             .collect()
     }
 
-    /// Whether `context` is known everywhere in `interval`.
+    /// Returns `true` if every event in `context` is known for every key in `interval`.
     pub fn includes_within(&self, interval: &Interval<K>, context: &CausalContext) -> bool {
         if self.base.includes(context) {
             return true;
@@ -160,7 +171,7 @@ impl<K: Ord + Clone> Knowledge<K> {
             .all(|(_, known)| known.includes(context))
     }
 
-    /// Whether everything that `other` knows of a key is known of that key here.
+    /// Returns `true` if, for every key, this context contains all events that `other` contains.
     pub fn includes(&self, other: &Self) -> bool {
         self.includes_within(&Interval::all(), &other.base)
             && other
@@ -168,7 +179,7 @@ impl<K: Ord + Clone> Knowledge<K> {
                 .all(|(interval, beyond)| self.includes_within(&interval, beyond))
     }
 
-    /// The largest counter of `replica` that is known of any key; 0 if there is none.
+    /// Returns the largest counter of `replica` that is known for any key, or 0 if there is none.
     pub fn last_counter(&self, replica: ReplicaId) -> u64 {
         let beyond = self.exceptions.named().last_counter(replica);
         self.base.last_counter(replica).max(beyond)
@@ -248,8 +259,10 @@ impl<K: Ord + Clone + fmt::Debug> Lattice for Knowledge<K> {
 }
 
 impl<K: Ord + Clone + fmt::Debug> Difference for Knowledge<K> {
-    /// For each key what is known here and not there. An event of the base of which `other` knows
-    /// for some keys is named for the remaining ones alone.
+    /// Returns, for each key, the events that `self` has seen and `other` has not.
+    ///
+    /// If `other` knows an event of this base for some keys only, the result contains the event for
+    /// just the remaining keys.
     fn difference(&self, other: &Self) -> Self {
         let mut news = Self::default();
         let shared = self.base.difference(&other.base);

@@ -7,24 +7,30 @@ use smallvec::SmallVec;
 use crate::map::cut::Interval;
 use crate::{CausalContext, Cell, Dot, InvalidBytes, Knows};
 
-/// What the sender of a [`KeyListing`] claims to know of its key.
+/// The causal context that the sender of a [`KeyListing`] declares for the key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Claim {
-    /// No more than the live and the covered dots. Enough where the cell
-    /// [proves itself](Cell::PROVES_ITSELF) and is not bottom, and a few bytes whatever the cluster.
+    /// No explicit context: the sender declares only the cell's live dots and the listing's covered
+    /// dots.
+    ///
+    /// This is valid only for a non-empty cell whose writes are
+    /// [totally ordered](Cell::PROVES_ITSELF). It keeps the delta's causal metadata at a few bytes
+    /// regardless of cluster size.
     Itself,
-    /// Exactly these events.
+    /// The sender declares exactly these events for the key.
     Context(Arc<CausalContext>),
 }
 
-/// The complete cell of one key, with what its sender knows of it.
+/// A delta for one key: the key's complete cell and the sender's causal context for that key.
 ///
-/// A listing is a small state of the same lattice as the map: joining it twice, late, out of order or
-/// with others lost in between is harmless.
+/// A listing is a small state of the same lattice as the map. Listings can therefore be duplicated,
+/// delayed, reordered or lost without corrupting the receiver.
 ///
-/// **Invariants.** Live and covered dots are inside the claim; [`Claim::Itself`] stands only with a
-/// cell that proves itself. Constructors and decoding refuse anything else.
+/// **Invariants.** The [`Claim`] contains all live and covered dots. [`Claim::Itself`] is used only
+/// with a non-empty cell whose writes are totally ordered. The constructor and deserialisation
+/// reject any other listing.
+#[doc(alias = "key delta")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct KeyListing<K, C> {
@@ -38,9 +44,15 @@ pub struct KeyListing<K, C> {
     covered: SmallVec<[Dot; 1]>,
 }
 
-/// The complete cells of all keys of an interval: an absent key is absent on purpose.
+/// A delta for a key range: the complete cells of all keys in the range, and the sender's causal
+/// context for them.
 ///
-/// **Invariants.** Keys ascend inside the interval, cells are not bottom, live dots are known.
+/// If a key in the range is not listed, the sender has no cell for it. The receiver then removes
+/// those of the key's events that the sender has seen.
+///
+/// **Invariants.** Keys are in ascending order and lie within the range. No cell is empty. The
+/// causal context contains all live dots.
+#[doc(alias = "range delta")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct IntervalListing<K, C> {
@@ -49,8 +61,12 @@ pub struct IntervalListing<K, C> {
     known: Arc<CausalContext>,
 }
 
-/// Complete cells with the knowledge they were read under: a write, an answer to a synchronisation, a
-/// read repair, a write-back, or a chunk of a transfer.
+/// A delta for one key or key range of a map: complete cells and the causal context under which
+/// they were read.
+///
+/// Replicas use listings for writes, anti-entropy replies, read repair, write-back and the chunks
+/// of a full state transfer.
+#[doc(alias = "delta")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
@@ -61,17 +77,20 @@ pub struct IntervalListing<K, C> {
     ))
 )]
 pub enum Listing<K, C> {
-    /// One key.
+    /// A delta for one key.
     Key(KeyListing<K, C>),
-    /// All keys of an interval.
+    /// A delta for all keys in a range.
     Interval(IntervalListing<K, C>),
 }
 
 impl<K, C: Cell> KeyListing<K, C> {
-    /// A listing of `cell` under `claim` that newly covers the dots `covered`, all of this key.
+    /// Creates a delta for `key` from its `cell` and the sender's causal context, `claim`.
+    ///
+    /// `covered` lists, in ascending order, the dots that the receiver may add to its context for
+    /// all keys. Each must be an event that affected `key`.
     ///
     /// # Errors
-    /// The invariant that does not hold.
+    /// The [`InvalidBytes`] variant for the violated invariant.
     pub fn new(
         key: K,
         cell: C,
@@ -88,22 +107,24 @@ impl<K, C: Cell> KeyListing<K, C> {
         Ok(listing)
     }
 
-    /// The key.
+    /// Returns the key.
     pub const fn key(&self) -> &K {
         &self.key
     }
 
-    /// All that is live under the key; bottom if it is absent.
+    /// Returns the sender's complete cell for the key. The cell is empty if the sender has no entry
+    /// for the key.
     pub const fn cell(&self) -> &C {
         &self.cell
     }
 
-    /// What the sender claims to know of the key.
+    /// Returns the causal context that the sender declares for the key.
     pub const fn claim(&self) -> &Claim {
         &self.claim
     }
 
-    /// The events of this key that the receiver may now take as known for all keys.
+    /// Returns the covered dots: events that affected this key and that the receiver may add to its
+    /// causal context for all keys.
     pub fn covered(&self) -> &[Dot] {
         &self.covered
     }
@@ -151,10 +172,11 @@ impl<K, C: Cell> Knows for KeyListing<K, C> {
 }
 
 impl<K: Ord, C: Cell> IntervalListing<K, C> {
-    /// A listing of all cells of `interval`, under knowledge that is the same for each of its keys.
+    /// Creates a delta from all `cells` in `interval`. The causal context `known` applies to every
+    /// key in the interval.
     ///
     /// # Errors
-    /// The invariant that does not hold.
+    /// The [`InvalidBytes`] variant for the violated invariant.
     pub fn new(
         interval: Interval<K>,
         cells: Vec<(K, C)>,
@@ -184,17 +206,18 @@ impl<K: Ord, C: Cell> IntervalListing<K, C> {
         listing
     }
 
-    /// The keys that are listed.
+    /// Returns the key range that the delta describes.
     pub const fn interval(&self) -> &Interval<K> {
         &self.interval
     }
 
-    /// The cells, ascending by key; every other key of the interval is absent.
+    /// Returns the keys and cells in key order. The sender has no entry for any other key in the
+    /// range.
     pub fn cells(&self) -> &[(K, C)] {
         &self.cells
     }
 
-    /// What the sender knows of each key of the interval.
+    /// Returns the sender's causal context, which applies to every key in the range.
     pub const fn known(&self) -> &Arc<CausalContext> {
         &self.known
     }

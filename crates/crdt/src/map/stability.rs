@@ -5,20 +5,22 @@ use alloc::vec::Vec;
 
 use crate::{CausalContext, Difference, Lattice, ReplicaId, Timestamp};
 
-/// Which incarnations have been at each position of the owners' list.
+/// A membership view: the incarnations that have occupied each position in a replica set.
 ///
-/// The highest identity at a position is its current incarnation; the others are dead, and hold
-/// tombstones back until they are retired.
+/// The highest replica ID at a position is the current incarnation. The lower IDs are previous
+/// incarnations. They block the garbage collection of tombstones until they are *retired*, which
+/// means that no more of their writes can arrive.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | two incarnations of one position | the higher is current, wherever both are known |
+/// | two incarnations recorded for one position | both are kept, and the higher ID is current |
 ///
-/// **Order and join.** Union: a view only ever learns of more incarnations.
+/// **Order and join.** The order is set inclusion, and the join is set union. A view only ever
+/// gains incarnations.
 ///
-/// **Invariants.** No position is without an incarnation.
+/// **Invariants.** Every position in the view has at least one incarnation.
 ///
-/// **Cost.** One id for each position and one for each loss of data.
+/// **Cost.** The view stores one replica ID per position, plus one per data loss.
 ///
 /// ```
 /// use crdt::{Lattice, OwnerView, ReplicaId};
@@ -31,9 +33,11 @@ use crate::{CausalContext, Difference, Lattice, ReplicaId, Timestamp};
 /// assert!(there.is_fenced(0, ReplicaId(10)), "the dead incarnation is refused");
 /// ```
 ///
-/// **Not for** groups whose members come and go: positions are fixed, and identities at one position rise.
+/// **Not for** groups whose members join and leave. The positions are fixed, and the IDs at each
+/// position must increase.
 ///
-/// Source: our own.
+/// Source: specific to this crate.
+#[doc(alias = "membership view")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct OwnerView {
@@ -41,33 +45,37 @@ pub struct OwnerView {
 }
 
 impl OwnerView {
-    /// Notes that `replica` is or was the incarnation at `position`; true if that was new. The delta is
-    /// the view that has noted nothing else.
+    /// Records that `replica` is or was the incarnation at `position`. Returns `true` if the view
+    /// changed.
+    ///
+    /// The delta of this change is a view that contains only this entry.
     pub fn record(&mut self, position: u32, replica: ReplicaId) -> bool {
         self.positions.entry(position).or_default().insert(replica)
     }
 
-    /// The current incarnation at `position`.
+    /// Returns the current incarnation at `position`, or `None` if the view has none.
     pub fn current(&self, position: u32) -> Option<ReplicaId> {
         self.positions
             .get(&position)
             .and_then(|all| all.last().copied())
     }
 
-    /// Whether messages of `replica` are refused because a later incarnation took its position.
+    /// Returns `true` if a later incarnation has replaced `replica` at `position`. Messages from a
+    /// replaced incarnation must be rejected.
     pub fn is_fenced(&self, position: u32, replica: ReplicaId) -> bool {
         self.current(position)
             .is_some_and(|current| replica < current)
     }
 
-    /// All incarnations, current and dead, ascending by position and identity.
+    /// Iterates over all current and previous incarnations, sorted by position and then by replica
+    /// ID.
     pub fn incarnations(&self) -> impl Iterator<Item = (u32, ReplicaId)> + '_ {
         self.positions
             .iter()
             .flat_map(|(p, all)| all.iter().map(|r| (*p, *r)))
     }
 
-    /// The current incarnation of each position.
+    /// Iterates over the positions, each with its current incarnation.
     pub fn currents(&self) -> impl Iterator<Item = (u32, ReplicaId)> + '_ {
         self.positions
             .iter()
@@ -76,9 +84,12 @@ impl OwnerView {
 }
 
 impl OwnerView {
-    /// The view without the incarnations before those that are named: whoever has retired them, because
-    /// nothing new can come from them, may leave them out of a [horizon](Promises::horizon). It must not
-    /// be passed on.
+    /// Returns a copy of the view without its retired incarnations.
+    ///
+    /// `retired` maps a position to the first replica ID to keep; lower IDs at that position are
+    /// omitted. A replica that can receive no more writes from those incarnations may use the
+    /// result to compute its [horizon](Promises::horizon). Do not send the result to other
+    /// replicas.
     #[must_use = "the view itself stays as it is"]
     pub fn without_those_before(&self, retired: &BTreeMap<u32, ReplicaId>) -> Self {
         let mut view = self.clone();
@@ -127,33 +138,41 @@ impl PartialOrd for OwnerView {
     }
 }
 
-/// "All my events after the `counter`-th have timestamps above `time`", said by one incarnation.
+/// A low watermark: a lower bound on the timestamps of one incarnation's future writes.
+///
+/// The incarnation guarantees that each of its events with a counter above `counter` has a
+/// timestamp above `time`.
+#[doc(alias("low watermark", "watermark", "closed timestamp"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Promise {
-    /// All later events have timestamps above this.
+    /// The exclusive lower bound on the timestamps of the incarnation's later events.
     pub time: Timestamp,
-    /// Number of events the incarnation had minted.
+    /// The number of events that the incarnation had generated when it made the promise.
     pub counter: u64,
 }
 
-/// The highest promise of each incarnation, relayed unchanged from replica to replica.
+/// The highest [`Promise`] (low watermark) of each incarnation, used to decide when tombstones can
+/// be purged.
 ///
-/// A promise is only as good as the view that came with it: whoever takes over promises joins the
-/// sender's [`OwnerView`] first, or a newcomer could write below what others have already forgotten.
+/// Replicas relay promises to each other unchanged. A replica must join the sender's [`OwnerView`]
+/// before it joins the sender's promises. Otherwise it could overlook a new incarnation, which
+/// could then write with a timestamp below tombstones that have already been purged.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
-/// | two promises of one incarnation | the higher one |
-/// | promises of two | both |
+/// | two promises of one incarnation | the higher promise wins |
+/// | promises of two incarnations | both are kept |
 ///
-/// **Order and join.** The higher promise of each incarnation: by time, then by number of events.
+/// **Order and join.** The join keeps the higher promise of each incarnation. Promises are compared
+/// by time and then by counter.
 ///
-/// **Invariants.** One promise for each incarnation. What it says has to be true from then on: an incarnation
-/// mints only above the time that it has promised.
+/// **Invariants.** There is at most one promise per incarnation. After making a promise, an
+/// incarnation must issue only timestamps above the promised time.
 ///
-/// **Cost.** Three numbers for each incarnation; a join is logarithmic for each promise of the other side, and
-/// asking for the horizon is linear in the incarnations of the view.
+/// **Cost.** The state is three integers per incarnation. A join takes logarithmic time for each
+/// promise of the other side. Computing the horizon is linear in the number of incarnations in the
+/// view.
 ///
 /// ```
 /// use crdt::{CausalContext, Dot, Lattice, OwnerView, Promise, Promises, ReplicaId, Timestamp};
@@ -173,10 +192,12 @@ pub struct Promise {
 /// assert_eq!(horizon(&promises, &known).map(|horizon| horizon.time()), Some(Timestamp(20)));
 /// ```
 ///
-/// **Not for** writers whose clocks may fall back below what they have promised, or who are not all known.
+/// **Not for** systems where a writer's clock can fall back below its promise, or where some
+/// writers are unknown.
 ///
-/// Source: our own; the closed timestamps of Taft et al., *CockroachDB: The Resilient Geo-Distributed SQL
-/// Database*, SIGMOD 2020, are promises of the same kind.
+/// Source: specific to this crate. The closed timestamps in Taft et al., *CockroachDB: The
+/// Resilient Geo-Distributed SQL Database*, SIGMOD 2020, are the same kind of guarantee.
+#[doc(alias("low watermarks", "closed timestamps"))]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Promises {
@@ -184,17 +205,20 @@ pub struct Promises {
 }
 
 impl Promises {
-    /// The highest promise of an incarnation.
+    /// Returns the highest known promise of `replica`, if any.
     pub fn of(&self, replica: ReplicaId) -> Option<Promise> {
         self.by_replica.get(&replica).copied()
     }
 
-    /// All promises, ascending by identity.
+    /// Iterates over the incarnations and their promises, in order of replica ID.
     pub fn iter(&self) -> impl Iterator<Item = (ReplicaId, Promise)> + '_ {
         self.by_replica.iter().map(|(r, p)| (*r, *p))
     }
 
-    /// Takes note of a promise; true if it is higher than the one held. The delta is this promise alone.
+    /// Records a promise of `replica`. Returns `true` if it is the first or is higher than the
+    /// stored one.
+    ///
+    /// The delta of this change contains only this promise.
     pub fn record(&mut self, replica: ReplicaId, promise: Promise) -> bool {
         let higher = self.of(replica).is_none_or(|held| held < promise);
         if higher {
@@ -203,12 +227,18 @@ impl Promises {
         higher
     }
 
-    /// Up to which time `own`, which knows `base` and whose clock stands at `clock`, may forget
-    /// tombstones. `None` while an incarnation of the view has promised nothing, or some event that it
-    /// had minted when it promised is not in the base.
+    /// Computes the garbage-collection watermark: the timestamp up to which replica `own` may purge
+    /// tombstones.
     ///
-    /// `owners` is the number of positions; a view that has not heard of all of them proves nothing, and
-    /// neither does an empty one.
+    /// `base` is that replica's base causal context, and `clock` is its current clock value.
+    /// `owners` is the number of positions in the replica set. The result is the minimum of `clock`
+    /// and the times promised by all other incarnations in `view`.
+    ///
+    /// Returns `None` in any of these cases:
+    ///
+    /// - `view` is empty or has fewer than `owners` positions.
+    /// - Another incarnation in `view` has no recorded promise.
+    /// - `base` lacks an event that another incarnation generated before its promise.
     pub fn horizon(
         &self,
         view: &OwnerView,
@@ -231,8 +261,12 @@ impl Promises {
         Some(Horizon { time })
     }
 
-    /// Which incarnations of the view hold back the tombstones of `time`, and why. If none does they need not be free to
-    /// go: a [`horizon`](Self::horizon) also needs a view of all owners, and is never above the own clock.
+    /// Returns the incarnations in `view` that prevent purging tombstones with timestamp `time`,
+    /// each with the reason.
+    ///
+    /// An empty result does not guarantee that the tombstones can be purged. A
+    /// [`horizon`](Self::horizon) also requires a view with all positions, and never exceeds the
+    /// local clock.
     pub fn held_back_by(
         &self,
         view: &OwnerView,
@@ -259,23 +293,24 @@ impl Promises {
     }
 }
 
-/// Why an incarnation holds a tombstone back.
+/// The reason why an incarnation prevents a tombstone from being purged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum HeldBack {
-    /// Nothing is known of its later writes.
+    /// This replica has received no [`Promise`] (low watermark) from the incarnation.
     #[error("it has promised nothing about its later writes")]
     NoPromise,
-    /// It has promised something, but events from before its promise have not arrived.
+    /// Some events that the incarnation generated before its promise have not reached this replica.
     #[error("not all of its {promised} events from before its promise have arrived")]
     EventsMissing {
-        /// How many events it had minted when it promised.
+        /// The number of events that the incarnation had generated when it made the promise.
         promised: u64,
     },
-    /// It may still write at or below the tombstone's time.
+    /// The incarnation's promise is below the tombstone's timestamp, so it may still issue an older
+    /// write.
     #[error("it has promised to write above {promised} only")]
     PromisedBelow {
-        /// The time above which its later writes are.
+        /// The promised time: all of the incarnation's later writes have higher timestamps.
         promised: Timestamp,
     },
 }
@@ -305,14 +340,19 @@ impl PartialOrd for Promises {
     }
 }
 
-/// A proof that no write with a timestamp up to its time can still be unseen: without one, tombstones
-/// cannot be forgotten. Only [`Promises::horizon`] makes one. Age alone is never a reason: that is how
-/// deleted data comes back in stores with a grace period. It is not serialisable: bytes prove nothing.
+/// A garbage-collection watermark: proof that the replica has seen every write with a timestamp up
+/// to this time.
 ///
-/// It is a time, and belongs to the replica and the owners that it was asked for. For them it stays true, since
-/// promises only rise, so it may be kept and copied, and used for every map that these owners hold under the same
-/// promises; a [`Stable`](crate::Stable) is true of one state only and may not. The caller MUST NOT use it for
-/// maps of other owners: the type cannot tell them apart.
+/// Purging tombstones requires a horizon, and only [`Promises::horizon`] can create one. A
+/// tombstone is never purged just because it is old; in stores that rely on a grace period, deleted
+/// data can reappear. A horizon is not serialisable, because decoded bytes would not be proof.
+///
+/// A horizon applies to the replica and the replica set for which it was computed. It stays valid
+/// for them because promises only increase. You may therefore keep it, copy it, and use it for
+/// every map that this replica set holds under the same promises. This differs from
+/// [`Stable`](crate::Stable), which is valid for one state only. Do not use a horizon for maps of
+/// another replica set; the type cannot detect that mistake.
+#[doc(alias("watermark", "GC watermark"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[must_use = "tombstones stay until they are purged with the horizon"]
 pub struct Horizon {
@@ -320,7 +360,7 @@ pub struct Horizon {
 }
 
 impl Horizon {
-    /// Tombstones up to and including this time may go.
+    /// Returns the timestamp up to which tombstones may be purged, inclusive.
     pub const fn time(&self) -> Timestamp {
         self.time
     }

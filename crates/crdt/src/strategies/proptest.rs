@@ -9,7 +9,8 @@ use crate::strategies::{COUNTERS, ENTRIES, REPLICAS, SCRIPT_REPLICAS, STEPS};
 use crate::{CausalContext, Dot, ReplicaId, Timestamp, VersionVector};
 
 impl Script {
-    /// Scripts of three to five replicas with this many steps.
+    /// Returns a proptest strategy for scripts with three to five replicas and a number of steps in
+    /// the range `steps`.
     ///
     /// ```
     /// use crdt::laws::Script;

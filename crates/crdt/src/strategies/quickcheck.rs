@@ -18,7 +18,7 @@ fn replica(g: &mut Gen) -> u8 {
 }
 
 impl Arbitrary for Script {
-    /// As many steps as the generator is large, at most.
+    /// Generates a script whose number of steps is at most the generator's size.
     fn arbitrary(g: &mut Gen) -> Self {
         let spread = SCRIPT_REPLICAS.end() - SCRIPT_REPLICAS.start() + 1;
         Self {
@@ -27,7 +27,7 @@ impl Arbitrary for Script {
         }
     }
 
-    /// Fewer and smaller steps first, then fewer replicas.
+    /// Shrinks the script, first to fewer and smaller steps and then to fewer replicas.
     fn shrink(&self) -> Box<dyn Iterator<Item = Self>> {
         let replicas = self.replicas;
         let shorter = self.steps.shrink();

@@ -14,17 +14,22 @@ use crate::map::listing::{IntervalListing, Listing};
 use crate::map::map_replica::MapReplica;
 use crate::{CausalContext, Cell, Dot, DotRange, Lattice};
 
-/// How much an answer may hold. It always holds at least one listing, so that it makes progress.
+/// The size limit for one anti-entropy reply or transfer chunk.
+///
+/// A reply always includes at least one listing if there is anything to send, even if that exceeds
+/// the limit. This guarantees progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Budget {
-    /// Events covered, or keys listed.
+    /// The limit on the number of events in a delta, or on the number of keys in a key range.
     pub events: usize,
-    /// Sum of the weights of the cells listed.
+    /// The limit on the total size of the entries, as measured by the caller's `weigh` function.
     pub bytes: usize,
 }
 
-/// The answer to a peer that has shown its knowledge.
+/// An anti-entropy reply: the updates that a peer lacks, computed from the peer's causal context.
+///
+/// [`MapReplica::delta_since`] creates it.
 #[derive(Debug, Clone)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
@@ -35,19 +40,24 @@ pub struct Budget {
     ))
 )]
 pub struct Delta<K, C> {
-    /// What the peer lacks, or the first part of it.
+    /// The deltas for the peer to join. If they do not all fit into the budget, this is the first
+    /// batch.
     pub listings: Vec<Listing<K, C>>,
-    /// Whether the peer knows, once it has joined the listings, all that the sender knows.
+    /// Whether the peer will have seen everything that the sender has seen, once it has joined the
+    /// listings.
     pub complete: bool,
 }
 
-/// The log no longer names all events that the peer lacks: it needs a transfer.
+/// The error returned when a peer lacks events that are no longer in the event log.
+///
+/// The peer needs a full state transfer; see [`MapReplica::transfer_chunk`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[error("the event log has been trimmed past what the peer lacks; a full transfer is needed")]
 pub struct Truncated;
 
-/// A part of a full transfer.
+/// One chunk of a full state transfer.
+#[doc(alias = "state transfer")]
 #[derive(Debug, Clone)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
@@ -58,18 +68,23 @@ pub struct Truncated;
     ))
 )]
 pub struct TransferChunk<K, C> {
-    /// Listings that tile the key space from where the chunk was asked for.
+    /// Deltas for consecutive key ranges. The first range begins at the requested position.
     pub listings: Vec<Listing<K, C>>,
-    /// Where the next chunk starts; `None` after the last.
+    /// The position at which the next chunk starts, or `None` if this is the last chunk.
     pub next: Option<Cut<K>>,
 }
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
-    /// What a peer with this knowledge lacks: its missing events first, then what is known here of some
-    /// keys beyond the base. `weigh` gives the bytes that a key and its cell count for.
+    /// Computes the updates that a peer with the causal context `remote` lacks, up to `budget`.
+    ///
+    /// The delta first covers the events that are missing from the peer's base context. It then
+    /// covers the key ranges for which this replica has additional context that the peer lacks.
+    /// `weigh` must return the number of bytes that a key and its cell count against the budget.
     ///
     /// # Errors
-    /// [`Truncated`] if the log no longer names what is missing.
+    /// [`Truncated`] if a missing event is no longer in the log. The peer then needs a full state
+    /// transfer.
+    #[doc(alias = "anti-entropy")]
     pub fn delta_since(
         &self,
         remote: &Knowledge<K>,
@@ -123,9 +138,15 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         Ok(Delta { listings, complete })
     }
 
-    /// The chunk of a full transfer that starts at `from`. There is no state at either side: chunks may
-    /// come from any replicas, at any time, in any order; once the key space has been tiled, the base
-    /// follows from the exceptions.
+    /// Returns the chunk of a full state transfer that starts at `from` and is limited by `budget`.
+    ///
+    /// Neither side keeps state for the transfer. The receiver may fetch chunks from different
+    /// replicas, at any time and in any order. Each chunk adds causal context for its own key
+    /// range. Once the chunks cover all keys, the events common to all ranges move into the
+    /// receiver's base context.
+    ///
+    /// `weigh` must return the number of bytes that a key and its cell count against the budget.
+    #[doc(alias = "state transfer")]
     pub fn transfer_chunk(
         &self,
         from: &Cut<K>,

@@ -15,7 +15,7 @@ use crate::map::map_replica::MapReplica;
 use crate::map::map_replica::checks::LiveBefore;
 use crate::{CausalContext, Cell, Dot, Timestamp};
 
-/// A write that was made locally.
+/// The result of a local write: its dot and the delta to replicate.
 #[derive(Debug, Clone)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
@@ -27,9 +27,9 @@ use crate::{CausalContext, Cell, Dot, Timestamp};
 )]
 #[must_use = "the listing must reach the other replicas"]
 pub struct Written<K, C> {
-    /// The new event.
+    /// The dot of the write. If the write generated several dots, this is the last one.
     pub dot: Dot,
-    /// The delta: what the other replicas join.
+    /// The delta to send to the other replicas.
     pub listing: Listing<K, C>,
 }
 
@@ -49,13 +49,18 @@ impl Before {
 }
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
-    /// Makes one new event that changes the cell of `key`, and returns the listing that tells others. The
-    /// author counts as having read all that is here; one who has read less uses [`edit`](Self::edit).
+    /// Generates a new dot, calls `change` with the cell of `key` and that dot, and returns the
+    /// delta.
+    ///
+    /// The write counts as having seen everything that this replica holds for the key. If the
+    /// client has read an older state, use [`edit`](Self::edit) instead.
     ///
     /// # Panics
-    /// If the change makes another event live than the one it was given, if it empties a cell whose last write wins
-    /// (deleting there is writing a tombstone), or if this identity has minted `u64::MAX` events. After a panic, one of
-    /// `change` included, everything is as it was.
+    /// - If `change` adds a dot other than the one that it was given.
+    /// - If `change` empties a last-writer-wins cell. Write a tombstone instead.
+    /// - If this replica ID has already generated `u64::MAX` events.
+    ///
+    /// After a panic, including a panic inside `change`, the replica is unchanged.
     pub fn write(&mut self, key: K, change: impl FnOnce(&mut C, Dot)) -> Written<K, C> {
         let counter = self.minted.checked_add(1);
         let dot = Dot::new(self.id, counter.expect("an identity mints 2^64 events"));
@@ -71,18 +76,25 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         Written { dot, listing }
     }
 
-    /// Lets `change` mutate the cell of `key` as the types of the kernel do, with as many events as it
-    /// mints. A change that returns false leaves everything as it was, whatever it has done to the cell; one that only
-    /// removes gets an event of its own, so that others can tell that they lack it.
+    /// Changes the cell of `key` through an [`Edit`], which can generate any number of dots, and
+    /// returns the delta.
     ///
-    /// `seen` is what the author had read: only events in it become obsolete; `None` stands for all that is here.
-    /// It is a context and no [`ReadContext`](crate::ReadContext), because what authors have read comes from
-    /// clients of a store that names its keys itself: the caller MUST take it from
-    /// [`events_of_key`](Self::events_of_key) of this map, here or at another replica, since dots of another map
-    /// may be the same. Events in it that have not arrived here make nothing obsolete when they arrive.
+    /// If `change` returns `false`, its modifications are discarded and this method returns `None`.
+    /// A change that only removes values still gets a dot, so that other replicas can detect that
+    /// they missed it.
+    ///
+    /// `seen` is the causal context that the client read. The change supersedes only events in
+    /// `seen`. Pass `None` to supersede everything that this replica holds for the key. An event in
+    /// `seen` that has not reached this replica yet is not superseded when it arrives.
+    ///
+    /// `seen` must come from [`events_of_key`](Self::events_of_key) on a replica of this same map,
+    /// because another map can use the same dots. This is not checked. `seen` is a plain context
+    /// rather than a [`ReadContext`](crate::ReadContext) because it comes from the clients of a
+    /// store that identifies its keys itself.
     ///
     /// # Panics
-    /// As [`write`](Self::write), where a change may make all events live that it has minted.
+    /// In the same cases as [`write`](Self::write), except that `change` may add any dot that it
+    /// generated.
     pub fn edit(
         &mut self,
         key: K,
@@ -144,24 +156,28 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         self.list(key, cell, dots, |known| Arc::new(self.events_of(known)))
     }
 
-    /// Joins a listing that another replica made.
+    /// Joins a delta from another replica, and returns a description of the changes.
     ///
     /// # Errors
-    /// [`IdentityReused`], if the listing names events of this identity that were not minted here. Nothing
-    /// was changed.
+    /// [`IdentityReused`] if `listing` refers to a dot that has this replica's ID but that this
+    /// replica did not generate. The replica is unchanged.
     pub fn join(&mut self, listing: &Listing<K, C>) -> Result<Joined<K>, IdentityReused> {
         let mut changed = SmallVec::new();
         let joined = self.join_seen(listing, |seen| changed.extend(seen.changed()))?;
         Ok(Joined { changed, ..joined })
     }
 
-    /// Joins a listing that another replica made, and shows `see` each key that it lists or makes absent,
-    /// with what became of it and the cell as it is then, bottom if nothing is there. It costs nothing
-    /// beside the join, where asking for the cells afterwards costs a look-up for each; and
-    /// [`Joined::changed`] is left empty, so that no key is copied.
+    /// Joins a delta from another replica, and calls `see` for each key that the delta applies to.
+    ///
+    /// These are the listed keys and, for a key range, the local keys in the range that the delta
+    /// omits. `see` receives the key, the change (if any) and the resulting cell, which is empty if
+    /// the key has no entry.
+    ///
+    /// This avoids looking up each cell after the join. [`Joined::changed`] is left empty to avoid
+    /// copying the keys.
     ///
     /// # Errors
-    /// As [`join`](Self::join); `see` is not called then.
+    /// The same as [`join`](Self::join). On an error, `see` is not called.
     pub fn join_and_see(
         &mut self,
         listing: &Listing<K, C>,

@@ -61,10 +61,13 @@ impl LiveBefore {
 }
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
-    /// Whether a listing may be joined by a writer of this identity: [`join`](Self::join) asks it for itself.
+    /// Checks that this replica can join `listing` under its current replica ID.
+    ///
+    /// [`join`](Self::join) performs this check itself.
     ///
     /// # Errors
-    /// [`IdentityReused`], if the listing names events of this identity that were not minted here.
+    /// [`IdentityReused`] if `listing` refers to a dot that has this replica's ID but that this
+    /// replica did not generate.
     pub fn check_identity(&self, listing: &Listing<K, C>) -> Result<(), IdentityReused> {
         let counter = match listing {
             Listing::Key(listing) => match listing.claim() {
@@ -82,15 +85,17 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         IdentityReused::check(self.id, self.minted, counter)
     }
 
-    /// Joins a listing unless it holds a dot with another value than here, or under another key.
+    /// Joins `listing` after checking that it does not reuse a known dot for a different value or
+    /// key.
     ///
-    /// [`join`](Self::join) does not look for such dots: correct replicas never make them. This looks at the
-    /// live events of the listed keys, and asks the log for the keys of events that are known here and live
-    /// there; where the log no longer names one it looks at every entry, once for each listing.
+    /// Correct replicas never reuse dots, so [`join`](Self::join) does not perform this check. The
+    /// check compares the live events of the listed keys. For each listed event that this replica
+    /// already knows, it also looks up the event's key in the log. If the log no longer has an
+    /// event, the check scans all entries, at most once per listing.
     ///
     /// # Errors
-    /// [`JoinError::IdentityReused`] as in [`join`](Self::join), and [`JoinError::DotConflict`]. Nothing
-    /// was changed.
+    /// [`JoinError::IdentityReused`] as described for [`join`](Self::join), or
+    /// [`JoinError::DotConflict`] if a dot is reused. The replica is unchanged.
     pub fn join_checked(&mut self, listing: &Listing<K, C>) -> Result<Joined<K>, JoinError> {
         self.check_identity(listing)?;
         match self.conflict(listing) {

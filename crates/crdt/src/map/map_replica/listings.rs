@@ -11,13 +11,16 @@ use crate::map::map_replica::MapReplica;
 use crate::{CausalContext, Cell, Dot, Knows as _};
 
 impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
-    /// The listing of one key as it stands, for read repair and write-back.
+    /// Returns a delta with the current state of `key`, for read repair and write-back.
     pub fn list_key(&self, key: K) -> Listing<K, C> {
         self.listing(key, [], |known| Arc::new(self.events_of(known)))
     }
 
-    /// The listing of one key with all that is known of it, even where the cell would speak for itself:
-    /// what a reader needs that asks what this replica has seen, not only what it shows.
+    /// Returns a delta with the current state of `key` and its full causal context.
+    ///
+    /// Unlike [`list_key`](Self::list_key), this includes the context even if the cell can be
+    /// merged without one. Use it when a reader needs to know which writes this replica has seen,
+    /// in addition to the current value.
     pub fn list_known(&self, key: K) -> Listing<K, C> {
         let cell = self.map.get(&key).cloned().unwrap_or_default();
         let claim = self.claim(self.events_of_key(&key).into(), &cell, &[]);
@@ -25,11 +28,13 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         Listing::Key(listing.expect("a listing of a valid map is valid"))
     }
 
-    /// The listing of one key as it stands, which also tells of an event of that key: for a write whose first
-    /// listing may have been lost.
+    /// Returns a delta with the current state of `key` that also covers the event `dot`.
     ///
-    /// `None` if the event is not known of the key here, or the log names another key for it: who is told of an event
-    /// without its effect never takes that.
+    /// Use this to retransmit a write whose original delta may have been lost.
+    ///
+    /// Returns `None` if `dot` is not in this replica's causal context for `key`, or if the log has
+    /// a different key for `dot`. Sending the dot in those cases would make the receiver mark the
+    /// write as seen, and never apply it.
     pub fn list_written(&self, key: K, dot: Dot) -> Option<Listing<K, C>> {
         let is_of_key = self.log.key(dot).is_none_or(|named| *named == key);
         let is_held = is_of_key && self.knowledge().of_key(&key).knows(dot);
