@@ -125,13 +125,16 @@ struct Peer {
 #[non_exhaustive]
 pub enum AcknowledgeError {
     /// The buffer has never sent anything to this peer, or the peer has been removed.
-    #[error("replica {peer} acknowledges, but nothing was sent to it")]
+    #[error("replica {peer} sent an acknowledgement, but it is not a registered peer")]
     UnknownPeer {
         /// The peer that sent the acknowledgement.
         peer: ReplicaId,
     },
     /// The peer acknowledged a delta that has not been sent to it.
-    #[error("replica {peer} acknowledges delta {acknowledged}, but only {sent} were sent to it")]
+    #[error(
+        "replica {peer} acknowledged delta {acknowledged}, but the last delta sent to it was \
+         {sent}"
+    )]
     AheadOfSent {
         /// The peer that sent the acknowledgement.
         peer: ReplicaId,
@@ -351,7 +354,7 @@ impl<L: Difference> DeltaBuffer<L> {
             return;
         }
         let sequence = self.last.checked_add(1);
-        self.last = sequence.expect("a buffer numbers 2^64 deltas");
+        self.last = sequence.expect("the delta sequence number overflowed u64");
         self.deltas.push_back(Buffered {
             sequence: self.last,
             origin,

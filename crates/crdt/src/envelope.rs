@@ -49,7 +49,7 @@ pub trait Enveloped: Shape {
 #[non_exhaustive]
 pub enum EnvelopeError {
     /// The input is larger than the limit that the caller passed.
-    #[error("an envelope of {size} bytes, the limit is {limit}")]
+    #[error("the envelope has {size} bytes, which exceeds the limit of {limit} bytes")]
     TooLarge {
         /// The size of the input in bytes.
         size: usize,
@@ -57,16 +57,19 @@ pub enum EnvelopeError {
         limit: usize,
     },
     /// The input does not start with a valid, complete envelope header.
-    #[error("not an envelope")]
+    #[error("the input is not an envelope: its header is missing, invalid or truncated")]
     NotAnEnvelope,
     /// The envelope uses a newer format version than this version of the crate supports.
-    #[error("envelope of version {version}, the latest that is known is {VERSION}")]
+    #[error(
+        "the envelope has format version {version}, but this build supports only versions up to \
+         {VERSION}; upgrade the crdt crate"
+    )]
     UnknownVersion {
         /// The format version in the envelope.
         version: u8,
     },
     /// The envelope contains a different type from the requested one.
-    #[error("kind {found} instead of {expected}")]
+    #[error("the envelope contains a different type: found kind {found}, expected kind {expected}")]
     WrongKind {
         /// The kind of the requested type.
         expected: u16,
@@ -75,7 +78,10 @@ pub enum EnvelopeError {
     },
     /// The envelope contains the requested outer type, but with different key, value or element
     /// types.
-    #[error("contents of shape {found:#010x} instead of {expected:#010x}")]
+    #[error(
+        "the envelope contains different key, value or element types: found shape {found:#010x}, \
+         expected shape {expected:#010x}"
+    )]
     WrongShape {
         /// The shape of the requested type.
         expected: u32,
@@ -83,20 +89,20 @@ pub enum EnvelopeError {
         found: u32,
     },
     /// The payload is malformed or violates an invariant of the requested type.
-    #[error("invalid payload: {cause}")]
+    #[error("the envelope's payload is invalid: {cause}")]
     Invalid {
         /// The underlying deserialisation error.
         #[source]
         cause: postcard::Error,
     },
     /// The input has extra bytes after the payload.
-    #[error("{count} bytes behind the payload")]
+    #[error("the envelope has {count} unexpected bytes after its payload")]
     TrailingBytes {
         /// The number of extra bytes.
         count: usize,
     },
     /// A key, value or element could not be serialised.
-    #[error("cannot be encoded: {cause}")]
+    #[error("the value cannot be encoded: {cause}")]
     Unencodable {
         /// The underlying serialisation error.
         #[source]
@@ -353,7 +359,10 @@ mod tests {
         let (expected, found) = (GSet::<String>::SHAPE, GSet::<u64>::SHAPE);
         let wrong = EnvelopeError::WrongShape { expected, found };
         assert_eq!(decode::<GSet<String>>(&bytes, LIMIT), Err(wrong.clone()));
-        let text = format!("contents of shape {found:#010x} instead of {expected:#010x}");
+        let text = format!(
+            "the envelope contains different key, value or element types: \
+             found shape {found:#010x}, expected shape {expected:#010x}"
+        );
         assert_eq!(wrong.to_string(), text);
         assert_eq!(decode::<GSet<u64>>(&bytes, LIMIT), Ok(numbers));
         // A wider number takes in a narrower one; a narrower one refuses what does not fit.

@@ -65,7 +65,7 @@ pub struct HybridClock {
 /// The error returned when a node slot does not fit into the 10 bits that a hybrid timestamp has
 /// for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("node slot {slot} is over the largest, {max}", max = HybridClock::MAX_SLOT)]
+#[error("node slot {slot} is too large; use a slot from 0 to {max}", max = HybridClock::MAX_SLOT)]
 pub struct SlotTooLarge {
     /// The requested slot.
     pub slot: u16,
@@ -213,7 +213,7 @@ impl TryFrom<Wire> for HybridClock {
 
     fn try_from(wire: Wire) -> Result<Self, Self::Error> {
         if wire.last >> (MS_BITS + LOGICAL_BITS) != 0 {
-            return Err("the clock's last time is too large");
+            return Err("the clock's last timestamp is too large");
         }
         let mut clock = Self::new(wire.slot, wire.drift_bound_ms)
             .map_err(|_| "the clock's node slot is too large")?;

@@ -78,7 +78,10 @@ pub struct LwwMap<K: Ord + Clone, V: Ord + Clone> {
 /// may have discarded. This map is unchanged. The other replica must join this map's full state
 /// before its own state can be joined here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{entries} entries are not above {purged_up_to}, up to which this side has purged")]
+#[error(
+    "the other map has {entries} stale entries at or below {purged_up_to}, up to which this map \
+     has purged tombstones; send this map's full state to the other replica first"
+)]
 pub struct Behind {
     /// The timestamp up to which this map has purged tombstones.
     pub purged_up_to: Timestamp,

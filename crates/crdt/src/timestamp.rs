@@ -29,10 +29,13 @@ impl fmt::Debug for Timestamp {
 #[non_exhaustive]
 pub enum ClockError {
     /// The clock has reached its maximum value and cannot issue a larger timestamp.
-    #[error("the clock has reached its largest timestamp")]
+    #[error("the clock has reached its maximum value and cannot issue another timestamp")]
     Exhausted,
     /// A timestamp is further ahead of physical time than the drift bound allows.
-    #[error("timestamp is {ahead_ms} ms ahead of this node's clock, the bound is {bound_ms} ms")]
+    #[error(
+        "the timestamp is {ahead_ms} ms ahead of this node's clock, but the drift bound is \
+         {bound_ms} ms; check that the nodes' clocks are synchronised"
+    )]
     Ahead {
         /// How far the timestamp is ahead of physical time, in milliseconds.
         ahead_ms: u64,

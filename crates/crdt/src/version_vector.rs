@@ -122,7 +122,7 @@ impl VersionVector {
     /// contain that value, so use [`try_increment`](Self::try_increment) for such vectors.
     pub fn increment(&mut self, replica: ReplicaId) -> Dot {
         self.try_increment(replica)
-            .expect("a replica has 2^64 events")
+            .expect("the replica's event counter overflowed u64")
     }
 
     /// Increments the counter of `replica` and returns the new dot, or an error on overflow.

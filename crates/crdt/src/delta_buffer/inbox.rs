@@ -18,7 +18,10 @@ pub(super) struct Inbox {
 /// receiver is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[error("the packet starts at delta {first}, the next one to join is {expected}")]
+#[error(
+    "the packet starts at delta {first}, but the receiver expects delta {expected}; the sender \
+     must resend the missing deltas"
+)]
 pub struct Gap {
     /// The sequence number of the next delta that the receiver expects.
     pub expected: u64,

@@ -87,7 +87,9 @@ mod wire {
             let keys: BTreeSet<&K> = wire.changed.iter().map(|(key, _)| key).collect();
             let dots: BTreeSet<Dot> = wire.based.iter().map(|(dot, _)| *dot).collect();
             if keys.len() < wire.changed.len() || dots.len() < wire.based.len() {
-                return Err(D::Error::custom(InvalidBytes::Twice("what a join changed")));
+                return Err(D::Error::custom(InvalidBytes::Twice(
+                    "a key or dot of a join result",
+                )));
             }
             if dots.iter().any(|dot| dot.counter == 0) {
                 return Err(D::Error::custom(InvalidBytes::ZeroCounter));

@@ -353,7 +353,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         self.map.validate().map_err(|e| format!("I1: {e}"))?;
         for (dot, _) in self.log.iter() {
             if !self.knowledge().base().knows(dot) {
-                return Err(format!("I4: the log names {dot}, which is not in the base"));
+                return Err(format!("I4: logged dot {dot} is not in the base context"));
             }
         }
         let expected = self

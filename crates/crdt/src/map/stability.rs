@@ -298,17 +298,17 @@ impl Promises {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum HeldBack {
     /// This replica has received no [`Promise`] (low watermark) from the incarnation.
-    #[error("it has promised nothing about its later writes")]
+    #[error("the replica has not reported a lower bound for the timestamps of its future writes")]
     NoPromise,
     /// Some events that the incarnation generated before its promise have not reached this replica.
-    #[error("not all of its {promised} events from before its promise have arrived")]
+    #[error("some of the replica's first {promised} writes have not arrived at this node")]
     EventsMissing {
         /// The number of events that the incarnation had generated when it made the promise.
         promised: u64,
     },
     /// The incarnation's promise is below the tombstone's timestamp, so it may still issue an older
     /// write.
-    #[error("it has promised to write above {promised} only")]
+    #[error("the replica may still write with any timestamp above {promised}")]
     PromisedBelow {
         /// The promised time: all of the incarnation's later writes have higher timestamps.
         promised: Timestamp,

@@ -167,7 +167,7 @@ fn nobody_lacks_what_nobody_has() -> Result<(), IdentityReused> {
 
 /// I5: a loser that comes late would be shown by one replica and by no other.
 #[test]
-#[should_panic = "I5: a change removed what had won over others"]
+#[should_panic = "I5: a change emptied a last-writer-wins cell"]
 fn a_winner_is_not_removed() {
     type Map = MapReplica<u8, LwwCell<u8>>;
     let mut map = Map::new(A);

@@ -278,14 +278,14 @@ fn hostile_listings_of_a_key_are_refused() {
     let (one, two) = (dot(1, 1), dot(1, 2));
     refused::<Mv>(&mv(claim(&[(1, 1), (1, 2)]), vec![two, one]), "ascending");
     refused::<Mv>(&mv(claim(&[(1, 1)]), vec![one, one]), "ascending");
-    refused::<Mv>(&mv(Claim::Itself, vec![]), "does not prove itself");
+    refused::<Mv>(&mv(Claim::Itself, vec![]), "cannot be merged without one");
     refused::<Mv>(
         &listing(&[(1, 1), (2, 1)], Claim::Itself, vec![]),
-        "does not prove itself",
+        "cannot be merged without one",
     );
     refused::<Mv>(
         &listing(&[], Claim::Itself, vec![]),
-        "does not prove itself",
+        "cannot be merged without one",
     );
     let absent = unchecked::KeyListing {
         key: 10,
@@ -293,7 +293,7 @@ fn hostile_listings_of_a_key_are_refused() {
         claim: Claim::Itself,
         covered: vec![one],
     };
-    refused::<KeyListing<Key, Cell>>(&absent, "does not prove itself");
+    refused::<KeyListing<Key, Cell>>(&absent, "cannot be merged without one");
 }
 
 /// Listings of an interval: keys inside it, in order, none empty, live dots known, and an interval at all.
@@ -320,7 +320,7 @@ fn hostile_listings_of_an_interval_are_refused() {
     refused::<Mv>(&in_all(vec![(10, siblings(&[]))], known()), "empty");
     for key in [10, 20] {
         let outside = listing(Cut::After(10), Cut::Before(20), vec![(key, one())], known());
-        refused::<Mv>(&outside, "outside its interval");
+        refused::<Mv>(&outside, "key outside that range");
     }
     for (start, end) in [
         (Cut::After(10), Cut::After(10)),
@@ -339,7 +339,7 @@ fn hostile_maps_are_refused() {
     refused::<Map>(&map(vec![(10, one())], &[(1, 2)]), "live dot");
     refused::<Map>(
         &map(vec![(10, one()), (20, one())], &[(1, 1)]),
-        "live twice",
+        "have the same dot",
     );
     let two = siblings(&[(2, 1)]);
     refused::<Map>(

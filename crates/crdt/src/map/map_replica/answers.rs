@@ -53,7 +53,9 @@ pub struct Delta<K, C> {
 /// The peer needs a full state transfer; see [`MapReplica::transfer_chunk`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[error("the event log has been trimmed past what the peer lacks; a full transfer is needed")]
+#[error(
+    "the peer lacks events that are no longer in the event log; it needs a full state transfer"
+)]
 pub struct Truncated;
 
 /// One chunk of a full state transfer.

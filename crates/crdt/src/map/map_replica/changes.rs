@@ -63,7 +63,7 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// After a panic, including a panic inside `change`, the replica is unchanged.
     pub fn write(&mut self, key: K, change: impl FnOnce(&mut C, Dot)) -> Written<K, C> {
         let counter = self.minted.checked_add(1);
-        let dot = Dot::new(self.id, counter.expect("an identity mints 2^64 events"));
+        let dot = Dot::new(self.id, counter.expect("the event counter overflowed u64"));
         let (before, cell) = self.map.change(&key, |cell| {
             // A copy is changed, so that a panic leaves the map as it was.
             let (before, mut changed) = (Before::of(cell), cell.clone());

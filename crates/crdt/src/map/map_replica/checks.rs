@@ -43,7 +43,7 @@ impl LiveBefore {
     pub(super) fn check_minted<C: DotStore>(&self, cell: &C, minted: DotRange) {
         assert!(
             !C::FORGETS_LOSERS || !cell.is_bottom() || self.0.is_empty(),
-            "I5: a change removed what had won over others, which are forgotten; write a tombstone"
+            "I5: a change emptied a last-writer-wins cell; write a tombstone instead"
         );
         let is_few = self.0.len() <= FEW;
         let is_plain = |run: DotRange| run.is_within(&minted) || self.0.contains(&run);
@@ -55,7 +55,7 @@ impl LiveBefore {
         allowed.insert_range(minted);
         let strange = cell.dot_ranges().find(|run| !allowed.contains_range(*run));
         if let Some(run) = strange {
-            panic!("I1: a change made {run} live; the events it minted are {minted}");
+            panic!("I1: a change added the dots {run}, but it generated only {minted}");
         }
     }
 }
