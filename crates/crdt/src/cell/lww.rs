@@ -42,7 +42,7 @@ impl<V: Ord> LwwEntry<V> {
         writes.then_with(|| other.dot.cmp(&self.dot))
     }
 
-    /// Returns `true` if this entry wins over `other` in last-writer-wins order.
+    /// Whether this event wins over `other`.
     pub fn wins_over(&self, other: &Self) -> bool {
         self.event_order(other).is_gt()
     }
