@@ -1,8 +1,8 @@
-//! How do I build a store for many clients that stays available, and in which nobody sees a reply
-//! before the message it answers?
+//! Uses session guarantees so that no client sees an answer before the question it replies to.
 //!
-//! Twelve nodes, each key on three of them. One owner answers each request. What a session has seen is
-//! its token, which travels as bytes from one client to the next.
+//! The store has twelve nodes and keeps each key on three of them. A single replica serves each
+//! request, which keeps the store highly available. A session token records what a session has
+//! seen, and clients pass tokens to each other as bytes.
 //!
 //! ```text
 //! cargo run -p replica --example causal
@@ -18,12 +18,12 @@ fn main() -> Result<(), Box<dyn Error>> {
         config.clock = ClockKind::Hybrid { drift_bound_ms };
         config.partitions = 48;
         *config = config.clone().with_owners(3);
-        // A session waits for what it has seen no longer than this.
+        // This timeout also limits how long a request waits for the writes its session depends on.
         config.request_timeout_ms = 300;
     });
     let store = CausalStore::from(cluster.build()?);
 
-    // Ann asks, Bob has read that and answers, each through a node of their own.
+    // Ann writes a question through one node. Bob reads it and answers through another node.
     let mut ann = store.session();
     ann.put(&store.node(1), "question", "where shall we meet?")?;
     let note: Vec<u8> = ann.token().to_bytes();
@@ -32,7 +32,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     assert_eq!(question.as_deref(), Some(&b"where shall we meet?"[..]));
     bob.put(&store.node(7), "answer", "at the harbour")?;
 
-    // Bob's token covers what Ann wrote too. Whoever goes on from it sees both, through any node.
+    // Bob's token also covers Ann's write. A session resumed from it sees both writes through any
+    // node.
     let note = bob.token().to_bytes();
     let mut eve = store.resume(Token::from_bytes(&note)?);
     for number in 1..=12 {
@@ -41,7 +42,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         assert!(eve.get(&store.node(number), "question")?.is_some());
     }
 
-    // An owner fails and loses its data: the session goes on through the others.
+    // One replica fails and loses its data. The session continues with the other two.
     store
         .cluster()
         .wait_until_settled(Duration::from_secs(10))?;
@@ -52,8 +53,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (one, other) = (store.node(up[0].0), store.node(up[1].0));
     assert!(eve.get(&one, "answer")?.is_some());
 
-    // The two that are left lose sight of each other. Eve writes on one side. Someone who has seen
-    // nothing is served the old answer on the other; Eve is not sent back in time, and is told so.
+    // Partition the two remaining replicas from each other, and let Eve write on one side. On the
+    // other side, a new session reads the stale value. Eve's session gets an error there instead,
+    // because the stale value would violate read-your-writes.
     store.cluster().partition(&up[..1], &up[1..]);
     eve.put(&one, "answer", "at the station")?;
     let stale = store.session().get(&other, "answer")?;

@@ -1,7 +1,9 @@
-//! How do I store values that merge by themselves: carts, counters, tags, in one document?
+//! Stores a document of nested CRDTs (maps, counters and a set) whose concurrent edits merge
+//! automatically.
 //!
-//! A value is any causal type of the `crdt` crate. What clients may do to it is an enum of yours. Both
-//! sides of a cut network go on editing; when it is mended, every edit is there.
+//! A value can be any causal type of the `crdt` crate. You define the operations on it as an enum.
+//! Both sides of a network partition keep editing the document, and all edits are merged after the
+//! partition heals.
 //!
 //! ```text
 //! cargo run -p replica --example documents
@@ -13,13 +15,13 @@ use serde::{Deserialize, Serialize};
 use std::error::Error;
 use std::time::Duration;
 
-/// A shopping list: quantities that add up, by shop and product, and tags.
+/// A shopping list: a counter for each shop and product, and a set of tags.
 type List = (
     OrMap<String, OrMap<String, ResettableCounter>>,
     AddWinsSet<String>,
 );
 
-/// What clients may do to a list.
+/// The operations that clients can apply to a list.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 enum Change {
     Buy(String, String, i64),
@@ -68,8 +70,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     change(&store, 1, Change::Tag("urgent".into()))?;
     store.wait_until_settled(Duration::from_secs(10))?;
 
-    // The network is cut. One side drops the milk and the tag, which it has seen; the other buys one
-    // bottle more, tags again, and finds something new.
+    // Partition the network. Node 1 removes the milk and the tag. Concurrently, the other side adds
+    // one more bottle of milk, adds the tag again, and adds bread.
     store.partition(&[NodeId(1)], &[NodeId(2), NodeId(3)]);
     change(&store, 1, Change::Drop("market".into(), "milk".into()))?;
     change(&store, 1, Change::Untag("urgent".into()))?;

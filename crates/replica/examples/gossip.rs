@@ -1,7 +1,7 @@
-//! How do I spread state over very many nodes that do not know each other?
+//! Replicates state by gossip across many nodes, which need not all know each other.
 //!
-//! Every node holds everything and answers from its own copy. It compares itself with a few random peers
-//! from time to time, and that is all.
+//! Every node has a full copy of the data and serves requests from that copy. Each node
+//! periodically runs anti-entropy with a few random peers.
 //!
 //! ```text
 //! cargo run -p replica --example gossip
@@ -14,7 +14,8 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn main() -> Result<(), Box<dyn Error>> {
-    // Sixty nodes, and each gossips with five others. Writes are done once the node asked has them.
+    // Start 60 nodes that each gossip with five peers per round. A write completes as soon as the
+    // node that received it has stored it.
     let store = GossipStore::new(60, 5)?;
     store.node(1).put("leader", "node one")?;
     store.node(60).put("weather", "rain")?;
@@ -24,8 +25,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         assert_eq!(leader.as_deref(), Some(&b"node one"[..]));
     }
 
-    // Each half goes on alone, and reads what it has. Afterwards the later write has won everywhere; on
-    // equal times it is the smaller value. Times are counters: node 1 has counted one write more.
+    // During a network partition, each half keeps serving from its own data. After the partition
+    // heals, the highest Lamport timestamp wins everywhere, and the smaller value wins a tie. Node
+    // 1 makes one more write than node 60, so its last write wins.
     let (left, right): (Vec<NodeId>, Vec<NodeId>) =
         (1..=60).map(NodeId).partition(|node| node.0 <= 30);
     store.cluster().partition(&left, &right);
@@ -41,7 +43,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         assert_eq!(weather.as_deref(), Some(&b"sun"[..]));
     }
 
-    // A node that lost everything joins again as a new writer, and gets it back from whom it meets.
+    // A node that lost its data rejoins under a new replica ID and gets the data back by gossip.
     store.cluster().fail(NodeId(9));
     store.node(1).delete("leader")?;
     store.cluster().recover(NodeId(9))?;
@@ -49,7 +51,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     assert_eq!(store.node(9).get("leader")?, None);
     assert_eq!(store.node(9).get("weather")?.as_deref(), Some(&b"sun"[..]));
 
-    // Where no write may be lost, concurrent values stay side by side until a write has seen them.
+    // To lose no concurrent write, use the `MultiValue` policy. It keeps concurrent values as
+    // siblings until a write that has seen them replaces them.
     let store = GossipStore::<MultiValue>::with_policy(20, 3)?;
     let (one, other): (Vec<NodeId>, Vec<NodeId>) =
         (1..=20).map(NodeId).partition(|node| node.0 % 2 == 0);

@@ -1,7 +1,12 @@
-//! How do I run nodes over a network of my own? Here three nodes talk over TCP, in frames of postcard
-//! behind their length. A driver feeds its node messages, requests and the time, and sends what comes
-//! out. Messages may be lost, so a connection that breaks is opened again, and that is all. A real
-//! transport also proves who is at the other end. `cargo run -p replica --example own_transport`
+//! Runs three nodes over a custom transport: TCP with length-prefixed postcard frames.
+//!
+//! Each node has a driver that passes it messages, client requests and the current time, and sends
+//! the node's output. The protocol tolerates message loss, so the driver only has to reconnect when
+//! a connection breaks. A production transport must also authenticate its peers.
+//!
+//! ```text
+//! cargo run -p replica --example own_transport
+//! ```
 
 #![expect(
     clippy::disallowed_types,
@@ -59,7 +64,7 @@ fn drive(config: Config, inputs: &Receiver<Input>, addresses: [SocketAddr; 3]) {
             Err(_) => {}
         }
         node.handle_timeout(now);
-        // Nothing has to be made durable first: this node has no disk.
+        // This node has no storage, so there is nothing to persist before sending the outputs.
         for output in node.take_ready().outputs {
             match output {
                 NodeOutput::Send { to, message } => {
@@ -89,7 +94,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         inboxes[node].send(Input::Request(Request::new(command, Level::Quorum), client))?;
         Ok(answer.recv()??)
     };
-    // Two of the three nodes hold the keys; the third one forwards.
+    // Two of the three nodes store the keys. The third node forwards requests to them.
     for (node, key) in ["sky", "sea", "sun"].into_iter().enumerate() {
         ask(node, Command::put(key.into(), "blue".into()))?;
         let read = ask((node + 1) % 3, Command::get(key.into()))?;

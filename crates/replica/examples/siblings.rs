@@ -1,7 +1,7 @@
-//! How do I build a store that loses no concurrent write, over messages and in a format of my own?
+//! Runs a store that keeps all concurrent writes, with custom message delivery and JSON messages.
 //!
-//! Each node has a vector clock. Versions that have not seen each other stay side by side, and a write
-//! that has read them replaces them. Messages may be late, repeated and out of order.
+//! Each version has a vector clock. Concurrent versions are kept as siblings until a write that has
+//! seen them replaces them. Messages may be delayed, duplicated and reordered.
 //!
 //! ```text
 //! cargo run -p replica --example siblings
@@ -21,13 +21,13 @@ fn main() -> Result<(), UpdateError> {
     let nodes: [Node<Json>; 3] = [0, 1, 2].map(|id| Node::new(id, 3));
     let [phone, laptop, tablet] = &nodes;
 
-    // Two devices write the same cart without having heard of each other.
+    // Two devices write the same key concurrently.
     phone.put("cart".into(), b"tea".to_vec())?;
     laptop.put("cart".into(), b"coffee".to_vec())?;
     let (tea, coffee) = (phone.take_messages(), laptop.take_messages());
     assert!(std::str::from_utf8(&tea[0]).is_ok_and(|json| json.contains("vector_clock")));
 
-    // Each message goes to the other nodes: in any order, and here twice.
+    // Deliver the messages to all nodes. Order does not matter, and duplicates are harmless.
     for message in coffee.iter().chain(&tea).chain(&coffee) {
         for node in &nodes {
             node.deliver(message.clone())?;
@@ -40,7 +40,7 @@ fn main() -> Result<(), UpdateError> {
     let clocks: Vec<Vec<usize>> = tablet.get("cart").into_iter().map(|(_, c)| c).collect();
     assert_eq!(clocks, [[1, 0, 0], [0, 1, 0]], "neither has seen the other");
 
-    // The application merges what it reads; its write has seen both, and replaces both.
+    // The application merges the siblings. Its write has seen both versions, so it replaces both.
     let merged = values(tablet, "cart").join(" and ");
     tablet.put("cart".into(), merged.into_bytes())?;
     for message in tablet.take_messages() {
@@ -53,7 +53,8 @@ fn main() -> Result<(), UpdateError> {
         assert_eq!(versions, [(b"tea and coffee".to_vec(), vec![1, 1, 1])]);
     }
 
-    // A late copy of what was replaced is dropped, and what is no update is refused and changes nothing.
+    // The node ignores a late copy of a replaced version and rejects a malformed message. Neither
+    // changes the stored value.
     phone.deliver(coffee[0].clone())?;
     phone.deliver(b"{}".to_vec())?;
     let processed = phone.process_messages();

@@ -1,6 +1,8 @@
-//! How do I build a store whose callers bring the versions: sensor readings, rows of another database?
+//! Runs a store with caller-supplied timestamps, for data that already has versions, such as sensor
+//! readings or rows from another database.
 //!
-//! The highest timestamp wins, in whatever order writes arrive. Each key is on three of five nodes.
+//! The highest timestamp wins, regardless of arrival order. Each key is stored on three of five
+//! nodes.
 //!
 //! ```text
 //! cargo run -p replica --example timestamped
@@ -20,7 +22,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let store = TimestampedStore::new(5, Some(3))?;
     let node = |number| store.node(number);
 
-    // Out of order: the older reading is taken note of and changes nothing.
+    // Writes arrive out of order. The older reading is acknowledged but changes nothing.
     assert!(node(1).put("cellar", "12 degrees", 200));
     assert!(node(2).put("cellar", "11 degrees", 100));
     assert_eq!(node(3).get("cellar").as_deref(), Some("12 degrees"));
@@ -30,14 +32,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     assert!(!took_effect, "acknowledged, as something newer is held");
 
-    // A deletion hides what is older than itself, also what arrives later; a tie does not delete.
+    // A delete hides every value with a lower timestamp, even one that arrives later. On equal
+    // timestamps the value wins.
     assert!(node(5).delete("cellar", 200));
     assert_eq!(node(1).get("cellar").as_deref(), Some("12 degrees"));
     assert!(node(5).delete("cellar", 300));
     assert!(node(1).put("cellar", "late", 299));
     assert_eq!(node(2).get("cellar"), None);
 
-    // While one owner of the key is down the others go on; it comes back empty and catches up.
+    // While one replica is down, the other two keep serving. It restarts empty and catches up.
     let placement = store.cluster().placement();
     let owners = placement.owners(placement.partition_of(b"cellar"));
     store.cluster().fail(owners[0]);
@@ -46,8 +49,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     assert_eq!(node(up).get("cellar").as_deref(), Some("13 degrees"));
     store.cluster().recover(owners[0])?;
 
-    // Callers without versions of their own take them from a hybrid clock: unique for each slot, rising,
-    // close to physical time, and at most a minute ahead of it.
+    // A caller without its own versions can use a hybrid logical clock. Its timestamps are unique
+    // if each caller has its own slot (here 1). They always increase, and they follow the wall
+    // clock within the drift bound (here one minute).
     let mut clock = HybridClock::new(1, 60_000)?;
     let unix_ms = SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64;
     let first = clock.tick(unix_ms)?;
@@ -55,7 +59,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     assert!(first < second, "though the physical clock went back");
     assert!(node(up).put("cellar", "14 degrees", second.0));
 
-    // Tombstones stay for ever, unless the operator says that nothing older will be written.
+    // Tombstones are kept forever unless you raise the horizon, a garbage-collection watermark. The
+    // store then rejects writes at or below the horizon.
     store.raise_horizon(second.0);
     assert!(node(up).try_put("cellar", "ancient", 500).is_err());
     assert_eq!(node(up).get("cellar").as_deref(), Some("14 degrees"));

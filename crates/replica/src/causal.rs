@@ -13,12 +13,16 @@ use std::time::Duration;
 /// The drift bound of the hybrid clocks, in milliseconds.
 const DRIFT_BOUND_MS: u64 = 60_000;
 
-/// A store of bytes, each key on a few of many nodes, whose clients work in sessions.
+/// An in-process, sharded key-value store with session guarantees.
 ///
-/// Reads and writes are answered by one owner as soon as it has seen what the session has; timestamps
-/// come from hybrid clocks, so the last writer wins and a write that follows from a read is later than
-/// what was read. It is a [`Cluster`] with partitions; faults are injected through
-/// [`cluster`](Self::cluster).
+/// Values are bytes, and each key is stored on a few of the nodes. Clients read and write through a
+/// [`CausalSession`]. A single replica completes each request, as soon as that replica has every
+/// write that the session depends on.
+///
+/// Conflicts are resolved by last-writer-wins on hybrid logical clocks. A write made after a read
+/// in the same session gets a higher timestamp than the value that was read.
+///
+/// The store wraps a partitioned [`Cluster`]. Use [`cluster`](Self::cluster) to inject faults.
 ///
 /// ```
 /// use replica::CausalStore;
@@ -26,20 +30,22 @@ const DRIFT_BOUND_MS: u64 = 60_000;
 /// let store = CausalStore::new(10, 3)?;
 /// let mut ann = store.session();
 /// ann.put(&store.node(1), "photo", "beach")?;
-/// // The token carries what Ann has seen to Bob, who reads through any node and never less than that.
+/// // Bob resumes from Ann's token, so he sees her write through any node.
 /// let mut bob = store.resume(ann.token().clone());
 /// assert_eq!(bob.get(&store.node(7), "photo")?.as_deref(), Some(&b"beach"[..]));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[doc(alias = "causal consistency")]
 #[derive(Debug, Clone)]
 pub struct CausalStore {
     cluster: Cluster,
 }
 
-/// A client's session with a [`CausalStore`]. It may ask any node each time.
+/// A client session on a [`CausalStore`]. Each operation may go through a different node.
 ///
-/// Its guarantees hold at each [level](Self::at). At level `One`, the default, one owner answers that has seen what the
-/// session has; a session that needs more of some operations asks for more with the same token.
+/// The session guarantees hold at every [consistency level](Self::at). At the default level, `One`,
+/// the reply comes from a single replica that has every write the session depends on. To run some
+/// operations at a stronger level, change the level and keep the same token.
 #[derive(Debug, Clone)]
 pub struct CausalSession {
     session: Session,
@@ -47,25 +53,27 @@ pub struct CausalSession {
     timeout_ms: Option<u64>,
 }
 
-/// Why an operation of a session failed.
+/// An error from a [`CausalSession`] operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SessionError {
-    /// The store could not answer. [`RequestError::SessionUnmet`] if no owner that could be reached has
-    /// seen what the session has.
+    /// The request failed. The cause is [`RequestError::SessionUnmet`] if no reachable replica has
+    /// the writes that the session depends on.
     #[error(transparent)]
     Request(#[from] RequestError),
-    /// The session has seen more than its token may hold, and not every owner has it yet. Nothing was asked and nothing
-    /// was changed.
+    /// The session token is over its size limit, and cannot be pruned enough because some of its
+    /// writes have not reached every replica yet. The request was not sent, so nothing was changed.
     #[error(transparent)]
     Token(#[from] TokenTooLarge),
 }
 
 impl CausalStore {
-    /// A store of `nodes` nodes with each key on `replication_factor` of them, values of up to 1 MiB.
+    /// Starts a store of `nodes` nodes that keeps each key on `replication_factor` of them. Values
+    /// may be up to 1 MiB.
     ///
     /// # Errors
-    /// If there are too few nodes, or more owners than nodes.
+    /// Fails if `nodes` is out of range (the minimum is 3), or if `replication_factor` is 0 or
+    /// greater than `nodes`.
     pub fn new(nodes: u32, replication_factor: u32) -> Result<Self, ClusterError> {
         let builder = Cluster::builder(nodes).configure(|config| {
             config.clock = ClockKind::Hybrid {
@@ -78,35 +86,35 @@ impl CausalStore {
         Ok(Self { cluster })
     }
 
-    /// The cluster underneath: faults, recovery, status.
+    /// Returns the underlying cluster, for fault injection, recovery and status.
     pub const fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
-    /// A node to ask.
+    /// Returns a handle to the given node, to pass to the methods of a [`CausalSession`].
     ///
     /// # Panics
-    /// If the store has no such node: they are numbered from 1.
+    /// Panics if the store has no such node. Nodes are numbered from 1.
     pub fn node(&self, node: u32) -> NodeHandle {
         self.cluster.node(NodeId(node))
     }
 
-    /// A session with all four guarantees that has seen nothing.
+    /// Starts a new session with all four session [`Guarantees`].
     pub fn session(&self) -> CausalSession {
         self.session_with(Guarantees::default())
     }
 
-    /// A session with the guarantees that are asked for.
+    /// Starts a new session with the given session guarantees.
     pub fn session_with(&self, guarantees: Guarantees) -> CausalSession {
         self.resume_with(Token::default(), guarantees)
     }
 
-    /// A session with all four guarantees that goes on from a token.
+    /// Resumes a session from `token`, with all four session [`Guarantees`].
     pub fn resume(&self, token: Token) -> CausalSession {
         self.resume_with(token, Guarantees::default())
     }
 
-    /// A session that goes on from a token, with the guarantees that are asked for.
+    /// Resumes a session from `token`, with the given session guarantees.
     pub fn resume_with(&self, token: Token, guarantees: Guarantees) -> CausalSession {
         let placement = self.cluster.placement();
         CausalSession {
@@ -124,15 +132,19 @@ impl From<Cluster> for CausalStore {
 }
 
 impl CausalSession {
-    /// The same at another level from here on.
+    /// Sets the consistency level of this session's subsequent operations.
+    #[doc(alias = "consistency level")]
     #[must_use]
     pub const fn at(mut self, level: Level) -> Self {
         self.level = level;
         self
     }
 
-    /// The same; its operations are given up after this time, if that is less than
-    /// [`Config::request_timeout_ms`](crate::Config::request_timeout_ms). Counted in whole milliseconds, rounded up.
+    /// Sets the timeout of this session's subsequent operations.
+    ///
+    /// The timeout is rounded up to whole milliseconds and capped at
+    /// [`Config::request_timeout_ms`](crate::Config::request_timeout_ms).
+    #[doc(alias = "timeout")]
     #[must_use]
     pub fn within(mut self, timeout: Duration) -> Self {
         let ms = timeout.as_nanos().div_ceil(1_000_000);
@@ -140,26 +152,29 @@ impl CausalSession {
         self
     }
 
-    /// The same with another limit on the ranges of events in its token than [`Session::MAX_RANGES`].
+    /// Sets the size limit of the session token, counted in ranges of dots. The default is
+    /// [`Session::MAX_RANGES`].
     #[must_use]
     pub fn with_max_ranges(mut self, max_ranges: usize) -> Self {
         self.session = self.session.with_max_ranges(max_ranges);
         self
     }
 
-    /// Reads a key through a node.
+    /// Reads `key` through `node`. Returns `None` if the key is absent or deleted.
     ///
     /// # Errors
-    /// If no owner answers in time that has seen what the session has, or the token is over its limit.
+    /// Fails if no replica that has the writes this session depends on replies before the timeout,
+    /// or if the session token is over its size limit.
     pub fn get(&mut self, node: &NodeHandle, key: &str) -> Result<Option<Bytes>, SessionError> {
         let outcome = self.execute(node, Command::get(bytes_of(key)))?;
         Ok(outcome.value().cloned())
     }
 
-    /// Writes a value through a node.
+    /// Writes `value` to `key` through `node`.
     ///
     /// # Errors
-    /// If no owner answers, the value is too large, or the token is over its limit.
+    /// Fails if no replica replies, the value is too large, or the session token is over its size
+    /// limit.
     pub fn put(
         &mut self,
         node: &NodeHandle,
@@ -170,26 +185,32 @@ impl CausalSession {
         self.execute(node, put).map(|_| ())
     }
 
-    /// Deletes a key through a node.
+    /// Deletes `key` through `node`.
     ///
     /// # Errors
-    /// If no owner answers, or the token is over its limit.
+    /// Fails if no replica replies, or the session token is over its size limit.
     pub fn delete(&mut self, node: &NodeHandle, key: &str) -> Result<(), SessionError> {
         self.execute(node, Command::delete(bytes_of(key)))
             .map(|_| ())
     }
 
-    /// What the session has seen: hand it to another client, or keep it for later.
+    /// Returns the session token, which records what this session has read and written.
+    ///
+    /// Save the token to resume the session later, or pass it to another client.
     pub const fn token(&self) -> &Token {
         self.session.token()
     }
 
-    /// Takes over what another client has seen.
+    /// Merges another session's token into this session, so that the session guarantees also cover
+    /// what the other session has read and written.
     pub fn join(&mut self, token: &Token) {
         self.session.token_mut().join(token);
     }
 
-    /// Goes on without these events: [`Token::prune`]. So a session does that was told that events are lost.
+    /// Removes the session's dependency on the given writes. See [`Token::prune`].
+    ///
+    /// Call this to continue a session after [`RequestError::SessionLost`] has reported that writes
+    /// it depends on are permanently lost:
     ///
     /// ```
     /// use replica::{CausalSession, RequestError, SessionError};

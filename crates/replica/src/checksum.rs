@@ -5,15 +5,19 @@ use crdt::{CausalMap, Cell};
 use serde::Serialize;
 use twox_hash::XxHash3_128;
 
-/// A 128-bit checksum of the visible entries, with their events; equal on nodes that show the same.
-/// Tombstones do not count, because nodes forget them at different times.
+/// Computes a 128-bit checksum of the live entries of `map`, including their dots.
 ///
-/// It is the wrapping sum of a hash of each entry, so that it does not depend on their order, and sums of
-/// parts of the key space add up. The hash is XXH3-128 with seed 0 over the length of the key (8 bytes,
-/// little endian), the key, and the cell in the binary format postcard, in which equal cells have equal
-/// bytes; it is frozen.
+/// Replicas with the same live entries have the same checksum. Tombstones are excluded, because
+/// replicas remove them at different times.
 ///
-/// Linear in the entries.
+/// The checksum is the wrapping sum of one hash per entry. It is therefore independent of entry
+/// order, and the checksums of disjoint parts of the key space can be added.
+///
+/// The hash is XXH3-128 with seed 0 over the key length (8 bytes, little-endian), the key, and the
+/// cell encoded with postcard. Equal cells have equal encodings. This definition is stable across
+/// releases.
+///
+/// Takes time linear in the number of entries.
 pub fn checksum<C: Cell + Serialize>(map: &CausalMap<Bytes, C>) -> u128 {
     map.visible().fold(0, |sum: u128, (key, cell)| {
         let mut buffer = Vec::from((key.len() as u64).to_le_bytes());

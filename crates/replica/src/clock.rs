@@ -5,12 +5,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::{ClockKind, Config};
 
-/// The time of an input, read by the driver.
+/// The current time, which the driver passes to the protocol with its inputs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Now {
-    /// Milliseconds since some fixed moment; never decreases. Deadlines are measured with it.
+    /// Monotonic time in milliseconds since an arbitrary fixed point. Must never decrease. The
+    /// protocol uses it for timeouts.
     pub elapsed_ms: u64,
-    /// Milliseconds since 1970 as the node believes; may step. Hybrid timestamps follow it.
+    /// The node's wall-clock time in milliseconds since the Unix epoch. May jump in either
+    /// direction. Hybrid timestamps are based on it.
     pub unix_ms: u64,
 }
 

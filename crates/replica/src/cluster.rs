@@ -1,38 +1,4 @@
-//! A cluster inside one process: the protocol of every node, called by as many threads as there are
-//! clients.
-//!
-//! Messages are delivered by direct calls on the thread of the client that caused them, one node's lock
-//! at a time. A node whose lock is held by someone else is left its message and not waited for, so a
-//! slow node does not hold up what has its majority without it. One thread in the background drives
-//! timeouts and moves bulk: synchronisation and the transfer to a node that comes back.
-//!
-//! Each partition of a node has a lock of its own, and there is one partition unless the configuration says
-//! otherwise. Where several threads write take some ten times as many partitions as threads:
-//!
-//! ```
-//! use replica::Cluster;
-//!
-//! let cluster = Cluster::builder(3).configure(|config| config.partitions = 32).build()?;
-//! # Ok::<(), Box<dyn std::error::Error>>(())
-//! ```
-//!
-//! | fault | what the nodes are told |
-//! |---|---|
-//! | [`fail`](Cluster::fail), [`partition`](Cluster::partition) | that they cannot reach the others: what has no majority left fails at once |
-//! | [`cut`](Cluster::cut) | nothing: what has no majority left fails at its deadline |
-//!
-//! ```
-//! use replica::{Cluster, Command, Level, NodeId, Request};
-//!
-//! let cluster = Cluster::new(3)?;
-//! let put = Command::put("k".into(), "v".into());
-//! cluster.node(NodeId(1)).execute(Request::new(put, Level::Quorum))?;
-//! cluster.fail(NodeId(1));
-//! let get = Request::new(Command::get("k".into()), Level::Quorum);
-//! let read = cluster.node(NodeId(2)).execute(get)?;
-//! assert_eq!(read.value(), Some(&"v".into()));
-//! # Ok::<(), Box<dyn std::error::Error>>(())
-//! ```
+//! The in-process cluster. See [`Cluster`] for its threading model and fault injection.
 
 #![expect(
     clippy::disallowed_types,
@@ -67,16 +33,54 @@ use crate::{
 use engine::Engine;
 use latency::Latency;
 
-/// Nodes in one process, all of them up and empty at the start.
+/// A cluster whose nodes all run in this process and keep their data in memory.
 ///
-/// A clone is another handle to the same cluster; the nodes stop when the last handle, of the cluster
-/// or of a node, is dropped.
+/// All nodes start up and empty. Cloning a `Cluster` creates another handle to the same nodes. The
+/// nodes stop when the last `Cluster` or [`NodeHandle`] is dropped.
+///
+/// # Threading
+///
+/// A request runs on the calling thread. That thread also delivers the resulting messages by direct
+/// calls, holding one node's lock at a time. If a node's lock is busy, the thread queues the
+/// message for that node instead of waiting. A slow node therefore does not delay a request that
+/// can reach its quorum without that node. One background thread handles timeouts, anti-entropy and
+/// state transfers to recovering nodes.
+///
+/// Each partition on each node has its own lock, and the default is one partition. If several
+/// threads write, configure about ten partitions per thread:
+///
+/// ```
+/// use replica::Cluster;
+///
+/// let cluster = Cluster::builder(3).configure(|config| config.partitions = 32).build()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// # Fault injection
+///
+/// | Fault | Are the nodes notified? | A request that cannot reach a quorum |
+/// |---|---|---|
+/// | [`fail`](Cluster::fail), [`partition`](Cluster::partition) | yes | fails immediately |
+/// | [`cut`](Cluster::cut) | no | fails when it times out |
+///
+/// ```
+/// use replica::{Cluster, Command, Level, NodeId, Request};
+///
+/// let cluster = Cluster::new(3)?;
+/// let put = Command::put("k".into(), "v".into());
+/// cluster.node(NodeId(1)).execute(Request::new(put, Level::Quorum))?;
+/// cluster.fail(NodeId(1));
+/// let get = Request::new(Command::get("k".into()), Level::Quorum);
+/// let read = cluster.node(NodeId(2)).execute(get)?;
+/// assert_eq!(read.value(), Some(&"v".into()));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug)]
 pub struct Cluster<P: Policy = Lww> {
     inner: Arc<Inner<P>>,
 }
 
-/// One node of a [`Cluster`], for the clients that talk to it.
+/// A client handle to one node of a [`Cluster`].
 pub struct NodeHandle<P: Policy = Lww> {
     inner: Arc<Inner<P>>,
     node: NodeId,
@@ -89,52 +93,54 @@ struct Inner<P: Policy> {
     background: Option<JoinHandle<()>>,
 }
 
-/// A node could not be recovered. Nothing was changed.
+/// The reason why a node's recovery could not be started. Nothing was changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoverError {
-    /// The node is up.
+    /// The node is up, so it needs no recovery.
     #[error("{0} has not failed")]
     NotFailed(NodeId),
-    /// The node is recovering.
+    /// The node is already recovering.
     #[error("{0} is recovering already")]
     Recovering(NodeId),
-    /// Too few other nodes are up and reconciled to be sure of every acknowledged write.
+    /// Too few other replicas are up and caught up to guarantee that the node recovers every
+    /// acknowledged write.
     #[error(
         "{node} needs {needed} other nodes that are up and reconciled, there are {reconciled}: recover \
          it later, or accept the loss of acknowledged writes that only failed nodes held \
          (`recover_accepting_loss`, accept-loss)"
     )]
     TooFewSources {
-        /// The node to be recovered.
+        /// The node that was to be recovered.
         node: NodeId,
-        /// Other nodes that are up and reconciled.
+        /// The number of other replicas that are up and caught up.
         reconciled: usize,
-        /// How many are needed.
+        /// The number of such replicas that recovery requires.
         needed: usize,
     },
 }
 
-/// What was waited for has not happened in time.
+/// The error returned when waiting for a node or cluster state times out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("not {what} within {} ms", .timeout.as_millis())]
 pub struct WaitTimeout {
-    /// What was waited for.
+    /// The state that was not reached: `up` or `settled`.
     pub what: &'static str,
-    /// How long.
+    /// The timeout that expired.
     pub timeout: Duration,
 }
 
 impl Cluster {
-    /// A brand-new cluster with the default configuration.
+    /// Starts a new cluster of `nodes` nodes with the default configuration.
     ///
     /// # Errors
-    /// If there cannot be a cluster of that many nodes, or no thread can be started.
+    /// Fails if `nodes` is below 3 or above [`MAX_NODES`](crate::MAX_NODES), or if the background
+    /// thread cannot be started.
     pub fn new(nodes: u32) -> Result<Self, ClusterError> {
         Self::builder(nodes).build()
     }
 
-    /// A cluster of that many nodes, to be configured.
+    /// Returns a builder for a cluster of `nodes` nodes.
     pub fn builder(nodes: u32) -> ClusterBuilder {
         ClusterBuilder::new(nodes)
     }
@@ -163,70 +169,85 @@ impl<P: Policy> Cluster<P> {
         &self.inner.engine.cells()[0].config
     }
 
-    /// Number of nodes, failed ones included.
+    /// Returns the number of nodes, including failed ones.
     pub fn node_count(&self) -> usize {
         self.inner.engine.nodes().len()
     }
 
-    /// All nodes, failed ones included.
+    /// Returns a handle to each node, including failed ones.
     pub fn nodes(&self) -> impl Iterator<Item = NodeHandle<P>> + '_ {
         self.inner.engine.nodes().map(|node| self.node(node))
     }
 
-    /// A node. Nodes count from 1.
+    /// Returns a client handle to the given node. Nodes are numbered from 1.
     ///
     /// # Panics
-    /// If the cluster has no such node.
+    /// Panics if the cluster has no such node.
     pub fn node(&self, node: NodeId) -> NodeHandle<P> {
         let inner = Arc::clone(&self.inner);
         let node = inner.engine.known(node);
         NodeHandle { inner, node }
     }
 
-    /// Takes a node down: it loses its data, and every later operation through it fails with
-    /// [`RequestError::NodeFailed`]. Nothing happens if it is down.
+    /// Crashes a node. Does nothing if the node is already down.
+    ///
+    /// The node loses its data. Until it is recovered, every operation through it fails with
+    /// [`RequestError::NodeFailed`].
     ///
     /// # Panics
-    /// If the cluster has no such node.
+    /// Panics if the cluster has no such node.
+    #[doc(alias = "crash", alias = "kill")]
     pub fn fail(&self, node: NodeId) {
         self.inner.engine.fail(node);
     }
 
-    /// Brings a failed node back, empty. It catches up in the background, and serves once it knows all
-    /// that enough others know; [`wait_until_up`](Self::wait_until_up) waits for that. A node that gossips serves at once, and
-    /// what it writes before it has [caught up](Self::wait_until_settled) may lose to older writes. Where `W` is 1, what this node alone
-    /// held is lost and nobody is asked; where `K` is 1, its horizon too.
+    /// Restarts a failed node with no data.
+    ///
+    /// The node catches up in the background. It serves requests once it has all the writes of
+    /// [enough other replicas](Config::sources_needed). Use [`wait_until_up`](Self::wait_until_up)
+    /// to wait for that.
+    ///
+    /// - In gossip mode the node serves immediately. Writes that it accepts before it has
+    ///   [caught up](Self::wait_until_settled) may lose to older writes.
+    /// - With a write quorum of 1, acknowledged writes that only this node stored are lost, and
+    ///   this method does not ask you to accept the loss.
+    /// - With a replication factor of 1, the node's
+    ///   [garbage-collection watermark](Self::raise_horizon) is lost as well.
     ///
     /// # Errors
-    /// If the node has not failed, or too few others are left to recover it from. In the second case
-    /// [`recover_accepting_loss`](Self::recover_accepting_loss) is the way out.
+    /// Fails if the node has not failed, is already recovering, or has too few other replicas left
+    /// to recover from. In the last case, [`recover_accepting_loss`](Self::recover_accepting_loss)
+    /// can force the recovery.
     ///
     /// # Panics
-    /// If the cluster has no such node.
+    /// Panics if the cluster has no such node.
     pub fn recover(&self, node: NodeId) -> Result<(), RecoverError> {
         self.inner.engine.recover(node, false)
     }
 
-    /// Brings a failed node back although too few others are left to be sure of every acknowledged
-    /// write, or lets one that is recovering go on with those that are left. Writes that only failed
-    /// nodes held are lost.
+    /// Restarts a failed node even if too few other replicas are left to guarantee that it recovers
+    /// every acknowledged write.
+    ///
+    /// If the node is already recovering, this lets it finish with the replicas that are left.
+    /// Writes that were stored only on failed nodes are lost.
     ///
     /// # Errors
-    /// If the node has not failed.
+    /// Fails if the node is neither failed nor recovering.
     ///
     /// # Panics
-    /// If the cluster has no such node.
+    /// Panics if the cluster has no such node.
+    #[doc(alias = "force recovery")]
     pub fn recover_accepting_loss(&self, node: NodeId) -> Result<(), RecoverError> {
         self.inner.engine.recover(node, true)
     }
 
-    /// Waits until a node serves.
+    /// Blocks until the node serves requests.
     ///
     /// # Errors
-    /// If it does not within `timeout`.
+    /// Fails if the node is not serving within `timeout`.
     ///
     /// # Panics
-    /// If the cluster has no such node.
+    /// Panics if the cluster has no such node.
     pub fn wait_until_up(&self, node: NodeId, timeout: Duration) -> Result<(), WaitTimeout> {
         self.wait_until("up", timeout, |engine| {
             let cells = engine.cells_of(node).iter();
@@ -235,47 +256,58 @@ impl<P: Policy> Cluster<P> {
         })
     }
 
-    /// Waits until all nodes that have not failed serve, know the same, and so show the same.
+    /// Blocks until the cluster has converged: every node that has not failed is serving, and the
+    /// replicas of each key on those nodes have seen the same writes.
     ///
     /// # Errors
-    /// If they do not within `timeout`: for example because writes go on, or the network is cut.
+    /// Fails if the cluster does not converge within `timeout`, for example because writes continue
+    /// or the network is partitioned.
+    #[doc(alias = "converge")]
     pub fn wait_until_settled(&self, timeout: Duration) -> Result<(), WaitTimeout> {
         self.wait_until("settled", timeout, Engine::is_settled)
     }
 
-    /// Parts the network: nothing gets through between the two groups, and their members are told.
+    /// Creates a network partition between the nodes in `one` and the nodes in `other`.
+    ///
+    /// All messages between the two groups are dropped. The nodes are notified that the other group
+    /// is unreachable.
     ///
     /// # Panics
-    /// If the cluster has no such node.
+    /// Panics if a listed node does not exist.
     pub fn partition(&self, one: &[NodeId], other: &[NodeId]) {
         self.inner.engine.partition(one, other);
     }
 
-    /// Drops every later message from one node to another, in this direction, and tells nobody.
+    /// Drops all subsequent messages from `from` to `to`, in that direction only. Neither node is
+    /// notified.
     ///
     /// # Panics
-    /// If the cluster has no such node.
+    /// Panics if either node does not exist.
     pub fn cut(&self, from: NodeId, to: NodeId) {
         self.inner.engine.cut(from, to);
     }
 
-    /// Mends every partition and cut of the network.
+    /// Removes all network faults created by [`partition`](Self::partition) and [`cut`](Self::cut).
     pub fn heal(&self) {
         self.inner.engine.heal();
     }
 
-    /// What an operator sees of a node, in the first partition that it owns; `None` if it has failed, or owns none.
+    /// Returns the status of the first partition that `node` stores.
+    ///
+    /// Returns `None` if the node has failed or stores no partition.
     ///
     /// # Panics
-    /// If the cluster has no such node.
+    /// Panics if the cluster has no such node.
     pub fn status(&self, node: NodeId) -> Option<Status> {
         self.statuses(node)?.into_iter().next()
     }
 
-    /// The same for each partition that the node owns, ascending; `None` if it has failed.
+    /// Returns the status of each partition that `node` stores, in ascending partition order.
+    ///
+    /// Returns `None` if the node has failed.
     ///
     /// # Panics
-    /// If the cluster has no such node.
+    /// Panics if the cluster has no such node.
     pub fn statuses(&self, node: NodeId) -> Option<Vec<Status>> {
         let engine = &self.inner.engine;
         engine.check_up(node).ok()?;
@@ -285,22 +317,28 @@ impl<P: Policy> Cluster<P> {
             .collect()
     }
 
-    /// Raises the horizon of a store that takes the caller's timestamps, at every node:
+    /// Raises the tombstone garbage-collection watermark (the *horizon*) on every node.
+    ///
+    /// This affects only a cluster that uses caller-supplied timestamps. See
     /// [`Partition::handle_horizon`].
+    #[doc(alias = "watermark", alias = "gc")]
     pub fn raise_horizon(&self, horizon: crdt::Timestamp) {
         self.inner.engine.raise_horizon(horizon);
     }
 
-    /// Where the keys are.
+    /// Returns the mapping of keys to partitions and of partitions to nodes.
     pub fn placement(&self) -> Placement {
         self.inner.engine.placement()
     }
 
-    /// The [checksum](crate::checksum) of what a node shows; equal on nodes that show the same. That
-    /// of a failed node is that of an empty one. Linear in the entries; the node goes on working.
+    /// Computes the [checksum](crate::checksum) of a node's live entries.
+    ///
+    /// Nodes with the same live entries have the same checksum. A failed node has the checksum of
+    /// an empty node. The call takes time linear in the number of entries, and the node keeps
+    /// serving meanwhile.
     ///
     /// # Panics
-    /// If the cluster has no such node.
+    /// Panics if the cluster has no such node.
     pub fn checksum(&self, node: NodeId) -> u128 {
         let engine = &self.inner.engine;
         let cells = engine.cells_of(node).iter();
@@ -328,26 +366,31 @@ impl<P: Policy> Cluster<P> {
 }
 
 impl<P: Policy> NodeHandle<P> {
-    /// The node.
+    /// Returns the ID of this node.
     pub const fn id(&self) -> NodeId {
         self.node
     }
 
-    /// Runs a request through this node and returns its outcome. Blocks until the level is met, or the
-    /// request has failed, at the latest when its time is up. A node that does not own the key asks one
-    /// that does.
+    /// Executes a request through this node and returns its outcome.
+    ///
+    /// Blocks until the request meets its consistency level, fails or times out. If this node does
+    /// not store the key, it forwards the request to a replica of the key.
     ///
     /// # Errors
-    /// As [`RequestError`] says, each time with whether a write may still take effect.
+    /// See [`RequestError`]. Use [`RequestError::may_take_effect`] to check whether a failed write
+    /// may still take effect.
     pub fn execute(&self, request: Request<P::Write>) -> Result<Outcome<P::Cell>, RequestError> {
         self.inner.engine.execute(self.node, request)
     }
 
-    /// What this node holds for a key, without asking the others: a read at level `One`. Nothing if the
-    /// node does not own the key.
+    /// Returns this node's local CRDT state for `key` without contacting other nodes, like a read
+    /// at level `One`.
+    ///
+    /// Returns `None` if the node has no state for the key, including when it is not a replica of
+    /// the key.
     ///
     /// # Errors
-    /// If the node does not serve.
+    /// Fails if the node is down or recovering.
     pub fn cell_local(&self, key: &[u8]) -> Result<Option<P::Cell>, RequestError> {
         self.see_local(key, |p| Ok(p.cell_local(key)?.cloned()))
     }
@@ -367,30 +410,38 @@ impl<P: Policy> NodeHandle<P> {
         seen.unwrap_or(Err(RequestError::NodeFailed(self.node)))
     }
 
-    /// Says from now on which keys with this prefix change at this node; with the empty prefix all of them.
-    /// At most [`Subscription::DEFAULT_LIMIT`] keys wait to be taken. If the node has failed the subscription
-    /// says so first.
+    /// Subscribes to changes on this node to keys that start with `prefix`. An empty prefix matches
+    /// all keys.
+    ///
+    /// The subscription buffers up to [`Subscription::DEFAULT_LIMIT`] changed keys. If the node is
+    /// down, the subscription first returns [`SubscriptionError::NodeFailed`].
+    #[doc(alias = "watch")]
     pub fn subscribe(&self, prefix: impl Into<Bytes>) -> Subscription {
         self.subscribe_within(prefix, Subscription::DEFAULT_LIMIT)
     }
 
-    /// The same; at most `limit` keys wait to be taken, at least one.
+    /// Subscribes to changes like [`subscribe`](Self::subscribe), but buffers up to `limit` changed
+    /// keys. A `limit` of 0 is treated as 1.
     pub fn subscribe_within(&self, prefix: impl Into<Bytes>, limit: usize) -> Subscription {
         let engine = &self.inner.engine;
         Subscription::new(engine.subscribe(self.node, prefix.into(), limit))
     }
 
-    /// Why this node shows what it shows for a key, and what keeps its tombstone; `None` if the node has
-    /// failed, or does not own the key.
+    /// Returns diagnostics for `key` on this node: why the key has its current value, and what
+    /// prevents the removal of its tombstone.
+    ///
+    /// Returns `None` if the node has failed or is not a replica of the key.
     pub fn explain(&self, key: &Bytes) -> Option<Explanation<P::Cell>> {
         let engine = &self.inner.engine;
         let cell = engine.cell(self.node, engine.placement().partition_of(key))?;
         engine.look(cell, |p| p.explain(key))
     }
 
-    /// Drops from a token what every owner has, in all partitions that it names: [`Partition::stable`] of those
-    /// owners that are up. A session drops what the answers from a partition tell it; this does so for partitions that it
-    /// has not asked for a while.
+    /// Shrinks a session token by removing the writes that all replicas already have.
+    ///
+    /// For each partition in the token, this removes the [`Partition::stable`] writes reported by
+    /// the replicas that are up. A session already prunes a partition whenever it gets a reply from
+    /// that partition. This method also covers partitions that the session has not used recently.
     pub fn prune(&self, token: &mut Token) {
         let engine = &self.inner.engine;
         let placement = engine.placement();
@@ -406,11 +457,13 @@ impl<P: Policy> NodeHandle<P> {
         }
     }
 
-    /// A snapshot of what this node holds, a map for each partition, for scans. Constant time for each;
-    /// while it is kept, the node's writes copy the parts of the map that they change.
+    /// Returns a snapshot of this node's local data for scanning, as one map per partition.
+    ///
+    /// Taking the snapshot costs constant time per partition. The maps are copy-on-write: while you
+    /// hold a snapshot, a write copies the parts of the map that it changes.
     ///
     /// # Errors
-    /// If the node does not serve.
+    /// Fails if the node is down or recovering.
     pub fn snapshot(&self) -> Result<Vec<CausalMap<Bytes, P::Cell>>, RequestError> {
         let engine = &self.inner.engine;
         engine.check_up(self.node)?;
@@ -425,10 +478,11 @@ impl<P: Policy> NodeHandle<P> {
 }
 
 impl NodeHandle {
-    /// The value that this node holds for a key of a store by time: [`cell_local`](Self::cell_local).
+    /// Returns this node's local value of `key` in a last-writer-wins cluster, without contacting
+    /// other nodes. See [`cell_local`](Self::cell_local).
     ///
     /// # Errors
-    /// If the node does not serve.
+    /// Fails if the node is down or recovering.
     pub fn read_local(&self, key: &[u8]) -> Result<Option<Bytes>, RequestError> {
         self.see_local(key, |p| p.read_local(key))
     }

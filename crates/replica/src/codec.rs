@@ -1,8 +1,11 @@
-//! How values and messages become bytes: the choice of whoever builds the store.
+//! Pluggable wire formats for values and messages.
 //!
-//! The protocol hands out values of Rust, and takes them. [`Postcard`] and [`Json`] turn any of them into bytes;
-//! a format of your own implements [`Codec`] for what it is to carry. [`CodedNode`] is a
-//! [`Node`](crate::Node) that sends and takes bytes in the format of your choice.
+//! The protocol produces and consumes messages as Rust values, and a [`Codec`] converts them to and
+//! from bytes. [`Postcard`] and [`Json`] work for all protocol messages. To use another format,
+//! implement `Codec` for the types that you send.
+//!
+//! [`CodedNode`] wraps a [`Node`](crate::Node) so that it sends and receives bytes in the chosen
+//! format.
 
 mod node;
 
@@ -11,37 +14,39 @@ use serde::de::DeserializeOwned;
 
 pub use node::{CodedNode, CodedOutput, CodedReady};
 
-/// A format for values of type `M`.
+/// A serialisation format for values of type `M`.
 ///
-/// What was encoded MUST decode to an equal value. Bytes come from other machines: whatever they are, decoding
-/// MUST return, and must not take much more memory than they do.
+/// Decoding an encoded value MUST yield an equal value. The input of `decode` comes from other
+/// machines and is untrusted. For any input, `decode` MUST return without panicking or hanging, and
+/// must not use much more memory than the size of the input.
+#[doc(alias = "serialization", alias = "wire format")]
 pub trait Codec<M> {
-    /// The bytes of a value.
+    /// Encodes `value` as bytes.
     ///
     /// # Errors
-    /// If the format cannot express it.
+    /// Fails if the format cannot represent the value.
     fn encode(value: &M) -> Result<Vec<u8>, CodecError>;
 
-    /// Reads the bytes back.
+    /// Decodes a value from `bytes`.
     ///
     /// # Errors
-    /// If they are no value of the type.
+    /// Fails if `bytes` is not a valid encoding of an `M`.
     fn decode(bytes: &[u8]) -> Result<M, CodecError>;
 }
 
-/// Bytes that are no value of the type, or a value that has no bytes.
+/// A failure to encode or decode a value, with a description of the cause.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("coding: {0}")]
 pub struct CodecError(pub String);
 
 impl CodecError {
-    /// The same, from what a format says.
+    /// Creates an error whose description is the text of `cause`.
     pub fn new(cause: impl std::fmt::Display) -> Self {
         Self(cause.to_string())
     }
 }
 
-/// The binary format postcard: compact, and what nodes speak unless they are told otherwise.
+/// The compact binary format postcard. This is the default codec.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Postcard;
 
@@ -59,8 +64,9 @@ impl<M: Serialize + DeserializeOwned> Codec<M> for Postcard {
     }
 }
 
-/// JSON: for people, and for what cannot read postcard. Bytes are arrays of numbers, and take three to four
-/// times the room.
+/// The JSON format, for human readers and for programs that cannot decode postcard.
+///
+/// Byte strings are encoded as arrays of numbers, which makes them three to four times larger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Json;
 

@@ -4,203 +4,266 @@ use std::collections::BTreeMap;
 
 use crate::{NodeId, PartitionId, Placement};
 
-/// The most nodes a store can have: the slots of a hybrid timestamp.
+/// The maximum number of nodes in a cluster, limited by the node ID field of a hybrid timestamp.
 pub const MAX_NODES: u32 = crdt::HybridClock::MAX_SLOT as u32;
 
-/// The most partitions a key space can have.
+/// The maximum value of [`Config::partitions`].
 pub const MAX_PARTITIONS: u32 = 1 << 16;
 
-/// The most operations that a node can remember: all of them go into one message of a recovery.
+/// The maximum value of [`Config::operation_memory`]. All remembered idempotency keys of a
+/// partition must fit into one message to a recovering node.
 pub const MAX_OPERATION_MEMORY: usize = 1 << 14;
 
 /// The longest timeout or interval, in milliseconds: 34 years. Sums and multiples of such times do not overflow.
 const MAX_INTERVAL_MS: u64 = 1 << 40;
 
-/// How timestamps are given.
+/// The source of write timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ClockKind {
-    /// Lamport times: a counter.
+    /// Each node assigns timestamps from its Lamport clock, a logical counter.
     Lamport,
-    /// Hybrid logical times, which may lie at most this far ahead of physical time, in milliseconds.
+    /// Each node assigns timestamps from its hybrid logical clock, which follows wall-clock time.
+    #[doc(alias = "HLC")]
     Hybrid {
-        /// The drift bound in milliseconds.
+        /// How far ahead of a node's wall clock a timestamp from elsewhere may be, in milliseconds.
+        /// The node's clock does not advance to a timestamp beyond this bound.
         drift_bound_ms: u64,
     },
-    /// Timestamps come with the writes, and an older one than is stored changes nothing. Tombstones
-    /// stay, unless a horizon is set below which writes are refused
-    /// ([`Partition::handle_horizon`](crate::Partition::handle_horizon)).
+    /// The caller supplies a timestamp with each write. A write older than the stored one changes
+    /// nothing.
+    ///
+    /// Tombstones are kept forever unless you set a garbage-collection watermark with
+    /// [`Partition::handle_horizon`](crate::Partition::handle_horizon). Writes at or below the
+    /// watermark are rejected.
     Caller,
 }
 
-/// Configuration of one node. Every limit has a default that suits a cluster on a local network.
+/// The configuration of one node.
+///
+/// [`Config::new`] sets every limit to a default that suits a cluster on a local network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// This node, from 1 to `nodes`.
+    /// The ID of this node, from 1 to `nodes`.
     pub node: NodeId,
-    /// Number of nodes, `N`.
+    /// The number of nodes in the cluster, `N`.
     pub nodes: u32,
-    /// How many of them hold each key, `K`.
+    /// The number of replicas of each key, `K`.
     pub replication_factor: u32,
-    /// How many owners of a key must hold a write at level `Quorum`, `W`.
+    /// The number of replicas that must store a write at level `Quorum`, `W`.
     pub write_quorum: u32,
-    /// How many owners of a key a read at level `Quorum` joins, `R`.
+    /// The number of replicas whose replies a read at level `Quorum` merges, `R`.
     pub read_quorum: u32,
-    /// Number of partitions of the key space, `P`.
+    /// The number of partitions (shards) of the key space, `P`.
+    #[doc(alias = "shards")]
     pub partitions: u32,
-    /// The partition that this state machine holds.
+    /// The partition that a [`Partition`](crate::Partition) state machine with this configuration
+    /// stores.
     pub partition: PartitionId,
-    /// Spreads writes by gossip among nodes that do not know the whole membership, instead of counting
-    /// owners. Then every node holds every key, and only level `One` is offered.
+    /// Enables gossip replication instead of quorum replication.
+    ///
+    /// In gossip mode, a node does not need to know all other nodes. Every node stores every key,
+    /// and `One` is the only consistency level available.
     pub gossip: Option<Gossip>,
-    /// How timestamps are given.
+    /// The source of write timestamps.
     pub clock: ClockKind,
-    /// Whether changes are handed out to be made durable. Without it a restart is a loss of data.
+    /// Whether the node returns its changes to the driver to be persisted. If `false`, a restart
+    /// loses all of the node's data.
     pub durable: bool,
-    /// Longest key, in bytes.
+    /// The maximum key size in bytes.
     pub max_key_bytes: usize,
-    /// Longest value, in bytes.
+    /// The maximum value size in bytes.
     pub max_value_bytes: usize,
-    /// Most bytes that a write may make of one key where concurrent writes are kept side by side or merged, as
-    /// [`Policy::weight`](crate::Policy::weight) counts them. Owners that do not hear of each other may each come up to it,
-    /// and a key travels in one message: a transport has to carry `replication_factor` times as much. One value of
-    /// `max_value_bytes` always fits.
+    /// The maximum size in bytes to which a write may grow one key's state, as measured by
+    /// [`Policy::weight`](crate::Policy::weight).
+    ///
+    /// The limit applies to policies that keep or merge concurrent writes. A single value of
+    /// `max_value_bytes` is always allowed.
+    ///
+    /// Replicas that cannot reach each other may each grow a key to this limit, and a key's merged
+    /// state is sent in one message. The transport must therefore accept messages of
+    /// `replication_factor` times this size.
     pub max_cell_bytes: usize,
-    /// How far above a node's Lamport clock the time of a session's token may lie. No token that came from
-    /// the store is so far ahead; one that was made up would carry all clocks away.
+    /// The maximum number of ticks by which a session token's timestamp may be ahead of the node's
+    /// Lamport clock.
+    ///
+    /// No token issued by the store gets this far ahead. The limit stops a forged token from
+    /// advancing every node's clock arbitrarily.
     pub max_token_lead: u64,
-    /// Requests pending at once; more are refused as overload.
+    /// The maximum number of in-flight requests. Further requests fail with
+    /// [`RequestError::Overloaded`](crate::RequestError::Overloaded).
     pub max_pending: usize,
-    /// How long a request may take, in milliseconds.
+    /// The request timeout in milliseconds.
     pub request_timeout_ms: u64,
-    /// How long until a message that was not answered is sent again, in milliseconds; doubled each
-    /// time. Later while answers take long.
+    /// The initial retransmission timeout for an unacknowledged message, in milliseconds.
+    ///
+    /// The timeout doubles after each retransmission. The node also lengthens it while replies are
+    /// slow.
     pub resend_ms: u64,
-    /// How often a node compares its knowledge with a peer's, in milliseconds.
+    /// The anti-entropy interval in milliseconds: how often a node compares the writes it has seen
+    /// with those of a peer.
+    #[doc(alias = "anti-entropy")]
     pub sync_interval_ms: u64,
-    /// How often an owner shows the others a checksum of what it holds, in milliseconds; 0 for never. Taking
-    /// it is linear in the entries of the partition; the partitions of a node take turns.
+    /// How often a replica sends a checksum of its data to the other replicas for comparison, in
+    /// milliseconds. 0 disables the comparison.
+    ///
+    /// Computing the checksum takes time linear in the number of entries in the partition. The
+    /// partitions of a node compute their checksums at staggered times.
     pub audit_interval_ms: u64,
-    /// How long a node that comes back with its data waits, in milliseconds, until enough other owners have
-    /// shown that it knows all they know of what it had acknowledged: [`confirmations_needed`
-    /// ](Self::confirmations_needed) of them, or all that have not lost their data. Until then it does not serve. If
-    /// they cannot be reached in that time it serves with what it has, and a disk that was rolled back is
-    /// noticed at the first contact only. `u64::MAX` for no end, 0 for not waiting. A node that gossips never waits.
+    /// How long a node that restarts with its data waits for other replicas to confirm that the
+    /// data is current, in milliseconds.
+    ///
+    /// The check detects a disk that was rolled back and lacks writes the node had acknowledged.
+    /// The node does not serve until [`confirmations_needed`](Self::confirmations_needed) replicas
+    /// have confirmed, or all replicas that still have their data.
+    ///
+    /// If the timeout expires first, the node serves the data it has. A rollback is then detected
+    /// only at the first contact with another replica.
+    ///
+    /// `u64::MAX` waits indefinitely, and 0 skips the wait. A node in gossip mode never waits.
+    #[doc(alias = "restart timeout")]
     pub restart_patience_ms: u64,
-    /// How many writes with a name an owner remembers, the latest ones of the partition, so that a retry
-    /// finds them ([`Request::retry_of`](crate::Request::retry_of)); about 100 bytes each, in memory and on
-    /// disk. 0 for none; at most [`MAX_OPERATION_MEMORY`].
+    /// The number of most recent idempotency keys that a replica remembers per partition, to
+    /// deduplicate [retries](crate::Request::retry_of).
+    ///
+    /// Each key takes about 100 bytes, in memory and on disk. 0 disables idempotency keys. The
+    /// maximum is [`MAX_OPERATION_MEMORY`].
+    #[doc(alias = "deduplication window")]
     pub operation_memory: usize,
-    /// How many answers to writes that others have forwarded here are kept, in memory, for those who ask again because
-    /// an answer was lost; the latest ones. A write whose answer is not kept any more is never carried out again, and its
-    /// asker does not learn what became of it. Some 200 bytes each. 0 for none.
+    /// The number of most recent replies to forwarded writes that the node caches in memory.
+    ///
+    /// If a reply is lost, the forwarding node resends the write and gets the cached reply. If the
+    /// reply has been evicted, the write is still not executed again, but the forwarding node
+    /// cannot learn its outcome.
+    ///
+    /// Each reply takes about 200 bytes. 0 disables the cache.
+    #[doc(alias = "reply cache")]
     pub max_kept_answers: usize,
-    /// Most keys or events in one answer to a peer: bounds the size of a message.
+    /// The maximum number of keys or writes in one anti-entropy or state transfer reply. This
+    /// bounds the message size.
     pub chunk_keys: usize,
-    /// Most bytes of cells in one answer to a peer, except that one cell always fits.
+    /// The maximum bytes of key state in one anti-entropy or state transfer reply. A reply can
+    /// always carry one key, even if that key's state is larger.
     pub chunk_bytes: usize,
-    /// Most events in the log. A peer that lacks an event no longer there needs a transfer.
+    /// The maximum number of writes in the log that anti-entropy uses to update peers. A peer that
+    /// lacks a write no longer in the log needs a full state transfer.
     pub max_log_events: usize,
-    /// Most intervals with exceptions; beyond it the node runs a transfer, which removes those whose events another owner
-    /// has.
+    /// The maximum number of key ranges that have an *exception*: causal context in addition to the
+    /// context that all keys share.
+    ///
+    /// Above this limit the node runs a full state transfer. The transfer removes the exceptions
+    /// whose writes another replica has.
     pub max_exceptions: usize,
-    /// Most bytes of exceptions, about as they are sent; beyond it the node runs a transfer too. What a node knows travels
-    /// in one message, and keys may be long.
+    /// The maximum approximate encoded size in bytes of all exceptions (see
+    /// [`max_exceptions`](Self::max_exceptions)). Above this limit the node runs a full state
+    /// transfer.
+    ///
+    /// The size needs its own limit because a node sends its whole causal context in one message,
+    /// and the keys that delimit the ranges may be large.
     pub max_exception_bytes: usize,
 }
 
-/// How a node of a large cluster gossips.
+/// Settings for gossip replication, which is intended for large clusters.
 ///
-/// Where the protocol otherwise needs all owners it does without: tombstones stay, and logs are trimmed
-/// by their size alone.
+/// Gossip mode omits the parts of the protocol that need to hear from all replicas. Tombstones are
+/// therefore never removed, and the log of writes is trimmed only by size.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gossip {
-    /// How many random peers a node compares itself with in each sync interval.
+    /// The number of random peers with which a node runs anti-entropy in each
+    /// [`Config::sync_interval_ms`].
     pub fanout: u32,
-    /// The peers that this node has heard of; all nodes if empty.
+    /// The peers that this node knows at start-up. An empty list means all nodes.
+    #[doc(alias = "seed nodes")]
     pub peers: Vec<NodeId>,
 }
 
-/// A configuration that cannot work.
+/// The reason why a [`Config`] is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// Too few nodes for one to fail, or more than can mint timestamps.
+    /// The number of nodes is below 3, so the cluster could not tolerate a failure, or above
+    /// [`MAX_NODES`].
     #[error(
         "{nodes} nodes: a store needs 3 to {MAX_NODES}, so that a majority remains when one fails"
     )]
     Nodes {
-        /// Nodes asked for.
+        /// The configured number of nodes.
         nodes: u32,
     },
-    /// A node id outside `1..=nodes`.
+    /// The node's own ID or the ID of a gossip peer is outside `1..=nodes`.
     #[error("{node} is not one of the nodes 1 to {nodes}")]
     UnknownNode {
-        /// The node.
+        /// The invalid node ID.
         node: NodeId,
-        /// Number of nodes.
+        /// The number of nodes in the cluster.
         nodes: u32,
     },
-    /// More owners than nodes, or none.
+    /// The replication factor is 0 or greater than the number of nodes.
     #[error("{owners} owners of each key: there must be 1 to {nodes}, the number of nodes")]
     ReplicationFactor {
-        /// Owners asked for.
+        /// The configured replication factor.
         owners: u32,
-        /// Number of nodes.
+        /// The number of nodes in the cluster.
         nodes: u32,
     },
-    /// A quorum that no owners can make up.
+    /// The read or write quorum is 0 or greater than the replication factor.
     #[error("{name} is {quorum}: it must be 1 to {owners}, the number of owners of a key")]
     Quorum {
-        /// Which quorum.
+        /// The name of the setting: `write_quorum` or `read_quorum`.
         name: &'static str,
-        /// Its size.
+        /// The configured quorum size.
         quorum: u32,
-        /// Number of owners.
+        /// The replication factor.
         owners: u32,
     },
-    /// No partitions, or too many.
+    /// The number of partitions is 0 or above [`MAX_PARTITIONS`], or [`Config::partition`] is not
+    /// below that number.
     #[error("{partitions} partitions: there must be 1 to {MAX_PARTITIONS}")]
     Partitions {
-        /// Partitions asked for.
+        /// The configured number of partitions.
         partitions: u32,
     },
-    /// A node that does not own the partition it is to hold.
+    /// The node is not a replica of the partition that it is configured to store.
     #[error("{node} is not one of the owners of {partition}")]
     NotAnOwner {
-        /// The node.
+        /// The configured node.
         node: NodeId,
-        /// The partition.
+        /// The configured partition.
         partition: PartitionId,
     },
-    /// The caller's timestamps in a store that does not resolve conflicts by time.
+    /// [`ClockKind::Caller`] was combined with a conflict policy that is not last-writer-wins.
     #[error("the caller's timestamps decide in a store by time only")]
     TimestampsDecideNothing,
-    /// A [`TimestampedStore`](crate::TimestampedStore) on a cluster whose nodes give the timestamps.
+    /// A [`TimestampedStore`](crate::TimestampedStore) was created from a cluster that does not use
+    /// [`ClockKind::Caller`].
     #[error("the callers of this store bring the timestamps: `clock` must be `Caller`")]
     TimestampsNotTaken,
-    /// A [`GossipStore`](crate::GossipStore) on a cluster that counts owners.
+    /// A [`GossipStore`](crate::GossipStore) was created from a cluster without [`Config::gossip`].
     #[error("the nodes of this store gossip: `gossip` must say how")]
     GossipMissing,
-    /// Gossip in a store whose keys are not all on every node.
+    /// Gossip mode was combined with several partitions, or with a replication factor below the
+    /// number of nodes.
     #[error("a store that gossips has one partition, and every key on every node")]
     GossipIsPartial,
-    /// More operations to remember than a message holds.
+    /// [`Config::operation_memory`] is above [`MAX_OPERATION_MEMORY`].
     #[error("{operations} operations to remember: there must be at most {MAX_OPERATION_MEMORY}")]
     OperationMemory {
-        /// Operations asked for.
+        /// The configured number of idempotency keys to remember.
         operations: usize,
     },
-    /// A limit or interval of zero.
+    /// The named setting is 0 but must be positive.
     #[error("{0} must not be zero")]
     Zero(&'static str),
-    /// A timeout or interval of more than 2^40 milliseconds.
+    /// The named timeout or interval is longer than 2^40 milliseconds.
     #[error("{0} must be at most {MAX_INTERVAL_MS} milliseconds")]
     TooLong(&'static str),
 }
 
 impl Config {
-    /// The defaults for `node` of a cluster of `nodes`, with Lamport time and without storage.
+    /// Returns the default configuration for `node` in a cluster of `nodes` nodes.
+    ///
+    /// The defaults are one partition stored on every node, majority quorums, Lamport timestamps
+    /// and no persistence.
     pub const fn new(node: NodeId, nodes: u32) -> Self {
         Self {
             node,
@@ -233,10 +296,10 @@ impl Config {
         }
     }
 
-    /// Checks that the parts fit together.
+    /// Checks that all settings are in range and consistent with each other.
     ///
     /// # Errors
-    /// The first part that does not.
+    /// Returns the first problem found.
     pub fn validate(&self) -> Result<(), ConfigError> {
         if !(3..=MAX_NODES).contains(&self.nodes) {
             return Err(ConfigError::Nodes { nodes: self.nodes });
@@ -320,8 +383,11 @@ impl Config {
         }
     }
 
-    /// The same with each key on `replication_factor` nodes, `W` a majority of them and `R` the fewest
-    /// that meet every write: `K - W + 1`.
+    /// Sets the replication factor `K` and derives the quorums from it.
+    ///
+    /// The write quorum `W` becomes a majority of `K`. The read quorum becomes `K - W + 1`, the
+    /// smallest size that overlaps every write quorum.
+    #[doc(alias = "replication factor", alias = "with_replicas")]
     #[must_use]
     pub fn with_owners(mut self, replication_factor: u32) -> Self {
         self.replication_factor = replication_factor;
@@ -342,7 +408,7 @@ impl Config {
         config
     }
 
-    /// Where the partitions are.
+    /// Returns the mapping of keys to partitions and of partitions to nodes.
     pub const fn placement(&self) -> Placement {
         Placement::new(self.nodes, self.replication_factor, self.partitions)
     }
@@ -358,7 +424,9 @@ impl Config {
         (self.replication_factor - self.write_quorum + 1) as usize
     }
 
-    /// What the quorums do not promise. Empty if `R + W > K` and `2W > K`.
+    /// Returns the guarantees that the configured quorum sizes do not provide.
+    ///
+    /// The list is empty if `R + W > K`, `2W > K` and `W > 1`.
     pub fn gives_up(&self) -> Vec<GivenUp> {
         let (k, w) = (self.replication_factor, self.write_quorum);
         let mut given_up = Vec::new();
@@ -374,10 +442,16 @@ impl Config {
         given_up
     }
 
-    /// Other owners, themselves reconciled, whose knowledge a node that lost its data must reach
-    /// before it counts again: `K - W + 1`, so that every write quorum is met by at least one. A majority
-    /// where that is so few that two recoveries need not share a source that tells one of the other. All
-    /// of them where `W` is 1, and then a write that only this node held is lost.
+    /// Returns the number of other replicas from which a node that lost its data must catch up
+    /// before it counts towards quorums again.
+    ///
+    /// Each of these sources must itself be caught up. The number is `K - W + 1`, so that every
+    /// write quorum includes at least one source. There are two exceptions:
+    ///
+    /// - If `K - W + 1` is less than a majority of `K`, a majority is required. Any two recoveries
+    ///   then share a source, which tells the later recovery about the earlier one.
+    /// - The number never exceeds the `K - 1` other replicas. With `W = 1` all of them are
+    ///   required, and a write that only this node stored is lost.
     pub const fn sources_needed(&self) -> usize {
         let (k, w) = (self.replication_factor, self.write_quorum);
         let others = k - 1;
@@ -388,16 +462,20 @@ impl Config {
         (if meet_all < others { meet_all } else { others }) as usize
     }
 
-    /// Other owners of which one at least holds any write that a write quorum with this node in it holds:
-    /// `K - W + 1`. So many tell a node that comes back with its data what it has to know.
+    /// Returns the number of other replicas that must confirm a restarted node's data before the
+    /// node serves again.
+    ///
+    /// The number is `K - W + 1`, capped at the `K - 1` other replicas. For `W > 1`, any group of
+    /// that size includes a replica of each quorum write that this node acknowledged. See
+    /// [`restart_patience_ms`](Self::restart_patience_ms).
     pub const fn confirmations_needed(&self) -> usize {
         let (k, w) = (self.replication_factor, self.write_quorum);
         let (meet_all, others) = (k - w + 1, k - 1);
         (if meet_all < others { meet_all } else { others }) as usize
     }
 
-    /// The owners of the partition but this node, ascending; of a node that gossips, those it has heard
-    /// of.
+    /// Returns the other replicas of the configured partition, in ascending order. In gossip mode,
+    /// returns the peers that this node knows at start-up.
     pub fn peers(&self) -> impl Iterator<Item = NodeId> + use<> {
         let mut owners = match &self.gossip {
             Some(gossip) if !gossip.peers.is_empty() => gossip.peers.clone(),
@@ -410,20 +488,22 @@ impl Config {
     }
 }
 
-/// A promise that a choice of `K`, `W` and `R` gives up.
+/// A guarantee that is lost with certain values of the replication factor `K`, write quorum `W` and
+/// read quorum `R`. Returned by [`Config::gives_up`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum GivenUp {
-    /// `R + W <= K`.
+    /// A quorum read may miss an acknowledged write, because `R + W <= K`.
     #[error("a read may miss a write that was acknowledged before it started (R + W <= K)")]
     ReadsSeeWrites,
-    /// `2W <= K`.
+    /// A write may lose to an earlier acknowledged write if its coordinator's clock is behind,
+    /// because `2W <= K`. This is irrelevant with caller-supplied timestamps.
     #[error(
         "a write may lose to an older one through a node whose clock lags (2W <= K); with the \
          caller's timestamps nothing is given up by this"
     )]
     LaterWritesWin,
-    /// `W = 1`.
+    /// The loss of one node may lose an acknowledged write, because `W = 1`.
     #[error("an acknowledged write may be lost with the one node that holds it (W = 1)")]
     SurvivesLossOfANode,
 }

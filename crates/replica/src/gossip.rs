@@ -8,12 +8,17 @@ use crate::{
     NodeId, Policy, Request, RequestError, SiblingWrite,
 };
 
-/// A store whose nodes answer from their own copy and gossip with random peers.
+/// An in-process, eventually consistent store whose nodes replicate by gossip.
 ///
-/// A write is done once the node asked holds it; it reaches the others within a few rounds. A read
-/// returns the latest write that has arrived, by Lamport time, and on a tie the smaller value; a
-/// `GossipStore<MultiValue>` keeps concurrent values instead. It is a [`Cluster`] that gossips, on the
-/// threads of its callers; faults are injected through [`cluster`](Self::cluster).
+/// Every node has a full copy of the data and serves requests from that copy. A write completes as
+/// soon as the node that received it has stored it. The write reaches the other nodes within a few
+/// rounds of gossip with random peers.
+///
+/// A read returns the value with the highest Lamport timestamp that has reached the node. On a tie,
+/// the smaller value wins. `GossipStore<MultiValue>` keeps all concurrent values instead.
+///
+/// The store wraps a [`Cluster`] in gossip mode, and requests run on the calling thread. Use
+/// [`cluster`](Self::cluster) to inject faults.
 ///
 /// ```
 /// use replica::GossipStore;
@@ -25,12 +30,13 @@ use crate::{
 /// assert_eq!(store.node(20).get("k")?.as_deref(), Some(&b"v"[..]));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[doc(alias = "eventual consistency", alias = "epidemic")]
 #[derive(Debug)]
 pub struct GossipStore<P: Policy = Lww> {
     cluster: Cluster<P>,
 }
 
-/// One node of a [`GossipStore`].
+/// A client handle to one node of a [`GossipStore`].
 #[derive(Debug, Clone)]
 pub struct GossipNode<P: Policy = Lww> {
     node: NodeHandle<P>,
@@ -40,20 +46,22 @@ pub struct GossipNode<P: Policy = Lww> {
 const ROUND_MS: u64 = 50;
 
 impl GossipStore {
-    /// A store of `nodes` nodes that each gossip with `fanout` random peers in a round of 50 ms.
+    /// Starts a last-writer-wins store of `nodes` nodes. Every 50 ms, each node gossips with
+    /// `fanout` random peers.
     ///
     /// # Errors
-    /// If there are too few nodes, or the fanout is zero.
+    /// Fails if `nodes` is out of range (the minimum is 3), or if `fanout` is 0.
     pub fn new(nodes: u32, fanout: u32) -> Result<Self, ClusterError> {
         Self::with_policy(nodes, fanout)
     }
 }
 
 impl<P: Policy> GossipStore<P> {
-    /// The same with another conflict policy.
+    /// Starts a store of `nodes` nodes that resolves conflicts with the policy `P`. Every 50 ms,
+    /// each node gossips with `fanout` random peers.
     ///
     /// # Errors
-    /// If there are too few nodes, or the fanout is zero.
+    /// Fails if `nodes` is out of range (the minimum is 3), or if `fanout` is 0.
     pub fn with_policy(nodes: u32, fanout: u32) -> Result<Self, ClusterError> {
         let builder = Cluster::builder(nodes).configure(|config| {
             let peers = Vec::new();
@@ -63,16 +71,16 @@ impl<P: Policy> GossipStore<P> {
         Ok(Self::try_from(builder.build_for()?)?)
     }
 
-    /// A node.
+    /// Returns a client handle to the given node.
     ///
     /// # Panics
-    /// If the store has no such node: they are numbered from 1.
+    /// Panics if the store has no such node. Nodes are numbered from 1.
     pub fn node(&self, node: u32) -> GossipNode<P> {
         let node = self.cluster.node(NodeId(node));
         GossipNode { node }
     }
 
-    /// The cluster underneath: faults, recovery, status.
+    /// Returns the underlying cluster, for fault injection, recovery and status.
     pub const fn cluster(&self) -> &Cluster<P> {
         &self.cluster
     }
@@ -81,13 +89,13 @@ impl<P: Policy> GossipStore<P> {
 impl<P: Policy> TryFrom<Cluster<P>> for GossipStore<P> {
     type Error = ConfigError;
 
-    /// The store on a cluster that was configured otherwise: with latencies, limits or lists of peers of its own.
+    /// Wraps an existing cluster, for example one with custom latencies, limits or peer lists.
     ///
     /// ```
     /// use replica::{Cluster, Gossip, GossipStore, NodeId};
     /// use std::time::Duration;
     ///
-    /// // All have heard of three nodes, and these hear of the others from them.
+    /// // Every node starts with three seed peers, which learn of the other nodes when contacted.
     /// let peers = vec![NodeId(1), NodeId(2), NodeId(3)];
     /// let builder = Cluster::builder(20).configure(|config| {
     ///     config.gossip = Some(Gossip { fanout: 2, peers });
@@ -103,7 +111,7 @@ impl<P: Policy> TryFrom<Cluster<P>> for GossipStore<P> {
     /// ```
     ///
     /// # Errors
-    /// If its nodes do not gossip.
+    /// [`ConfigError::GossipMissing`] if the cluster is not configured for gossip.
     fn try_from(cluster: Cluster<P>) -> Result<Self, ConfigError> {
         match cluster.config().gossip {
             Some(_) => Ok(Self { cluster }),
@@ -128,46 +136,47 @@ impl<P: Policy> GossipNode<P> {
 }
 
 impl GossipNode {
-    /// Writes a value at this node.
+    /// Writes `value` to `key` on this node, without waiting for other nodes.
     ///
     /// # Errors
-    /// If the node has failed, or the value is too large.
+    /// Fails if the node has failed, or the value is too large.
     pub fn put(&self, key: &str, value: impl Into<Bytes>) -> Result<(), RequestError> {
         let (value, timestamp) = (Some(value.into()), None);
         self.write(key, crate::LwwWrite { value, timestamp })
     }
 
-    /// Deletes a key at this node.
+    /// Deletes `key` on this node, without waiting for other nodes.
     ///
     /// # Errors
-    /// If the node has failed.
+    /// Fails if the node has failed.
     pub fn delete(&self, key: &str) -> Result<(), RequestError> {
         let (value, timestamp) = (None, None);
         self.write(key, crate::LwwWrite { value, timestamp })
     }
 
-    /// The latest value that has arrived at this node.
+    /// Returns the latest value of `key` that has reached this node.
     ///
     /// # Errors
-    /// If the node has failed.
+    /// Fails if the node has failed.
     pub fn get(&self, key: &str) -> Result<Option<Bytes>, RequestError> {
         self.node.read_local(key.as_bytes())
     }
 }
 
 impl GossipNode<MultiValue> {
-    /// Writes a value at this node, in place of all that it holds.
+    /// Writes `value` to `key` on this node, replacing all values that this node has for the key.
     ///
     /// # Errors
-    /// If the node has failed, or the value is too large.
+    /// Fails if the node has failed, or the value is too large.
     pub fn put(&self, key: &str, value: impl Into<Bytes>) -> Result<(), RequestError> {
         self.write(key, SiblingWrite::Put(value.into()))
     }
 
-    /// The concurrent values that have arrived at this node; none if there are none.
+    /// Returns all concurrent values of `key` that have reached this node. The result is empty if
+    /// the key is absent.
     ///
     /// # Errors
-    /// If the node has failed.
+    /// Fails if the node has failed.
     pub fn get(&self, key: &str) -> Result<Vec<Bytes>, RequestError> {
         let cell = self.node.cell_local(key.as_bytes())?.unwrap_or_default();
         Ok(cell.values().cloned().collect())

@@ -4,7 +4,7 @@ use crdt::ReplicaId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A machine of the cluster: its position in the fixed list of nodes, from 1.
+/// Identifies a node by its position in the cluster's fixed list of nodes, starting at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NodeId(pub u32);
@@ -15,19 +15,24 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// The identity under which `node` writes: the node in the upper 32 bits, then 16 bits of incarnation
-/// number and 16 random bits. A node that starts without its former state takes a higher number, so
-/// its dots are never reused; the random bits keep two starts apart that chose the same number.
+/// Builds the replica ID under which one incarnation of `node` writes.
+///
+/// The upper 32 bits are the node ID. The next 16 bits are the incarnation `number`, and the lowest
+/// 16 bits are `random`.
+///
+/// A node that starts without its previous state takes a higher incarnation number, so it never
+/// reuses a dot. The random bits distinguish two starts that chose the same number.
+#[doc(alias = "replica id")]
 pub fn incarnation(node: NodeId, number: u16, random: u16) -> ReplicaId {
     ReplicaId(u64::from(node.0) << 32 | u64::from(number) << 16 | u64::from(random))
 }
 
-/// The node that writes under an identity.
+/// Extracts the node ID from a replica ID built by [`incarnation`].
 pub fn node_of(replica: ReplicaId) -> NodeId {
     NodeId((replica.0 >> 32) as u32)
 }
 
-/// Which incarnation of its node an identity is.
+/// Extracts the incarnation number from a replica ID built by [`incarnation`].
 pub fn incarnation_number(replica: ReplicaId) -> u16 {
     (replica.0 >> 16 & 0xffff) as u16
 }

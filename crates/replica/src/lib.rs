@@ -1,15 +1,57 @@
-//! A pure replication protocol over the `crdt` crate, with drivers that need no network.
+//! Replicated key-value stores built on the `crdt` crate.
 //!
-//! The protocol refuses to decide when and where anything happens. It has no clock: time is an
-//! argument. It has no sockets: messages are values that a driver moves, and may lose. It has no disk:
-//! changes are handed out to be made durable. It starts no threads, draws no randomness, does not find
-//! its peers, and does not judge who is down: hints steer requests, and safety never depends on them.
-//! What it does decide is what a lattice cannot: how many owners must agree, which answers count, when
-//! a node that lost its data may serve again, and when a tombstone may go.
+//! You can run a whole cluster inside your process, or drive the sans-IO replication protocol over
+//! your own network and storage. The protocol provides quorum reads and writes, session guarantees,
+//! anti-entropy, recovery after data loss and tombstone garbage collection.
 //!
-//! A [`Partition`] is one node's state machine. Inputs are its `handle_*` methods; what there is to do
-//! afterwards comes from [`Partition::take_ready`]. A driver in a few lines, without durability and
-//! without loss:
+//! # In-process stores
+//!
+//! An in-process store runs all of its nodes in memory in your process. You can send requests to
+//! any node from any thread, fail and recover nodes, and partition the network.
+//!
+//! ```
+//! use replica::MajorityStore;
+//!
+//! let store = MajorityStore::new(3)?;
+//! store.node(1).insert("sky", "blue")?;
+//! // The two remaining nodes are still a majority.
+//! store.fail(1);
+//! assert_eq!(store.node(2).get("sky")?.as_deref(), Some("blue"));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! | Store | Replication | Conflict resolution |
+//! |---|---|---|
+//! | [`MajorityStore`] | every key on every node; majority reads and writes | last writer wins, by Lamport timestamp |
+//! | [`TimestampedStore`] | each key on `K` nodes; quorum reads and writes | the highest caller-supplied timestamp wins |
+//! | [`CausalStore`] | each key on `K` nodes; one replica replies, with session guarantees | last writer wins, by hybrid logical clock |
+//! | [`GossipStore`] | every key on every node; local reads and writes, spread by gossip | last writer wins, or keep siblings |
+//! | [`siblings::Node`] | every key on every node; your code delivers the messages | keep all concurrent versions, with vector clocks |
+//!
+//! The first four stores wrap a [`Cluster`]. Use `Cluster` directly to choose the [`Config`], a
+//! consistency [`Level`] per request, or the conflict [`Policy`]. [`CausalValue`] is the policy for
+//! storing CRDT counters, sets and maps.
+//!
+//! # The sans-IO protocol
+//!
+//! A `Cluster` has a background thread and reads the clock. The protocol underneath it is a pure
+//! state machine: it performs no I/O, starts no threads, reads no clock and generates no random
+//! numbers. The code that runs the protocol is called the *driver*. The driver:
+//!
+//! - passes in the current time with the inputs;
+//! - knows the peers' addresses and delivers messages, which may be lost;
+//! - persists the changes that the protocol returns;
+//! - reports which peers appear to be down. These hints affect how requests are routed, but safety
+//!   never depends on them.
+//!
+//! The protocol decides how many replicas must acknowledge a request, which replies count, when a
+//! node that lost its data may serve again, and when a tombstone may be removed.
+//!
+//! A [`Partition`] is the state machine for one partition of the key space on one node. A [`Node`]
+//! groups all partitions of one node and forwards requests for keys that the node does not store.
+//! The driver passes inputs to the `handle_*` methods, then calls [`Partition::take_ready`] to
+//! collect the changes to persist and the messages and replies to send. This minimal driver has no
+//! storage and loses no messages:
 //!
 //! ```
 //! use bytes::Bytes;
@@ -37,26 +79,41 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! | I need | use |
-//! |---|---|
-//! | to drive a node from my own network and clock | [`Partition`], [`Output`], [`Ready`], [`Now`] |
-//! | to say how large a cluster is and what it accepts | [`Config`], [`ClockKind`] |
-//! | to ask for a write again, so that it happens once | [`Request::retry_of`] |
-//! | to know what to send and what comes back | [`Command`], [`Level`], [`Outcome`], [`RequestError`] |
-//! | to carry messages | [`Envelope`], [`Message`]; both serialise; [`codec`] for a format of my choice; [`visit_values`] to carry large values without copying them |
-//! | state that survives a restart | [`Storage`], [`WriteBatch`], [`MemoryStorage`], [`Partition::restore`] |
-//! | to write a storage of my own, and test it | [`storage`] |
-//! | to bring back a node that lost its data | [`Partition::recover`] |
-//! | to look at a node, and compare two | [`Status`], [`Counters`], [`checksum()`] |
-//! | a cluster inside my own program | [`Cluster`]; [`MajorityStore`] for strings |
-//! | to learn which keys change | [`NodeHandle::subscribe`]; [`Partition::watch_changes`] |
-//! | to test under faults that replay from a seed | [`sim`] |
-//! | to judge what clients saw, of any store | [`check`] |
-//! | a guess of who can be reached | [`liveness`] |
+//! # Terms
 //!
-//! Unless [`Config`] says otherwise every node owns every key, and a write or read at [`Level::Quorum`] needs a majority of
-//! the nodes. With partitions ([`Config::partitions`], [`Config::with_owners`]) each key is on `K` of them, and `W` of those
-//! hold a write, `R` are joined for a read.
+//! - An *owner* of a key is a replica of that key: a node that stores it.
+//! - The *coordinator* of a request is the replica that executes it and collects the replies of the
+//!   other replicas.
+//! - An *event* is one write, identified by a dot (a replica ID and a counter).
+//! - A *cell* is the CRDT state stored under one key.
+//! - `N` is the number of nodes, `K` the replication factor, `W` the write quorum and `R` the read
+//!   quorum.
+//!
+//! By default every node stores every key, and a read or write at [`Level::Quorum`] needs a
+//! majority of the nodes. To shard the data, set [`Config::partitions`] and call
+//! [`Config::with_owners`]. Each key is then stored on `K` nodes. A quorum write waits for `W` of
+//! them, and a quorum read merges the replies of `R`.
+//!
+//! # Finding the right API
+//!
+//! | Task | API |
+//! |---|---|
+//! | Run a cluster in your process | [`Cluster`], or one of the stores above |
+//! | Set the cluster size, quorums, clock and limits | [`Config`], [`ClockKind`] |
+//! | Build a request and read its result | [`Command`], [`Level`], [`Outcome`], [`RequestError`] |
+//! | Get session guarantees such as read-your-writes | [`Session`], [`Token`] |
+//! | Retry a write without executing it twice | [`Request::named`], [`Request::retry_of`] |
+//! | Watch keys for changes | [`NodeHandle::subscribe`], [`Partition::watch_changes`] |
+//! | Drive a node with your own network and clock | [`Node`], [`Partition`], [`Output`], [`Ready`], [`Now`] |
+//! | Serialise messages | [`Envelope`] and [`Message`] support serde; [`codec`] selects a format |
+//! | Send large values without copying them | [`visit_values`] |
+//! | Keep state across restarts | [`Storage`], [`WriteBatch`], [`MemoryStorage`], [`Partition::restore`] |
+//! | Implement and test a storage backend | [`storage`] |
+//! | Recover a node that lost its data | [`Partition::recover`] |
+//! | Inspect a node, or compare two nodes | [`Status`], [`Counters`], [`checksum()`] |
+//! | Test under faults that are reproducible from a seed | [`sim`] |
+//! | Check the client history of any store for consistency | [`check`] |
+//! | Detect failed peers | [`liveness`] |
 
 mod causal;
 pub mod check;

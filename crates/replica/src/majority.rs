@@ -9,14 +9,16 @@ use crate::{
     RequestError, WaitTimeout,
 };
 
-/// A highly available key-value store of `N` nodes in one process.
+/// A highly available, in-process store of strings with majority reads and writes.
 ///
-/// Every node holds every key. A write succeeds once a majority, `N / 2 + 1` nodes, holds it, and a
-/// read joins what a majority holds; so every operation goes on while at most `(N - 1) / 2` nodes are
-/// down. A client may talk to any node that is up, from any number of threads.
+/// Each of the `N` nodes stores every key. A write succeeds once a majority (`N / 2 + 1` nodes) has
+/// stored it, and a read merges the replies of a majority. Reads and writes therefore stay
+/// available while at most `(N - 1) / 2` nodes are down. Clients may use any node that is up, from
+/// any number of threads.
 ///
-/// Of concurrent writes of a key the one with the higher Lamport time wins, on equal times the smaller
-/// value. A write or delete that starts after another was acknowledged always wins over it.
+/// Among concurrent writes to a key, the write with the highest Lamport timestamp wins. On a tie,
+/// the smaller value wins. A write or delete that starts after another was acknowledged always wins
+/// over the earlier one.
 ///
 /// ```
 /// use replica::MajorityStore;
@@ -28,7 +30,7 @@ use crate::{
 ///     threads.spawn(|| a.insert("key1", "value1"));
 ///     threads.spawn(|| b.insert("key1", "value2"));
 /// });
-/// // One of the two has won, and every node says the same.
+/// // One of the two writes has won, and every node returns that value.
 /// let winner = a.get("key1")?;
 /// assert!(matches!(winner.as_deref(), Some("value1" | "value2")));
 /// assert_eq!((b.get("key1")?, c.get("key1")?), (winner.clone(), winner.clone()));
@@ -42,154 +44,165 @@ use crate::{
 /// assert_eq!((c.get("key1")?, c.get("key2")?), (winner, Some("value3".into())));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[doc(alias = "quorum store")]
 #[derive(Debug, Clone)]
 pub struct MajorityStore {
     cluster: Cluster,
 }
 
-/// One node of a [`MajorityStore`], for the clients that talk to it.
+/// A client handle to one node of a [`MajorityStore`].
 #[derive(Debug, Clone)]
 pub struct MajorityNode {
     node: NodeHandle,
 }
 
-/// Why an operation failed.
+/// An error from a [`MajorityNode`] operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MajorityError {
-    /// Replication failed: no majority could be reached.
+    /// A majority of the nodes was unreachable or did not reply before the timeout.
     #[error(
         "no majority: {acknowledged} of the {needed} needed nodes answered{}",
         if *.may_take_effect { "; the write may still take effect" } else { "" }
     )]
     Replication {
-        /// Nodes that acknowledged, the one asked included.
+        /// The number of nodes that replied, including the node that received the request.
         acknowledged: usize,
-        /// Nodes that had to.
+        /// The number of replies required.
         needed: usize,
-        /// Whether it was a write that some node holds: it may then still take effect.
+        /// Whether the request was a write that at least one node has stored. Such a write may
+        /// still take effect.
         may_take_effect: bool,
     },
-    /// The node asked has failed. Nothing was changed.
+    /// The node that received the request is down. Nothing was changed.
     #[error("{0} has failed and serves nothing until it is recovered")]
     NodeFailed(NodeId),
-    /// The node asked has failed before it had answered a write or deletion, which may still take effect.
+    /// The node that received a write or delete failed before replying. The operation may still
+    /// take effect.
     #[error("{0} has failed before it answered; the write may still take effect")]
     NodeFailedUnderWrite(NodeId),
-    /// The node asked is catching up after a failure. Nothing was changed.
+    /// The node that received the request is still catching up after a failure. Nothing was
+    /// changed.
     #[error("{0} is recovering and serves nothing yet")]
     NodeRecovering(NodeId),
-    /// The value was not written through this interface and is no text.
+    /// The stored value is not valid UTF-8. It was written through another interface, such as the
+    /// underlying [`Cluster`].
     #[error("the value is not valid UTF-8")]
     NotUtf8,
-    /// The request was refused, for example because key or value are over a limit.
+    /// The request was rejected, for example because the key or value is over a size limit.
     #[error(transparent)]
     Refused(RequestError),
 }
 
 impl MajorityStore {
-    /// A store of that many nodes, all of them up and empty.
+    /// Starts a store of `nodes` nodes, all up and empty.
     ///
     /// # Errors
-    /// If there are fewer than three nodes or more than the limit, or no thread can be started.
+    /// Fails if `nodes` is below 3 or above [`MAX_NODES`](crate::MAX_NODES), or if the background
+    /// thread cannot be started.
     pub fn new(nodes: u32) -> Result<Self, ClusterError> {
         Cluster::new(nodes).map(Self::from)
     }
 
-    /// The cluster underneath.
+    /// Returns the underlying cluster.
     pub const fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
-    /// A node. Nodes count from 1.
+    /// Returns a client handle to the given node. Nodes are numbered from 1.
     ///
     /// # Panics
-    /// If the store has no such node.
+    /// Panics if the store has no such node.
     pub fn node(&self, node: u32) -> MajorityNode {
         let node = self.cluster.node(NodeId(node));
         MajorityNode { node }
     }
 
-    /// Takes a node down: it loses its data and fails every operation.
+    /// Crashes a node. The node loses its data, and every operation through it fails until it is
+    /// recovered.
     ///
     /// # Panics
-    /// If the store has no such node.
+    /// Panics if the store has no such node.
     pub fn fail(&self, node: u32) {
         self.cluster.fail(NodeId(node));
     }
 
-    /// Brings a failed node back, empty. It serves once it has caught up with the others.
+    /// Restarts a failed node with no data. The node serves requests once it has caught up with the
+    /// other nodes.
     ///
     /// # Errors
-    /// If the node has not failed, or too few others are up to be sure of every acknowledged write.
+    /// Fails if the node has not failed, or if too few other nodes are up to guarantee that it
+    /// recovers every acknowledged write.
     ///
     /// # Panics
-    /// If the store has no such node.
+    /// Panics if the store has no such node.
     pub fn recover(&self, node: u32) -> Result<(), RecoverError> {
         self.cluster.recover(NodeId(node))
     }
 
-    /// Waits until a node serves.
+    /// Blocks until the node serves requests.
     ///
     /// # Errors
-    /// If it does not within `timeout`.
+    /// Fails if the node is not serving within `timeout`.
     ///
     /// # Panics
-    /// If the store has no such node.
+    /// Panics if the store has no such node.
     pub fn wait_until_up(&self, node: u32, timeout: Duration) -> Result<(), WaitTimeout> {
         self.cluster.wait_until_up(NodeId(node), timeout)
     }
 
-    /// Parts the network between two groups of nodes.
+    /// Creates a network partition between the nodes in `one` and the nodes in `other`.
     ///
     /// # Panics
-    /// If the store has no such node.
+    /// Panics if a listed node does not exist.
     pub fn partition(&self, one: &[u32], other: &[u32]) {
         let ids = |nodes: &[u32]| nodes.iter().copied().map(NodeId).collect::<Vec<_>>();
         self.cluster.partition(&ids(one), &ids(other));
     }
 
-    /// Mends the network.
+    /// Removes all network partitions.
     pub fn heal(&self) {
         self.cluster.heal();
     }
 }
 
 impl From<Cluster> for MajorityStore {
-    /// The store on a cluster that was configured otherwise.
+    /// Wraps an existing cluster, for example one with a custom configuration.
     fn from(cluster: Cluster) -> Self {
         Self { cluster }
     }
 }
 
 impl MajorityNode {
-    /// The node.
+    /// Returns the ID of this node.
     pub const fn id(&self) -> NodeId {
         self.node.id()
     }
 
-    /// Writes a value; returns once a majority holds it.
+    /// Writes `value` to `key`, and blocks until a majority has stored the write.
     ///
     /// # Errors
-    /// [`MajorityError`] says whether the write may still take effect.
+    /// Fails if no majority replies, this node is not serving, or the key or value is too large.
+    /// The [`MajorityError`] reports whether the write may still take effect.
     pub fn insert(&self, key: &str, value: &str) -> Result<(), MajorityError> {
         let (key, value) = (bytes_of(key), bytes_of(value));
         self.execute(Command::put(key, value)).map(|_| ())
     }
 
-    /// Deletes a key, present or not; returns once a majority holds the deletion.
+    /// Deletes `key`, and blocks until a majority has stored the delete. The key need not exist.
     ///
     /// # Errors
-    /// [`MajorityError`] says whether the deletion may still take effect.
+    /// Fails if no majority replies, this node is not serving, or the key is too large. The
+    /// [`MajorityError`] reports whether the delete may still take effect.
     pub fn delete(&self, key: &str) -> Result<(), MajorityError> {
         let key = bytes_of(key);
         self.execute(Command::delete(key)).map(|_| ())
     }
 
-    /// What a majority holds for a key.
+    /// Reads `key` from a majority of the nodes. Returns `None` if the key is absent or deleted.
     ///
     /// # Errors
-    /// If there is no majority, or the node does not serve.
+    /// Fails if no majority replies, this node is not serving, or the value is not valid UTF-8.
     pub fn get(&self, key: &str) -> Result<Option<String>, MajorityError> {
         let key = bytes_of(key);
         let outcome = self.execute(Command::get(key))?;

@@ -6,8 +6,11 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use twox_hash::XxHash3_128;
 
-/// Names one write of one key, over all attempts to have it carried out. Whoever makes it must never use it
-/// for another write of that key: 16 random bytes, or a client's own name with a number that rises.
+/// An idempotency key: identifies one write to one key across all of its retries.
+///
+/// The client must never reuse an ID for a different write to the same key. Use 16 random bytes, or
+/// a unique client ID combined with an increasing counter.
+#[doc(alias = "idempotency key")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct OperationId {
     high: u64,
@@ -15,7 +18,7 @@ pub struct OperationId {
 }
 
 impl OperationId {
-    /// The name with these bits.
+    /// Creates an ID from a 128-bit integer.
     pub const fn new(id: u128) -> Self {
         Self {
             high: (id >> 64) as u64,
@@ -23,7 +26,7 @@ impl OperationId {
         }
     }
 
-    /// Its bits.
+    /// Returns the ID as a 128-bit integer.
     pub const fn as_u128(self) -> u128 {
         (self.high as u128) << 64 | self.low as u128
     }
@@ -42,25 +45,27 @@ impl fmt::Display for OperationId {
     }
 }
 
-/// The name of a write, and whether it may have been tried before.
+/// The idempotency key of a write request, and whether the request is a retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Operation {
-    /// The name.
+    /// The idempotency key.
     pub id: OperationId,
-    /// Whether the write may have been asked for before, at this node or another. At most one request
-    /// of an operation may say that it was not.
+    /// Whether the write may have been submitted before, to any node. At most one request per
+    /// idempotency key may set this to `false`.
     pub is_retry: bool,
 }
 
-/// What an owner says of an operation that it was asked about.
+/// A replica's reply when the coordinator of a retry asks whether a write with a given idempotency
+/// key was already executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum OperationAnswer {
-    /// It was carried out: this is its event.
+    /// The write was executed and has this dot.
     Done(Dot),
-    /// It was not carried out as far as the owner knows, and the owner will not begin it any more without
-    /// asking the others.
+    /// The replica has no record of the write. It promises not to execute the write later without
+    /// first querying the other replicas.
     NotHere,
-    /// The owner cannot tell: it has lost its data, and may have lost the operation with it.
+    /// The replica cannot tell, because it has lost its data and may have lost its record of the
+    /// write.
     Forgotten,
 }
 

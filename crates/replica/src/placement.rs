@@ -6,7 +6,9 @@ use twox_hash::XxHash3_64;
 
 use crate::NodeId;
 
-/// One part of the key space, with state, clock and owners of its own: from 0.
+/// Identifies a partition (shard) of the key space, numbered from 0. Each partition has its own
+/// state, clock and replica set.
+#[doc(alias = "shard")]
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -19,13 +21,18 @@ impl fmt::Display for PartitionId {
     }
 }
 
-/// The fixed assignment of keys to partitions and of partitions to nodes.
+/// The fixed mapping of keys to partitions and of partitions to nodes.
 ///
-/// A key belongs to the partition that its hash falls into. A partition belongs to the `K` nodes with the
-/// highest score for it, in the order of the score: rendezvous hashing, so that every node computes the
-/// same owners from the same three numbers and each node owns about `P * K / N` partitions. Hash
-/// functions are frozen: XXH3-64 with seed 0 of the key, and of partition and node as little-endian
-/// 32-bit numbers.
+/// A key's hash selects its partition. Rendezvous hashing selects the partition's replicas: they
+/// are the `K` nodes with the highest score for that partition, ordered by score.
+///
+/// The mapping depends only on the number of nodes `N`, the replication factor `K` and the number
+/// of partitions `P`, so every node computes the same replicas. Each node stores about `P * K / N`
+/// partitions.
+///
+/// The hash functions are stable across releases. Both are XXH3-64 with seed 0. The key hash is
+/// computed over the key. The score is computed over the partition ID and the node ID, as
+/// little-endian 32-bit integers.
 ///
 /// Source: Thaler, Ravishankar, *Using Name-Based Mappings to Increase Hit Rates*, 1998.
 ///
@@ -37,6 +44,7 @@ impl fmt::Display for PartitionId {
 /// assert_eq!(owners.len(), 3);
 /// assert!(owners.iter().all(|NodeId(node)| (1..=100).contains(node)));
 /// ```
+#[doc(alias = "sharding", alias = "rendezvous hashing")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Placement {
     nodes: u32,
@@ -45,10 +53,11 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// The placement of `partitions` on `nodes`, each on `replication_factor` of them.
+    /// Creates the placement of `partitions` partitions on `nodes` nodes, with `replication_factor`
+    /// replicas of each partition.
     ///
     /// # Panics
-    /// If there are no partitions.
+    /// Panics if `partitions` is 0.
     pub const fn new(nodes: u32, replication_factor: u32, partitions: u32) -> Self {
         assert!(partitions > 0, "a store has at least one partition");
         Self {
@@ -58,12 +67,12 @@ impl Placement {
         }
     }
 
-    /// All partitions.
+    /// Returns all partition IDs in ascending order.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
         (0..self.partitions).map(PartitionId)
     }
 
-    /// The partition of a key.
+    /// Returns the partition that contains `key`.
     pub fn partition_of(&self, key: &[u8]) -> PartitionId {
         if self.partitions == 1 {
             return PartitionId(0);
@@ -73,7 +82,9 @@ impl Placement {
         PartitionId(((hash * u128::from(self.partitions)) >> 64) as u32)
     }
 
-    /// The owners of a partition, the preferred ones first. Linear in the nodes, times a logarithm.
+    /// Returns the replicas of `partition`, most preferred first. Takes `O(N log N)` time for `N`
+    /// nodes.
+    #[doc(alias = "replicas", alias = "replica set", alias = "preference list")]
     pub fn owners(&self, partition: PartitionId) -> Vec<NodeId> {
         let score = |node: &NodeId| {
             let (p, n) = (partition.0.to_le_bytes(), node.0.to_le_bytes());

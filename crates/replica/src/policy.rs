@@ -7,55 +7,74 @@ use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 use std::hash::Hash;
 
-/// How a store resolves conflicts: what one key holds, and what a client may do to it.
+/// A conflict resolution policy: defines the state stored under each key and the writes that
+/// clients can apply to it.
 ///
-/// The protocol is the same for every policy: it mints events, counts who holds them, and compares
-/// knowledge. A policy of your own takes a causal type of the `crdt` crate as its cell and says how a
-/// write changes it. [`Lww`] and [`MultiValue`] are examples of both kinds: with an order of time, and
-/// without.
+/// For every policy, the protocol assigns dots to writes, counts acknowledgements and runs
+/// anti-entropy. To define your own policy, choose a causal type of the `crdt` crate as the per-key
+/// state (the *cell*) and implement how a write changes it.
+///
+/// [`Lww`] is an example of a policy that orders writes by timestamp. [`MultiValue`] is an example
+/// of one that keeps concurrent writes.
+#[doc(alias = "conflict resolution")]
 pub trait Policy: Debug + Send + Sync + 'static {
-    /// What one key holds.
+    /// The CRDT state stored under one key.
     type Cell: Cell + Clone + Eq + Hash + Debug + Serialize + DeserializeOwned + Send + Sync;
 
-    /// What a client may do to a key.
+    /// A write operation that a client can apply to a key.
     type Write: Clone + Debug + Eq + Hash + Serialize + DeserializeOwned + Send + Sync;
 
-    /// Whether the later of two writes wins by time. Such a store mints a write again that has lost to
-    /// something a lagging clock had not seen; any other keeps what is concurrent.
+    /// Whether this is a last-writer-wins policy, which orders writes by timestamp.
+    ///
+    /// If `true`, a new write can lose to an older one because the coordinator's clock is behind.
+    /// The coordinator then reissues the write with a higher timestamp. If `false`, concurrent
+    /// writes are all kept.
+    #[doc(alias = "last writer wins")]
     const BY_TIME: bool;
 
-    /// Changes a cell; false if the write does nothing, because what is there wins. Whatever the write
-    /// replaces, it replaces only as far as its author has seen it (the [`Edit`] knows).
+    /// Applies `write` to a key's cell. Returns `false` if the write has no effect because the
+    /// stored state wins.
+    ///
+    /// A write replaces only state that its client has seen. The [`Edit`] tracks that causal
+    /// context.
     fn apply(edit: &mut Edit<'_, Self::Cell>, write: &Self::Write, timestamp: Timestamp) -> bool;
 
-    /// The timestamp that the client gave the write.
+    /// Returns the timestamp that the client supplied with `write`, if any. The default
+    /// implementation returns `None`.
     fn timestamp_of(write: &Self::Write) -> Option<Timestamp> {
         let _none = write;
         None
     }
 
-    /// The time that a new write of the key must come above.
+    /// Returns the timestamp that a new write to this cell must exceed, or `None` if there is no
+    /// such bound.
     fn time_of(cell: &Self::Cell) -> Option<Timestamp>;
 
-    /// What an owner that has joined the event `dot` of a key says of it.
+    /// Determines whether the write identified by `dot` took effect on a replica. `cell` is the
+    /// replica's state for the key after it has merged the write.
     fn verdict(cell: Option<&Self::Cell>, dot: Dot) -> Verdict;
 
-    /// Bytes that a cell takes in a message, about.
+    /// Returns the approximate size of `cell` in a message, in bytes.
     fn weight(cell: &Self::Cell) -> usize;
 
-    /// Bytes of a write, for the limit on values.
+    /// Returns the size of `write` in bytes, which is checked against
+    /// [`Config::max_value_bytes`](crate::Config::max_value_bytes).
     fn size(write: &Self::Write) -> usize;
 
-    /// The cell with its values passed through `map`, in the order in which they are encoded. For transports that move
-    /// large values without copying them ([`visit_values`](crate::visit_values)); what is not passed through is copied.
-    /// Nothing is, unless this is implemented.
+    /// Replaces each value in `cell` with the result of `map`, visiting the values in the order in
+    /// which they are encoded.
+    ///
+    /// Transports use this to send large values without copying them (see
+    /// [`visit_values`](crate::visit_values)). A value that is not passed to `map` is copied. The
+    /// default implementation passes no values to `map`.
     #[must_use]
     fn map_values(cell: Self::Cell, map: &mut dyn FnMut(Bytes) -> Bytes) -> Self::Cell {
         let _none = map;
         cell
     }
 
-    /// The same of a write.
+    /// Replaces each value in `write` with the result of `map`, as [`map_values`](Self::map_values)
+    /// does for a cell.
     #[must_use]
     fn map_written(write: Self::Write, map: &mut dyn FnMut(Bytes) -> Bytes) -> Self::Write {
         let _none = map;
@@ -63,26 +82,31 @@ pub trait Policy: Debug + Send + Sync + 'static {
     }
 }
 
-/// What an owner says of an event that it has joined.
+/// Whether a write took effect on a replica that has merged it. Returned by [`Policy::verdict`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// The event has its effect there: it is live, or this event, which was minted knowing it, is.
+    /// The write took effect. The dot identifies the live write: either the write itself, or a
+    /// later write that was issued with knowledge of it.
     Holds(Dot),
-    /// Something else has won, at this time if that is still known.
+    /// Another write won. Contains the winner's timestamp if the replica still knows it.
     Lost(Option<Timestamp>),
 }
 
-/// Last writer wins: the highest timestamp, on a tie a value before a tombstone, and the smaller value
-/// before the larger. Deletes are writes.
+/// The last-writer-wins policy: the write with the highest timestamp wins.
+///
+/// A delete is a write that stores a tombstone. On equal timestamps, a value wins over a tombstone,
+/// and a smaller value wins over a larger one.
+#[doc(alias = "last writer wins", alias = "last write wins")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lww;
 
-/// A write of a store by time.
+/// A put or delete under the last-writer-wins policy, [`Lww`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, serde::Deserialize)]
 pub struct LwwWrite {
-    /// The value, or `None` to delete.
+    /// The value to write, or `None` to delete the key.
     pub value: Option<Bytes>,
-    /// The caller's timestamp, where the store takes them ([`ClockKind::Caller`](crate::ClockKind)).
+    /// The caller-supplied timestamp. Required if the store uses
+    /// [`ClockKind::Caller`](crate::ClockKind), and must be `None` otherwise.
     pub timestamp: Option<Timestamp>,
 }
 
@@ -135,21 +159,24 @@ impl Policy for Lww {
     }
 }
 
-/// Siblings: what was written concurrently is kept side by side until a write has seen it.
+/// The multi-value policy: a key keeps all concurrently written values (siblings) until a write
+/// that has seen them replaces them.
+#[doc(alias = "siblings", alias = "multi-value register")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MultiValue;
 
 impl MultiValue {
-    /// What a sibling weighs beside its own bytes.
+    /// The overhead in bytes that [`Policy::weight`] counts for each sibling, in addition to the
+    /// size of its value.
     pub const SIBLING_BYTES: usize = 16;
 }
 
-/// A write of a store that keeps siblings.
+/// A put or delete under the [`MultiValue`] policy.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, serde::Deserialize)]
 pub enum SiblingWrite {
-    /// A value, in place of those that its author has read.
+    /// Writes a value, replacing the siblings that the client has read.
     Put(Bytes),
-    /// Removes the values that its author has read.
+    /// Removes the siblings that the client has read.
     Delete,
 }
 
@@ -202,28 +229,35 @@ impl Policy for MultiValue {
     }
 }
 
-/// Any causal type of the `crdt` crate as the value of a key: counters, flags, sets, maps of them.
+/// A policy that stores a causal CRDT from the `crdt` crate under each key, such as a counter,
+/// flag, set or nested map.
 ///
-/// A write is a mutation of your own: implement [`CausalWrite`] for an enum of what clients may do, and
-/// store it under `CausalValue<YourWrite>`.
+/// Define an enum of the operations that clients may perform and implement [`CausalWrite`] for it.
+/// Then use `CausalValue<YourWrite>` as the cluster's policy.
 #[derive(Debug)]
 pub struct CausalValue<W>(std::marker::PhantomData<fn() -> W>);
 
-/// A mutation of a causal value that clients can ask for.
+/// An application-defined operation on a CRDT that is stored under the [`CausalValue`] policy.
 pub trait CausalWrite:
     Clone + Debug + Eq + Hash + Serialize + DeserializeOwned + Send + Sync + 'static
 {
-    /// The causal type.
+    /// The CRDT type stored under each key.
     type Store: Cell + Clone + Eq + Hash + Debug + Serialize + DeserializeOwned + Send + Sync;
 
-    /// Carries the mutation out; false if it does nothing.
+    /// Applies this operation to a key's CRDT. Returns `false` if the operation has no effect.
     fn apply(&self, edit: &mut Edit<'_, Self::Store>) -> bool;
 
-    /// Bytes of the mutation, for the limit on values.
+    /// Returns the size of this operation in bytes, which is checked against
+    /// [`Config::max_value_bytes`](crate::Config::max_value_bytes).
     fn size(&self) -> usize;
 
-    /// Bytes that the value takes in a message, about. Answers to other nodes are cut by it: one that is longer than a
-    /// transport carries never arrives. Unless you say otherwise events are counted, as if each carried a few bytes.
+    /// Returns the approximate size of `value` in a message, in bytes.
+    ///
+    /// The protocol uses this estimate to split its replies to other nodes into chunks. If the
+    /// estimate is too low, a chunk can exceed the transport's message size limit and never arrive.
+    ///
+    /// The default implementation counts 32 bytes for each range of dots in `value`, plus 16.
+    /// Override it if the elements of your CRDT are larger than a few bytes.
     fn weight(value: &Self::Store) -> usize {
         value.dot_ranges().count() * EVENT_BYTES + 16
     }

@@ -14,89 +14,119 @@ use crate::{Operation, OperationId};
 pub use error::RequestError;
 pub use outcome::{Met, Outcome};
 
-/// Identifies one client request at the node that coordinates it. Chosen by the driver, unique while
-/// the request is pending at that node.
+/// Identifies a client request on the node that coordinates it.
+///
+/// The driver chooses the ID. It must be unique among the requests in flight on that node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
-/// How many owners must agree before a request is answered, and on what.
+/// The consistency level of a request.
 ///
-/// A session is no level of its own: it is a [`Floor`] beside any of them, [`One`](Self::One) above all. With a floor
-/// `One` is what other stores call level `Session`: the node asked answers alone if it has seen what the session has,
-/// asks others if not, and says [`RequestError::SessionUnmet`] rather than go back in time. With a floor `Quorum` is a
-/// session whose writes survive as well. A level of its own would say less: it would be `One` with a floor, and a
-/// session at `Quorum` or `Linearizable` could not be said. [`Met`] tells both of what was answered.
+/// In the descriptions below, `K` is the replication factor, `W` the write quorum and `R` the read
+/// quorum.
 ///
-/// Of writes of one key that one node is sent at different levels, each before the one before it was answered, any may
-/// win in the end.
+/// Session guarantees are independent of the level. A request at any level can carry a session's
+/// causal dependencies as a [`Floor`], and [`Met`] reports both the level and whether session
+/// guarantees applied.
+///
+/// - [`One`](Self::One) with a floor is what other stores call session consistency. The coordinator
+///   replies alone if it has all writes that the session depends on, and otherwise queries other
+///   replicas. If it cannot get those writes, it returns [`RequestError::SessionUnmet`] instead of
+///   stale data.
+/// - `Quorum` with a floor gives session guarantees and also replicates each write to a quorum
+///   before acknowledging it.
+///
+/// If a client pipelines writes to one key through one node at different levels, without waiting
+/// for each reply, any of those writes may win.
+#[doc(alias = "consistency level", alias = "ConsistencyLevel")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Level {
-    /// The node asked answers alone. A write is durable there and on its way to the others; a read
-    /// may be stale, though never older than the [`Floor`] of its session: with one this is a session's level.
-    One,
-    /// `W` owners hold a write before it is acknowledged, `R` owners are joined for a read. With
-    /// `R + W > K` and `2W > K` a read sees every write that was acknowledged before it started, and a write that
-    /// starts after another was acknowledged wins over it.
+    /// The coordinator replies without waiting for other replicas.
     ///
-    /// That a later write wins holds for stores by time whose nodes give the timestamps. Where siblings are kept, a write
-    /// replaces or deletes what its author has read, and what the node asked has seen if its author does not say.
+    /// A write is stored on the coordinator, durably if the node has storage, and replicates
+    /// asynchronously. A read may be stale, but it always reflects the session dependencies in the
+    /// request's [`Floor`].
+    One,
+    /// A write is acknowledged once `W` replicas have stored it. A read merges the replies of `R`
+    /// replicas.
+    ///
+    /// If `R + W > K` and `2W > K`, a read sees every write that was acknowledged before the read
+    /// started. In a last-writer-wins store whose nodes assign the timestamps, a write also wins
+    /// over every write that was acknowledged before it started.
+    ///
+    /// In a store that keeps siblings, a write or delete replaces only the values in the causal
+    /// context that the client supplies. Without a context, it replaces the values that the
+    /// coordinator has seen.
     #[default]
     Quorum,
-    /// All owners hold a write, and all are joined for a read.
+    /// A write is acknowledged once all replicas have stored it. A read merges the replies of all
+    /// replicas.
     All,
-    /// Every operation takes effect at one moment between its start and its answer. Holds for a key if
-    /// every operation on it uses this level; costs a second round of messages. Needs `R + W > K` and
-    /// `2W > K`, and a store by time whose nodes give the timestamps: siblings, counters and sets have no order of
-    /// writes, so that of two reads each could miss what the other has seen. Elsewhere it is refused.
+    /// Each operation takes effect atomically at one point between its start and its reply.
     ///
-    /// Source: Lynch, Shvartsman, *Robust Emulation of Shared Memory Using Dynamic Quorum-Acknowledged
-    /// Broadcasts*, 1997 (a register with many writers).
+    /// The guarantee holds for a key only if every operation on that key uses this level. It costs
+    /// a second round trip.
+    ///
+    /// This level requires `R + W > K`, `2W > K`, and a last-writer-wins store whose nodes assign
+    /// the timestamps. Other stores reject the request. Siblings, counters and sets have no total
+    /// order of writes, so two reads could each miss a write that the other saw.
+    ///
+    /// Source: Lynch, Shvartsman, *Robust Emulation of Shared Memory Using Dynamic
+    /// Quorum-Acknowledged Broadcasts*, 1997 (the multi-writer register).
+    #[doc(alias = "strong consistency")]
     Linearizable,
 }
 
-/// One operation on one key. `W` is what the store's [`Policy`](crate::Policy) calls a write.
+/// A read or write of one key. `W` is the write type of the store's [`Policy`](crate::Policy).
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Command<W = LwwWrite> {
-    /// Read a key.
+    /// Reads a key.
     Get {
-        /// The key.
+        /// The key to read.
         key: Bytes,
     },
-    /// Change a key.
+    /// Writes a key.
     Write {
-        /// The key.
+        /// The key to write.
         key: Bytes,
-        /// The change.
+        /// The change to apply.
         write: W,
-        /// What its author had read of the key, which is what it replaces; `None` for all that the
-        /// coordinator holds. A store by time has no use for it.
+        /// The causal context of the client's last read of the key. The write replaces the values
+        /// that this context covers. With `None`, it replaces all values that the coordinator has.
+        /// Last-writer-wins stores do not need a context.
         ///
-        /// It MUST be what a *read* of *this* key has [seen](crate::Outcome::seen). That of a write, or of another key, names
-        /// values that the author was never shown, and they would be replaced.
+        /// The context MUST come from [`Outcome::seen`] of a *read* of *this* key. The context of a
+        /// write or of another key can cover values that the client never saw, and the write would
+        /// replace them.
         ///
-        /// At `Quorum` and `All` the coordinator fetches first what it lacks of it, and fails as with a session if it cannot
-        /// (`SessionUnmet`, `SessionLost`), also for events of other keys in it: then read again. At
-        /// `One` what it lacks stays, unless the request comes [`after`](Request::after) the read too.
+        /// At levels `Quorum` and `All`, the coordinator first fetches any writes in the context
+        /// that it lacks, including writes to other keys. If it cannot, the request fails with
+        /// `SessionUnmet` or `SessionLost`, and the client should read the key again.
+        ///
+        /// At level `One`, values that the coordinator has not received yet are not replaced. To
+        /// replace them too, also pass the read's `seen` to [`Request::after`].
         context: Option<CausalContext>,
     },
 }
 
 impl Command {
-    /// Writes a value in a store by time.
+    /// Creates a command that writes `value` to `key` in a last-writer-wins store.
     pub fn put(key: Bytes, value: Bytes) -> Self {
         let (value, timestamp) = (Some(value), None);
         Self::write(key, LwwWrite { value, timestamp })
     }
 
-    /// Deletes a key in a store by time. Deleting an absent key is a write like any other.
+    /// Creates a command that deletes `key` in a last-writer-wins store. Deleting an absent key
+    /// still counts as a write.
     pub fn delete(key: Bytes) -> Self {
         let (value, timestamp) = (None, None);
         Self::write(key, LwwWrite { value, timestamp })
     }
 
-    /// The same with the caller's timestamp, for a store that takes them.
+    /// Sets the timestamp of a put or delete, for a store that uses caller-supplied timestamps. Has
+    /// no effect on a read.
     #[must_use]
     pub fn at(mut self, time: Timestamp) -> Self {
         if let Self::Write { write, .. } = &mut self {
@@ -107,12 +137,13 @@ impl Command {
 }
 
 impl<W> Command<W> {
-    /// Reads a key.
+    /// Creates a command that reads `key`.
     pub const fn get(key: Bytes) -> Self {
         Self::Get { key }
     }
 
-    /// Changes a key, in place of all that the coordinator holds.
+    /// Creates a command that applies `write` to `key` without a causal context. The write replaces
+    /// the values that the coordinator has for the key.
     pub fn write(key: Bytes, write: W) -> Self {
         let context = None;
         Self::Write {
@@ -122,37 +153,40 @@ impl<W> Command<W> {
         }
     }
 
-    /// The key that the command touches.
+    /// Returns the key that this command reads or writes.
     pub const fn key(&self) -> &Bytes {
         match self {
             Self::Get { key } | Self::Write { key, .. } => key,
         }
     }
 
-    /// Whether the command changes the store.
+    /// Returns `true` if this command is a write, including a delete.
     pub const fn is_write(&self) -> bool {
         matches!(self, Self::Write { .. })
     }
 }
 
-/// A command with what it is asked for.
+/// A client request: a [`Command`] with its consistency level, session dependencies, timeout and
+/// idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Request<W = LwwWrite> {
-    /// What to do.
+    /// The read or write to execute.
     pub command: Command<W>,
-    /// How many owners must agree.
+    /// The consistency level.
     pub level: Level,
-    /// What the answer must not be older than.
+    /// The session's causal dependencies. Empty for a request outside a session.
     pub floor: Floor,
-    /// How long it may take, in milliseconds, if that is less than
-    /// [`Config::request_timeout_ms`](crate::Config::request_timeout_ms).
+    /// The timeout of this request in milliseconds.
+    /// [`Config::request_timeout_ms`](crate::Config::request_timeout_ms) is both the default and
+    /// the maximum.
     pub timeout_ms: Option<u64>,
-    /// The name of a write that is to happen once, however often it is asked for; of no use to a read.
+    /// The idempotency key, which makes a write execute at most once across retries. Reads do not
+    /// need one.
     pub operation: Option<Operation>,
 }
 
 impl<W> Request<W> {
-    /// A request without a session.
+    /// Creates a request with the default timeout, no session dependencies and no idempotency key.
     pub fn new(command: Command<W>, level: Level) -> Self {
         let (floor, timeout_ms, operation) = (Floor::default(), None, None);
         Self {
@@ -164,12 +198,16 @@ impl<W> Request<W> {
         }
     }
 
-    /// The same as the first attempt at a write of this name.
+    /// Attaches the idempotency key `id` and marks this request as the first attempt of the write.
     ///
-    /// Whether a write has failed is not always known: its coordinator may have fallen silent. Under a name it
-    /// can be asked for again, through any node, and happens once: see [`retry_of`](Self::retry_of). Where timestamps
-    /// come from the nodes, a write with a name at `Quorum` or `All` takes one more round of messages: it is given its
-    /// place before it is made, as at `Linearizable`, so that it never has to be made again above another.
+    /// A client cannot always tell whether a write was executed, for example when the coordinator
+    /// stops responding. A write with an idempotency key can be retried through any node and
+    /// executes at most once. See [`retry_of`](Self::retry_of).
+    ///
+    /// If the nodes assign the timestamps, an idempotency key adds one round trip to a write at
+    /// `Quorum` or `All`. As at `Linearizable`, the coordinator first queries the replicas for the
+    /// key's latest timestamp, so that it never has to reissue the write with a higher one.
+    #[doc(alias = "idempotency key", alias = "idempotent")]
     #[must_use]
     pub const fn named(mut self, id: OperationId) -> Self {
         let is_retry = false;
@@ -177,18 +215,25 @@ impl<W> Request<W> {
         self
     }
 
-    /// The same as a further attempt at a write of this name, through this node or any other, also while the attempt
-    /// before still waits. Key, level and what is written are those of the first.
+    /// Marks this request as a retry of the write with the idempotency key `id`.
     ///
-    /// If an owner that can be reached knows what an earlier attempt did, that is the answer, once as many
-    /// owners hold it as the level asks for. If no owner knows of one it is carried out now, but only after
-    /// every owner has said so: the one that is silent may be the one that has carried it out. Until
-    /// then it is [`RequestError::OutcomeUnknown`]. What was acknowledged at `Quorum` is always found by `R`
-    /// owners, as long as fewer writes with names than
-    /// [`Config::operation_memory`](crate::Config::operation_memory) have come since.
+    /// The retry must have the same key, consistency level and write as the first attempt. It may
+    /// go through any node, even while an earlier attempt is still in flight.
     ///
-    /// What an error says of a retry is what that retry did: of earlier attempts it says nothing. A first attempt that
-    /// failed with an error that says that nothing was changed was none.
+    /// - If a reachable replica has a record of an earlier attempt, the retry returns that
+    ///   attempt's result, once enough replicas have stored the write to meet the level.
+    /// - If *every* replica reports that it has no record, the retry executes the write.
+    /// - Otherwise the retry fails with [`RequestError::OutcomeUnknown`], because a replica that
+    ///   did not reply may have executed the write.
+    ///
+    /// Any `R` replicas find a write that was acknowledged at `Quorum`, provided that fewer than
+    /// [`Config::operation_memory`](crate::Config::operation_memory) writes with idempotency keys
+    /// have followed it.
+    ///
+    /// An error from a retry describes only that retry, not earlier attempts. If a first attempt
+    /// fails with an error that guarantees that nothing was changed, it does not count as an
+    /// attempt.
+    #[doc(alias = "idempotency key", alias = "idempotent retry")]
     #[must_use]
     pub const fn retry_of(mut self, id: OperationId) -> Self {
         let is_retry = true;
@@ -196,14 +241,17 @@ impl<W> Request<W> {
         self
     }
 
-    /// The same, not older than `floor`.
+    /// Sets the session's causal dependencies. A read then reflects all writes in `floor`, and a
+    /// write is ordered after them.
     #[must_use]
     pub fn after(mut self, floor: Floor) -> Self {
         self.floor = floor;
         self
     }
 
-    /// The same, given up after `timeout_ms` milliseconds.
+    /// Sets the timeout of this request in milliseconds. The timeout is capped at
+    /// [`Config::request_timeout_ms`](crate::Config::request_timeout_ms).
+    #[doc(alias = "timeout")]
     #[must_use]
     pub const fn within(mut self, timeout_ms: u64) -> Self {
         self.timeout_ms = Some(timeout_ms);
@@ -211,24 +259,30 @@ impl<W> Request<W> {
     }
 }
 
-/// What a session has seen of one partition: a read that is answered from less would go back in time.
+/// A session's causal dependencies in one partition: the writes that a request must observe.
 ///
-/// It is a test, and never joined into what a node knows: it comes from a client.
+/// A read from a replica that lacks these writes could return older data than the session has
+/// already seen. A floor comes from a client, so a node only compares it with its own causal
+/// context and never merges it into that context.
+#[doc(alias = "causal dependencies", alias = "session dependencies")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Floor {
-    /// Events that the answer must have seen.
+    /// The dots of the writes that the coordinator must have seen before it replies.
     pub context: CausalContext,
-    /// The time that a write must come above, unless its caller has given it its timestamp.
+    /// The timestamp that a new write must exceed. Does not apply to a write with a caller-supplied
+    /// timestamp.
     pub time: Timestamp,
 }
 
 impl Floor {
-    /// Whether nothing is asked for.
+    /// Returns `true` if this floor has no dependencies: its context is empty and its timestamp is
+    /// zero.
+    #[doc(alias = "is_empty")]
     pub fn is_bottom(&self) -> bool {
         self.context.is_empty() && self.time == Timestamp::default()
     }
 
-    /// Raises the floor to cover `other` too.
+    /// Adds the dependencies of `other` to this floor. Returns `true` if this floor changed.
     pub fn join(&mut self, other: &Self) -> bool {
         let later = self.time < other.time;
         self.time = self.time.max(other.time);

@@ -6,28 +6,30 @@ use std::collections::BTreeMap;
 
 use crate::{Command, Floor, Level, Outcome, PartitionId, Placement, Request};
 
-/// Which guarantees a session asks for. All four by default.
+/// The session guarantees that a [`Session`] enforces. All four are enabled by default.
 ///
-/// | guarantee | what it promises |
+/// | Guarantee | Meaning |
 /// |---|---|
-/// | read your writes | a read sees the session's own writes, or later ones |
-/// | monotonic reads | a read sees what the session's earlier reads saw, or later writes |
+/// | read your writes | a read returns the session's own writes, or newer ones |
+/// | monotonic reads | a read returns the writes that the session has already read, or newer ones |
 /// | monotonic writes | a write wins over the session's earlier writes |
-/// | writes follow reads | a write wins over what the session has read |
+/// | writes follow reads | a write wins over the writes that the session has read |
 ///
-/// The last two are the callers' business where they bring the timestamps ([`ClockKind::Caller`](crate::ClockKind)): there a
-/// write wins or loses by its timestamp alone, in a session too, and none is refused for what the session has seen.
+/// With caller-supplied timestamps ([`ClockKind::Caller`](crate::ClockKind)), the caller is
+/// responsible for the last two guarantees. A write then wins or loses by its timestamp alone, and
+/// the store never rejects a write because of the session's dependencies.
 ///
 /// Source: Terry et al., *Session Guarantees for Weakly Consistent Replicated Data*, 1994.
+#[doc(alias = "session guarantees")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Guarantees {
-    /// A read sees the session's own writes, or later ones.
+    /// A read returns the session's own writes, or newer ones.
     pub read_your_writes: bool,
-    /// A read sees what the session's earlier reads saw, or later writes.
+    /// A read returns the writes that the session has already read, or newer ones.
     pub monotonic_reads: bool,
     /// A write wins over the session's earlier writes.
     pub monotonic_writes: bool,
-    /// A write wins over what the session has read.
+    /// A write wins over the writes that the session has read.
     pub writes_follow_reads: bool,
 }
 
@@ -43,7 +45,7 @@ impl Default for Guarantees {
 }
 
 impl Guarantees {
-    /// No guarantee at all.
+    /// Disables all four session guarantees.
     pub const NONE: Self = Self {
         read_your_writes: false,
         monotonic_reads: false,
@@ -52,14 +54,18 @@ impl Guarantees {
     };
 }
 
-/// The position of a session: what it has read and written, in each partition it has touched.
+/// A session token: records what a session has read and written in each partition.
 ///
-/// A token serialises, and may be handed to another client, which then asks for no less than the
-/// first one had seen: causality goes with it, across keys and people. Nodes only test against it.
+/// A token can be serialised and passed to another client. That client's session then observes
+/// everything the first session had seen, so causal order is preserved across keys and clients.
+/// Nodes only check their state against a token and never merge it into their causal context.
 ///
-/// **Size.** Two times, and the events that the session has seen and that not every owner is known to have: a
-/// few ranges for each partition in which there are such events, one for each incarnation of an owner and for each gap.
-/// [`Session::note`] drops what every owner has ([`Outcome::stable`]), [`prune`](Self::prune) what it is told to.
+/// **Size.** A token holds two timestamps, plus the dots of the observed writes that are not yet
+/// known to be on every replica. The dots take a few ranges per affected partition: one for each
+/// incarnation of a replica, and one for each gap. [`Session::note`] automatically removes the
+/// writes that every replica has ([`Outcome::stable`]). [`prune`](Self::prune) removes writes
+/// explicitly.
+#[doc(alias = "session token", alias = "causal token")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Token {
     /// The latest time that was read, in any partition.
@@ -77,47 +83,48 @@ struct Position {
     written: CausalContext,
 }
 
-/// A token that does not fit its limit.
+/// The error returned when a session token exceeds its size limit. See
+/// [`Session::with_max_ranges`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the session's token has {ranges} ranges, the limit is {limit}: prune it, or start a new session"
 )]
 pub struct TokenTooLarge {
-    /// Ranges of events in the token.
+    /// The number of dot ranges in the token.
     pub ranges: usize,
-    /// The limit.
+    /// The maximum number of dot ranges.
     pub limit: usize,
 }
 
-/// Bytes that are not a token.
+/// The reason why [`Token::from_bytes`] rejected its input.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidToken {
-    /// More bytes than any token of this limit takes.
+    /// The input is larger than [`Token::MAX_BYTES`].
     #[error("a token of {bytes} bytes, the limit is {limit}")]
     TooLarge {
-        /// Size in bytes.
+        /// The size of the input in bytes.
         bytes: usize,
         /// The limit in bytes.
         limit: usize,
     },
-    /// Not the binary form of a token.
+    /// The input is not a valid encoding of a token.
     #[error("not a session token: {0}")]
     Malformed(String),
 }
 
 impl Token {
-    /// The most bytes that [`from_bytes`](Self::from_bytes) reads.
+    /// The maximum input size in bytes that [`from_bytes`](Self::from_bytes) accepts.
     pub const MAX_BYTES: usize = 1 << 20;
 
-    /// The binary form. Equal tokens have equal bytes.
+    /// Encodes the token as bytes. Equal tokens have equal encodings.
     pub fn to_bytes(&self) -> Vec<u8> {
         postcard::to_stdvec(self).expect("tokens serialise into memory")
     }
 
-    /// Reads the binary form back.
+    /// Decodes a token that was encoded by [`to_bytes`](Self::to_bytes).
     ///
     /// # Errors
-    /// If it is too large, or not a token.
+    /// Fails if `bytes` is larger than [`MAX_BYTES`](Self::MAX_BYTES) or is not a valid token.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidToken> {
         if bytes.len() > Self::MAX_BYTES {
             let (bytes, limit) = (bytes.len(), Self::MAX_BYTES);
@@ -131,7 +138,9 @@ impl Token {
         }
     }
 
-    /// Takes over what another session has seen.
+    /// Merges `other` into this token, so that this token covers the reads and writes of both
+    /// sessions.
+    #[doc(alias = "merge")]
     pub fn join(&mut self, other: &Self) {
         self.read = self.read.max(other.read);
         self.written = self.written.max(other.written);
@@ -142,12 +151,20 @@ impl Token {
         }
     }
 
-    /// Stops asking for these events of a partition: because every owner has them, as [`Outcome::stable`] and
-    /// [`Status::stable`](crate::Status::stable) say, or because they are lost for good and the session goes on without them, as
-    /// after [`RequestError::SessionLost`](crate::RequestError::SessionLost). Times stay, since a later write must still come
-    /// above them.
+    /// Removes the session's dependency on the writes `events` in `partition`.
     ///
-    /// Of any other events the session may be shown a state that it has left behind.
+    /// Use this in two cases:
+    ///
+    /// - Every replica has the writes, as reported by [`Outcome::stable`] or
+    ///   [`Status::stable`](crate::Status::stable).
+    /// - The writes are permanently lost, as reported by
+    ///   [`RequestError::SessionLost`](crate::RequestError::SessionLost), and the session should
+    ///   continue without them.
+    ///
+    /// Pruning any other writes weakens the session guarantees: a later read may return older data
+    /// than the session has already seen.
+    ///
+    /// The token keeps its timestamps, because the session's later writes must still exceed them.
     pub fn prune(&mut self, partition: PartitionId, events: &CausalContext) {
         let Some(position) = self.partitions.get_mut(&partition) else {
             return;
@@ -162,12 +179,13 @@ impl Token {
         }
     }
 
-    /// The partitions of which it asks for events, ascending.
+    /// Returns the partitions in which this token depends on writes, in ascending order.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
         self.partitions.keys().copied()
     }
 
-    /// Ranges of events in the token.
+    /// Returns the number of dot ranges in this token. A session's size limit applies to this
+    /// number.
     pub fn range_count(&self) -> usize {
         let contexts = self.partitions.values();
         contexts
@@ -176,10 +194,13 @@ impl Token {
     }
 }
 
-/// A client's session with a store: it makes requests that ask for no less than it has seen, and takes
-/// note of what the answers have.
+/// The client-side state that provides session guarantees such as read-your-writes.
 ///
-/// It is a value on the client's side and works with any driver.
+/// Build each request with [`request`](Self::request), which attaches the session's causal
+/// dependencies. Then pass the outcome to [`note`](Self::note), which records the writes that the
+/// request observed.
+///
+/// A session performs no I/O, so it works with any driver.
 ///
 /// ```
 /// use replica::{Cluster, Command, Guarantees, Level, NodeId, Session};
@@ -188,7 +209,7 @@ impl Token {
 /// let mut session = Session::new(cluster.placement(), Guarantees::default());
 /// let put = session.request(Command::put("k".into(), "v".into()), Level::One);
 /// session.note(b"k", &cluster.node(NodeId(1)).execute(put)?)?;
-/// // Through any other node: it answers once it has seen the write.
+/// // Read through another node. That node replies once it has the session's write.
 /// let get = session.request(Command::get("k".into()), Level::One);
 /// let read = cluster.node(NodeId(3)).execute(get)?;
 /// assert_eq!(read.value(), Some(&"v".into()));
@@ -203,15 +224,15 @@ pub struct Session {
 }
 
 impl Session {
-    /// How many ranges of events a token may have, unless another limit is set.
+    /// The default size limit of a session's token, counted in ranges of dots.
     pub const MAX_RANGES: usize = 16_384;
 
-    /// A session that has seen nothing.
+    /// Creates a session with an empty token.
     pub fn new(placement: Placement, guarantees: Guarantees) -> Self {
         Self::resume(placement, guarantees, Token::default())
     }
 
-    /// A session that goes on from a token: its own, or one that another client has handed over.
+    /// Resumes a session from a token that was saved earlier or received from another client.
     pub const fn resume(placement: Placement, guarantees: Guarantees, token: Token) -> Self {
         Self {
             placement,
@@ -221,24 +242,26 @@ impl Session {
         }
     }
 
-    /// The same with another limit on the ranges of its token.
+    /// Sets the size limit of the session's token, counted in ranges of dots. The default is
+    /// [`MAX_RANGES`](Self::MAX_RANGES).
     #[must_use]
     pub const fn with_max_ranges(mut self, max_ranges: usize) -> Self {
         self.max_ranges = max_ranges;
         self
     }
 
-    /// What it has seen.
+    /// Returns the token, which records what this session has read and written.
     pub const fn token(&self) -> &Token {
         &self.token
     }
 
-    /// What it has seen, to be changed: joined with another token, or pruned.
+    /// Returns the token mutably, for example to merge another token into it or to prune it.
     pub const fn token_mut(&mut self) -> &mut Token {
         &mut self.token
     }
 
-    /// A request that asks for no less than the session has seen.
+    /// Builds a request for `command` that carries the causal dependencies required by this
+    /// session's guarantees.
     pub fn request<W>(&self, command: Command<W>, level: Level) -> Request<W> {
         let floor = match command.is_write() {
             true => self.floor_of_writes(command.key()),
@@ -247,7 +270,8 @@ impl Session {
         Request::new(command, level).after(floor)
     }
 
-    /// What a read of a key must not fall behind: events of the key's partition.
+    /// Returns the causal dependencies of a read of `key`: the writes in the key's partition that
+    /// the read must observe.
     pub fn floor_of_reads(&self, key: &[u8]) -> Floor {
         let chosen = self.guarantees;
         Floor {
@@ -256,8 +280,10 @@ impl Session {
         }
     }
 
-    /// What a write of a key must come after. The events come from the key's partition, the time from all
-    /// of them: timestamps respect causality across partitions too.
+    /// Returns the causal dependencies that a write to `key` must be ordered after.
+    ///
+    /// The dots come from the key's partition only. The timestamp is the maximum over all
+    /// partitions, so timestamps also respect causal order across partitions.
     pub fn floor_of_writes(&self, key: &[u8]) -> Floor {
         let (chosen, token) = (self.guarantees, &self.token);
         let times = [
@@ -284,20 +310,26 @@ impl Session {
         context
     }
 
-    /// Takes note of the answer to an operation on a key, and drops from the token what every owner has.
+    /// Records the outcome of a request for `key` in the token, and prunes the writes that every
+    /// replica has.
     ///
     /// # Errors
-    /// If the token has outgrown its limit. The session has taken note all the same, and the operation has succeeded.
+    /// Fails if the token now exceeds its size limit. The outcome is recorded anyway, and the
+    /// request itself has succeeded.
+    #[doc(alias = "observe", alias = "record")]
     pub fn note<C>(&mut self, key: &[u8], outcome: &Outcome<C>) -> Result<(), TokenTooLarge> {
         let is_write = matches!(outcome, Outcome::Written { .. });
         self.note_seen(key, outcome.seen(), outcome.stable(), is_write)
     }
 
-    /// Takes note of what an operation on a key has seen, and of what is stable in its partition, where a driver hands out
-    /// no more of its outcome.
+    /// Records a completed request for `key` like [`note`](Self::note), for drivers that do not
+    /// return a full [`Outcome`].
+    ///
+    /// `seen` and `stable` are the values of [`Outcome::seen`] and [`Outcome::stable`].
     ///
     /// # Errors
-    /// If the token has outgrown its limit. The session has taken note all the same, and the operation has succeeded.
+    /// Fails if the token now exceeds its size limit. The request is recorded anyway, and the
+    /// request itself has succeeded.
     pub fn note_seen(
         &mut self,
         key: &[u8],
@@ -323,11 +355,13 @@ impl Session {
         self.check_size()
     }
 
-    /// Whether the token is within its limit. Asked before an operation this keeps it from growing any further;
-    /// after one that has succeeded it is too late to say no.
+    /// Checks that the token is within its size limit.
+    ///
+    /// Call this before sending a request, to stop an oversized token from growing further. Once a
+    /// request has succeeded, it is too late to reject it.
     ///
     /// # Errors
-    /// If it is not.
+    /// Fails if the token has more ranges of dots than the limit allows.
     pub fn check_size(&self) -> Result<(), TokenTooLarge> {
         let (ranges, limit) = (self.token.range_count(), self.max_ranges);
         match ranges > limit {

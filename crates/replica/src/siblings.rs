@@ -1,8 +1,13 @@
-//! The sibling store: nodes with vector clocks that keep every concurrent version (system D).
+//! The sibling store: a key-value store that uses vector clocks to keep all concurrent versions
+//! (siblings) of a key.
 //!
-//! Here no dot travels, only values with their vector clocks, so versions are compared in full. Where
-//! the writes of a store may carry dots, a [`Cluster`](crate::Cluster) of
-//! [`MultiValue`](crate::MultiValue) costs less and repairs loss by itself.
+//! Each [`Node`] produces messages, and your code delivers them to the other nodes. A message
+//! contains a key, a value and a vector clock. It contains no dot, so nodes order versions by
+//! comparing whole vector clocks.
+//!
+//! If you do not need this message format, consider a [`Cluster`](crate::Cluster) with the
+//! [`MultiValue`](crate::MultiValue) policy. It tracks writes by dots, which costs less, and it
+//! repairs message loss automatically.
 
 #![expect(
     clippy::disallowed_types,
@@ -25,50 +30,56 @@ use crate::codec::{Codec, Postcard};
 pub use limits::{Limits, UnknownNode, UpdateError};
 use queue::Queue;
 
-/// A written value on its way to the other nodes.
+/// One write, as it is sent to the other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Update {
-    /// The key.
+    /// The key that was written.
     pub key: String,
-    /// The value.
+    /// The value that was written.
     pub value: Bytes,
-    /// How many updates of each node the write had seen of the key, its own included; entry `i` is that
-    /// of node `i`.
+    /// The vector clock of this version. Entry `i` is the counter of the latest write to this key
+    /// by node `i` that the writer had seen, including this write itself.
     pub vector_clock: Vec<u64>,
 }
 
-/// What one round of [`Node::process_messages`] has done.
+/// The result of one call to [`Node::process_messages`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Processed {
-    /// Updates that brought something new.
+    /// The number of updates that added a new version.
     pub applied: usize,
-    /// Updates that were held already, or replaced by what is.
+    /// The number of updates that were ignored because the node already had that version or a newer
+    /// one.
     pub superfluous: usize,
-    /// Messages that were refused.
+    /// One error for each rejected message.
     pub refused: Vec<UpdateError>,
 }
 
-/// Some of the versions that a node holds, as messages: what [`Node::messages_after`] returns.
+/// One page of a node's stored versions, returned by [`Node::messages_after`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Page {
-    /// The versions of some keys, in the order of the keys.
+    /// One encoded [`Update`] for each version in the page, in key order.
     pub messages: Vec<Vec<u8>>,
-    /// The last of these keys, if there are more: the next page begins after it.
+    /// The cursor to pass to [`Node::messages_after`] for the next page: the last key of this page.
+    /// `None` if this is the last page.
     pub last_key: Option<String>,
 }
 
-/// One node of the sibling store, whose updates travel in the format `C`. Shared between threads as it is; no call waits for another node.
+/// One node of the sibling store. The codec `C` encodes its messages.
 ///
-/// **Clocks.** The node's own entry of [`clock`](Self::clock) counts all its updates. The clock of a
-/// version is the join of the clocks of the key's versions that the write replaced, with the own entry
-/// set to that counter. It holds no other key's events of other nodes: otherwise it would seem to
-/// replace writes that it has never seen.
+/// A node can be shared between threads without an external lock. No method waits for another node.
 ///
-/// **Cost.** A write or update compares the clocks of the key's versions, one entry for each node.
-/// Values are reference-counted, and copied only into the bytes of a message.
+/// **Clocks.** The node's own entry in [`clock`](Self::clock) counts its writes to all keys. A new
+/// version's vector clock is the join of the clocks of the versions it replaces, with the node's
+/// own entry set to that count. The version's clock leaves out other nodes' writes to other keys.
+/// Including them would make the version appear to replace writes that the node has never seen.
 ///
-/// **Limits.** Keys, values, messages and what waits in each direction are bounded ([`Limits`]); what goes beyond
-/// is refused with an [`UpdateError`], and nothing that was taken is dropped.
+/// **Cost.** A local write or received update compares the vector clocks of the key's versions.
+/// Each clock has one entry per node. Values are reference-counted and are copied only when a
+/// message is encoded.
+///
+/// **Limits.** [`Limits`] bounds the size of keys, values, messages and the incoming and outgoing
+/// queues. The node rejects input over a limit with an [`UpdateError`]. It never drops a queued
+/// message to make space.
 ///
 /// ```
 /// use replica::siblings::Node;
@@ -84,6 +95,7 @@ pub struct Page {
 /// assert_eq!(both, [(b"tea".to_vec(), vec![1, 0]), (b"coffee".to_vec(), vec![0, 1])]);
 /// # Ok::<(), replica::siblings::UpdateError>(())
 /// ```
+#[doc(alias = "vector clock store")]
 pub struct Node<C = Postcard> {
     id: usize,
     nodes: usize,
@@ -104,10 +116,12 @@ struct State {
 }
 
 impl<C: Codec<Update>> Node<C> {
-    /// A node of a store whose nodes are `0..total_nodes`, with the default [`Limits`].
+    /// Creates an empty node with the default [`Limits`]. The store's node IDs are
+    /// `0..total_nodes`.
     ///
     /// # Panics
-    /// If `node_id` is not one of them; [`with_limits`](Self::with_limits) returns an error instead.
+    /// Panics if `node_id >= total_nodes`. [`with_limits`](Self::with_limits) returns an error
+    /// instead.
     pub fn new(node_id: usize, total_nodes: usize) -> Self {
         match Self::with_limits(node_id, total_nodes, Limits::default()) {
             Ok(node) => node,
@@ -115,10 +129,10 @@ impl<C: Codec<Update>> Node<C> {
         }
     }
 
-    /// The same with other limits.
+    /// Creates an empty node with the given limits. The store's node IDs are `0..total_nodes`.
     ///
     /// # Errors
-    /// If `node_id` is not one of the nodes.
+    /// Fails if `node_id >= total_nodes`.
     pub fn with_limits(
         node_id: usize,
         total_nodes: usize,
@@ -139,14 +153,19 @@ impl<C: Codec<Update>> Node<C> {
         })
     }
 
-    /// This new node with what it held before a restart: what [`all_messages`](Self::all_messages) gave. Without that it would
-    /// count its updates from 1 again, and the others drop them as old.
+    /// Restores a newly created node from the output of [`all_messages`](Self::all_messages), saved
+    /// before a restart.
     ///
-    /// Every update that the node has sent MUST be among them, or one that has replaced it: store first, then send. Where the
-    /// data is lost, the messages of *all* other nodes do, once none of this node is on its way any more.
+    /// A restarted node that is not restored counts its writes from 1 again, and the other nodes
+    /// discard those writes as outdated.
+    ///
+    /// `messages` MUST contain every update that this node has sent, or a later update that
+    /// replaced it. So persist each update before you send it. If the saved messages are lost, wait
+    /// until no message from this node is still in flight, then restore from the messages of *all*
+    /// other nodes.
     ///
     /// # Errors
-    /// The first message that is no update of this store, or over a limit.
+    /// Fails at the first message that is not a valid update for this store or exceeds a limit.
     pub fn restored(
         self,
         messages: impl IntoIterator<Item = Vec<u8>>,
@@ -164,12 +183,14 @@ impl<C: Codec<Update>> Node<C> {
         Ok(self)
     }
 
-    /// Writes a value in place of all versions of the key held here, and leaves the message for the other nodes to
-    /// be taken.
+    /// Writes `value` to `key`, replacing all versions of the key that this node has.
+    ///
+    /// The node queues a message for the other nodes. Collect it with
+    /// [`take_messages`](Self::take_messages).
     ///
     /// # Errors
-    /// If the key, the value or the message is over its limit, if too many messages wait to be taken, or if the
-    /// format cannot express the update. Nothing has changed then.
+    /// Fails if the key, value or message exceeds its size limit, the outgoing queue is full, or
+    /// the codec cannot encode the update. A failed write changes nothing.
     pub fn put(&self, key: String, value: Vec<u8>) -> Result<(), UpdateError> {
         self.limits.check_content(&key, &value)?;
         let mut state = self.state();
@@ -195,8 +216,10 @@ impl<C: Codec<Update>> Node<C> {
         Ok(())
     }
 
-    /// Every concurrent version of a key with its vector clock; empty if it was never written. Copies
-    /// the values: [`versions`](Self::versions) shares them.
+    /// Returns all concurrent versions of `key`, each with its vector clock. The result is empty if
+    /// the key was never written.
+    ///
+    /// This method copies the values. [`versions`](Self::versions) avoids the copy.
     pub fn get(&self, key: &str) -> Vec<(Vec<u8>, Vec<usize>)> {
         let versions = self.versions(key).into_iter();
         let narrow = |entry: u64| usize::try_from(entry).unwrap_or(usize::MAX);
@@ -205,7 +228,8 @@ impl<C: Codec<Update>> Node<C> {
             .collect()
     }
 
-    /// Every concurrent version of a key with its vector clock, without copying the values.
+    /// Returns all concurrent versions of `key`, each with its vector clock, without copying the
+    /// values.
     pub fn versions(&self, key: &str) -> Vec<(Bytes, Vec<u64>)> {
         let state = self.state();
         let register = state.registers.get(key).into_iter();
@@ -215,11 +239,15 @@ impl<C: Codec<Update>> Node<C> {
             .collect()
     }
 
-    /// Takes an update of another node: it replaces the versions that its clock dominates, is dropped if
-    /// one of them dominates it, and is kept beside the others. True if it was new.
+    /// Applies an update from another node. Returns `true` if the update added a new version.
+    ///
+    /// The update is ignored if the clock of a stored version dominates `vector_clock`. Otherwise
+    /// the update replaces the versions that it dominates, and is stored alongside the concurrent
+    /// ones.
     ///
     /// # Errors
-    /// If no node of this store can have written it, or if it is over a limit.
+    /// Fails if no node of this store can have produced `vector_clock`, or if the update exceeds a
+    /// limit.
     pub fn receive_update(
         &self,
         key: String,
@@ -233,10 +261,14 @@ impl<C: Codec<Update>> Node<C> {
         })
     }
 
-    /// The same for an update as a whole, whose value is shared.
+    /// Applies an [`Update`] from another node without copying its value. Returns `true` if the
+    /// update added a new version.
+    ///
+    /// Versions are merged as in [`receive_update`](Self::receive_update).
     ///
     /// # Errors
-    /// If no node of this store can have written it, or if it is over a limit.
+    /// Fails if no node of this store can have produced the update's vector clock, or if the update
+    /// exceeds a limit.
     pub fn receive(&self, update: Update) -> Result<bool, UpdateError> {
         self.limits.check_content(&update.key, &update.value)?;
         let (entries, nodes) = (update.vector_clock.len(), self.nodes);
@@ -296,12 +328,14 @@ impl<C: Codec<Update>> Node<C> {
         }
     }
 
-    /// Leaves a message in front of the node, as it came. It is looked at by
+    /// Adds an encoded message from another node to the incoming queue.
+    ///
+    /// The message is not decoded or applied until you call
     /// [`process_messages`](Self::process_messages).
     ///
     /// # Errors
-    /// If it is longer than a message may be, or if too many wait already. It is not taken then; whoever has it may
-    /// deliver it again later.
+    /// Fails if the message exceeds the size limit or the incoming queue is full. The message is
+    /// then not queued, and the caller may deliver it again later.
     pub fn deliver(&self, message: Vec<u8>) -> Result<(), UpdateError> {
         self.limits.check_message(&message)?;
         let mut state = self.state();
@@ -311,7 +345,8 @@ impl<C: Codec<Update>> Node<C> {
         Ok(())
     }
 
-    /// Takes all messages that were delivered so far. Those that are refused change nothing.
+    /// Decodes and applies all messages that were [delivered](Self::deliver) before this call. A
+    /// rejected message changes nothing.
     pub fn process_messages(&self) -> Processed {
         let mut processed = Processed::default();
         // Those that are delivered meanwhile wait for the next call, or this one may never end.
@@ -332,26 +367,35 @@ impl<C: Codec<Update>> Node<C> {
         processed
     }
 
-    /// The messages for all other nodes since the last call. The caller carries each to every one of
-    /// them, in any order, as often as it likes.
+    /// Removes and returns the messages in the outgoing queue.
+    ///
+    /// The caller must deliver each message to every other node. Messages may be reordered and
+    /// duplicated.
     pub fn take_messages(&self) -> Vec<Vec<u8>> {
         self.state().outgoing.take()
     }
 
-    /// Messages with every version that the node holds: what a node gets that has missed some. They take as much
-    /// memory as everything that is held; [`messages_after`](Self::messages_after) makes them in parts.
+    /// Encodes every stored version as a message, for example to update a node that has missed
+    /// messages.
+    ///
+    /// The result needs as much memory as all of the node's data. Use
+    /// [`messages_after`](Self::messages_after) to get the messages page by page.
     ///
     /// # Errors
-    /// If the format cannot express a version that came by [`receive`](Self::receive).
+    /// Fails if the codec cannot encode a version that was added with [`receive`](Self::receive).
     pub fn all_messages(&self) -> Result<Vec<Vec<u8>>, UpdateError> {
         Ok(self.messages_after(None, usize::MAX)?.messages)
     }
 
-    /// The same for the keys after `key`, or all if there is none, until the messages have `max_bytes`. All versions
-    /// of a key come together, at least those of one key.
+    /// Encodes one page of stored versions as messages, starting after `key`, or at the first key
+    /// if `key` is `None`.
+    ///
+    /// The page ends with the key at which the messages reach `max_bytes` in total. The versions of
+    /// a key are never split across pages, so a page can exceed `max_bytes`. A page contains at
+    /// least one key if any remain.
     ///
     /// # Errors
-    /// If the format cannot express a version that came by [`receive`](Self::receive).
+    /// Fails if the codec cannot encode a version that was added with [`receive`](Self::receive).
     pub fn messages_after(&self, key: Option<&str>, max_bytes: usize) -> Result<Page, UpdateError> {
         let state = self.state();
         let after = key.map_or(Bound::Unbounded, Bound::Excluded);
@@ -376,12 +420,16 @@ impl<C: Codec<Update>> Node<C> {
         Ok(Page { messages, last_key })
     }
 
-    /// How many updates of each node this one has seen; its own entry counts its own.
+    /// Returns this node's vector clock. Entry `i` is the highest write counter of node `i` that
+    /// this node has seen. The node's own entry is the number of writes it has made.
     pub fn clock(&self) -> Vec<u64> {
         self.entries(&self.state().clock)
     }
 
-    /// How often two values came under one clock: the mark of two nodes that use one id. Both are kept.
+    /// Returns how many times this node has received different values with the same key and vector
+    /// clock.
+    ///
+    /// A nonzero count indicates that two nodes use the same ID. The node keeps both values.
     pub fn conflict_count(&self) -> u64 {
         self.state().conflicts
     }

@@ -9,26 +9,30 @@ use crate::{
     Request, RequestError,
 };
 
-/// How a store reads, and what that costs a write.
+/// The read and write quorum sizes of a [`TimestampedStore`], where each key has `K` replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ReadMode {
-    /// A read joins `R = K - W + 1` owners, so that it sees every acknowledged write, and a write is
-    /// acknowledged by `W = (K + 1) / 2` of them.
+    /// A write waits for `W = (K + 1) / 2` replicas, and a read merges the replies of
+    /// `R = K - W + 1`. The quorums overlap, so a read sees every acknowledged write.
     #[default]
     Quorum,
-    /// A read is answered by one owner, without a round of messages where the node asked is one; a write
-    /// is acknowledged by all `K` owners, and fails while one is down.
+    /// Read one, write all. A read needs one replica, and sends no messages if the node that
+    /// receives it stores the key. A write waits for all `K` replicas, so it fails while any of
+    /// them is down.
     ReadOptimised,
 }
 
-/// A store of strings whose writers bring the timestamps.
+/// An in-process store of strings in which the caller supplies the timestamp of each write.
 ///
-/// Of two writes of a key the one with the higher timestamp wins, whatever order they arrive in; at
-/// equal timestamps a value wins over a deletion, and the smaller value over the larger. It is a
-/// [`Cluster`] with [`ClockKind::Caller`]; faults are injected through [`cluster`](Self::cluster).
+/// The write with the highest timestamp wins, regardless of arrival order. On equal timestamps, a
+/// value wins over a delete, and a smaller value wins over a larger one.
 ///
-/// Tombstones stay for ever, unless a horizon is set ([`raise_horizon`](Self::raise_horizon)): a
-/// deletion at time `t` must win over an older write that arrives years later.
+/// Tombstones are kept forever by default, because a delete must also win over an older write that
+/// arrives years later. To let the store remove tombstones, set a garbage-collection watermark with
+/// [`raise_horizon`](Self::raise_horizon).
+///
+/// The store wraps a [`Cluster`] that uses [`ClockKind::Caller`]. Use [`cluster`](Self::cluster) to
+/// inject faults.
 ///
 /// ```
 /// use replica::TimestampedStore;
@@ -49,7 +53,7 @@ pub struct TimestampedStore {
     mode: ReadMode,
 }
 
-/// One node of a [`TimestampedStore`], as its clients see it.
+/// A client handle to one node of a [`TimestampedStore`].
 #[derive(Debug, Clone)]
 pub struct TimestampedNode {
     node: NodeHandle,
@@ -57,22 +61,28 @@ pub struct TimestampedNode {
 }
 
 impl TimestampedStore {
-    /// A store of `nodes` nodes with each key on `owners` of them; a majority, `(nodes + 1) / 2`, if that
-    /// is not said.
+    /// Starts a store of `nodes` nodes in [`ReadMode::Quorum`].
     ///
-    /// It takes three owners to outlive one, and three or four nodes have two unless told. With two a write is acknowledged by one
-    /// and may be lost with it, and a read needs both.
+    /// `owners` is the replication factor. It defaults to `(nodes + 1) / 2`.
+    ///
+    /// Tolerating the loss of one node takes a replication factor of at least 3, but the default
+    /// for three or four nodes is 2. With two replicas, only one acknowledges a write, so the write
+    /// can be lost with that node. A read then needs both replicas.
     ///
     /// # Errors
-    /// If there are too few nodes, or more owners than nodes.
+    /// Fails if `nodes` is out of range (the minimum is 3), or if `owners` is 0 or greater than
+    /// `nodes`.
     pub fn new(nodes: u32, owners: Option<u32>) -> Result<Self, ClusterError> {
         Self::with_mode(nodes, owners, ReadMode::Quorum)
     }
 
-    /// The same with the way it reads.
+    /// Starts a store of `nodes` nodes with the given [`ReadMode`].
+    ///
+    /// `owners` is the replication factor. See [`new`](Self::new) for its default.
     ///
     /// # Errors
-    /// If there are too few nodes, or more owners than nodes.
+    /// Fails if `nodes` is out of range (the minimum is 3), or if `owners` is 0 or greater than
+    /// `nodes`.
     pub fn with_mode(
         nodes: u32,
         owners: Option<u32>,
@@ -94,10 +104,12 @@ impl TimestampedStore {
         Ok(Self::try_from(builder.build()?)?)
     }
 
-    /// A node. One that has failed is an error at its first use.
+    /// Returns a client handle to the given node.
+    ///
+    /// This succeeds even if the node has failed. Operations on the handle then fail.
     ///
     /// # Panics
-    /// If the store has no such node: they are numbered from 1.
+    /// Panics if the store has no such node. Nodes are numbered from 1.
     pub fn node(&self, node: u32) -> TimestampedNode {
         TimestampedNode {
             node: self.cluster.node(NodeId(node)),
@@ -105,13 +117,16 @@ impl TimestampedStore {
         }
     }
 
-    /// The cluster underneath: faults, recovery, status.
+    /// Returns the underlying cluster, for fault injection, recovery and status.
     pub const fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
-    /// Refuses writes at or below `horizon` from now on, at every node, so that tombstones up to it can
-    /// be forgotten. It never falls.
+    /// Raises the garbage-collection watermark (the *horizon*) on every node.
+    ///
+    /// The nodes then reject writes with a timestamp at or below `horizon`, which lets them remove
+    /// tombstones up to that timestamp. The horizon never decreases.
+    #[doc(alias = "watermark", alias = "gc")]
     pub fn raise_horizon(&self, horizon: u64) {
         self.cluster.raise_horizon(Timestamp(horizon));
     }
@@ -120,7 +135,7 @@ impl TimestampedStore {
 impl TryFrom<Cluster> for TimestampedStore {
     type Error = ConfigError;
 
-    /// The store on a cluster that was configured otherwise: with latencies, deadlines or limits of its own.
+    /// Wraps an existing cluster, for example one with custom latencies, timeouts or limits.
     ///
     /// ```
     /// use replica::{ClockKind, Cluster, TimestampedStore};
@@ -139,7 +154,7 @@ impl TryFrom<Cluster> for TimestampedStore {
     /// ```
     ///
     /// # Errors
-    /// If it does not take the caller's timestamps.
+    /// [`ConfigError::TimestampsNotTaken`] if the cluster does not use [`ClockKind::Caller`].
     fn try_from(cluster: Cluster) -> Result<Self, ConfigError> {
         let config = cluster.config();
         if config.clock != ClockKind::Caller {
@@ -154,48 +169,58 @@ impl TryFrom<Cluster> for TimestampedStore {
 }
 
 impl TimestampedNode {
-    /// Writes a value with a timestamp. True once `W` of the key's nodes hold it or something newer; false
-    /// if that many could not be reached, and then it may still take effect.
+    /// Writes `value` to `key` with the given timestamp.
+    ///
+    /// Returns `true` once a write quorum of the key's replicas has stored this write or a newer
+    /// one. Returns `false` if the write was rejected or no quorum was reached. A write that
+    /// reached no quorum may still take effect. Use [`try_put`](Self::try_put) to get the error.
     #[must_use = "a write that is not acknowledged may be lost"]
     pub fn put(&self, key: &str, value: &str, timestamp: u64) -> bool {
         self.try_put(key, value, timestamp).is_ok()
     }
 
-    /// Reads a key: the value with the highest timestamp, `None` if there is none or it was deleted, or
-    /// if the key's nodes could not be reached ([`try_get`](Self::try_get) tells these apart).
+    /// Reads the value of `key` that has the highest timestamp.
+    ///
+    /// Returns `None` if the key is absent or deleted, and also if the read fails, for example
+    /// because too few replicas are reachable. Use [`try_get`](Self::try_get) to distinguish a
+    /// missing key from a failure.
     pub fn get(&self, key: &str) -> Option<String> {
         self.try_get(key).ok().flatten()
     }
 
-    /// Deletes a key with a timestamp: hides every value with a lower one. True as for
-    /// [`put`](Self::put).
+    /// Deletes `key` at the given timestamp, hiding every value with a lower timestamp.
+    ///
+    /// The return value has the same meaning as that of [`put`](Self::put).
     #[must_use = "a deletion that is not acknowledged may be lost"]
     pub fn delete(&self, key: &str, timestamp: u64) -> bool {
         self.try_delete(key, timestamp).is_ok()
     }
 
-    /// [`put`](Self::put) with its outcome: whether the value took effect, and how many nodes hold it.
+    /// Writes a value like [`put`](Self::put), and returns the full [`Outcome`]: whether the write
+    /// changed the key, and how many replicas acknowledged it.
     ///
     /// # Errors
-    /// Why it was not acknowledged.
+    /// Fails if the write was rejected or did not reach a write quorum.
     pub fn try_put(&self, key: &str, value: &str, timestamp: u64) -> Result<Outcome, RequestError> {
         let put = Command::put(bytes_of(key), bytes_of(value));
         self.write(put.at(Timestamp(timestamp)))
     }
 
-    /// [`delete`](Self::delete) with its outcome.
+    /// Deletes a key like [`delete`](Self::delete), and returns the full [`Outcome`].
     ///
     /// # Errors
-    /// Why it was not acknowledged.
+    /// Fails if the delete was rejected or did not reach a write quorum.
     pub fn try_delete(&self, key: &str, timestamp: u64) -> Result<Outcome, RequestError> {
         self.write(Command::delete(bytes_of(key)).at(Timestamp(timestamp)))
     }
 
-    /// [`get`](Self::get) with its errors. A value that is not UTF-8, written by other means, is read
-    /// with replacement characters.
+    /// Reads a key like [`get`](Self::get), but reports a failure as an error.
+    ///
+    /// If a value written through another interface is not valid UTF-8, its invalid bytes are
+    /// returned as replacement characters.
     ///
     /// # Errors
-    /// Why too few of the key's nodes answered.
+    /// Fails if the read was rejected or too few of the key's replicas replied.
     pub fn try_get(&self, key: &str) -> Result<Option<String>, RequestError> {
         let level = match self.mode {
             ReadMode::Quorum => Level::Quorum,

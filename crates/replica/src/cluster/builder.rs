@@ -10,7 +10,7 @@ use super::Cluster;
 use super::latency::{Latency, MAX_LATENCY};
 use crate::{Config, ConfigError, Lww, NodeId, Policy};
 
-/// A cluster to be configured and started.
+/// Configures and starts a [`Cluster`]. Created by [`Cluster::builder`].
 #[derive(Debug, Clone)]
 #[must_use = "nothing is started before `build`"]
 pub struct ClusterBuilder {
@@ -20,28 +20,28 @@ pub struct ClusterBuilder {
     latency: Option<(RangeInclusive<Duration>, u64)>,
 }
 
-/// A cluster could not be started.
+/// The reason why a [`Cluster`] could not be started.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClusterError {
-    /// The configuration cannot work.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Durability was asked for, which needs storage; the nodes of this cluster have none.
+    /// [`Config::durable`] is set, but the nodes of an in-process cluster have no storage.
     #[error("the nodes of an in-process cluster have no storage: `durable` must be off")]
     Durable,
-    /// The operating system has refused a thread.
+    /// The operating system could not start the background thread.
     #[error("the background thread could not be started: {0}")]
     Thread(String),
-    /// The range of latencies is empty, or goes beyond an hour.
+    /// The range passed to [`ClusterBuilder::latency`] is empty, or its maximum exceeds one hour.
     #[error(
         "latencies from {shortest:?} to {longest:?}: the first must not be above the second, and that \
          not above {MAX_LATENCY:?}"
     )]
     Latency {
-        /// Where the range starts.
+        /// The requested minimum latency.
         shortest: Duration,
-        /// Where it ends.
+        /// The requested maximum latency.
         longest: Duration,
     },
 }
@@ -56,31 +56,37 @@ impl ClusterBuilder {
         }
     }
 
-    /// Changes the configuration, which is the same for all nodes; `node` is set for each.
+    /// Modifies the configuration that all nodes share. The cluster sets [`Config::node`] for each
+    /// node itself.
     pub fn configure(mut self, change: impl FnOnce(&mut Config)) -> Self {
         change(&mut self.config);
         self
     }
 
-    /// Gives a node of a cluster that gossips a list of its own, in place of the
-    /// [peers](crate::Gossip::peers) that all have heard of.
+    /// Sets the initial gossip peers of one node, overriding the shared
+    /// [`Gossip::peers`](crate::Gossip::peers) list. Has no effect unless the cluster uses gossip.
     pub fn peers(mut self, node: NodeId, peers: impl IntoIterator<Item = NodeId>) -> Self {
         self.peers.insert(node, peers.into_iter().collect());
         self
     }
 
-    /// Seeds the random bits of identities, which otherwise come from the operating system.
+    /// Sets the seed for the random bits in replica IDs. By default the operating system provides
+    /// the seed.
     pub const fn seed(mut self, seed: u64) -> Self {
         self.seed = Some(seed);
         self
     }
 
-    /// Makes every message between nodes take some time, drawn from the range for each by itself, so that
-    /// later ones may overtake earlier ones. `seed` seeds the draws; which message gets which depends on the
-    /// threads. One thread in the background delivers them all. Without this messages are direct calls.
+    /// Simulates network latency by delaying each message between nodes by a random duration from
+    /// `range`.
     ///
-    /// What a node that does not own a key asks of an owner stays a call. A latency near
-    /// [`Config::request_timeout_ms`] makes requests fail.
+    /// Each delay is drawn independently, so messages may be reordered. `seed` fixes the sequence
+    /// of delays, but thread scheduling determines which message gets which delay. One background
+    /// thread delivers all delayed messages. Without this setting, messages are delivered by direct
+    /// calls.
+    ///
+    /// Forwarding a request to a replica of its key remains a direct call with no delay. A latency
+    /// close to [`Config::request_timeout_ms`] makes requests time out.
     ///
     /// ```
     /// use replica::{Cluster, Command, Level, NodeId, Request};
@@ -99,18 +105,18 @@ impl ClusterBuilder {
         self
     }
 
-    /// Starts the cluster, all nodes up and empty.
+    /// Starts a last-writer-wins cluster with all nodes up and empty.
     ///
     /// # Errors
-    /// If the configuration cannot work, or no thread can be started.
+    /// Fails if the configuration is invalid or the background thread cannot be started.
     pub fn build(self) -> Result<Cluster, ClusterError> {
         self.build_for::<Lww>()
     }
 
-    /// The same with another conflict policy.
+    /// Starts a cluster that resolves conflicts with the policy `P`, with all nodes up and empty.
     ///
     /// # Errors
-    /// If the configuration cannot work, or no thread can be started.
+    /// Fails if the configuration is invalid or the background thread cannot be started.
     pub fn build_for<P: Policy>(self) -> Result<Cluster<P>, ClusterError> {
         if self.config.durable {
             return Err(ClusterError::Durable);

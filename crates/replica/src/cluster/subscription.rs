@@ -9,17 +9,22 @@ use super::cell::lock;
 use crate::NodeId;
 use crate::sync::{Condvar, Moment, Mutex};
 
-/// The keys that change at one node, told after the change: a read through the same node shows it.
+/// A stream of the keys that change on one node of a cluster.
 ///
-/// A key is told of once for any number of changes that were made before it was taken, and what is taken is
-/// the key only: the reader reads what it shows by then. Changes count through whatever node they were made,
-/// when they arrive at this one. A key may be told of that shows what it has shown before. While the node
-/// recovers nothing is told; all that it has got by then, once it serves.
+/// A notification contains only the key. It is sent after the change is applied, so a subsequent
+/// read through the same node returns that change or a later one.
 ///
-/// Writers never wait for a subscriber: one that does not keep up is told that it
-/// [has lagged](SubscriptionError::Lagged), and has to look at all keys again.
+/// - Multiple changes to a key are coalesced into one notification until the subscriber receives
+///   the key.
+/// - A write made through another node is reported when it reaches this node.
+/// - Notifications can be spurious: a key may be reported although its value is unchanged.
+/// - A recovering node sends no notifications. Once it serves again, it reports all keys that it
+///   received during recovery.
 ///
-/// Dropping it ends it. It does not keep the cluster alive.
+/// Writers never wait for a subscriber. A subscriber that falls too far behind gets
+/// [`SubscriptionError::Lagged`] and must rescan all keys.
+///
+/// Dropping the subscription unsubscribes. A subscription does not keep the cluster alive.
 ///
 /// ```
 /// use replica::{Cluster, Command, Level, NodeId, Request};
@@ -37,34 +42,36 @@ use crate::sync::{Condvar, Moment, Mutex};
 /// assert_eq!(users.try_next()?, None, "the page has another prefix");
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[doc(alias = "watch", alias = "change feed")]
 #[derive(Debug)]
 pub struct Subscription {
     queue: Arc<Queue>,
 }
 
-/// Why a subscription cannot say what has changed. It goes on afterwards, unless it is closed.
+/// An interruption of a [`Subscription`]. The subscription remains usable after every error except
+/// [`Closed`](Self::Closed).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SubscriptionError {
-    /// More keys have changed than are kept for the subscriber. They are forgotten: it has to look at all
-    /// keys again. Changes from now on are told again.
+    /// The subscription's buffer overflowed, and the buffered notifications were discarded. The
+    /// subscriber must rescan all keys. Later changes are reported as usual.
     #[error(
         "the subscription to {node} has lagged: more than {limit} keys were waiting, {missed} \
          changes are forgotten"
     )]
     Lagged {
-        /// The node.
+        /// The node that the subscription watches.
         node: NodeId,
-        /// How many keys are kept.
+        /// The capacity of the buffer, in keys.
         limit: usize,
-        /// How many changes were forgotten.
+        /// The number of notifications that were discarded.
         missed: u64,
     },
-    /// The node has failed and lost its data. Told at least once; when it has been recovered all that it
-    /// shows is told of.
+    /// The node has failed and lost its data. This error is reported at least once. After the node
+    /// has recovered, the subscription reports all of the node's matching keys.
     #[error("{0} has failed: its changes are told again when it has been recovered")]
     NodeFailed(NodeId),
-    /// The cluster is gone.
+    /// The cluster has been dropped, so no more notifications will arrive.
     #[error("the cluster is gone")]
     Closed,
 }
@@ -165,30 +172,32 @@ impl Queue {
 }
 
 impl Subscription {
-    /// How many keys are kept for a subscriber that does not say how many.
+    /// The default number of changed keys that a subscription buffers.
     pub const DEFAULT_LIMIT: usize = 4_096;
 
     pub(super) const fn new(queue: Arc<Queue>) -> Self {
         Self { queue }
     }
 
-    /// The node.
+    /// Returns the ID of the node that this subscription watches.
     pub fn node(&self) -> NodeId {
         self.queue.node
     }
 
-    /// A key that has changed, if there is one now.
+    /// Returns the next changed key without blocking, or `None` if no notification is pending.
     ///
     /// # Errors
-    /// As [`SubscriptionError`] says.
+    /// Fails if the subscriber has fallen behind, the node has failed, or the cluster has been
+    /// dropped. See [`SubscriptionError`].
     pub fn try_next(&mut self) -> Result<Option<Bytes>, SubscriptionError> {
         lock(&self.queue.waiting).take(&self.queue).transpose()
     }
 
-    /// A key that has changed; waits for one, and gives `None` after `timeout`.
+    /// Waits for the next changed key. Returns `None` if no key changes within `timeout`.
     ///
     /// # Errors
-    /// As [`SubscriptionError`] says.
+    /// Fails if the subscriber has fallen behind, the node has failed, or the cluster has been
+    /// dropped. See [`SubscriptionError`].
     pub fn next(&mut self, timeout: Duration) -> Result<Option<Bytes>, SubscriptionError> {
         let start = Moment::now();
         let mut waiting = lock(&self.queue.waiting);

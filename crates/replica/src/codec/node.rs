@@ -9,11 +9,14 @@ use crate::{
     RequestId, WriteBatch,
 };
 
-/// A [`Node`] whose messages are bytes, in the format `C`.
+/// A wrapper around a [`Node`] that encodes and decodes its messages with the codec `C`.
 ///
-/// Requests, time and hints go to the node itself ([`node_mut`](Self::node_mut)); messages come in by
-/// [`handle_bytes`](Self::handle_bytes), and all that is to be done out of [`take_ready`](Self::take_ready). The
-/// rules for drivers are those of [`Partition`](crate::Partition). All nodes of a store speak one format.
+/// Pass received messages to [`handle_bytes`](Self::handle_bytes). Pass client requests, timeouts
+/// and reachability hints to the inner node through [`node_mut`](Self::node_mut). Collect all
+/// output with [`take_ready`](Self::take_ready).
+///
+/// The driver must follow the rules documented on [`Partition`](crate::Partition). All nodes of a
+/// cluster must use the same codec.
 ///
 /// ```
 /// use replica::codec::{CodedNode, CodedOutput, Json};
@@ -38,42 +41,45 @@ pub struct CodedNode<P: Policy, C = Postcard> {
     codec: PhantomData<fn() -> C>,
 }
 
-/// What a driver of a [`CodedNode`] has to do, in this order.
+/// The pending output of a [`CodedNode`]. The driver must make `persist` durable before it sends
+/// any of `outputs`.
 #[derive(Debug)]
 #[must_use = "outputs are lost unless they are released, and must not be released before they are durable"]
 pub struct CodedReady<P: Policy> {
-    /// Changes of each partition that must be durable before any output is released.
+    /// The changes to persist, for each partition.
     pub persist: Vec<(PartitionId, WriteBatch)>,
-    /// Messages and replies, in order.
+    /// The messages and client replies to send, in order.
     pub outputs: Vec<CodedOutput<P>>,
-    /// Messages that the format could not express. They count as lost by the network.
+    /// The recipient and error of each message that the codec could not encode. The protocol treats
+    /// these messages as lost in the network.
     pub unsent: Vec<(NodeId, CodecError)>,
 }
 
-/// An effect of a [`CodedNode`].
+/// A message or client reply that the driver of a [`CodedNode`] must send.
 #[derive(Debug)]
 pub enum CodedOutput<P: Policy> {
-    /// Send a message.
+    /// Send a message to another node.
     Send {
-        /// The receiver.
+        /// The recipient.
         to: NodeId,
-        /// What to send.
+        /// The encoded message.
         bytes: Vec<u8>,
     },
-    /// Answer a client.
+    /// Reply to a client request.
     Reply {
-        /// The request that is answered.
+        /// The ID of the completed request.
         request: RequestId,
-        /// The answer.
+        /// The result to return to the client.
         result: Result<Outcome<P::Cell>, RequestError>,
     },
 }
 
 impl<P: Policy, C: Codec<MessageOf<P>>> CodedNode<P, C> {
-    /// Longest message that is taken, in bytes, unless [`with_limit`](Self::with_limit) says otherwise.
+    /// The default size limit for incoming messages, in bytes. Change it with
+    /// [`with_limit`](Self::with_limit).
     pub const MAX_BYTES: usize = 64 << 20;
 
-    /// The node, from now on in bytes.
+    /// Wraps `node`, with the default size limit for incoming messages.
     pub const fn new(node: Node<P>) -> Self {
         Self {
             node,
@@ -82,32 +88,38 @@ impl<P: Policy, C: Codec<MessageOf<P>>> CodedNode<P, C> {
         }
     }
 
-    /// The same, with another limit on the length of a message that comes in. It must leave room for a
-    /// value of [`Config::max_value_bytes`](crate::Config::max_value_bytes), or what all owners may make of a key
-    /// ([`Config::max_cell_bytes`](crate::Config::max_cell_bytes)), and for a chunk of
-    /// [`Config::chunk_bytes`](crate::Config::chunk_bytes), each in this format.
+    /// Sets the size limit for incoming messages, in bytes.
+    ///
+    /// The limit must be large enough for each of the following, once encoded with this codec:
+    ///
+    /// - a value of [`Config::max_value_bytes`](crate::Config::max_value_bytes);
+    /// - if the policy keeps or merges concurrent writes, a key that every replica has grown by
+    ///   [`Config::max_cell_bytes`](crate::Config::max_cell_bytes);
+    /// - a chunk of [`Config::chunk_bytes`](crate::Config::chunk_bytes).
     #[must_use]
     pub const fn with_limit(mut self, max_bytes: usize) -> Self {
         self.max_bytes = max_bytes;
         self
     }
 
-    /// The node.
+    /// Returns the inner node.
     pub const fn node(&self) -> &Node<P> {
         &self.node
     }
 
-    /// The node, for requests, time and hints. What it is made to send comes out of
-    /// [`take_ready`](Self::take_ready).
+    /// Returns the inner node mutably, so that the driver can pass it client requests, timeouts and
+    /// reachability hints.
+    ///
+    /// Collect the resulting output with this wrapper's [`take_ready`](Self::take_ready).
     pub const fn node_mut(&mut self) -> &mut Node<P> {
         &mut self.node
     }
 
-    /// A message from a peer. `from` is the node that the driver received it from.
+    /// Decodes and handles a message that the driver received from the peer `from`.
     ///
     /// # Errors
-    /// If the bytes are no message, or more than the limit. Nothing has changed: a driver may drop them, or close the
-    /// connection that they came from.
+    /// Fails if `bytes` exceeds the size limit or is not a valid message. The node's state is
+    /// unchanged. The driver may drop the message or close the connection that it came from.
     pub fn handle_bytes(&mut self, from: NodeId, bytes: &[u8], now: Now) -> Result<(), CodecError> {
         let (size, limit) = (bytes.len(), self.max_bytes);
         if size > limit {
@@ -119,7 +131,8 @@ impl<P: Policy, C: Codec<MessageOf<P>>> CodedNode<P, C> {
         Ok(())
     }
 
-    /// Takes what has to be made durable and what may be released after it.
+    /// Removes and returns the node's pending output: the changes to persist, and the encoded
+    /// messages and replies to send once those changes are durable.
     pub fn take_ready(&mut self) -> CodedReady<P> {
         let ready = self.node.take_ready();
         let (mut outputs, mut unsent) = (Vec::with_capacity(ready.outputs.len()), Vec::new());

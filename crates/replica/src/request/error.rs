@@ -6,261 +6,306 @@ use serde::{Deserialize, Serialize};
 use super::Level;
 use crate::{NodeId, PartitionId};
 
-/// Why a request failed, and whether a failed write may still take effect.
+/// The reason why a request failed.
+///
+/// Some errors leave the outcome of a write unknown. Use [`may_take_effect`](Self::may_take_effect)
+/// to check for that.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// Too few owners can be reached, so that waiting is of no use. A write that was begun may still take effect: it
-    /// is held by those that acknowledged it and spreads from there.
+    /// Too few replicas are reachable to meet the consistency level, so the request failed without
+    /// waiting for its timeout.
+    ///
+    /// A write that had already started may still take effect. The replicas that acknowledged it
+    /// keep it and replicate it to the others.
+    #[doc(alias = "no quorum", alias = "unavailable")]
     #[error(
         "no majority: {acknowledged} of the {needed} needed nodes answered{}",
         if *.may_take_effect { "; the write may still take effect" } else { "" }
     )]
     NoMajority {
-        /// Owners that answered, the coordinator included.
+        /// The number of replicas that replied, including the coordinator.
         acknowledged: usize,
-        /// Owners that had to answer.
+        /// The number of replies required.
         needed: usize,
-        /// Whether the request was a write that some node holds.
+        /// Whether the request was a write that at least one node has stored.
         may_take_effect: bool,
     },
-    /// A retry of a write has not found it, and not all owners could say that they do not have it: it may
-    /// have been carried out by one that is silent or has lost its data. Or a write was so long on its way to another node that
-    /// this remembers no answers of that time. Nothing was changed now. The retry can be
-    /// repeated; or the write is made anew under another name, beside the one that may still take effect.
+    /// The node cannot determine whether an earlier attempt of this write was executed. This
+    /// attempt changed nothing.
+    ///
+    /// There are two causes:
+    ///
+    /// - A retry found no record of the write, but a replica that did not reply or has lost its
+    ///   data may have executed it.
+    /// - A forwarded write was delayed for so long that the receiving replica no longer caches its
+    ///   replies from that time.
+    ///
+    /// The client can retry again with the same idempotency key. It can also submit the write with
+    /// a new idempotency key, but then both writes may take effect.
+    #[doc(alias = "indeterminate")]
     #[error(
         "not known whether the write was carried out: {denied} of {owners} owners say that they do not \
          have it, the others cannot be asked; it may still take effect"
     )]
     OutcomeUnknown {
-        /// Owners that do not have it, the coordinator included.
+        /// The number of replicas that reported the write as not executed, including the
+        /// coordinator.
         denied: usize,
-        /// Owners of the key.
+        /// The number of replicas of the key.
         owners: usize,
     },
-    /// A write had a name, and the store remembers none: it gossips, or
-    /// [`Config::operation_memory`](crate::Config::operation_memory) is 0. Nothing was changed.
+    /// The write has an idempotency key, but the store does not support them: it is in gossip mode,
+    /// or [`Config::operation_memory`](crate::Config::operation_memory) is 0. Nothing was changed.
     #[error("this store does not remember which writes it has carried out")]
     OperationsForgotten,
-    /// The node asked has failed. Nothing was changed.
+    /// The node that received the request is down. Nothing was changed.
     #[error("{0} has failed and serves nothing until it is recovered")]
     NodeFailed(NodeId),
-    /// The node asked is catching up after losing its data. Nothing was changed.
+    /// The node that received the request is still catching up with the other replicas, for example
+    /// after losing its data. Nothing was changed.
     #[error("{node} is recovering: {reconciled} of {needed} nodes reconciled; ask another node")]
     Recovering {
-        /// The node asked.
+        /// The recovering node.
         node: NodeId,
-        /// Sources whose knowledge it already covers.
+        /// The number of replicas that the node has caught up with.
         reconciled: usize,
-        /// Sources it needs.
+        /// The number of replicas that the node must catch up with.
         needed: usize,
     },
-    /// Storage failed under the node asked. It serves nothing until it is restarted. A write in
-    /// flight may still take effect.
+    /// The node's storage failed, and the node serves no requests until it is restarted. A write
+    /// that was in flight may still take effect.
     #[error("storage of {node} failed ({cause}); a write in flight may still take effect")]
     StorageFailed {
-        /// The node asked.
+        /// The node whose storage failed.
         node: NodeId,
-        /// What the storage said.
+        /// The error message from the storage.
         cause: String,
     },
-    /// The key is longer than the limit. Nothing was changed.
+    /// The key exceeds the size limit. Nothing was changed.
     #[error("key of {size} bytes is over the limit of {limit}")]
     KeyTooLarge {
-        /// Size of the key in bytes.
+        /// The size of the key in bytes.
         size: usize,
         /// The configured limit in bytes.
         limit: usize,
     },
-    /// The value is longer than the limit. Nothing was changed.
+    /// The value exceeds the size limit. Nothing was changed.
     #[error("value of {size} bytes is over the limit of {limit}")]
     ValueTooLarge {
-        /// Size of the value in bytes.
+        /// The size of the value in bytes.
         size: usize,
         /// The configured limit in bytes.
         limit: usize,
     },
-    /// Too many requests are pending at this node. Nothing was changed.
+    /// The node has too many requests in flight. Nothing was changed.
     #[error("{pending} requests are pending, the limit is {limit}; try again later")]
     Overloaded {
-        /// Requests pending.
+        /// The number of requests in flight.
         pending: usize,
         /// The configured limit.
         limit: usize,
     },
-    /// The session has seen a timestamp too far ahead of this node's physical clock to write above it, or another owner holds
-    /// one of the key that has not come here yet. Nothing was changed; in the second case the other owner holds the write.
+    /// The write would need a timestamp that is further ahead of this node's wall clock than the
+    /// drift bound allows.
+    ///
+    /// There are two causes:
+    ///
+    /// - The session has seen such a timestamp. Nothing was changed.
+    /// - Another replica has a version of the key with such a timestamp, and this node has not
+    ///   received that version yet. If the write was already sent to that replica,
+    ///   `may_take_effect` is `true`.
     #[error(
         "the write would have to go above a time {ahead_ms} ms ahead of this node's clock, the bound is {bound_ms} ms{}",
         if *.may_take_effect { "; the write may still take effect, and lose" } else { "" }
     )]
     TimestampAhead {
-        /// How far ahead, in milliseconds.
+        /// How far the timestamp is ahead of this node's wall clock, in milliseconds.
         ahead_ms: u64,
         /// The drift bound, in milliseconds.
         bound_ms: u64,
-        /// Whether the write was made before, has lost, and was to be made again.
+        /// Whether the write was already issued once, lost to a higher timestamp, and could not be
+        /// reissued. The first attempt may still take effect.
         may_take_effect: bool,
     },
-    /// The session has seen events that no owner that was reached in time has. Nothing was changed.
+    /// The session depends on writes that none of the replicas that replied in time has. Nothing
+    /// was changed.
     #[error(
         "the session has seen {missing} events of {partition} that the {answered} owners reached do \
          not have yet (the first is {first})"
     )]
     SessionUnmet {
-        /// The partition.
+        /// The partition of the requested key.
         partition: PartitionId,
-        /// How many events are missing.
+        /// The number of missing writes.
         missing: u64,
-        /// The first of them.
+        /// The dot of the first missing write, as text.
         first: String,
-        /// Owners whose knowledge was joined, the coordinator included.
+        /// The number of replicas that replied, including the coordinator.
         answered: usize,
     },
-    /// The session has seen events that are lost for good: the node that had written them lost its data,
-    /// and no owner has them. Nothing was changed. A session that goes on without them takes them off its
-    /// token: [`Token::prune`](crate::Token::prune).
+    /// The session depends on writes that are permanently lost: the node that issued them lost its
+    /// data, and no other replica has them. Nothing was changed.
+    ///
+    /// To continue the session without these writes, remove them from its token with
+    /// [`Token::prune`](crate::Token::prune).
     #[error("the session has seen events of {partition} that are lost for good: {lost}")]
     SessionLost {
-        /// The partition.
+        /// The partition of the lost writes.
         partition: PartitionId,
-        /// The events; boxed, as results are handed around far more often than this error is made.
+        /// The dots of the lost writes. Boxed to keep the error type small.
         lost: Box<CausalContext>,
     },
-    /// A write of a store that takes the caller's timestamps came without one. Nothing was changed.
+    /// The store uses caller-supplied timestamps, but the write has none. Nothing was changed.
     #[error("this store orders writes by the caller's timestamps: the write needs one")]
     TimestampNeeded,
-    /// A write came with a timestamp to a store that gives its own. Nothing was changed.
+    /// The store assigns its own timestamps, but the caller supplied one. Nothing was changed.
     #[error("this store gives its own timestamps: the write must not bring one")]
     TimestampNotTaken,
-    /// The caller's timestamp is not above the horizon up to which tombstones may have been forgotten.
-    /// Nothing was changed.
+    /// The caller-supplied timestamp is at or below the garbage-collection watermark (the
+    /// *horizon*). Tombstones up to the watermark may already have been removed, so the store
+    /// rejects such writes. Nothing was changed.
     #[error("timestamp {timestamp} is not above the horizon {horizon}")]
     TimestampBelowHorizon {
-        /// The caller's timestamp.
+        /// The timestamp of the rejected write.
         timestamp: Timestamp,
-        /// The horizon.
+        /// The current garbage-collection watermark.
         horizon: Timestamp,
     },
-    /// The session's token has a time far above this node's clock: it was made up, or comes from another
-    /// store. Nothing was changed.
+    /// The session token's timestamp is implausibly far ahead of this node's Lamport clock. The
+    /// token is forged or comes from another store. Nothing was changed.
     #[error("the session's token is {lead} above this node's clock, the limit is {limit}")]
     TokenAhead {
-        /// How far it is ahead.
+        /// How far the token's timestamp is ahead of the clock, in ticks.
         lead: u64,
-        /// The configured limit.
+        /// The configured limit, [`Config::max_token_lead`](crate::Config::max_token_lead).
         limit: u64,
     },
-    /// Level `Linearizable` in a store that does not order writes by time, but merges what is concurrent or keeps it side by
-    /// side. Nothing was changed.
+    /// Level `Linearizable` was requested from a store that merges concurrent writes or keeps them
+    /// as siblings. Such a store has no total order of writes. Nothing was changed.
     #[error(
         "concurrent writes are merged here, or kept side by side, in no order: nothing is linearizable"
     )]
     WritesHaveNoOrder,
-    /// Level `Linearizable` in a store that takes the caller's timestamps, where a later write loses to
-    /// an earlier one with a higher timestamp. Nothing was changed.
+    /// Level `Linearizable` was requested from a store that uses caller-supplied timestamps. In
+    /// such a store, a later write loses to an earlier write that has a higher timestamp. Nothing
+    /// was changed.
     #[error(
         "the caller's timestamps decide here, not the moment of a write: nothing is linearizable"
     )]
     TimestampsAreNotMoments,
-    /// The level needs quorums that meet (`R + W > K` and `2W > K`). Nothing was changed.
+    /// Level `Linearizable` was requested, but the configured quorums do not overlap. The level
+    /// requires `R + W > K` and `2W > K`. Nothing was changed.
     #[error("level Linearizable needs R + W > K and 2W > K, here K = {k}, W = {w} and R = {r}")]
     LevelNotOffered {
-        /// Owners of a key.
+        /// The replication factor, `K`.
         k: u32,
-        /// Owners that hold a write.
+        /// The write quorum, `W`.
         w: u32,
-        /// Owners that a read joins.
+        /// The read quorum, `R`.
         r: u32,
     },
-    /// A store that gossips counts no owners. Nothing was changed.
+    /// A consistency level other than `One` was requested from a store in gossip mode, which has no
+    /// quorums. Nothing was changed.
     #[error("a store that gossips answers at level One only, not at {level:?}")]
     GossipsOnly {
-        /// The level asked for.
+        /// The requested consistency level.
         level: Level,
     },
-    /// The key belongs to a partition that the node asked does not own, and no owner could be asked.
-    /// Nothing was changed, unless it was a write that `may_take_effect`.
+    /// The node that received the request does not store the key, and could not reach any replica
+    /// to forward the request to. Nothing was changed unless `may_take_effect` is `true`.
     #[error(
         "no owner of {partition} answered{}",
         if *.may_take_effect { "; the write may still take effect" } else { "" }
     )]
     Unreachable {
-        /// The partition.
+        /// The partition of the requested key.
         partition: PartitionId,
-        /// Whether the request was a write that some owner may hold.
+        /// Whether the request was a write that a replica may have stored.
         may_take_effect: bool,
     },
-    /// A timestamp could not be given because the clock has reached its end. Nothing was changed, unless the write was
-    /// made before.
+    /// The node cannot assign a timestamp, because its clock has reached its maximum value. Nothing
+    /// was changed unless `may_take_effect` is `true`.
     #[error(
         "the node's clock cannot advance any further{}",
         if *.may_take_effect { "; the write may still take effect" } else { "" }
     )]
     ClockExhausted {
-        /// Whether the write was made before, has lost, and was to be made again.
+        /// Whether the write was already issued once, lost to a higher timestamp, and could not be
+        /// reissued. The first attempt may still take effect.
         may_take_effect: bool,
     },
-    /// The disk under the node asked has less room than is kept in reserve: it takes no writes until
-    /// there is more, and goes on answering reads. Nothing was changed.
+    /// The node's free disk space is below its reserve. The node rejects writes until space is
+    /// freed, but still serves reads. Nothing was changed.
+    #[doc(alias = "disk full")]
     #[error(
         "{node} takes no writes: its disk has {free} bytes left and keeps {reserve} in reserve"
     )]
     NoRoom {
-        /// The node asked.
+        /// The node that is low on disk space.
         node: NodeId,
-        /// Bytes that are left.
+        /// The free disk space in bytes.
         free: u64,
-        /// Bytes that are kept in reserve.
+        /// The disk space in bytes that the node keeps in reserve.
         reserve: u64,
     },
-    /// The time for the request is over, though enough owners seemed to be there. A write may still take effect, as
-    /// with [`NoMajority`](Self::NoMajority).
+    /// The request timed out, although enough replicas appeared to be reachable. A write may still
+    /// take effect, as with [`NoMajority`](Self::NoMajority).
+    #[doc(alias = "timeout")]
     #[error(
         "the deadline has passed: {answered} of the {needed} needed nodes answered{}",
         if *.may_take_effect { "; the write may still take effect" } else { "" }
     )]
     Deadline {
-        /// Owners that answered, the coordinator included. Of a request that was forwarded only the coordinator
-        /// counts, and it has not answered.
+        /// The number of replicas that replied, including the coordinator. For a forwarded request
+        /// this is 0, because only the coordinator's reply counts and it did not arrive.
         answered: usize,
-        /// Owners that had to answer.
+        /// The number of replies required.
         needed: usize,
-        /// Whether the request was a write that some owner may hold.
+        /// Whether the request was a write that a replica may have stored.
         may_take_effect: bool,
     },
-    /// The values that wait for their turn at this node take too much room. Nothing was changed.
+    /// The values of the writes queued on this node exceed the queue's memory limit. Nothing was
+    /// changed.
     #[error("{waiting} bytes of values wait for their turn, the limit is {limit}; try again later")]
     TooMuchWaiting {
-        /// Their bytes, those of the request included.
+        /// The total size of the queued values in bytes, including the value of this request.
         waiting: usize,
         /// The configured limit, in bytes.
         limit: usize,
     },
-    /// The node asked, or the owner that it had passed the request to, has failed before it had answered a write, which may
-    /// still take effect. To a read it is [`NodeFailed`](Self::NodeFailed).
+    /// The node that received a write, or the replica that it forwarded the write to, failed before
+    /// replying. The write may still take effect.
+    ///
+    /// A read in the same situation fails with [`NodeFailed`](Self::NodeFailed).
     #[error("{0} has failed before it answered; the write may still take effect")]
     NodeFailedUnderWrite(NodeId),
-    /// The clock of the node asked is far ahead of most others: what it wrote would win over all that is written until they
-    /// are as far. It takes no writes until its clock is right, and goes on answering reads. Nothing was changed.
+    /// The node's clock is far ahead of the clocks of most other nodes. Nothing was changed.
+    ///
+    /// The node rejects writes until its clock is corrected, but still serves reads. Otherwise its
+    /// writes would win over all other writes until the other clocks caught up.
+    #[doc(alias = "clock skew")]
     #[error(
         "{node} takes no writes: its clock is {ahead_ms} ms ahead of those of most nodes, the bound is {bound_ms} ms"
     )]
     ClockAhead {
-        /// The node asked.
+        /// The node whose clock is ahead.
         node: NodeId,
-        /// How far ahead, in milliseconds.
+        /// How far the node's clock is ahead, in milliseconds.
         ahead_ms: u64,
         /// The drift bound, in milliseconds.
         bound_ms: u64,
     },
-    /// The key would hold more than [`Config::max_cell_bytes`](crate::Config::max_cell_bytes): siblings that nobody has
-    /// replaced, or a value that has grown. Writes that add nothing to its size are still taken. Nothing was changed.
+    /// The write would grow the key's state beyond
+    /// [`Config::max_cell_bytes`](crate::Config::max_cell_bytes), because siblings have accumulated
+    /// or a CRDT value has grown. Nothing was changed.
+    ///
+    /// The store still accepts writes that do not increase the size of the key's state.
     #[error(
         "the key would hold {size} bytes with what this write does not replace, the limit is {limit}"
     )]
     CellTooLarge {
-        /// What it would hold, in bytes.
+        /// The size in bytes that the key's state would have after the write.
         size: usize,
         /// The configured limit in bytes.
         limit: usize,
@@ -283,7 +328,7 @@ impl RequestError {
         )
     }
 
-    /// Whether a write that failed like this may still take effect.
+    /// Returns `true` if a write that failed with this error may still take effect.
     pub const fn may_take_effect(&self) -> bool {
         match self {
             Self::NoMajority {

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use super::{Floor, Level};
 use crate::message::StoredCell;
 
-/// The answer to a [`Request`](super::Request) that succeeded.
+/// The result of a successful [`Request`](super::Request).
+#[doc(alias = "response")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "C: Serialize",
@@ -17,54 +18,63 @@ use crate::message::StoredCell;
 ))]
 #[non_exhaustive]
 pub enum Outcome<C = StoredCell> {
-    /// The answer to a read.
+    /// The result of a read.
     Read {
-        /// What the key holds; bottom if it is absent.
+        /// The key's CRDT state. It is empty (the lattice's bottom) if the key is absent.
         cell: C,
-        /// What the answer has seen: the context of a write that replaces it, and what a session's
-        /// later reads must have seen too.
+        /// The writes that this read observed. Use them as the causal context of a write that
+        /// replaces the values read. The session's later reads must also observe them.
         seen: Floor,
-        /// What every owner of the key has: a session need not ask for it any more.
+        /// The writes that every replica of the key has. A session can remove them from its token.
         stable: Arc<CausalContext>,
-        /// How many owners were joined, the coordinator included.
+        /// The number of replicas whose replies were merged, including the coordinator.
         owners: usize,
-        /// What is guaranteed of it.
+        /// The consistency guarantees that this read met.
         met: Met,
     },
-    /// The answer to a write.
+    /// The result of a write.
     Written {
-        /// The timestamp under which it took effect.
+        /// The timestamp with which the write took effect.
         timestamp: Timestamp,
-        /// The event with that timestamp: the one minted for the write, or the one that has won over it.
-        /// `None` if there was nothing to change.
+        /// The dot that belongs to `timestamp`: the dot of this write, or of the write that won
+        /// over it. `None` if there was nothing to change.
         event: Option<Dot>,
-        /// What a session's later reads must have seen.
+        /// The writes that the session's later reads must observe.
         seen: Floor,
-        /// What every owner of the key has: a session need not ask for it any more.
+        /// The writes that every replica of the key has. A session can remove them from its token.
         stable: Arc<CausalContext>,
-        /// Whether it changed the key: with the caller's timestamps an older write does not. Of a write
-        /// that was found by a retry and has no place of its own among all writes (at level `One`, or with the caller's
-        /// timestamp), whether nothing has been seen to win over it since, or before.
+        /// Whether the write changed the key. With caller-supplied timestamps, this is `false` for
+        /// a write that is older than the stored one.
+        ///
+        /// The meaning is weaker when a retry finds an earlier attempt that was made at level `One`
+        /// or with a caller-supplied timestamp. The field is then `true` only if no other write,
+        /// earlier or later, is known to have won over that attempt.
         took_effect: bool,
-        /// How many owners hold it, the coordinator included.
+        /// The number of replicas that have stored the write, including the coordinator.
         acknowledged: usize,
-        /// What is guaranteed of it.
+        /// The consistency guarantees that this write met.
         met: Met,
     },
 }
 
-/// Which guarantee an [`Outcome`] has met. It is never less than was asked for: what cannot be met is an error.
+/// The consistency guarantees that an [`Outcome`] met.
+///
+/// They are never weaker than the request asked for. A request that cannot meet its guarantees
+/// fails instead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Met {
-    /// The level.
+    /// The consistency level that was met.
     pub level: Level,
-    /// Whether there was a [`Floor`], so that a read has seen all that the session had, and a write comes after it, unless
-    /// its caller has given it its timestamp.
+    /// Whether the request carried session dependencies (a non-empty [`Floor`]).
+    ///
+    /// If so, a read observed all of the dependencies. A write was ordered after them, unless the
+    /// caller supplied its timestamp.
     pub session: bool,
 }
 
 impl Met {
-    /// What a request asks for.
+    /// Returns the guarantees that a request with this consistency level and these session
+    /// dependencies asks for.
     pub fn asked(level: Level, floor: &Floor) -> Self {
         let session = !floor.is_bottom();
         Self { level, session }
@@ -89,21 +99,23 @@ impl fmt::Display for Met {
 }
 
 impl<C> Outcome<C> {
-    /// Which guarantee was met.
+    /// Returns the consistency guarantees that the request met.
     pub const fn met(&self) -> Met {
         match self {
             Self::Read { met, .. } | Self::Written { met, .. } => *met,
         }
     }
 
-    /// What the operation has seen.
+    /// Returns the writes that the request observed. A session adds them to its causal
+    /// dependencies.
     pub const fn seen(&self) -> &Floor {
         match self {
             Self::Read { seen, .. } | Self::Written { seen, .. } => seen,
         }
     }
 
-    /// The events of the key's partition that every owner has: [`Partition::stable`](crate::Partition::stable).
+    /// Returns the writes in the key's partition that every replica has. See
+    /// [`Partition::stable`](crate::Partition::stable).
     pub const fn stable(&self) -> &Arc<CausalContext> {
         match self {
             Self::Read { stable, .. } | Self::Written { stable, .. } => stable,
@@ -112,7 +124,8 @@ impl<C> Outcome<C> {
 }
 
 impl Outcome {
-    /// The value that a read of a store by time has found.
+    /// Returns the value found by a read in a last-writer-wins store. Returns `None` if the key is
+    /// absent or deleted, or if the request was a write.
     pub fn value(&self) -> Option<&Bytes> {
         match self {
             Self::Read { cell, .. } => cell.value(),
@@ -120,7 +133,8 @@ impl Outcome {
         }
     }
 
-    /// When that value was written, or the key deleted; of a write, when it took effect.
+    /// Returns the timestamp of the value or tombstone that a read found, or the timestamp with
+    /// which a write took effect.
     pub fn timestamp(&self) -> Option<Timestamp> {
         match self {
             Self::Read { cell, .. } => cell.timestamp(),

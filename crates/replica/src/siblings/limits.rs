@@ -2,23 +2,29 @@
 
 use crate::codec::CodecError;
 
-/// What a [`Node`](super::Node) takes at most. All nodes of a store should agree on keys, values, versions and
-/// messages: what one takes and another refuses does not reach all of them.
+/// Size and queue limits of a sibling store [`Node`](super::Node).
+///
+/// All nodes of a store should use the same key, value, version and message limits. Otherwise one
+/// node may accept an update that another node rejects, and the nodes do not converge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Longest key, in bytes. The default is 64 KiB.
+    /// The maximum key size in bytes. The default is 64 KiB.
     pub max_key_bytes: usize,
-    /// Longest value, in bytes. The default is 1 MiB.
+    /// The maximum value size in bytes. The default is 1 MiB.
     pub max_value_bytes: usize,
-    /// Longest message, in bytes of its format. The default is 8 MiB: JSON takes some four bytes for each of a
-    /// value.
+    /// The maximum size of an encoded message in bytes. The default is 8 MiB, because JSON needs
+    /// about four bytes for each byte of a value.
     pub max_message_bytes: usize,
-    /// Most versions of one key. Nodes that keep to their ids make no more than one for each node; the default
-    /// is 1,024.
+    /// The maximum number of concurrent versions of one key. The default is 1,024.
+    ///
+    /// As long as every node writes under its own unique ID, a key has at most one version per
+    /// node.
     pub max_versions: usize,
-    /// Most messages that wait in each direction: to be processed, and to be taken. The default is 1,048,576.
+    /// The maximum number of messages in each of the node's two queues, incoming and outgoing. The
+    /// default is 1,048,576.
     pub max_queued_messages: usize,
-    /// Most bytes of such messages in each direction. The default is 256 MiB.
+    /// The maximum total size in bytes of each of the node's two message queues, incoming and
+    /// outgoing. The default is 256 MiB.
     pub max_queued_bytes: usize,
 }
 
@@ -57,92 +63,94 @@ impl Limits {
     }
 }
 
-/// A node id that is none of the store's.
+/// The error returned when a node ID is outside `0..total_nodes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("node {node_id} is not one of the {total_nodes} nodes from 0")]
 pub struct UnknownNode {
-    /// The id.
+    /// The invalid node ID.
     pub node_id: usize,
-    /// Nodes of the store.
+    /// The number of nodes in the store.
     pub total_nodes: usize,
 }
 
-/// A write or an update that a node refuses; nothing has changed.
+/// The reason why a node rejected a local write or a peer's update. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UpdateError {
-    /// The clock has not one entry for each node.
+    /// The update's vector clock does not have exactly one entry per node.
     #[error("a vector clock of {entries} entries, the store has {nodes} nodes")]
     Entries {
-        /// Entries of the clock.
+        /// The number of entries in the vector clock.
         entries: usize,
-        /// Nodes of the store.
+        /// The number of nodes in the store.
         nodes: usize,
     },
-    /// The clock counts nothing, so nobody has written it.
+    /// The update's vector clock is all zeros, so no node can have written the update.
     #[error("a vector clock without an event")]
     Empty,
-    /// The clock counts more updates of this node than it has made: another node uses its id, or it has
-    /// lost its data.
+    /// The update's vector clock counts more writes by this node than this node has made. Either
+    /// another node uses the same ID, or this node has lost its data.
     #[error("the clock counts {claimed} updates of this node, it has made {made}")]
     OwnFuture {
-        /// Updates of this node in the clock.
+        /// This node's entry in the update's vector clock.
         claimed: u64,
-        /// Updates it has made.
+        /// The number of writes that this node has made.
         made: u64,
     },
-    /// The key is longer than the limit.
+    /// The key exceeds the size limit.
     #[error("key of {size} bytes is over the limit of {limit}")]
     KeyTooLarge {
-        /// Size of the key in bytes.
+        /// The size of the key in bytes.
         size: usize,
-        /// [`Limits::max_key_bytes`].
+        /// The value of [`Limits::max_key_bytes`].
         limit: usize,
     },
-    /// The value is longer than the limit.
+    /// The value exceeds the size limit.
     #[error("value of {size} bytes is over the limit of {limit}")]
     ValueTooLarge {
-        /// Size of the value in bytes.
+        /// The size of the value in bytes.
         size: usize,
-        /// [`Limits::max_value_bytes`].
+        /// The value of [`Limits::max_value_bytes`].
         limit: usize,
     },
-    /// The message is longer than the limit.
+    /// The encoded message exceeds the size limit.
     #[error("message of {size} bytes is over the limit of {limit}")]
     MessageTooLarge {
-        /// Size of the message in bytes.
+        /// The size of the message in bytes.
         size: usize,
-        /// [`Limits::max_message_bytes`].
+        /// The value of [`Limits::max_message_bytes`].
         limit: usize,
     },
-    /// The update would stand beside as many versions of its key as there may be: some node makes up clocks.
+    /// Accepting the update would give its key too many concurrent versions. This suggests that a
+    /// node is sending fabricated vector clocks.
     #[error("the key has {versions} versions beside this one, the limit is {limit}")]
     TooManyVersions {
-        /// Versions that the update has not seen and that have not seen it.
+        /// The number of stored versions that are concurrent with the update.
         versions: usize,
-        /// [`Limits::max_versions`].
+        /// The value of [`Limits::max_versions`].
         limit: usize,
     },
-    /// Too many messages wait to be processed, or to be taken.
+    /// The node's incoming or outgoing message queue is full.
     #[error(
         "{messages} messages of {bytes} bytes wait to be {what}, the limits are {max_messages} and {max_bytes}"
     )]
     Overloaded {
-        /// What they wait for: `processed` or `taken`.
+        /// Identifies the full queue: `processed` for the incoming queue, `taken` for the outgoing
+        /// queue.
         what: &'static str,
-        /// Messages that wait, this one included.
+        /// The number of queued messages, including the rejected one.
         messages: usize,
-        /// Their bytes.
+        /// The total size of the queued messages in bytes, including the rejected one.
         bytes: usize,
-        /// [`Limits::max_queued_messages`].
+        /// The value of [`Limits::max_queued_messages`].
         max_messages: usize,
-        /// [`Limits::max_queued_bytes`].
+        /// The value of [`Limits::max_queued_bytes`].
         max_bytes: usize,
     },
-    /// The node has made as many updates as its counter can count.
+    /// The node's 64-bit write counter has reached its maximum.
     #[error("the node has made as many updates as can be counted")]
     CounterExhausted,
-    /// The bytes are no update, or the update has no bytes in the format of the node.
+    /// The node's codec could not decode a message or encode an update.
     #[error(transparent)]
     Codec(#[from] CodecError),
 }
