@@ -101,14 +101,14 @@ pub enum RecoverError {
     #[error("{0} has not failed")]
     NotFailed(NodeId),
     /// The node is already recovering.
-    #[error("{0} is recovering already")]
+    #[error("{0} is already recovering")]
     Recovering(NodeId),
     /// Too few other replicas are up and caught up to guarantee that the node recovers every
     /// acknowledged write.
     #[error(
-        "{node} needs {needed} other nodes that are up and reconciled, there are {reconciled}: recover \
-         it later, or accept the loss of acknowledged writes that only failed nodes held \
-         (`recover_accepting_loss`, accept-loss)"
+        "cannot recover {node}: it needs {needed} other replicas that are up and caught up, but \
+         there are {reconciled}; try again later, or accept the loss of acknowledged writes that \
+         only failed nodes stored (`recover_accepting_loss`, accept-loss)"
     )]
     TooFewSources {
         /// The node that was to be recovered.
@@ -122,7 +122,10 @@ pub enum RecoverError {
 
 /// The error returned when waiting for a node or cluster state times out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not {what} within {} ms", .timeout.as_millis())]
+#[error(
+    "timed out after {} ms waiting for the node or cluster to be {what}",
+    .timeout.as_millis()
+)]
 pub struct WaitTimeout {
     /// The state that was not reached: `up` or `settled`.
     pub what: &'static str,

@@ -36,7 +36,7 @@ pub trait Codec<M> {
 
 /// A failure to encode or decode a value, with a description of the cause.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("coding: {0}")]
+#[error("encoding or decoding failed: {0}")]
 pub struct CodecError(pub String);
 
 impl CodecError {
@@ -58,7 +58,7 @@ impl<M: Serialize + DeserializeOwned> Codec<M> for Postcard {
     fn decode(bytes: &[u8]) -> Result<M, CodecError> {
         match postcard::take_from_bytes(bytes) {
             Ok((value, [])) => Ok(value),
-            Ok((_, rest)) => Err(CodecError(format!("{} bytes too many", rest.len()))),
+            Ok((_, rest)) => Err(CodecError(format!("{} trailing bytes", rest.len()))),
             Err(error) => Err(CodecError::new(error)),
         }
     }

@@ -184,7 +184,8 @@ pub enum ConfigError {
     /// The number of nodes is below 3, so the cluster could not tolerate a failure, or above
     /// [`MAX_NODES`].
     #[error(
-        "{nodes} nodes: a store needs 3 to {MAX_NODES}, so that a majority remains when one fails"
+        "the cluster has {nodes} nodes: it must have 3 to {MAX_NODES}; with fewer than 3, no \
+         majority remains when a node fails"
     )]
     Nodes {
         /// The configured number of nodes.
@@ -199,7 +200,7 @@ pub enum ConfigError {
         nodes: u32,
     },
     /// The replication factor is 0 or greater than the number of nodes.
-    #[error("{owners} owners of each key: there must be 1 to {nodes}, the number of nodes")]
+    #[error("replication_factor is {owners}: it must be 1 to {nodes}, the number of nodes")]
     ReplicationFactor {
         /// The configured replication factor.
         owners: u32,
@@ -207,7 +208,7 @@ pub enum ConfigError {
         nodes: u32,
     },
     /// The read or write quorum is 0 or greater than the replication factor.
-    #[error("{name} is {quorum}: it must be 1 to {owners}, the number of owners of a key")]
+    #[error("{name} is {quorum}: it must be 1 to {owners}, the replication factor")]
     Quorum {
         /// The name of the setting: `write_quorum` or `read_quorum`.
         name: &'static str,
@@ -218,13 +219,16 @@ pub enum ConfigError {
     },
     /// The number of partitions is 0 or above [`MAX_PARTITIONS`], or [`Config::partition`] is not
     /// below that number.
-    #[error("{partitions} partitions: there must be 1 to {MAX_PARTITIONS}")]
+    #[error(
+        "partitions is {partitions}: it must be 1 to {MAX_PARTITIONS}, and greater than the \
+         partition ID"
+    )]
     Partitions {
         /// The configured number of partitions.
         partitions: u32,
     },
     /// The node is not a replica of the partition that it is configured to store.
-    #[error("{node} is not one of the owners of {partition}")]
+    #[error("{node} is not a replica of {partition}")]
     NotAnOwner {
         /// The configured node.
         node: NodeId,
@@ -232,21 +236,23 @@ pub enum ConfigError {
         partition: PartitionId,
     },
     /// [`ClockKind::Caller`] was combined with a conflict policy that is not last-writer-wins.
-    #[error("the caller's timestamps decide in a store by time only")]
+    #[error("caller-supplied timestamps require the last-writer-wins policy")]
     TimestampsDecideNothing,
     /// A [`TimestampedStore`](crate::TimestampedStore) was created from a cluster that does not use
     /// [`ClockKind::Caller`].
-    #[error("the callers of this store bring the timestamps: `clock` must be `Caller`")]
+    #[error("the timestamped store requires caller-supplied timestamps: set `clock` to `Caller`")]
     TimestampsNotTaken,
     /// A [`GossipStore`](crate::GossipStore) was created from a cluster without [`Config::gossip`].
-    #[error("the nodes of this store gossip: `gossip` must say how")]
+    #[error("the gossip store requires a cluster in gossip mode: set `gossip`")]
     GossipMissing,
     /// Gossip mode was combined with several partitions, or with a replication factor below the
     /// number of nodes.
-    #[error("a store that gossips has one partition, and every key on every node")]
+    #[error(
+        "gossip mode requires one partition and a replication factor equal to the number of nodes"
+    )]
     GossipIsPartial,
     /// [`Config::operation_memory`] is above [`MAX_OPERATION_MEMORY`].
-    #[error("{operations} operations to remember: there must be at most {MAX_OPERATION_MEMORY}")]
+    #[error("operation_memory is {operations}: it must be at most {MAX_OPERATION_MEMORY}")]
     OperationMemory {
         /// The configured number of idempotency keys to remember.
         operations: usize,
@@ -499,12 +505,14 @@ pub enum GivenUp {
     /// A write may lose to an earlier acknowledged write if its coordinator's clock is behind,
     /// because `2W <= K`. This is irrelevant with caller-supplied timestamps.
     #[error(
-        "a write may lose to an older one through a node whose clock lags (2W <= K); with the \
-         caller's timestamps nothing is given up by this"
+        "a write may lose to an older write if its coordinator's clock is behind (2W <= K); this \
+         does not apply to caller-supplied timestamps"
     )]
     LaterWritesWin,
     /// The loss of one node may lose an acknowledged write, because `W = 1`.
-    #[error("an acknowledged write may be lost with the one node that holds it (W = 1)")]
+    #[error(
+        "an acknowledged write may be lost if the only node that stores it loses its data (W = 1)"
+    )]
     SurvivesLossOfANode,
 }
 

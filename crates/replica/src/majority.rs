@@ -79,11 +79,11 @@ pub enum MajorityError {
     NodeFailed(NodeId),
     /// The node that received a write or delete failed before replying. The operation may still
     /// take effect.
-    #[error("{0} has failed before it answered; the write may still take effect")]
+    #[error("{0} has failed before replying; the write may still take effect")]
     NodeFailedUnderWrite(NodeId),
     /// The node that received the request is still catching up after a failure. Nothing was
     /// changed.
-    #[error("{0} is recovering and serves nothing yet")]
+    #[error("{0} is recovering and cannot serve requests yet; use another node")]
     NodeRecovering(NodeId),
     /// The stored value is not valid UTF-8. It was written through another interface, such as the
     /// underlying [`Cluster`].

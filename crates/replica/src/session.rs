@@ -87,7 +87,8 @@ struct Position {
 /// [`Session::with_max_ranges`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the session's token has {ranges} ranges, the limit is {limit}: prune it, or start a new session"
+    "the session token has {ranges} ranges of writes, the limit is {limit}; prune the token or \
+     start a new session"
 )]
 pub struct TokenTooLarge {
     /// The number of dot ranges in the token.
@@ -100,7 +101,7 @@ pub struct TokenTooLarge {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidToken {
     /// The input is larger than [`Token::MAX_BYTES`].
-    #[error("a token of {bytes} bytes, the limit is {limit}")]
+    #[error("the session token has {bytes} bytes, the limit is {limit}")]
     TooLarge {
         /// The size of the input in bytes.
         bytes: usize,
@@ -133,7 +134,7 @@ impl Token {
         let malformed = |error: &dyn std::fmt::Display| InvalidToken::Malformed(error.to_string());
         match postcard::take_from_bytes(bytes) {
             Ok((token, [])) => Ok(token),
-            Ok((_, rest)) => Err(malformed(&format!("{} bytes too many", rest.len()))),
+            Ok((_, rest)) => Err(malformed(&format!("{} trailing bytes", rest.len()))),
             Err(error) => Err(malformed(&error)),
         }
     }

@@ -35,8 +35,8 @@ pub enum ClusterError {
     Thread(String),
     /// The range passed to [`ClusterBuilder::latency`] is empty, or its maximum exceeds one hour.
     #[error(
-        "latencies from {shortest:?} to {longest:?}: the first must not be above the second, and that \
-         not above {MAX_LATENCY:?}"
+        "invalid latency range {shortest:?} to {longest:?}: the minimum must not exceed the \
+         maximum, and the maximum must not exceed {MAX_LATENCY:?}"
     )]
     Latency {
         /// The requested minimum latency.

@@ -56,8 +56,8 @@ pub enum SubscriptionError {
     /// The subscription's buffer overflowed, and the buffered notifications were discarded. The
     /// subscriber must rescan all keys. Later changes are reported as usual.
     #[error(
-        "the subscription to {node} has lagged: more than {limit} keys were waiting, {missed} \
-         changes are forgotten"
+        "the subscription to {node} overflowed its buffer of {limit} keys and discarded {missed} \
+         notifications; rescan all keys"
     )]
     Lagged {
         /// The node that the subscription watches.
@@ -69,10 +69,10 @@ pub enum SubscriptionError {
     },
     /// The node has failed and lost its data. This error is reported at least once. After the node
     /// has recovered, the subscription reports all of the node's matching keys.
-    #[error("{0} has failed: its changes are told again when it has been recovered")]
+    #[error("{0} has failed; notifications resume after it has recovered")]
     NodeFailed(NodeId),
     /// The cluster has been dropped, so no more notifications will arrive.
-    #[error("the cluster is gone")]
+    #[error("the subscription is closed because the cluster was dropped")]
     Closed,
 }
 

@@ -124,7 +124,7 @@ impl<P: Policy, C: Codec<MessageOf<P>>> CodedNode<P, C> {
         let (size, limit) = (bytes.len(), self.max_bytes);
         if size > limit {
             return Err(CodecError(format!(
-                "a message of {size} bytes, the limit is {limit}"
+                "message of {size} bytes is over the limit of {limit}"
             )));
         }
         self.node.handle_message(from, C::decode(bytes)?, now);

@@ -45,8 +45,8 @@ pub enum RequestError {
     /// a new idempotency key, but then both writes may take effect.
     #[doc(alias = "indeterminate")]
     #[error(
-        "not known whether the write was carried out: {denied} of {owners} owners say that they do not \
-         have it, the others cannot be asked; it may still take effect"
+        "the outcome of the write is unknown: {denied} of {owners} replicas report it as not \
+         executed and the others cannot confirm that; the write may still take effect"
     )]
     OutcomeUnknown {
         /// The number of replicas that reported the write as not executed, including the
@@ -57,14 +57,19 @@ pub enum RequestError {
     },
     /// The write has an idempotency key, but the store does not support them: it is in gossip mode,
     /// or [`Config::operation_memory`](crate::Config::operation_memory) is 0. Nothing was changed.
-    #[error("this store does not remember which writes it has carried out")]
+    #[error(
+        "this store does not support idempotency keys: it uses gossip, or `operation_memory` is 0"
+    )]
     OperationsForgotten,
     /// The node that received the request is down. Nothing was changed.
     #[error("{0} has failed and serves nothing until it is recovered")]
     NodeFailed(NodeId),
     /// The node that received the request is still catching up with the other replicas, for example
     /// after losing its data. Nothing was changed.
-    #[error("{node} is recovering: {reconciled} of {needed} nodes reconciled; ask another node")]
+    #[error(
+        "{node} is recovering: it has caught up with {reconciled} of the {needed} required \
+         replicas; use another node"
+    )]
     Recovering {
         /// The recovering node.
         node: NodeId,
@@ -116,8 +121,9 @@ pub enum RequestError {
     ///   received that version yet. If the write was already sent to that replica,
     ///   `may_take_effect` is `true`.
     #[error(
-        "the write would have to go above a time {ahead_ms} ms ahead of this node's clock, the bound is {bound_ms} ms{}",
-        if *.may_take_effect { "; the write may still take effect, and lose" } else { "" }
+        "the write needs a timestamp {ahead_ms} ms ahead of this node's clock, but the drift bound \
+         is {bound_ms} ms; check the nodes' clocks{}",
+        if *.may_take_effect { "; the write may still take effect, but lose to that timestamp" } else { "" }
     )]
     TimestampAhead {
         /// How far the timestamp is ahead of this node's wall clock, in milliseconds.
@@ -131,8 +137,8 @@ pub enum RequestError {
     /// The session depends on writes that none of the replicas that replied in time has. Nothing
     /// was changed.
     #[error(
-        "the session has seen {missing} events of {partition} that the {answered} owners reached do \
-         not have yet (the first is {first})"
+        "the session has seen {missing} writes in {partition} that the {answered} replicas that \
+         replied do not have yet (the first is {first}); try again later"
     )]
     SessionUnmet {
         /// The partition of the requested key.
@@ -149,7 +155,10 @@ pub enum RequestError {
     ///
     /// To continue the session without these writes, remove them from its token with
     /// [`Token::prune`](crate::Token::prune).
-    #[error("the session has seen events of {partition} that are lost for good: {lost}")]
+    #[error(
+        "the session has seen writes in {partition} that are permanently lost: {lost}; remove them \
+         from the session token or start a new session"
+    )]
     SessionLost {
         /// The partition of the lost writes.
         partition: PartitionId,
@@ -157,15 +166,20 @@ pub enum RequestError {
         lost: Box<CausalContext>,
     },
     /// The store uses caller-supplied timestamps, but the write has none. Nothing was changed.
-    #[error("this store orders writes by the caller's timestamps: the write needs one")]
+    #[error(
+        "this store orders writes by caller-supplied timestamps, but the write has no timestamp"
+    )]
     TimestampNeeded,
     /// The store assigns its own timestamps, but the caller supplied one. Nothing was changed.
-    #[error("this store gives its own timestamps: the write must not bring one")]
+    #[error("this store assigns its own timestamps; send the write without a timestamp")]
     TimestampNotTaken,
     /// The caller-supplied timestamp is at or below the garbage-collection watermark (the
     /// *horizon*). Tombstones up to the watermark may already have been removed, so the store
     /// rejects such writes. Nothing was changed.
-    #[error("timestamp {timestamp} is not above the horizon {horizon}")]
+    #[error(
+        "timestamp {timestamp} is not above the horizon {horizon} (the garbage-collection \
+         watermark); use a higher timestamp"
+    )]
     TimestampBelowHorizon {
         /// The timestamp of the rejected write.
         timestamp: Timestamp,
@@ -174,7 +188,10 @@ pub enum RequestError {
     },
     /// The session token's timestamp is implausibly far ahead of this node's Lamport clock. The
     /// token is forged or comes from another store. Nothing was changed.
-    #[error("the session's token is {lead} above this node's clock, the limit is {limit}")]
+    #[error(
+        "the session token's timestamp is {lead} ticks ahead of this node's clock, the limit is \
+         {limit}; start a new session"
+    )]
     TokenAhead {
         /// How far the token's timestamp is ahead of the clock, in ticks.
         lead: u64,
@@ -184,19 +201,24 @@ pub enum RequestError {
     /// Level `Linearizable` was requested from a store that merges concurrent writes or keeps them
     /// as siblings. Such a store has no total order of writes. Nothing was changed.
     #[error(
-        "concurrent writes are merged here, or kept side by side, in no order: nothing is linearizable"
+        "level Linearizable is not available because this store merges concurrent writes or keeps \
+         them as siblings; use another level"
     )]
     WritesHaveNoOrder,
     /// Level `Linearizable` was requested from a store that uses caller-supplied timestamps. In
     /// such a store, a later write loses to an earlier write that has a higher timestamp. Nothing
     /// was changed.
     #[error(
-        "the caller's timestamps decide here, not the moment of a write: nothing is linearizable"
+        "level Linearizable is not available because this store orders writes by caller-supplied \
+         timestamps; use another level"
     )]
     TimestampsAreNotMoments,
     /// Level `Linearizable` was requested, but the configured quorums do not overlap. The level
     /// requires `R + W > K` and `2W > K`. Nothing was changed.
-    #[error("level Linearizable needs R + W > K and 2W > K, here K = {k}, W = {w} and R = {r}")]
+    #[error(
+        "level Linearizable requires R + W > K and 2W > K, but the replication factor K is {k}, \
+         the write quorum W is {w} and the read quorum R is {r}"
+    )]
     LevelNotOffered {
         /// The replication factor, `K`.
         k: u32,
@@ -207,7 +229,7 @@ pub enum RequestError {
     },
     /// A consistency level other than `One` was requested from a store in gossip mode, which has no
     /// quorums. Nothing was changed.
-    #[error("a store that gossips answers at level One only, not at {level:?}")]
+    #[error("a gossip store supports only level One, not {level:?}")]
     GossipsOnly {
         /// The requested consistency level.
         level: Level,
@@ -215,7 +237,7 @@ pub enum RequestError {
     /// The node that received the request does not store the key, and could not reach any replica
     /// to forward the request to. Nothing was changed unless `may_take_effect` is `true`.
     #[error(
-        "no owner of {partition} answered{}",
+        "no replica of {partition} replied{}",
         if *.may_take_effect { "; the write may still take effect" } else { "" }
     )]
     Unreachable {
@@ -227,7 +249,7 @@ pub enum RequestError {
     /// The node cannot assign a timestamp, because its clock has reached its maximum value. Nothing
     /// was changed unless `may_take_effect` is `true`.
     #[error(
-        "the node's clock cannot advance any further{}",
+        "the node's clock has reached its maximum value and cannot assign a timestamp{}",
         if *.may_take_effect { "; the write may still take effect" } else { "" }
     )]
     ClockExhausted {
@@ -239,7 +261,8 @@ pub enum RequestError {
     /// freed, but still serves reads. Nothing was changed.
     #[doc(alias = "disk full")]
     #[error(
-        "{node} takes no writes: its disk has {free} bytes left and keeps {reserve} in reserve"
+        "{node} is rejecting writes: its disk has {free} bytes free, less than the reserve of \
+         {reserve} bytes; free disk space or use another node"
     )]
     NoRoom {
         /// The node that is low on disk space.
@@ -267,7 +290,9 @@ pub enum RequestError {
     },
     /// The values of the writes queued on this node exceed the queue's memory limit. Nothing was
     /// changed.
-    #[error("{waiting} bytes of values wait for their turn, the limit is {limit}; try again later")]
+    #[error(
+        "{waiting} bytes of values are queued on this node, the limit is {limit}; try again later"
+    )]
     TooMuchWaiting {
         /// The total size of the queued values in bytes, including the value of this request.
         waiting: usize,
@@ -278,7 +303,7 @@ pub enum RequestError {
     /// replying. The write may still take effect.
     ///
     /// A read in the same situation fails with [`NodeFailed`](Self::NodeFailed).
-    #[error("{0} has failed before it answered; the write may still take effect")]
+    #[error("{0} has failed before replying; the write may still take effect")]
     NodeFailedUnderWrite(NodeId),
     /// The node's clock is far ahead of the clocks of most other nodes. Nothing was changed.
     ///
@@ -286,7 +311,8 @@ pub enum RequestError {
     /// writes would win over all other writes until the other clocks caught up.
     #[doc(alias = "clock skew")]
     #[error(
-        "{node} takes no writes: its clock is {ahead_ms} ms ahead of those of most nodes, the bound is {bound_ms} ms"
+        "{node} is rejecting writes: its clock is {ahead_ms} ms ahead of most other nodes, and the \
+         drift bound is {bound_ms} ms; correct its clock or use another node"
     )]
     ClockAhead {
         /// The node whose clock is ahead.
@@ -302,7 +328,8 @@ pub enum RequestError {
     ///
     /// The store still accepts writes that do not increase the size of the key's state.
     #[error(
-        "the key would hold {size} bytes with what this write does not replace, the limit is {limit}"
+        "the write would grow the key's siblings or CRDT state to {size} bytes, the limit is \
+         {limit}; replace or remove existing values first"
     )]
     CellTooLarge {
         /// The size in bytes that the key's state would have after the write.

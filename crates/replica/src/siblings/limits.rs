@@ -65,7 +65,9 @@ impl Limits {
 
 /// The error returned when a node ID is outside `0..total_nodes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("node {node_id} is not one of the {total_nodes} nodes from 0")]
+#[error(
+    "node {node_id} is not one of the {total_nodes} nodes of the store, which are numbered from 0"
+)]
 pub struct UnknownNode {
     /// The invalid node ID.
     pub node_id: usize,
@@ -78,7 +80,7 @@ pub struct UnknownNode {
 #[non_exhaustive]
 pub enum UpdateError {
     /// The update's vector clock does not have exactly one entry per node.
-    #[error("a vector clock of {entries} entries, the store has {nodes} nodes")]
+    #[error("the update's vector clock has {entries} entries, but the store has {nodes} nodes")]
     Entries {
         /// The number of entries in the vector clock.
         entries: usize,
@@ -86,11 +88,14 @@ pub enum UpdateError {
         nodes: usize,
     },
     /// The update's vector clock is all zeros, so no node can have written the update.
-    #[error("a vector clock without an event")]
+    #[error("the update's vector clock is all zeros")]
     Empty,
     /// The update's vector clock counts more writes by this node than this node has made. Either
     /// another node uses the same ID, or this node has lost its data.
-    #[error("the clock counts {claimed} updates of this node, it has made {made}")]
+    #[error(
+        "the update's vector clock counts {claimed} writes by this node, but this node has made \
+         {made}: another node uses the same ID, or this node has lost its data"
+    )]
     OwnFuture {
         /// This node's entry in the update's vector clock.
         claimed: u64,
@@ -123,7 +128,10 @@ pub enum UpdateError {
     },
     /// Accepting the update would give its key too many concurrent versions. This suggests that a
     /// node is sending fabricated vector clocks.
-    #[error("the key has {versions} versions beside this one, the limit is {limit}")]
+    #[error(
+        "the key already has {versions} versions that are concurrent with this update, the limit \
+         is {limit}"
+    )]
     TooManyVersions {
         /// The number of stored versions that are concurrent with the update.
         versions: usize,
@@ -132,7 +140,8 @@ pub enum UpdateError {
     },
     /// The node's incoming or outgoing message queue is full.
     #[error(
-        "{messages} messages of {bytes} bytes wait to be {what}, the limits are {max_messages} and {max_bytes}"
+        "the queue is full: {messages} messages ({bytes} bytes) would be waiting to be {what}, the \
+         limits are {max_messages} messages and {max_bytes} bytes"
     )]
     Overloaded {
         /// Identifies the full queue: `processed` for the incoming queue, `taken` for the outgoing
@@ -148,7 +157,7 @@ pub enum UpdateError {
         max_bytes: usize,
     },
     /// The node's 64-bit write counter has reached its maximum.
-    #[error("the node has made as many updates as can be counted")]
+    #[error("the node's write counter has reached its maximum value")]
     CounterExhausted,
     /// The node's codec could not decode a message or encode an update.
     #[error(transparent)]

@@ -376,7 +376,7 @@ fn every_failure_has_a_code_of_its_own() {
                 bound_ms: 60_000,
                 may_take_effect: false,
             },
-            "CLOCKAHEAD the write would have to go above a time 70000 ms ahead",
+            "CLOCKAHEAD the write needs a timestamp 70000 ms ahead",
         ),
         (
             RequestError::ClockAhead {
@@ -384,7 +384,7 @@ fn every_failure_has_a_code_of_its_own() {
                 ahead_ms: 70_000,
                 bound_ms: 60_000,
             },
-            "CLOCKAHEAD node 3 takes no writes",
+            "CLOCKAHEAD node 3 is rejecting writes",
         ),
     ] {
         let word = code.split(' ').next().unwrap_or(code);

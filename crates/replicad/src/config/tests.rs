@@ -310,7 +310,7 @@ fn settings_that_do_not_fit_together_are_refused() {
     let cases = [
         (
             "[store]\nwrite_quorum = 4",
-            "store: write_quorum is 4: it must be 1 to 3, the number of owners of a key",
+            "store: write_quorum is 4: it must be 1 to 3, the replication factor",
         ),
         (
             "[store]\nread_optimised = true\nread_quorum = 2",

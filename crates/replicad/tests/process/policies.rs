@@ -190,7 +190,10 @@ fn a_store_of_siblings_keeps_what_nobody_has_seen() {
     let refused = refusal(ask(&cluster, 0, "GET k"));
     assert!(refused.starts_with("SIBLINGS"), "{refused}");
     let refused = refusal(ask(&cluster, 0, "R.GET k LEVEL LINEARIZABLE"));
-    assert!(refused.contains("nothing is linearizable"), "{refused}");
+    assert!(
+        refused.contains("Linearizable is not available"),
+        "{refused}"
+    );
     let (values, _, both) = shown(&cluster, 0, "k");
     assert_eq!(values, [text("one"), text("two")]);
     // What this names has been replaced already: nothing is left to be deleted.

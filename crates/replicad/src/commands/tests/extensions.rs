@@ -70,7 +70,7 @@ fn a_store_by_the_callers_time_names_the_command_that_brings_one() {
     }
     for line in ["R.PUT k v", "R.DEL k"] {
         let message = c.error(line);
-        assert!(message.contains("the write needs one"), "{line}: {message}");
+        assert!(message.contains("has no timestamp"), "{line}: {message}");
     }
     c.expect("SADD s a", &Reply::Integer(1));
     c.expect("DEL s x", &Reply::Integer(1));
@@ -90,7 +90,7 @@ fn other_stores_take_no_timestamps() {
         let mut c = store(conflict);
         for line in ["R.PUT k v TIMESTAMP 1", "R.DEL k TIMESTAMP 1"] {
             let message = c.error(line);
-            assert!(message.contains("must not bring one"), "{line}: {message}");
+            assert!(message.contains("assigns its own"), "{line}: {message}");
         }
         c.expect("R.PUT k v", &Reply::Integer(1));
         c.expect("R.DEL k", &Reply::Integer(1));
