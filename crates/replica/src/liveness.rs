@@ -1,39 +1,51 @@
-//! Who seems to be there: a hint that steers requests.
+//! Failure detectors, which estimate which peers are up so that requests can avoid the others.
 //!
-//! Safety never depends on it. A node that is wrongly thought to be down costs a detour, one that is wrongly
-//! thought to be up costs a wait: quorums are counted from answers alone. A driver tells a detector of
-//! whatever it hears, and the [`Node`](crate::Node) of changes, with
-//! [`handle_suspected`](crate::Node::handle_suspected), which goes around a node and gives nothing up. What the driver
-//! knows for certain, such as a connection that is closed, it says at once, with
+//! Safety never depends on a detector, because quorums count only actual replies. Wrongly
+//! suspecting a peer sends requests to another replica. Wrongly trusting a peer makes requests
+//! wait.
+//!
+//! A driver reports every message that it receives to the detector. When the detector changes its
+//! verdict on a peer, the driver calls [`handle_suspected`](crate::Node::handle_suspected) on the
+//! [`Node`](crate::Node). The node then routes around the suspected peer but fails no requests. The
+//! driver reports definite information, such as a closed connection, immediately with
 //! [`handle_reachable`](crate::Node::handle_reachable).
 //!
-//! `replicad` feeds a [`PhiAccrual`] from all that arrives on its connections. The
-//! [`Cluster`](crate::Cluster) has no need of one, as it knows who is up, and the simulator gives hints at random,
-//! which are worse than any detector's.
+//! `replicad` feeds all traffic on its peer connections to a [`PhiAccrual`] detector. The
+//! in-process [`Cluster`](crate::Cluster) needs no detector, because it knows which nodes are up.
+//! The simulator gives random hints, which are less accurate than those of any detector.
 //!
-//! Detectors are pure: time is an argument, in milliseconds since some fixed moment. It should not decrease; if
-//! it does nothing breaks, and what is said of a node may be late by the size of the step.
+//! Detectors do not read a clock. The caller passes the time, in milliseconds since any fixed
+//! instant. The time should not decrease. If it does, the only effect is that a verdict may be
+//! delayed by the size of the backward step.
+
+#![doc(alias = "failure detector")]
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use crate::{MAX_NODES, NodeId};
 
-/// Judges from what was heard, and when, who can be reached.
+/// Estimates which nodes are up from the arrival times of their messages.
 pub trait FailureDetector: fmt::Debug + Send {
-    /// A sign of life: anything that the node itself has sent.
+    /// Records a heartbeat from `node`. Any message that the node itself sent counts as a
+    /// heartbeat.
+    #[doc(alias = "heartbeat")]
     fn heard_from(&mut self, node: NodeId, now_ms: u64);
 
-    /// Whether requests should go to the node. One that was never heard from is available: a hint must not
-    /// keep a cluster from starting.
+    /// Returns `true` if `node` appears to be up, so that requests should be sent to it.
+    ///
+    /// A node that has never sent a heartbeat counts as available. Otherwise the detector could
+    /// prevent a cluster from starting.
     fn is_available(&self, node: NodeId, now_ms: u64) -> bool;
 
-    /// Forgets a node, as if it was never heard from. A driver calls it when the node is known to have
-    /// started anew, or tries a node that was silent for long.
+    /// Discards the heartbeat history of `node`.
+    ///
+    /// A driver calls this when it knows that the node has restarted, or when it wants to retry a
+    /// node that has been silent for a long time.
     fn forget(&mut self, node: NodeId);
 }
 
-/// Thinks that every node can be reached.
+/// A failure detector that reports every node as available.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct AlwaysReachable;
 
@@ -47,7 +59,8 @@ impl FailureDetector for AlwaysReachable {
     fn forget(&mut self, _: NodeId) {}
 }
 
-/// Says what it was told to say, whatever is heard: for tests, and for operators.
+/// A failure detector that follows a fixed schedule and ignores heartbeats. It is meant for tests
+/// and for manual control by operators.
 ///
 /// ```
 /// use replica::NodeId;
@@ -64,14 +77,14 @@ pub struct Scripted {
 }
 
 impl Scripted {
-    /// Not available from `from_ms` on.
+    /// Marks `node` as unavailable from the time `from_ms` onwards.
     #[must_use]
     pub fn down(mut self, node: NodeId, from_ms: u64) -> Self {
         self.changes.insert((node, from_ms), false);
         self
     }
 
-    /// Available from `from_ms` on.
+    /// Marks `node` as available from the time `from_ms` onwards.
     #[must_use]
     pub fn up(mut self, node: NodeId, from_ms: u64) -> Self {
         self.changes.insert((node, from_ms), true);
@@ -90,26 +103,34 @@ impl FailureDetector for Scripted {
     fn forget(&mut self, _: NodeId) {}
 }
 
-/// Parameters of [`PhiAccrual`].
+/// The parameters of the [`PhiAccrual`] failure detector.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct PhiConfig {
-    /// A node is available below this level. At level 1 one time in ten a node that is there is thought to be
-    /// gone, at level 2 one in a hundred, and so on, as far as silences are as regular as they were. The
-    /// default is 8.
+    /// The suspicion level φ at which a node is reported as unavailable. The default is 8.
+    ///
+    /// A threshold of 1 wrongly suspects a healthy node one time in ten, a threshold of 2 one time
+    /// in a hundred, and so on. These rates assume that heartbeat intervals keep their past
+    /// distribution.
     pub threshold: f64,
-    /// How many intervals are remembered for each node. The default is 100.
+    /// The number of recent heartbeat intervals kept for each node. The default is 100.
     pub window: usize,
-    /// The least standard deviation, in milliseconds: heartbeats that have been very regular must not make a
-    /// small delay look like a failure. The default is 50.
+    /// The lower bound on the standard deviation of heartbeat intervals, in milliseconds. The
+    /// default is 50.
+    ///
+    /// The bound prevents a small delay after very regular heartbeats from looking like a failure.
     pub min_deviation_ms: u64,
-    /// A silence that is always forgiven, added to the mean, in milliseconds: for pauses that the window
-    /// may not have seen yet. The default is 500.
+    /// The extra silence that is always tolerated, in milliseconds. The default is 500.
+    ///
+    /// The detector adds this value to the mean interval, to allow for pauses that are longer than
+    /// any it has sampled.
     pub acceptable_pause_ms: u64,
-    /// The interval that is assumed until one was seen, in milliseconds. The default is 500, the interval of
-    /// synchronisation.
+    /// The heartbeat interval to assume until the first one has been measured, in milliseconds. The
+    /// default is 500, which is the default sync interval.
     pub expected_interval_ms: u64,
-    /// Signs of life that come sooner after the last counted one are no new interval, in milliseconds: a
-    /// burst of messages must not make a quiet spell look like a failure. The default is 20.
+    /// The shortest heartbeat interval that is sampled, in milliseconds. The default is 20.
+    ///
+    /// A heartbeat that arrives sooner after the last sampled one adds no sample. Otherwise a burst
+    /// of messages would make the next quiet period look like a failure.
     pub min_interval_ms: u64,
 }
 
@@ -126,7 +147,7 @@ impl Default for PhiConfig {
     }
 }
 
-/// Parameters that cannot work.
+/// The error returned when a [`PhiConfig`] parameter is out of range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct PhiConfigError(&'static str);
@@ -137,22 +158,25 @@ const MAX_WINDOW: usize = 10_000;
 /// Longest interval that is remembered, in milliseconds: an hour. Sums of squares stay within 64 bits.
 const MAX_INTERVAL_MS: u64 = 3_600_000;
 
-/// The φ accrual failure detector: how unlikely is a silence as long as this one?
+/// The φ accrual failure detector, which suspects a node when its current silence becomes
+/// improbably long.
 ///
-/// For each node it remembers the last intervals between signs of life. If these are normally distributed, a
-/// silence of `t` lasts longer than `t` with some probability `p`, and the level of suspicion is
-/// `φ(t) = -log10(p)`: it rises steadily, and the threshold is the caller's choice. An interval that was as
-/// long as a failure is not remembered, or the next failure would be noticed late.
+/// The detector keeps each node's recent heartbeat intervals and assumes that they are normally
+/// distributed. If `p` is the probability that an interval is longer than `t`, the suspicion level
+/// after a silence of `t` is `φ(t) = -log10(p)`. The level rises continuously, and the caller
+/// chooses the threshold. An interval that was long enough to cross the threshold is not sampled,
+/// because it would delay the detection of the next failure.
 ///
-/// **Cost.** Constant time for each call but for the look-up of the node; memory for `window` intervals of
-/// each node that was heard from.
+/// **Cost.** Each call takes constant time, apart from looking up the node. The detector stores up
+/// to `window` intervals for each node that has sent a heartbeat.
 ///
-/// **Not for** deciding who is a member, or who leads: two nodes may think differently of a third.
+/// **Do not use it for** membership or leader election: two nodes may disagree about a third.
 ///
-/// Source: Hayashibara, Défago, Yared and Katayama, *The φ accrual failure detector*, 2004, section 4. The
-/// tail of the normal distribution is approximated by a logistic function (Bowling et al., *A logistic
-/// approximation to the cumulative normal distribution*, 2009), which is a little impatient far out: it reaches
-/// level 8 at 5.24 standard deviations instead of 5.61.
+/// Source: Hayashibara, Défago, Yared and Katayama, *The φ accrual failure detector* (2004, section
+/// 4). A logistic function approximates the tail of the normal distribution (Bowling et al., *A
+/// logistic approximation to the cumulative normal distribution*, 2009). Far into the tail, the
+/// approximation suspects a node slightly early: it reaches level 8 at 5.24 standard deviations
+/// instead of 5.61.
 ///
 /// ```
 /// use replica::NodeId;
@@ -166,6 +190,7 @@ const MAX_INTERVAL_MS: u64 = 3_600_000;
 /// assert!(!detector.is_available(NodeId(2), 20_000));
 /// # Ok::<(), replica::liveness::PhiConfigError>(())
 /// ```
+#[doc(alias = "phi accrual failure detector")]
 #[derive(Debug, Clone)]
 pub struct PhiAccrual {
     config: PhiConfig,
@@ -173,10 +198,11 @@ pub struct PhiAccrual {
 }
 
 impl PhiAccrual {
-    /// A detector that has heard from nobody.
+    /// Creates a detector that has recorded no heartbeats.
     ///
     /// # Errors
-    /// If a parameter cannot work.
+    /// Fails if `threshold` is not a finite positive number, if `window` is not between 1 and
+    /// 10,000, or if `min_deviation_ms` is zero.
     pub fn new(config: PhiConfig) -> Result<Self, PhiConfigError> {
         if !(config.threshold.is_finite() && config.threshold > 0.0) {
             return Err(PhiConfigError("the threshold must be a positive number"));
@@ -191,7 +217,8 @@ impl PhiAccrual {
         Ok(Self { config, nodes })
     }
 
-    /// The level of suspicion, from 0; `None` if the node was never heard from.
+    /// Returns the suspicion level φ of `node`, which is 0 or greater. Returns `None` if the node
+    /// has never sent a heartbeat.
     pub fn phi(&self, node: NodeId, now_ms: u64) -> Option<f64> {
         let beats = self.nodes.get(&node)?;
         Some(beats.phi(&self.config, now_ms))

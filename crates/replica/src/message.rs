@@ -16,33 +16,41 @@ use crate::{OperationAnswer, OperationId};
 
 pub use values::{map_values, visit_values};
 
-/// The cell under each key of a store by time.
+/// The CRDT state stored under each key of a last-writer-wins store.
 pub type StoredCell = LwwCell<Bytes>;
 
-/// The listing of a store's map: the one message that changes entries.
+/// A delta for one key or one key range of a store's map. Replicas exchange entries only in this
+/// form.
+#[doc(alias = "delta")]
 pub type StoreListing<C = StoredCell> = Listing<Bytes, C>;
 
-/// A message with what always travels beside it.
+/// A replication [`Message`] with the header that accompanies every message: the sender's replica
+/// ID, membership view and clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "C: Cell + Serialize",
     deserialize = "C: Cell + serde::de::DeserializeOwned"
 ))]
 pub struct Envelope<C = StoredCell> {
-    /// The incarnation that sent it; `None` from a node that has none yet, which may only ask
-    /// [`Message::Hello`], and answer it as one that is not reconciled.
+    /// The sender's replica ID, or `None` if the sender is recovering and has not chosen one yet.
+    ///
+    /// A node without an ID may only send [`Message::Hello`], or reply to one by reporting that it
+    /// has not caught up.
     pub from: Option<ReplicaId>,
-    /// The sender's owner view, merged before the message is used: an acknowledgement given before a
-    /// node lost its data must not be counted beside one given after.
+    /// The sender's membership view, which records the known incarnations of each replica.
+    ///
+    /// The receiver merges the view before it processes the message. This prevents a quorum from
+    /// combining an acknowledgement given before a replica lost its data with one given afterwards.
     #[serde(deserialize_with = "views::deserialize")]
     pub view: Arc<OwnerView>,
-    /// The sender's clock.
+    /// The latest value of the sender's clock.
     pub clock: Timestamp,
-    /// The message.
+    /// The body of the message.
     pub message: Message<C>,
 }
 
-/// The messages. Any of them may be lost, repeated, delayed or reordered.
+/// A message between two replicas of a partition. The protocol tolerates the loss, duplication,
+/// delay and reordering of any message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "C: Cell + Serialize",
@@ -50,178 +58,214 @@ pub struct Envelope<C = StoredCell> {
 ))]
 #[non_exhaustive]
 pub enum Message<C = StoredCell> {
-    /// A write, to be joined and acknowledged.
+    /// Replicates a write. The receiver merges the delta and replies with [`Message::Acknowledged`]
+    /// or [`Message::Superseded`].
     Write {
-        /// The event to be acknowledged.
+        /// The dot that identifies the write to acknowledge.
         dot: Dot,
-        /// Its key as the coordinator holds it.
+        /// The coordinator's current state of the written key, as a delta.
         listing: Arc<StoreListing<C>>,
-        /// The writes with names that an acknowledgement of the event may answer, each with its own event:
-        /// who acknowledges remembers them.
+        /// The idempotency keys of the pending writes that an acknowledgement of `dot` may
+        /// complete, each with the dot of its write. A replica that acknowledges `dot` records
+        /// them.
         operations: Vec<(OperationId, Dot)>,
     },
-    /// A listing to be joined, without an answer: a write at level `One`, or a read repair.
+    /// Carries a delta that the receiver merges without replying. Used for read repair and for
+    /// writes at level `One`.
+    #[doc(alias = "read repair")]
     Repair {
-        /// A key as the sender holds it.
+        /// The sender's current state of one key, as a delta.
         listing: Arc<StoreListing<C>>,
     },
-    /// The event is live at the sender, or was superseded there by a later event of its own writer.
+    /// Acknowledges a [`Message::Write`]. The replica stores either that write, or a later write by
+    /// the same coordinator that replaced it.
     Acknowledged {
-        /// The event that was asked about.
+        /// The dot of the acknowledged write.
         dot: Dot,
-        /// The event that is held: it, or the later one.
+        /// The dot of the write that the replica stores: `dot` itself, or the later write that
+        /// replaced it.
         held: Dot,
     },
-    /// The event is not live at the sender: what it holds wins, or has won.
+    /// Replies to a [`Message::Write`] that has lost to another write at this replica.
     Superseded {
-        /// The event.
+        /// The dot of the write that lost.
         dot: Dot,
-        /// The larger of the winner's time and the sender's clock.
+        /// The greater of the winning write's timestamp and the replica's clock.
         time: Timestamp,
     },
-    /// Asks what the receiver holds for a key.
+    /// Asks a replica for its state of one key.
     Read {
-        /// The reader's number for this read.
+        /// The number that the coordinator assigned to this read.
         read: u64,
-        /// The key.
+        /// The key to read.
         key: Bytes,
-        /// A digest of the events that are live at the reader.
+        /// A digest of the dots that the coordinator stores for the key. A replica with the same
+        /// digest can omit the data from its reply.
         held: u128,
-        /// Whether what the receiver knows of the key is wanted too, even if it holds the same.
+        /// Whether the replica must send its state and causal context for the key even if the
+        /// digests match.
         with_knowledge: bool,
-        /// An operation on the key that the reader begins unless it was carried out.
+        /// The idempotency key of a write that the coordinator will execute unless a replica
+        /// reports it as already executed.
         operation: Option<OperationId>,
     },
-    /// The answer to [`Message::Read`].
+    /// The reply to a [`Message::Read`].
     ReadAnswer {
-        /// The reader's number for this read.
+        /// The number that the coordinator assigned to the read.
         read: u64,
-        /// The key as the sender holds it; `None` if that is what the reader said it holds.
+        /// The replica's state of the key, or `None` if that state matches the coordinator's
+        /// digest.
         listing: Option<Arc<StoreListing<C>>>,
-        /// What the sender says of the operation that it was asked about.
+        /// Whether the replica knows the queried write to have been executed. Set only if the read
+        /// carried an idempotency key.
         operation: Option<OperationAnswer>,
     },
-    /// What a linearizable read is about to return, to be joined and confirmed.
+    /// Asks a replica to store the result of a linearizable read before the coordinator returns it.
+    /// The replica merges the delta and replies with [`Message::WrittenBack`].
     WriteBack {
-        /// The reader's number for this read.
+        /// The number that the coordinator assigned to the read.
         read: u64,
-        /// The key with all that the reader knows of it: absence too is written back.
+        /// The coordinator's state of the key, with its full causal context. The context lets the
+        /// coordinator write back the absence of a value too.
         listing: Arc<StoreListing<C>>,
     },
-    /// What was written back is held.
+    /// Confirms that the replica has stored the delta of a [`Message::WriteBack`].
     WrittenBack {
-        /// The reader's number for this read.
+        /// The number that the coordinator assigned to the read.
         read: u64,
     },
-    /// Asks for the receiver's view, and whether it has its data: the first message of a node that has lost its identity.
+    /// Asks a peer for its membership view and whether it has caught up. A node that has lost its
+    /// replica ID sends this message first.
     Hello {
-        /// The life of the sender that asks: a random number of each start. An answer to an earlier life proves
-        /// nothing to a later one.
+        /// The sender's boot ID, a random number chosen at each start. The reply echoes it, so that
+        /// the sender can ignore replies addressed to an earlier start.
         life: u64,
-        /// Whether the sender has come back with its data, and waits for others to confirm it.
+        /// Whether the sender has restarted with its stored data and is waiting for peers to
+        /// confirm that the data is current.
         returning: bool,
     },
-    /// The answer to [`Message::Hello`]; the envelope carries the view.
+    /// The reply to a [`Message::Hello`]. The requested membership view is in the [`Envelope`].
     HelloAnswer {
-        /// The life that asked.
+        /// The boot ID from the [`Message::Hello`] that this message replies to.
         life: u64,
-        /// Whether the sender is reconciled.
+        /// Whether the sender has caught up with the other replicas.
         reconciled: bool,
-        /// Whether it has come back with its data, was reconciled then, and waits for others to confirm it.
+        /// Whether the sender had caught up before it restarted with its stored data, and is now
+        /// waiting for peers to confirm that the data is current.
         returning: bool,
     },
-    /// Shows what the sender holds, to those that may know the same: they must hold the same then.
+    /// Carries a checksum of the sender's data, to detect corruption. Two replicas with the same
+    /// causal context must have the same checksum.
+    #[doc(alias = "checksum comparison")]
     Audit {
-        /// A hash of what the sender knows.
+        /// A hash of the sender's causal context.
         digest: u128,
-        /// The [checksum](crate::checksum()) of what it shows.
+        /// The [checksum](crate::checksum()) of the sender's visible entries.
         checksum: u128,
     },
-    /// Shows a digest of what the sender knows, to a peer that probably knows the same.
+    /// Starts a gossip exchange with a digest of the sender's causal context. The receiver starts
+    /// anti-entropy only if its own digest differs.
     Probe {
-        /// A hash of it.
+        /// A hash of the sender's causal context.
         digest: u128,
     },
-    /// Shows what the sender knows and asks for what it lacks.
+    /// Starts an anti-entropy exchange: the sender reports its causal context and asks for the
+    /// writes that it lacks.
+    #[doc(alias = "anti-entropy")]
     SyncRequest {
-        /// The life of the sender that asks, as in [`Message::Hello`].
+        /// The sender's boot ID, as in [`Message::Hello`].
         life: u64,
-        /// What the sender knows.
+        /// The sender's causal context.
         knowledge: Arc<Knowledge<Bytes>>,
-        /// Whether entries are wanted, or the receiver's knowledge alone.
+        /// Whether the reply should include the missing entries. If `false`, the sender wants only
+        /// the receiver's causal context.
         want_entries: bool,
     },
-    /// The answer to [`Message::SyncRequest`].
+    /// The reply to a [`Message::SyncRequest`].
     SyncAnswer(SyncAnswer<C>),
-    /// Asks for a part of a full transfer.
+    /// Asks for one chunk of a full state transfer.
+    #[doc(alias = "state transfer")]
     TransferRequest {
-        /// Where the part starts.
+        /// The lower bound of the chunk's key range.
         from: Cut<Bytes>,
     },
-    /// The answer to [`Message::TransferRequest`].
+    /// One chunk of a full state transfer, sent in reply to a [`Message::TransferRequest`].
     TransferAnswer {
-        /// Where the part starts.
+        /// The lower bound of the chunk's key range.
         from: Cut<Bytes>,
-        /// Listings that tile the key space from there.
+        /// Deltas for consecutive key ranges that start at `from` and leave no gaps.
         listings: Vec<StoreListing<C>>,
-        /// Where the next part starts; `None` after the last.
+        /// The lower bound of the next chunk, or `None` if this chunk is the last.
         next: Option<Cut<Bytes>>,
-        /// The writers that the sender knows to be closed: the listings may count all their events as
-        /// known.
+        /// The sealed incarnations that the sender knows of: previous incarnations whose surviving
+        /// writes have reached every replica. The deltas may treat all their dots as seen.
         closed: Arc<Closed>,
     },
 }
 
-/// What a peer lacks, and what the sender knew when it answered.
+/// The reply to an anti-entropy request: the writes that the requester lacks, and the sender's
+/// causal context at the time of the reply.
+#[doc(alias = "anti-entropy")]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "C: Cell + Serialize",
     deserialize = "C: Cell + serde::de::DeserializeOwned"
 ))]
 pub struct SyncAnswer<C = StoredCell> {
-    /// The incarnation that asked; an answer to an earlier one proves nothing to a later.
+    /// The replica ID of the requester. A later incarnation of the same node must not rely on this
+    /// reply.
     pub to: ReplicaId,
-    /// The life that asked: who has started again may have an older disk under the same incarnation.
+    /// The boot ID of the requester. The replica ID alone is not enough, because a node can restart
+    /// from an older disk and keep its replica ID.
     pub life: u64,
-    /// Whether the sender is reconciled.
+    /// Whether the sender has caught up with the other replicas.
     pub reconciled: bool,
-    /// Whether it has come back with its data, was reconciled then, and waits for others to confirm it.
+    /// Whether the sender had caught up before it restarted with its stored data, and is now
+    /// waiting for peers to confirm that the data is current.
     pub returning: bool,
-    /// What the sender knows.
+    /// The sender's causal context.
     pub knowledge: Arc<Knowledge<Bytes>>,
-    /// What the asker lacks, or the first part of it.
+    /// Deltas with the writes that the requester lacks. `extent` says whether they are complete.
     #[serde(with = "runs")]
     pub listings: Vec<StoreListing<C>>,
-    /// How much of what the asker lacks is in the listings.
+    /// How much of the requester's missing data is in `listings`.
     pub extent: Extent,
-    /// The sender's own promise and those it has heard of; only with a complete answer.
+    /// The low watermarks of the sender and of the other replicas that it has heard from. Each is a
+    /// lower bound on a replica's future timestamps. Present only in a complete reply.
     pub promises: Option<Promises>,
-    /// For each owner, the incarnation whose predecessors the sender has retired.
+    /// For each replica, an incarnation such that the sender holds all surviving writes of that
+    /// replica's earlier incarnations.
     pub retired: BTreeMap<u32, ReplicaId>,
-    /// The writers that the sender knows to be closed: the listings may count all their events as known.
+    /// The sealed incarnations that the sender knows of: previous incarnations whose surviving
+    /// writes have reached every replica. The deltas may treat all their dots as seen.
     pub closed: Arc<Closed>,
-    /// The operations that the sender remembers, where knowledge alone was asked for: as a recovery does.
-    /// Without an event it has told another that it does not know it.
+    /// The idempotency keys that the sender remembers, each with the dot of its write. A key
+    /// without a dot is one that the sender has reported to another node as not executed.
+    ///
+    /// The list is filled only if the request asked for the causal context alone, as a recovering
+    /// node does.
     pub operations: Vec<(OperationId, Option<Dot>)>,
-    /// The time that the sender's clock would give now, in milliseconds since 1970; 0 if it does not follow physical time.
+    /// The sender's current clock reading, in milliseconds since the Unix epoch. It is 0 if the
+    /// sender's clock does not follow physical time.
     pub unix_ms: u64,
 }
 
-/// How much an answer holds of what was asked for.
+/// How much of the requester's missing data a [`SyncAnswer`] contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Extent {
-    /// All of it.
+    /// The reply contains all the missing data.
     Complete,
-    /// A first part; asking again brings more.
+    /// The reply contains the first part of the missing data. Another request fetches more.
     Part,
-    /// The log no longer names all of it: a transfer is needed.
+    /// The sender's event log no longer covers all the missing writes, so the requester needs a
+    /// full state transfer.
     Truncated,
-    /// Nothing, as asked for.
+    /// The reply contains no entries, because the request asked only for the causal context.
     KnowledgeOnly,
 }
 
 impl<C> Message<C> {
-    /// The listings in the message.
+    /// Returns the deltas that this message carries, or an empty slice if it carries none.
     pub fn listings(&self) -> &[StoreListing<C>] {
         match self {
             Self::Write { listing, .. }

@@ -22,21 +22,28 @@ use serving::{Asked, Serving};
 
 type Answer<P> = Result<Outcome<<P as Policy>::Cell>, RequestError>;
 
-/// A node of a store whose key space has partitions: a [`Partition`] for each that it owns, and
-/// forwarding for the others.
+/// The state machine of one node in a partitioned store.
 ///
-/// It is to its partitions what a switch is to its ports: it has no state of its own that must survive.
-/// A driver that wants to run partitions on threads of their own drives them directly and does without.
+/// A `Node` holds a [`Partition`] for each partition that it replicates, and forwards requests for
+/// all other keys. It only routes between partitions and has no durable state of its own. A driver
+/// that runs each partition on its own thread can drive the partitions directly instead.
 ///
-/// **Forwarding.** A request for a key that the node does not own goes to an owner, the preferred one
-/// that can be reached first. A read that is not answered goes to the next. A write stays with the owner
-/// it was sent to: it is sent again under the same number, which the owner carries out once and answers
-/// as often as it is asked. If no answer comes, or the owner was restarted meanwhile and has forgotten
-/// what it did, the outcome is unknown, and the error says so. A write that has a name
-/// ([`Request::named`]) goes to the next owner as a retry instead. So that a node can be stopped without that, it
-/// [leaves](Self::handle_leave) first.
+/// Inputs, outputs and the rules for drivers are the same as for [`Partition`].
 ///
-/// Inputs, outputs and the rules for drivers are those of [`Partition`].
+/// # Forwarding
+///
+/// The node forwards a request to the first reachable replica of the key, in order of preference.
+/// If no reply arrives, the next step depends on the request:
+///
+/// - A read goes to the next replica.
+/// - A write without an idempotency key is retransmitted to the same replica with the same request
+///   number. The replica executes the write once and repeats its reply. If the replica never
+///   replies, or has restarted and lost the reply, the write fails with an error that reports the
+///   outcome as unknown.
+/// - A write with an idempotency key ([`Request::named`]) goes to the next replica as a retry.
+///
+/// To stop a node without leaving the outcome of forwarded writes unknown, call
+/// [`handle_leave`](Self::handle_leave) first.
 pub struct Node<P: Policy = Lww> {
     config: Config,
     placement: Placement,
@@ -60,7 +67,8 @@ enum Origin {
     Peer(Asked),
 }
 
-/// What nodes say to each other: messages between the partitions, and forwarded requests.
+/// A message between two [`Node`]s: either replication traffic for one partition, or part of
+/// request forwarding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "C: Cell + Serialize, W: Serialize",
@@ -68,103 +76,115 @@ enum Origin {
 ))]
 #[non_exhaustive]
 pub enum NodeMessage<C, W> {
-    /// A message from an owner of a partition to another.
+    /// A replication message between two replicas of a partition.
     Partition {
-        /// The partition.
+        /// The partition that the message belongs to.
         partition: PartitionId,
-        /// The message.
+        /// The replication message and its header.
         envelope: Envelope<C>,
     },
-    /// A request for a key that the receiver owns and the sender does not.
+    /// A forwarded client request. The receiver is a replica of the key, and the sender is not.
     Forward {
-        /// The sender's number for it.
+        /// The request number, assigned by the forwarding node.
         number: u64,
-        /// The life of the sender, in which it numbers its requests.
+        /// The boot ID of the forwarding node. Request numbers are unique within one boot ID.
         asker: u64,
-        /// The life of the receiver that is to carry it out, if the sender knows it.
+        /// The receiver's epoch, if the forwarding node knows it. The receiver executes a write
+        /// only in this epoch. See [`NodeMessage::Life`].
         life: Option<u64>,
-        /// The request, with the time that is left for it.
+        /// The client's request, with its timeout set to the time that remains.
         request: Request<W>,
     },
-    /// A forwarded write was not carried out, because it was meant for another life of the sender, which
-    /// cannot tell what became of it then.
+    /// Rejects a forwarded write that did not carry the replica's current epoch.
+    ///
+    /// The epoch changes when the replica or the forwarding node restarts. The replica has not
+    /// executed the write in the current epoch, and cannot tell whether it did so in an earlier
+    /// one.
+    #[doc(alias = "epoch")]
     Life {
-        /// The asker's number for the request.
+        /// The number that the forwarding node assigned to the rejected request.
         number: u64,
-        /// The life that the sender is in.
+        /// The replica's current epoch.
         life: u64,
     },
-    /// The answer to [`NodeMessage::Forward`].
+    /// The reply to a [`NodeMessage::Forward`].
     Answer {
-        /// The asker's number for the request.
+        /// The number that the forwarding node assigned to the request.
         number: u64,
-        /// The answer.
+        /// The result of the forwarded request.
         result: Result<Outcome<C>, RequestError>,
     },
-    /// The sender is about to be stopped: what it would be asked is to be asked of others.
+    /// Announces that the sender is about to shut down. The receiver should forward new requests to
+    /// other replicas.
     Leaving,
-    /// The sender awaits no answer of the receiver, which leaves.
+    /// The reply to [`NodeMessage::Leaving`]: the sender is no longer waiting for any reply from
+    /// the node that is shutting down.
     Farewell,
 }
 
-/// The message of a policy.
+/// The [`NodeMessage`] type of a store with the policy `P`.
 pub type MessageOf<P> = NodeMessage<<P as Policy>::Cell, <P as Policy>::Write>;
 
-/// An effect of a node.
+/// A message or a client reply that the driver must send on behalf of a [`Node`].
 #[derive(Debug)]
 pub enum NodeOutput<P: Policy> {
-    /// Send a message.
+    /// A message to send to a peer.
     Send {
-        /// The receiver.
+        /// The destination node.
         to: NodeId,
-        /// What to send.
+        /// The message to send.
         message: MessageOf<P>,
     },
-    /// Answer a client.
+    /// A reply to send to a client.
     Reply {
-        /// The request that is answered.
+        /// The ID that the driver passed to [`Node::handle_request`].
         request: RequestId,
-        /// The answer.
+        /// The result of the request.
         result: Result<Outcome<P::Cell>, RequestError>,
     },
 }
 
-/// What a driver of a node has to do, in this order.
+/// The pending work of a [`Node`]. The driver commits `persist` first, and then sends `outputs`.
 #[derive(Debug)]
 #[must_use = "outputs are lost unless they are released, and must not be released before they are durable"]
 pub struct NodeReady<P: Policy> {
-    /// Changes of each partition that must be durable before any output is released.
+    /// The state changes of each partition. All of them must be durable before the driver sends any
+    /// of the outputs.
     pub persist: Vec<(PartitionId, WriteBatch)>,
-    /// Messages and replies, in order.
+    /// The messages to peers and the replies to clients, in the order in which to send them.
     pub outputs: Vec<NodeOutput<P>>,
 }
 
 impl<P: Policy> Node<P> {
-    /// Starts a node of a brand-new cluster: [`Partition::bootstrap`].
+    /// Starts an empty node of a new cluster. The rules of [`Partition::bootstrap`] apply.
     ///
     /// # Errors
-    /// If the configuration cannot work.
+    /// Fails if the configuration is invalid.
     pub fn bootstrap(config: Config, random: u64, now: Now) -> Result<Self, ConfigError> {
         Self::start(config, random, |config, random| {
             Partition::bootstrap(config, random, now)
         })
     }
 
-    /// Starts a node that has lost its data: [`Partition::recover`].
+    /// Starts a node that has lost its data. Each partition catches up from other replicas, as
+    /// described in [`Partition::recover`].
     ///
     /// # Errors
-    /// If the configuration cannot work.
+    /// Fails if the configuration is invalid.
     pub fn recover(config: Config, random: u64, now: Now) -> Result<Self, ConfigError> {
         Self::start(config, random, |config, random| {
             Partition::recover(config, random, now)
         })
     }
 
-    /// Starts a node with what is in the storage of each of its partitions; a partition whose storage
-    /// holds nothing recovers.
+    /// Restarts a node from the storage of its partitions, as described in [`Partition::restore`].
+    ///
+    /// A partition whose storage is missing or empty recovers its data from other replicas.
     ///
     /// # Errors
-    /// If a storage cannot be read, or holds what no node can have stored.
+    /// Fails if the configuration is invalid, or if a partition's storage is unreadable or holds
+    /// invalid data.
+    #[doc(alias = "restart")]
     pub fn restore<'s>(
         config: Config,
         storage: impl Fn(PartitionId) -> Option<&'s dyn Storage>,
@@ -183,12 +203,15 @@ impl<P: Policy> Node<P> {
         })
     }
 
-    /// Starts a node that may have lost a part of its data, with what is in the storage of each of its
-    /// partitions as a head start: [`Partition::recover_with`]. A partition whose storage holds nothing
-    /// recovers without.
+    /// Starts a node from storage that may be incomplete or out of date.
+    ///
+    /// Each partition keeps its stored data and fetches the rest from other replicas, as described
+    /// in [`Partition::recover_with`]. A partition whose storage is missing or empty fetches all of
+    /// its data.
     ///
     /// # Errors
-    /// If a storage cannot be read, or holds what no node can have stored.
+    /// Fails if the configuration is invalid, or if a partition's storage is unreadable or holds
+    /// invalid data.
     pub fn recover_with<'s>(
         config: Config,
         storage: impl Fn(PartitionId) -> Option<&'s dyn Storage>,
@@ -242,41 +265,46 @@ impl<P: Policy> Node<P> {
         })
     }
 
-    /// The configuration.
+    /// Returns the configuration that this node was started with.
     pub const fn config(&self) -> &Config {
         &self.config
     }
 
-    /// Where the keys are.
+    /// Returns the mapping from keys to partitions and from partitions to replicas.
     pub const fn placement(&self) -> Placement {
         self.placement
     }
 
-    /// The state machine of a partition that this node owns.
+    /// Returns the state machine of `partition`, or `None` if this node is not one of its replicas.
     pub fn partition(&self, partition: PartitionId) -> Option<&Partition<P>> {
         self.partitions.get(&partition)
     }
 
-    /// All of them, ascending.
+    /// Iterates over the partitions that this node replicates, in ascending order of ID.
     pub fn partitions(&self) -> impl Iterator<Item = (PartitionId, &Partition<P>)> + '_ {
         self.partitions
             .iter()
             .map(|(id, partition)| (*id, partition))
     }
 
-    /// How often it has sent a request that it forwards again, since no answer had come in time: what
-    /// [`Counters::messages_sent_again`](crate::Counters::messages_sent_again) is to its partitions.
+    /// Returns the number of times this node retransmitted a forwarded request because no reply
+    /// arrived in time.
+    ///
+    /// Each partition counts its own retransmissions in
+    /// [`Counters::messages_sent_again`](crate::Counters::messages_sent_again).
     pub const fn forwards_sent_again(&self) -> u64 {
         self.forwards.sent_again()
     }
 
-    /// When [`handle_timeout`](Self::handle_timeout) is next wanted, in `Now::elapsed_ms`.
+    /// Returns the time at which the driver must next call
+    /// [`handle_timeout`](Self::handle_timeout), on the `Now::elapsed_ms` clock.
     pub fn deadline(&self) -> Option<u64> {
         let partitions = self.partitions.values().filter_map(Partition::deadline);
         partitions.chain(self.forwards.next_due()).min()
     }
 
-    /// Takes what has to be made durable and what may be released after it.
+    /// Takes the pending state changes and outputs of all partitions. The driver must make the
+    /// changes durable before it sends the outputs.
     pub fn take_ready(&mut self) -> NodeReady<P> {
         let (mut persist, mut outputs) = (Vec::new(), Vec::new());
         self.take_batches(&mut persist);
@@ -284,8 +312,8 @@ impl<P: Policy> Node<P> {
         NodeReady { persist, outputs }
     }
 
-    /// What has to be made durable, for a driver that uses its lists again and again: appends to one. See
-    /// [`Partition::take_batch`].
+    /// Moves each partition's pending state changes to the end of `persist`, so that a driver can
+    /// reuse one buffer. See [`Partition::take_batch`].
     pub fn take_batches(&mut self, persist: &mut Vec<(PartitionId, WriteBatch)>) {
         for (id, partition) in &mut self.partitions {
             let batch = partition.take_batch();
@@ -293,7 +321,10 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// What may be released once that is durable, in the same way.
+    /// Moves the pending outputs to the end of `outputs`, so that a driver can reuse one buffer.
+    ///
+    /// The driver may send the outputs once the changes from [`take_batches`](Self::take_batches)
+    /// are durable.
     pub fn take_outputs(&mut self, outputs: &mut Vec<NodeOutput<P>>) {
         outputs.append(&mut self.outputs);
         let mut taken = std::mem::take(&mut self.taken);
@@ -326,7 +357,8 @@ impl<P: Policy> Node<P> {
         }));
     }
 
-    /// A client's request. The reply comes as a [`NodeOutput::Reply`] with the same id.
+    /// Starts a client request, and forwards it if this node is not a replica of the key. The
+    /// result arrives as a [`NodeOutput::Reply`] with the same `id`.
     pub fn handle_request(&mut self, id: RequestId, request: Request<P::Write>, now: Now) {
         let partition = self.placement.partition_of(request.command.key());
         if self.partitions.contains_key(&partition) {
@@ -339,15 +371,20 @@ impl<P: Policy> Node<P> {
         self.send_forward(sent);
     }
 
-    /// A message from a peer. `from` is the node that the driver received it from.
+    /// Processes a message that the driver received from the peer `from`.
     pub fn handle_message(&mut self, from: NodeId, message: MessageOf<P>, now: Now) {
         self.handle_message_refusing(from, message, None, now);
     }
 
-    /// The same for a driver that may have a reason to begin no write, such as [`RequestError::NoRoom`]: a forwarded write that is new
-    /// here is answered with `refusal`, now and whenever it is sent again.
+    /// Processes a message from the peer `from`, and optionally rejects new forwarded writes.
     ///
-    /// A driver MUST NOT answer it itself. The write may have been made already, and who is refused asks another owner.
+    /// Use this instead of [`handle_message`](Self::handle_message) if the driver sometimes cannot
+    /// accept writes, for example when the disk is full ([`RequestError::NoRoom`]). If `refusal` is
+    /// set and the message is a forwarded write that this node has not seen before, the node
+    /// replies with that error. Retransmissions of the write get the same error.
+    ///
+    /// The driver MUST NOT reject a forwarded write itself. This node may already have executed the
+    /// write, and after a rejection the forwarding node would send it to another replica.
     pub fn handle_message_refusing(
         &mut self,
         from: NodeId,
@@ -383,7 +420,9 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// Time has passed.
+    /// Runs the timers that are due in each partition and for forwarded requests.
+    ///
+    /// Call this at the time that [`deadline`](Self::deadline) returns.
     pub fn handle_timeout(&mut self, now: Now) {
         for partition in self.partitions.values_mut() {
             if partition
@@ -398,7 +437,9 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// A hint that a peer can or cannot be reached. It steers requests; safety never depends on it.
+    /// Reports that the peer `node` has become reachable or unreachable.
+    ///
+    /// The report is a hint for routing requests: a wrong report cannot violate safety.
     pub fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
         self.forwards.set_reachable(node, reachable);
         if !reachable {
@@ -409,9 +450,12 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// A hint that a peer does not answer, or does again, though it is connected: a failure detector suspects it
-    /// ([`liveness`](crate::liveness)). Requests and questions go around it where others will do, and nothing is given
-    /// up because of it. It stands beside what [`handle_reachable`](Self::handle_reachable) says.
+    /// Reports that a failure detector has started or stopped suspecting the connected peer `node`.
+    /// See [`liveness`](crate::liveness).
+    ///
+    /// Forwarded requests and replica queries avoid a suspected peer when another replica can serve
+    /// them. Suspicion never causes a request to fail. It is tracked separately from the
+    /// reachability that [`handle_reachable`](Self::handle_reachable) reports.
     pub fn handle_suspected(&mut self, node: NodeId, suspected: bool) {
         self.forwards.set_suspected(node, suspected);
         for partition in self.partitions.values_mut() {
@@ -419,22 +463,32 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// An operator's decision: [`Partition::handle_accept_loss`] for every partition.
+    /// Lets every recovering partition finish recovery from fewer replicas than normal, at the risk
+    /// of losing acknowledged writes.
+    ///
+    /// Call this only on an explicit operator command. See [`Partition::handle_accept_loss`].
+    #[doc(alias = "force recovery")]
     pub fn handle_accept_loss(&mut self, now: Now) {
         for partition in self.partitions.values_mut() {
             partition.handle_accept_loss(now);
         }
     }
 
-    /// Raises the horizon of every partition: [`Partition::handle_horizon`].
+    /// Raises the garbage-collection watermark (the *horizon*) of every partition on this node. See
+    /// [`Partition::handle_horizon`].
+    #[doc(alias = "watermark")]
     pub fn handle_horizon(&mut self, horizon: crdt::Timestamp, now: Now) {
         for partition in self.partitions.values_mut() {
             partition.handle_horizon(horizon, now);
         }
     }
 
-    /// The last batch of a partition could not be made durable: [`Partition::handle_storage_failure`].
-    /// None of the outputs that came with it may be released, but the other partitions go on.
+    /// Stops `partition` because the driver could not commit its last batch. The other partitions
+    /// keep running.
+    ///
+    /// The driver must not send any of the outputs that came with the failed batch. Pass them as
+    /// `dropped`, and the node replaces the replies among them with errors. See
+    /// [`Partition::handle_storage_failure`].
     pub fn handle_storage_failure(
         &mut self,
         partition: PartitionId,

@@ -62,21 +62,30 @@ use writes::Start;
 /// Room for outputs that is kept from turn to turn.
 const KEPT_OUTPUTS: usize = 256;
 
-/// The replicated state of a node and the protocol around it.
+/// The replication state machine of one partition on one node. It holds the node's copy of the
+/// partition's data.
 ///
-/// **Inputs** are the `handle_*` methods; each takes the current time. **Outputs** are taken with
-/// [`take_ready`](Self::take_ready), after one input or after many: taking them after many is group
-/// commit. [`deadline`](Self::deadline) says when [`handle_timeout`](Self::handle_timeout) is next
-/// wanted. `Now::elapsed_ms` must not decrease from call to call.
+/// A `Partition` performs no I/O. A *driver* is the code that connects it to a network, a clock and
+/// storage.
 ///
-/// **Rules for a driver.** What [`Ready::persist`] holds MUST be durable before any of
-/// [`Ready::outputs`] is released. If it cannot be made durable the outputs MUST be dropped and
-/// [`handle_storage_failure`](Self::handle_storage_failure) called. Messages may be lost, repeated,
-/// delayed and reordered at will.
+/// **Inputs** are the `handle_*` methods. Most of them take the current time, and `Now::elapsed_ms`
+/// must not decrease from one call to the next. [`deadline`](Self::deadline) returns the time at
+/// which the driver must next call [`handle_timeout`](Self::handle_timeout).
 ///
-/// A driver may promise less, and take the changes of many inputs together some time after their outputs
-/// ([`take_batch`](Self::take_batch)). A node that was not stopped properly has then lost a part of what it has shown, and MUST
-/// be started with [`recover_with`](Self::recover_with).
+/// **Outputs** are collected with [`take_ready`](Self::take_ready). The driver may call it after
+/// each input, or once after many inputs for group commit.
+///
+/// # Rules for a driver
+///
+/// The driver MUST make [`Ready::persist`] durable before it sends any of the [`Ready::outputs`].
+/// If the commit fails, the driver MUST NOT send the outputs and MUST call
+/// [`handle_storage_failure`](Self::handle_storage_failure). The network may lose, duplicate, delay
+/// and reorder messages.
+///
+/// A driver may offer weaker durability: it sends outputs immediately, and commits the changes of
+/// many inputs later with [`take_batch`](Self::take_batch). After an unclean shutdown, such a node
+/// may have lost writes that it had already acknowledged or sent to peers. The driver MUST then
+/// start the node with [`recover_with`](Self::recover_with).
 #[derive(Debug)]
 pub struct Partition<P: Policy = Lww> {
     config: Config,
@@ -130,63 +139,69 @@ enum Phase {
     StorageFailed(StorageError),
 }
 
-/// What a driver has to do, in this order.
+/// The pending work of a [`Partition`]. The driver commits `persist` first, and then sends
+/// `outputs`.
 #[derive(Debug)]
 #[must_use = "outputs are lost unless they are released, and must not be released before they are durable"]
 pub struct Ready<C = StoredCell> {
-    /// Changes that must be durable before any output is released.
+    /// The state changes that must be durable before the driver sends any of the outputs.
     pub persist: Option<WriteBatch>,
-    /// Messages and replies, in order.
+    /// The messages to peers and the replies to clients, in the order in which they were produced.
     pub outputs: Vec<Output<C>>,
 }
 
-/// An effect of the state machine.
+/// A message or a client reply that the driver must send on behalf of a [`Partition`].
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Output<C = StoredCell> {
-    /// Send a message.
+    /// A message to send to a peer.
     Send {
-        /// The receiver.
+        /// The destination node.
         to: NodeId,
-        /// What to send.
+        /// The message and its header.
         envelope: Envelope<C>,
     },
-    /// Answer a client.
+    /// A reply to send to a client.
     Reply {
-        /// The request that is answered.
+        /// The ID that the driver passed to [`Partition::handle_request`].
         request: RequestId,
-        /// The answer.
+        /// The result of the request.
         result: Result<Outcome<C>, RequestError>,
     },
 }
 
 impl<P: Policy> Partition<P> {
-    /// The configuration.
+    /// Returns the configuration that this partition was started with.
     pub const fn config(&self) -> &Config {
         &self.config
     }
 
-    /// The map and what is kept beside it.
+    /// Returns the local CRDT replica: the key-value map, its causal context and its event log.
     pub const fn replica(&self) -> &MapReplica<Bytes, P::Cell> {
         &self.replica
     }
 
-    /// The owner view.
+    /// Returns the membership view, which records the known incarnations of each replica of this
+    /// partition.
+    #[doc(alias = "membership view")]
     pub fn view(&self) -> &OwnerView {
         &self.view
     }
 
-    /// How often the rarer paths were taken.
+    /// Returns the counters of protocol events, such as read repairs and retransmissions.
     pub const fn counters(&self) -> Counters {
         self.counters
     }
 
-    /// The identity under which the node writes; `None` while it has none.
+    /// Returns the replica ID under which this node issues writes, or `None` if the node is
+    /// recovering and has not chosen an ID yet.
+    #[doc(alias = "replica ID")]
     pub fn incarnation(&self) -> Option<ReplicaId> {
         (self.replica.id() != ReplicaId(0)).then_some(self.replica.id())
     }
 
-    /// What the node is doing.
+    /// Returns whether this partition is serving, recovering, rejoining or stopped by a storage
+    /// failure.
     pub const fn state(&self) -> State {
         match &self.phase {
             Phase::Ready => State::Up,
@@ -196,8 +211,10 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// When [`handle_timeout`](Self::handle_timeout) is next wanted, in `Now::elapsed_ms`; `None` once
-    /// storage has failed.
+    /// Returns the time at which the driver must next call
+    /// [`handle_timeout`](Self::handle_timeout), on the `Now::elapsed_ms` clock.
+    ///
+    /// Returns `None` after a storage failure.
     pub fn deadline(&self) -> Option<u64> {
         if matches!(self.phase, Phase::StorageFailed(_)) {
             return None;
@@ -209,7 +226,8 @@ impl<P: Policy> Partition<P> {
         Some(due.map_or(self.next_tick_ms, |due| due.min(self.next_tick_ms)))
     }
 
-    /// Takes what has to be made durable and what may be released after it.
+    /// Takes the pending state changes and outputs. The driver must make the changes durable before
+    /// it sends the outputs.
     pub fn take_ready(&mut self) -> Ready<P::Cell> {
         let persist = self.take_batch();
         Ready {
@@ -218,14 +236,18 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// [`Ready::outputs`] alone, for a driver that uses one list again and again: appends them to it. What has to be durable
-    /// before they are released comes from [`take_batch`](Self::take_batch).
+    /// Moves the pending outputs to the end of `outputs`, so that a driver can reuse one buffer.
+    ///
+    /// These are the outputs that [`Ready::outputs`] would contain. Use
+    /// [`take_batch`](Self::take_batch) to get the state changes that must be durable before the
+    /// outputs are sent.
     pub fn take_outputs(&mut self, outputs: &mut Vec<Output<P::Cell>>) {
         outputs.append(&mut self.outputs);
         self.outputs.shrink_to(KEPT_OUTPUTS);
     }
 
-    /// A client's request. The reply comes as an [`Output::Reply`] with the same id.
+    /// Starts a client request, with this node as its coordinator. The result arrives as an
+    /// [`Output::Reply`] with the same `id`.
     pub fn handle_request(&mut self, id: RequestId, request: Request<P::Write>, now: Now) {
         self.now = now;
         let refused = self
@@ -275,9 +297,16 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// Raises the horizon of a store that takes the caller's timestamps: from now on writes at or below
-    /// it are refused here, and tombstones up to it may go once every owner has raised its own. It
-    /// never falls. Nothing happens in a store with another clock.
+    /// Raises this node's garbage-collection watermark (the *horizon*) in a store whose clients
+    /// supply the timestamps.
+    ///
+    /// From then on, this node rejects writes with a timestamp at or below `horizon`. A tombstone
+    /// can be purged once every replica has raised its watermark to at least the tombstone's
+    /// timestamp.
+    ///
+    /// The watermark never decreases. The call has no effect in a store that generates its own
+    /// timestamps.
+    #[doc(alias = "watermark")]
     pub fn handle_horizon(&mut self, horizon: crdt::Timestamp, now: Now) {
         self.now = now;
         if matches!(self.clock, Clock::Caller(held) if held < horizon) {
@@ -286,7 +315,7 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// A message from a peer. `from` is the node that the driver received it from.
+    /// Processes a message that the driver received from the peer `from`.
     pub fn handle_message(&mut self, from: NodeId, envelope: Envelope<P::Cell>, now: Now) {
         self.now = now;
         let is_known = self.config.gossip.is_some() || self.peers.contains(from);
@@ -388,7 +417,9 @@ impl<P: Policy> Partition<P> {
         self.check_reconciled();
     }
 
-    /// Time has passed.
+    /// Runs the timers that are due: request timeouts, retransmissions and periodic anti-entropy.
+    ///
+    /// Call this at the time that [`deadline`](Self::deadline) returns.
     pub fn handle_timeout(&mut self, now: Now) {
         self.now = now;
         if matches!(self.phase, Phase::StorageFailed(_)) {
@@ -403,7 +434,10 @@ impl<P: Policy> Partition<P> {
         self.check_reconciled();
     }
 
-    /// A hint that a peer can or cannot be reached. It steers requests; safety never depends on it.
+    /// Reports that the peer `node` has become reachable or unreachable.
+    ///
+    /// Pending requests that can no longer reach enough replicas fail immediately. The report is a
+    /// hint for routing requests: a wrong report cannot violate safety.
     pub fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
         self.now = now;
         if !self.peers.set_reachable(node, reachable) {
@@ -416,15 +450,20 @@ impl<P: Policy> Partition<P> {
         self.check_reconciled();
     }
 
-    /// A hint that a peer does not answer, or does again, though it can be reached: others are asked first where any
-    /// will do. Nothing is given up because of it.
+    /// Reports that a failure detector has started or stopped suspecting the connected peer `node`.
+    ///
+    /// When a request can use any replica, this node prefers replicas that are not suspected.
+    /// Suspicion never causes a request to fail.
     pub fn handle_suspected(&mut self, node: NodeId, suspected: bool) {
         self.peers.set_suspected(node, suspected);
     }
 
-    /// An operator's decision to let this node serve although acknowledged writes may be lost, because
-    /// too few reconciled nodes are left to recover from. It then needs no more sources than there are
-    /// reconciled nodes it can reach.
+    /// Lets a recovering node finish recovery from fewer replicas than normal, at the risk of
+    /// losing acknowledged writes.
+    ///
+    /// Call this only on an explicit operator command, when too few up-to-date replicas remain.
+    /// Recovery then needs no more replicas than are both up to date and reachable.
+    #[doc(alias = "force recovery")]
     pub fn handle_accept_loss(&mut self, now: Now) {
         self.now = now;
         if let Phase::Recovering(recovery) = &mut self.phase {
@@ -436,9 +475,14 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// The last batch could not be made durable: the node stops for good, because what it holds in
-    /// memory can no longer be shown to anyone. `dropped` are the outputs that came with the batch; the
-    /// clients among them are told so.
+    /// Stops this partition because the driver could not commit the last batch.
+    ///
+    /// The in-memory state now contains changes that may not be durable, so the partition must not
+    /// expose that state to clients or peers. It stays stopped until the node is restarted.
+    ///
+    /// Pass the unsent outputs that came with the failed batch as `dropped`. Each client reply in
+    /// `dropped` is replaced by [`RequestError::StorageFailed`]. All pending requests fail with the
+    /// same error.
     pub fn handle_storage_failure(&mut self, error: &StorageError, dropped: &[Output<P::Cell>]) {
         let unanswered = dropped
             .iter()

@@ -1,5 +1,11 @@
-//! Where a node's state survives a restart: the trait, an implementation in memory, a wrapper that
-//! breaks as disks do, and the suite that every implementation has to pass.
+//! Durable storage for the state of a node.
+//!
+//! - [`Storage`] is the trait that a storage backend implements.
+//! - [`MemoryStorage`] is an in-memory implementation.
+//! - [`FaultyStorage`] wraps another backend and injects disk faults.
+//! - [`conformance`] is the test suite that every implementation must pass.
+
+#![doc(alias = "persistence")]
 
 pub mod conformance;
 mod faulty;
@@ -10,42 +16,48 @@ pub use memory::MemoryStorage;
 
 use std::fmt;
 
-/// One of a node's tables, each a map from bytes to bytes.
+/// One of the tables in which a node stores its state. Each table maps byte strings to byte
+/// strings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Table {
-    /// Key to encoded cell.
+    /// The data: maps each key to its encoded CRDT state.
     Cells,
-    /// Event (replica and counter, big endian) to the key it touched.
+    /// The event log: maps each dot (replica ID and counter, big-endian) to the key that the write
+    /// changed.
     Log,
-    /// Identity, knowledge, clock, view and promises, under a name.
+    /// The metadata, stored under named keys: replica ID, causal context, clock, membership view
+    /// and low watermarks.
     Meta,
 }
 
 impl Table {
-    /// All tables.
+    /// All three tables.
     pub const ALL: [Self; 3] = [Self::Cells, Self::Log, Self::Meta];
 }
 
-/// Changes that are made together or not at all.
+/// A list of changes that a [`Storage`] must commit atomically.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WriteBatch {
-    /// For each change the table, the key, and the new value or `None` to remove it.
+    /// The changes, in order. Each consists of a table, a key, and the new value or `None` to
+    /// remove the key.
     pub changes: Vec<(Table, Vec<u8>, Option<Vec<u8>>)>,
 }
 
-/// Storage that failed. Nothing that depends on the failed call may be shown to anyone.
+/// The error returned when a storage operation fails.
+///
+/// The node must not send any reply or message that depends on the failed operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{operation}: {cause}")]
 pub struct StorageError {
-    /// What was attempted.
+    /// The operation that failed, for example `"commit"`.
     pub operation: &'static str,
-    /// What the storage said.
+    /// The error message of the storage backend.
     pub cause: String,
 }
 
 impl StorageError {
-    /// An error of `operation` with its cause.
+    /// Creates an error that reports that `operation` failed because of `cause`.
     pub fn new(operation: &'static str, cause: impl fmt::Display) -> Self {
         Self {
             operation,
@@ -54,47 +66,59 @@ impl StorageError {
     }
 }
 
-/// What [`Storage::scan`] calls with each key and value.
+/// The callback that [`Storage::scan`] calls with each key and value.
 pub type Visitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), StorageError> + 'a;
 
-/// A durable map for each [`Table`].
-///
-/// A *crash* is the end of the process, or loss of power, at any moment; after it the storage is opened
-/// again. An implementation MUST keep these rules, and [`conformance::check`] tests them:
-///
-/// - **S1, atomic.** After a crash all changes of a batch are there, or none.
-/// - **S2, durable.** A batch whose `commit` returned `Ok` survives every later crash. It is not enough that
-///   the system has been handed the bytes.
-/// - **S3, ordered.** A batch survives only together with every batch that was committed before it.
-/// - **S4, failed commits.** When `commit` returns an error, none of the batch may show until the storage is
-///   opened again; afterwards all of it is there, or none. The caller MUST NOT commit again before that, and
-///   an implementation may refuse it: what the next batch builds on is not known.
-/// - **S5, scans.** A scan visits exactly what the batches committed so far have left, each key once,
-///   ascending in the order of byte strings (a prefix comes first). It stops at the visitor's first error
-///   and returns that error. What cannot be read is an error, never a shorter scan.
-/// - **S6, any bytes.** Keys and values are any bytes, empty ones included. Batches may be empty. Changes of
-///   one batch apply in order, so that the last one to a key counts; removing an absent key does nothing.
-/// - **S7, tables.** The same key in two tables is two entries.
-///
-/// Nothing in the protocol makes up for a breach. A node that has lost a tail of its commits notices it at
-/// its first contact only if others know of events of its own that it has lost; acknowledgements that it has
-/// given and forgotten show nowhere, and an acknowledged write may then be on too few nodes. Where the sync
-/// policy is weaker than S2, a node that was not closed properly has to be
-/// [recovered](crate::Partition::recover) as one that lost its data. A breach of S1 is refused by
-/// [`Partition::restore`](crate::Partition::restore) where it shows; a breach of S3 does not show.
+/// A storage backend that keeps one durable, ordered map for each [`Table`].
 ///
 /// Calls come from one thread at a time and may block.
+///
+/// # Contract
+///
+/// A *crash* is a process exit or a power loss at any moment, after which the storage is reopened.
+/// An implementation MUST follow these rules, which [`conformance::check`] tests:
+///
+/// - **S1, atomic.** After a crash, either all changes of a batch are present or none are.
+/// - **S2, durable.** A batch whose `commit` returned `Ok` survives every later crash. Passing the
+///   bytes to the operating system without an fsync is not enough.
+/// - **S3, ordered.** If a batch survives a crash, every batch committed before it survives too.
+/// - **S4, failed commits.** If `commit` returns an error, no change of the batch may be visible
+///   until the storage is reopened. After reopening, either all its changes are present or none
+///   are. The caller MUST NOT commit again before reopening, because the state that the next batch
+///   would build on is unknown. An implementation may reject such a commit.
+/// - **S5, scans.** A scan visits exactly the entries that result from the batches committed so
+///   far. It visits each key once, in ascending lexicographic byte order (a prefix sorts first). It
+///   stops at the visitor's first error and returns that error. Unreadable data must cause an
+///   error, never a shorter scan.
+/// - **S6, any bytes.** Keys and values are arbitrary byte strings and may be empty. A batch may be
+///   empty. The changes of a batch apply in order, so the last change to a key wins. Removing an
+///   absent key has no effect.
+/// - **S7, tables.** Tables are independent: the same key in two tables identifies two entries.
+///
+/// # Consequences of a violation
+///
+/// The protocol does not compensate for a backend that violates these rules.
+///
+/// A node that has lost its latest commits detects the loss when it first contacts its peers, but
+/// only if they know of lost writes that this node issued. Lost acknowledgements of other nodes'
+/// writes cannot be detected, so an acknowledged write may end up on too few replicas. If the fsync
+/// policy is weaker than S2, a node that did not shut down cleanly must therefore be
+/// [recovered](crate::Partition::recover) like a node that has lost its data.
+///
+/// [`Partition::restore`](crate::Partition::restore) rejects the storage if it detects a violation
+/// of S1. It cannot detect a violation of S3.
+#[doc(alias = "storage backend")]
 pub trait Storage: Send + fmt::Debug {
-    /// Makes a batch durable, as a whole.
+    /// Applies all changes of `batch` atomically and makes them durable.
     ///
     /// # Errors
-    /// If the batch is not durable, or not surely so.
+    /// Fails if the batch is not durable, or if its durability is uncertain.
     fn commit(&mut self, batch: &WriteBatch) -> Result<(), StorageError>;
 
-    /// Visits all entries of a table, ascending by key; stops at the first error and returns it.
+    /// Calls `visit` for every entry of `table`, in ascending key order.
     ///
     /// # Errors
-    /// If the storage or the visitor fails.
+    /// Stops at the first error from the storage or from `visit`, and returns that error.
     fn scan(&self, table: Table, visit: &mut Visitor<'_>) -> Result<(), StorageError>;
 }
 

@@ -11,8 +11,11 @@ use std::sync::Arc;
 use super::StoreListing;
 use crate::{Command, MessageOf, NodeMessage, Outcome, Policy};
 
-/// Shows the values in a message that have at least `least` bytes, as far as the policy passes them through
-/// ([`Policy::map_values`]).
+/// Calls `visit` for each value in `message` that is at least `least` bytes long.
+///
+/// A transport can use this to send large values without copying them. Only the values that the
+/// policy exposes through [`Policy::map_values`] are visited.
+#[doc(alias = "zero-copy")]
 pub fn visit_values<P: Policy>(
     message: &MessageOf<P>,
     least: usize,
@@ -58,10 +61,13 @@ pub fn visit_values<P: Policy>(
     }
 }
 
-/// Passes the values in a message through `map`, as far as the policy does.
+/// Replaces each value in `message` with the result of calling `map` on it.
+///
+/// Only the values that the policy exposes through [`Policy::map_values`] are replaced.
 ///
 /// # Errors
-/// If a policy returns a cell with other events than it was given. The message is changed in part then.
+/// Fails if the policy changes the dots of a cell while it maps the values. The message may then be
+/// partly modified.
 pub fn map_values<P: Policy>(
     message: &mut MessageOf<P>,
     map: &mut dyn FnMut(Bytes) -> Bytes,

@@ -3,25 +3,30 @@
 use super::{MessageOf, Node, NodeMessage, Origin};
 use crate::{NodeId, Policy, RequestId};
 
-/// Who has asked for what a node does.
+/// The origin of a request that a node is processing. Drivers use it to trace a request across
+/// nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Requester {
-    /// A client of this node.
+    /// A client sent the request to this node. The value is the ID that the driver gave the
+    /// request.
     Client(RequestId),
-    /// Another node has forwarded it, under this number of its own.
+    /// Another node forwarded the request to this node.
     Peer {
-        /// The node.
+        /// The forwarding node.
         node: NodeId,
-        /// Its number for the request.
+        /// The number that the forwarding node assigned to the request.
         number: u64,
     },
 }
 
 impl<P: Policy> Node<P> {
-    /// For whom this node asks another with this message, if that waits for an answer. What is done for nobody, such as
-    /// synchronisation, and what nobody waits for, such as a write at level `One`, is for no requester.
+    /// Returns the origin of the pending request for which this node sends the outgoing `message`.
     ///
-    /// Time: logarithmic in the pending requests, and linear in those of the same key.
+    /// Returns `None` if no request is waiting for a reply to the message. Examples are
+    /// anti-entropy messages and the replication of a write at level `One`.
+    ///
+    /// Takes time logarithmic in the number of pending requests, and linear in the number of
+    /// pending requests for the same key.
     pub fn requester_of_question(&self, message: &MessageOf<P>) -> Option<Requester> {
         match message {
             NodeMessage::Partition {
@@ -36,7 +41,8 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// Whose pending request another node answers with this message.
+    /// Returns the origin of the pending request that the incoming `message` replies to, or `None`
+    /// if there is no such request.
     pub fn requester_of_answer(&self, message: &MessageOf<P>) -> Option<Requester> {
         match message {
             NodeMessage::Partition {

@@ -5,9 +5,12 @@ use super::{Node, NodeMessage, NodeOutput};
 use crate::{NodeId, Policy};
 
 impl<P: Policy> Node<P> {
-    /// The node is about to be stopped: asks those who may forward requests to it to turn to other owners, and to say when
-    /// they await nothing more of it. It serves as before meanwhile. Say it again while [`is_awaited`](Self::is_awaited),
-    /// as messages may be lost.
+    /// Begins a graceful shutdown by asking peers to forward their requests to other replicas.
+    ///
+    /// Each peer confirms when it is no longer waiting for a reply from this node. The node keeps
+    /// serving requests in the meantime. Messages may be lost, so call this repeatedly while
+    /// [`is_awaited`](Self::is_awaited) returns `true`.
+    #[doc(alias = "graceful shutdown")]
     pub fn handle_leave(&mut self) {
         let (node, nodes) = (self.config.node, self.config.nodes);
         let forwards = self.config.replication_factor < nodes;
@@ -23,7 +26,8 @@ impl<P: Policy> Node<P> {
         self.outputs.extend(said);
     }
 
-    /// Whether any node that can be reached may still await an answer of this one, which [leaves](Self::handle_leave).
+    /// Returns `true` if a [graceful shutdown](Self::handle_leave) has begun and a reachable peer
+    /// may still be waiting for a reply from this node.
     pub fn is_awaited(&self) -> bool {
         self.awaited_by.as_ref().is_some_and(|by| !by.is_empty())
     }

@@ -20,16 +20,21 @@ impl Changes {
 }
 
 impl<P: Policy> Partition<P> {
-    /// Whether to keep from now on which keys change, for [`take_changed`](Self::take_changed). It is off
-    /// at the start. What was kept is forgotten.
+    /// Turns the tracking of changed keys on or off. Tracking is off initially.
+    ///
+    /// Each call discards the keys tracked so far. Use [`take_changed`](Self::take_changed) to
+    /// collect them.
     pub fn watch_changes(&mut self, is_watched: bool) {
         self.changes = Changes(is_watched.then(BTreeSet::new));
     }
 
-    /// The keys whose visible entry has changed since the last call, through whichever node: by writes,
-    /// synchronisation or a transfer. A key may be among them that shows what it has shown before. Removal
-    /// of a tombstone is no change. Empty unless [`watch_changes`](Self::watch_changes) is on. At most all
-    /// keys are kept.
+    /// Takes the set of keys whose visible entry has changed since the previous call.
+    ///
+    /// The set covers writes through any node, anti-entropy and state transfer. It may include a
+    /// key whose value is the same as before. Purging a tombstone does not count as a change. Each
+    /// key appears once, so the set cannot grow beyond the number of keys.
+    ///
+    /// The set is empty unless tracking was turned on with [`watch_changes`](Self::watch_changes).
     pub fn take_changed(&mut self) -> BTreeSet<Bytes> {
         self.changes
             .0

@@ -39,8 +39,13 @@ impl PeerClock {
 }
 
 impl<P: Policy> Partition<P> {
-    /// The nodes whose clocks are ahead by more than the drift bound, and by how many milliseconds: owners ahead of this node,
-    /// and this node if it is ahead of most owners, which keeps it from writing.
+    /// Returns the nodes whose clocks are ahead by more than the drift bound, each with its lead in
+    /// milliseconds.
+    ///
+    /// A peer is listed if its clock is that far ahead of this node's clock. This node is listed if
+    /// its clock is that far ahead of a majority of the replicas. In that case this node rejects
+    /// writes.
+    #[doc(alias = "clock skew")]
     pub fn clocks_ahead(&self) -> Vec<(NodeId, u64)> {
         let Some((own, bound_ms)) = self.clock_and_bound() else {
             return Vec::new();

@@ -7,56 +7,67 @@ use std::fmt;
 use super::{Partition, State};
 use crate::{NodeId, PartitionId, Policy};
 
-/// What one owner holds of a key, and why.
+/// A diagnostic report on the state of one key at one replica, returned by [`Partition::explain`].
 ///
-/// `Display` tells it in a few lines, for a person.
+/// The `Display` implementation prints a human-readable summary of a few lines.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Explanation<C> {
-    /// The owner.
+    /// The node that produced this report.
     pub node: NodeId,
-    /// What it is doing: it answers reads only when it is up.
+    /// The state of the node. The node serves reads only in [`State::Up`].
     pub state: State,
-    /// The partition of the key.
+    /// The partition that contains the key.
     pub partition: PartitionId,
-    /// What it holds; bottom if nothing.
+    /// The CRDT state stored under the key, or the empty state if the key has no entry.
     pub cell: C,
-    /// Whether a reader is shown anything.
+    /// Whether a read of the key at this node returns a value.
     pub is_visible: bool,
-    /// The live events, tombstones included. Every other event that is known is obsolete here.
+    /// The dots of the writes that are stored under the key, including tombstones. Every other
+    /// write to the key that this node has seen is obsolete.
     pub live: Vec<Dot>,
-    /// When what is held was written, in a store by time.
+    /// The timestamp of the stored write. Set only in a last-writer-wins store.
     pub time: Option<Timestamp>,
-    /// The events of the partition that are known for this key: what a read at this node has seen.
+    /// The causal context of the key: the dots of this partition that a read of the key at this
+    /// node observes.
     pub known: CausalContext,
-    /// Those among them that are known for this key and a few others only.
+    /// The dots in `known` that apply only to a key range around this key, and not yet to all keys
+    /// of the partition.
     pub beyond_base: CausalContext,
-    /// What keeps the tombstone, if there is one.
+    /// The reasons why the key's tombstone has not been purged, or `None` if the key has no
+    /// tombstone.
     pub tombstone: Option<TombstoneReport>,
 }
 
-/// Why a tombstone has not been forgotten.
+/// The reasons why a node has not yet garbage-collected a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TombstoneReport {
-    /// Its time.
+    /// The timestamp of the tombstone.
     pub time: Timestamp,
-    /// The incarnations that may still write below it, or have written what has not arrived.
+    /// The incarnations that block the purge, each with the reason. Such an incarnation may still
+    /// issue a write with a lower timestamp, or has issued writes that this node has not received.
     pub held_back_by: Vec<(ReplicaId, HeldBack)>,
-    /// Owners of which some incarnation is not known: of a new cluster, or one that has died. Ascending.
+    /// The replicas that have an incarnation unknown to this node, in ascending order. The unknown
+    /// incarnation is either the replica's first one in a new cluster, or a previous one.
     pub unheard_of: Vec<NodeId>,
-    /// This node's own clock, if it has not passed the time yet; where callers bring the timestamps its horizon.
+    /// This node's clock value, if the clock has not yet passed the tombstone's timestamp. In a
+    /// store whose clients supply the timestamps, the value is the node's garbage-collection
+    /// watermark.
     pub own_clock: Option<Timestamp>,
-    /// Whether callers bring the timestamps and no horizon is set here: tombstones stay until one is.
+    /// Whether clients supply the timestamps and this node has no garbage-collection watermark. The
+    /// node keeps all tombstones until [`Partition::handle_horizon`] sets one.
     pub no_horizon: bool,
-    /// Whether the node catches up, or its storage has failed: it forgets nothing before it serves.
+    /// Whether the node is recovering or its storage has failed. A node purges tombstones only
+    /// while it serves requests.
     pub is_not_serving: bool,
-    /// Whether tombstones are forgotten here at all: a store that gossips keeps them.
+    /// Whether the store never purges tombstones. This is true for the gossip store.
     pub is_kept_for_good: bool,
 }
 
 impl TombstoneReport {
-    /// Whether nothing holds it back: it goes in the next interval.
+    /// Returns `true` if nothing blocks the purge, so the node will remove the tombstone in the
+    /// next sync interval.
     pub const fn is_free(&self) -> bool {
         self.held_back_by.is_empty()
             && self.unheard_of.is_empty()
@@ -68,8 +79,10 @@ impl TombstoneReport {
 }
 
 impl<P: Policy> Partition<P> {
-    /// Why this node shows what it shows for a key. Linear in what is known of the key, and in the
-    /// incarnations.
+    /// Returns a diagnostic report on `key` at this node: the stored state, the causal context, and
+    /// anything that blocks the purge of its tombstone.
+    ///
+    /// Takes time linear in the size of the key's causal context and in the number of incarnations.
     pub fn explain(&self, key: &Bytes) -> Explanation<P::Cell> {
         let cell = self.replica.map().get(key).cloned().unwrap_or_default();
         let known = self.replica.knowledge().of_key(key);

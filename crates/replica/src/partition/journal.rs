@@ -119,8 +119,10 @@ struct Stored<'p> {
 }
 
 impl<P: Policy> Partition<P> {
-    /// The changes since the last batch as one batch: each key as it is now, however often it has changed. `None` if there
-    /// are none, or [`Config::durable`](crate::Config::durable) is off.
+    /// Takes all state changes since the previous batch, as one batch for the driver to commit.
+    ///
+    /// A key that changed several times appears once, with its current state. Returns `None` if
+    /// nothing has changed or if [`Config::durable`](crate::Config::durable) is off.
     #[must_use = "what is taken is not given out again"]
     pub fn take_batch(&mut self) -> Option<WriteBatch> {
         if self.journal.is_empty() {

@@ -48,11 +48,15 @@ impl<P: Policy> Partition<P> {
         self.ask_owners(purpose, key, needed, (floor, met), due);
     }
 
-    /// Answers a read at level `One` without changing anything, if this node has seen what the session
-    /// has; `None` if it has not and others must be asked.
+    /// Serves a read at level `One` from local state, without modifying the partition.
+    ///
+    /// `floor` holds the session's causal dependencies. Returns `None` if this node has not
+    /// received all of them. The read then needs other replicas, so pass it to
+    /// [`handle_request`](Self::handle_request).
     ///
     /// # Errors
-    /// If the node does not serve.
+    /// Fails if the node is not serving requests, or if the session depends on writes that are
+    /// permanently lost.
     pub fn read_one(
         &self,
         key: &Bytes,

@@ -6,73 +6,99 @@ use crdt::{Cell as _, Cut, Interval, ReplicaId};
 use super::{Output, Partition, Phase};
 use crate::{NodeId, Policy, RequestError};
 
-/// How often the rarer paths were taken, for metrics and so that a test can show it was not vacuous.
+/// Counts of the less common protocol events at one partition.
+///
+/// The counts are used for metrics. Tests also use them to confirm that a code path was exercised.
+#[doc(alias = "metrics")]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counters {
-    /// Writes minted again because something else had won.
+    /// Number of times this node reissued a write with a higher timestamp because the write had
+    /// lost to another one.
     pub writes_minted_again: u64,
-    /// Writes answered as superseded.
+    /// Number of writes for which this replica told the coordinator that another write had
+    /// superseded them.
     pub superseded_answers: u64,
-    /// Replicas repaired after a read.
+    /// Number of read repairs that this node sent to out-of-date replicas.
     pub read_repairs: u64,
-    /// Messages refused because a later incarnation took the sender's place, or because they cannot be true.
+    /// Number of messages rejected because a newer incarnation has replaced the sender, or because
+    /// the message was invalid.
     pub fenced_messages: u64,
-    /// Answers that the log could not give.
+    /// Number of anti-entropy requests that this node could not serve from its event log. The peer
+    /// then needs a full state transfer.
     pub truncated_answers: u64,
-    /// Answers cut by their budget.
+    /// Number of anti-entropy replies that reached their size limit and held only part of the
+    /// missing data.
     pub cut_answers: u64,
-    /// Chunks of full transfers joined.
+    /// Number of chunks that this node merged during full state transfers.
     pub transfer_chunks: u64,
-    /// Tombstones forgotten.
+    /// Number of tombstones garbage-collected.
     pub tombstones_purged: u64,
-    /// Times the node became a new incarnation.
+    /// Number of times this node took a new replica ID.
     pub incarnations: u64,
-    /// Those times it surely had all its data, and others knew events or lives of it that it did not.
+    /// Number of times this node abandoned its replica ID although its data was known to be
+    /// complete. This happens when peers know of writes or incarnations of this node that it does
+    /// not know itself.
     pub names_given_up: u64,
-    /// Listings that left an exception behind.
+    /// Number of merged deltas that left a key range with more causal context than the rest of the
+    /// map.
     pub exceptions_left: u64,
-    /// Linearizable reads that were written back.
+    /// Number of linearizable reads that wrote their result back to a quorum before replying.
     pub write_backs: u64,
-    /// Probes that found a peer with other knowledge.
+    /// Number of gossip probes whose digest differed from the digest of this node's causal context.
     pub probes_differed: u64,
-    /// Times that dead incarnations were retired.
+    /// Number of times this node established that it holds all surviving writes of the replicas'
+    /// previous incarnations.
     pub incarnations_retired: u64,
-    /// Dead incarnations closed.
+    /// Number of previous incarnations sealed. An incarnation is sealed once every replica holds
+    /// all of its surviving writes.
     pub incarnations_closed: u64,
-    /// Audits in which a peer that knows the same held the same.
+    /// Number of checksum comparisons in which a peer with the same causal context also had the
+    /// same data.
     pub audits_passed: u64,
-    /// Audits in which a peer that knows the same held something else: one of the two is damaged.
+    /// Number of checksum comparisons in which a peer with the same causal context had different
+    /// data. One of the two replicas is then corrupt.
     pub audits_failed: u64,
-    /// Times the node gave up all it held because most owners hold something else.
+    /// Number of times this node discarded all its data because a majority of the replicas agreed
+    /// on a different checksum.
     pub damages_given_up: u64,
-    /// Times the node gave up all it held because its disk was one from before it lost its data, with events that were
-    /// given up for lost.
+    /// Number of times this node discarded all its data because it had started from an outdated
+    /// disk. Such a disk predates a data loss, and holds writes that the cluster has since declared
+    /// lost.
     pub old_disks_given_up: u64,
-    /// Acknowledgements dropped because their sender has lost its data since.
+    /// Number of acknowledgements discarded because the replica that sent them has since lost its
+    /// data.
     pub acknowledgements_dropped: u64,
-    /// Writes with a name that had been carried out when they were asked for.
+    /// Number of write requests whose idempotency key showed that the write had already been
+    /// executed.
     pub operations_found: u64,
-    /// Writes with a name of which the other owners were asked first.
+    /// Number of write requests for which this node first asked the other replicas whether they
+    /// knew the idempotency key.
     pub operations_asked_about: u64,
-    /// Those of them that were carried out, since no owner knew them.
+    /// Number of writes that this node executed after it had asked the other replicas and none of
+    /// them knew the idempotency key.
     pub operations_begun: u64,
-    /// Times that the node came back with its data and others confirmed it.
+    /// Number of times this node rejoined with its stored data and peers confirmed that the data
+    /// was current.
     pub returns_confirmed: u64,
-    /// Times that it did not wait for that any longer.
+    /// Number of times this node rejoined with its stored data, timed out waiting for peers to
+    /// confirm the data, and began to serve anyway.
     pub returns_unconfirmed: u64,
-    /// Requests that came before what their session had seen.
+    /// Number of requests that had to wait because this node had not yet received the session's
+    /// causal dependencies.
     pub session_waits: u64,
-    /// Messages of requests that were sent again, since no answer had come in time.
+    /// Number of request messages retransmitted because no reply arrived in time.
     pub messages_sent_again: u64,
-    /// Times of peers and of entries that lay beyond the drift bound, so that the clock did not follow them.
+    /// Number of received timestamps, from peers' clocks or from entries, that were ahead by more
+    /// than the drift bound. The local clock did not advance to them.
     pub times_ahead: u64,
-    /// Writes refused because this node's clock was ahead of those of most owners.
+    /// Number of writes rejected because this node's clock was too far ahead of a majority of the
+    /// replicas.
     pub refused_by_clock: u64,
 }
 
 impl Counters {
-    /// The sums.
+    /// Returns the field-by-field sum of `self` and `other`.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
         Self {
@@ -110,60 +136,70 @@ impl Counters {
     }
 }
 
-/// What a node is doing, in a word.
+/// The lifecycle state of a partition on one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum State {
-    /// It serves.
+    /// The node serves requests.
     Up,
-    /// It catches up after losing its data.
+    /// The node has lost data and is catching up from other replicas. It serves no requests.
     Recovering,
-    /// It has come back with its data, and waits for others to show that it is the latest.
+    /// The node has restarted with its stored data. Before it serves requests, it waits for other
+    /// replicas to confirm that the data is current.
+    #[doc(alias = "rejoining")]
     Returning,
-    /// Its storage has failed.
+    /// A commit has failed. The node serves no requests until it is restarted.
     StorageFailed,
 }
 
-/// What an operator sees of a node.
+/// A snapshot of one partition on one node, for monitoring. Returned by [`Partition::status`].
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Status {
-    /// The node.
+    /// The node that this snapshot describes.
     pub node: NodeId,
-    /// What it is doing.
+    /// The lifecycle state of the partition on this node.
     pub state: State,
-    /// The identity under which it writes; `None` while it has none.
+    /// The replica ID under which the node issues writes, or `None` if it has not chosen one yet.
     pub incarnation: Option<ReplicaId>,
-    /// What it knows of all keys.
+    /// The causal context that is common to all keys at this node.
     pub context: crdt::CausalContext,
-    /// The part of it that every owner has, lost events aside: [`Partition::stable`].
+    /// The dots in `context` that every replica has received, excluding permanently lost writes.
+    /// See [`Partition::stable`].
     pub stable: crdt::CausalContext,
-    /// Number of key intervals of which it knows more.
+    /// Number of key ranges for which the node has causal context in addition to `context`.
     pub exceptions: usize,
-    /// Keys with something live, tombstones included.
+    /// Number of keys that hold a value or a tombstone.
     pub entries: usize,
-    /// Tombstones.
+    /// Number of tombstones that the node stores.
     pub tombstones: usize,
-    /// Events that the log can name.
+    /// Number of entries in the event log, which maps dots to keys for anti-entropy.
     pub log_events: usize,
-    /// For each peer that has shown its knowledge, how many of its events this node lacks.
+    /// For each peer that has reported its causal context, the number of dots that the peer has and
+    /// this node lacks.
+    #[doc(alias = "replication lag")]
     pub lacks: Vec<(NodeId, u64)>,
-    /// The peers that know what this node knows and hold something else, by the latest audit: they or
-    /// this node is damaged. Where more than half of the owners agree, the damaged one mends itself.
+    /// The peers that had the same causal context as this node but different data in the latest
+    /// checksum comparison.
+    ///
+    /// Either those peers or this node are corrupt. If a majority of the replicas agree with each
+    /// other, the corrupt replica repairs itself.
     pub disagreeing: Vec<NodeId>,
-    /// Requests pending.
+    /// Number of reads and writes in flight at this coordinator.
     pub pending: usize,
-    /// Sources of a recovery that are covered, and how many are needed.
+    /// The progress of recovery: the number of replicas that this node has caught up with, and the
+    /// number required. `None` if the node is neither recovering nor rejoining.
     pub recovery: Option<(usize, usize)>,
-    /// How often the rarer paths were taken.
+    /// The counters of protocol events, such as read repairs and retransmissions.
     pub counters: Counters,
 }
 
 impl Partition {
-    /// The value that this node holds for a key, without asking anyone: a read at level `One`.
+    /// Returns this node's value for `key` without contacting other replicas, like a read at level
+    /// `One`.
     ///
     /// # Errors
-    /// If the node does not serve.
+    /// Fails if the node is recovering or rejoining, or if its storage has failed.
     pub fn read_local(&self, key: &[u8]) -> Result<Option<Bytes>, RequestError> {
         let cell = self.cell_local(key)?;
         Ok(cell.and_then(|cell| cell.value().cloned()))
@@ -178,20 +214,24 @@ impl<P: Policy> Partition<P> {
         self.counters.messages_sent_again += sent as u64;
     }
 
-    /// What this node holds for a key, without asking anyone: a read at level `One`.
+    /// Returns this node's CRDT state for `key` without contacting other replicas, like a read at
+    /// level `One`.
     ///
     /// # Errors
-    /// If the node does not serve.
+    /// Fails if the node is recovering or rejoining, or if its storage has failed.
     pub fn cell_local(&self, key: &[u8]) -> Result<Option<&P::Cell>, RequestError> {
         self.check_serves()?;
         Ok(self.replica.map().get(key))
     }
 
-    /// Up to `limit` keys that hold a value here, ascending, strictly after `after`; fewer than `limit`
-    /// mean that there are no more. Like a read at level `One` it asks nobody.
+    /// Returns up to `limit` keys that have a value at this node, in ascending order, starting
+    /// strictly after the key `after`.
+    ///
+    /// A result with fewer than `limit` keys is the last page. Like a read at level `One`, the scan
+    /// does not contact other replicas.
     ///
     /// # Errors
-    /// If the node does not serve.
+    /// Fails if the node is recovering or rejoining, or if its storage has failed.
     pub fn scan_local(
         &self,
         after: Option<&Bytes>,
@@ -210,7 +250,7 @@ impl<P: Policy> Partition<P> {
         Ok(visible.map(|(key, _)| key.clone()).take(limit).collect())
     }
 
-    /// What an operator sees.
+    /// Returns a snapshot of this partition's state, sizes and counters, for monitoring.
     pub fn status(&self) -> Status {
         let recovery = match &self.phase {
             Phase::Recovering(recovery) => Some((

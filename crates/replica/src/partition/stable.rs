@@ -7,11 +7,15 @@ use super::Partition;
 use crate::Policy;
 
 impl<P: Policy> Partition<P> {
-    /// The events that every owner has of every key, as far as this node knows: whichever of them serves, then or
-    /// later, knows them. A session takes them off its [token](crate::Token::prune).
+    /// Returns the dots that this node knows every replica to have received, for all keys.
     ///
-    /// Nothing of what is lost for good is in it, and nothing at all while an owner has not shown what it knows, where
-    /// there is no other owner, or where nobody knows who they are. As of the latest sync interval.
+    /// Any replica that serves requests, now or later, has these dots. A session can therefore
+    /// [prune them from its token](crate::Token::prune).
+    ///
+    /// The result is updated once per sync interval, and excludes permanently lost writes. It is
+    /// empty until every other replica has reported its causal context. It is always empty if the
+    /// partition has only one replica, and in the gossip store, where the replica set is unknown.
+    #[doc(alias = "causal stability")]
     pub const fn stable(&self) -> &Arc<CausalContext> {
         &self.stable
     }

@@ -20,15 +20,17 @@ use crate::storage::{Storage, StorageError};
 use crate::{ClockKind, Config, ConfigError, Now, Policy};
 
 impl<P: Policy> Partition<P> {
-    /// Starts a node of a brand-new cluster, empty and ready at once. A driver MUST call it only on an
-    /// operator's explicit word that the cluster has never held data, once for each node; a node that
-    /// finds no data otherwise is [recovered](Self::recover).
+    /// Starts a replica of a new cluster. The replica is empty and serves requests immediately.
     ///
-    /// `random` seeds the random bits of identities; it must differ from node to node and start to
-    /// start.
+    /// A driver MUST call this only when an operator has explicitly stated that the cluster has
+    /// never held data, and only once for each node. In every other case, start a node that has no
+    /// data with [`recover`](Self::recover).
+    ///
+    /// `random` seeds the random bits of replica IDs. It must be different for every node and for
+    /// every start of a node.
     ///
     /// # Errors
-    /// If the configuration cannot work.
+    /// Fails if the configuration is invalid.
     pub fn bootstrap(config: Config, random: u64, now: Now) -> Result<Self, ConfigError> {
         let mut partition = Self::empty(config, random, now)?;
         // A node that lost its data takes number 1 at least: it comes after this one even where none of
@@ -39,11 +41,13 @@ impl<P: Policy> Partition<P> {
         Ok(partition)
     }
 
-    /// Starts a node that has lost its data. It takes a new identity, catches up from the others, and
-    /// serves once it is reconciled; at once if it gossips.
+    /// Starts a replica that has lost its data.
+    ///
+    /// The node takes a new replica ID, copies the data from other replicas, and serves requests
+    /// once it has caught up. A node of the gossip store serves requests immediately.
     ///
     /// # Errors
-    /// If the configuration cannot work.
+    /// Fails if the configuration is invalid.
     pub fn recover(config: Config, random: u64, now: Now) -> Result<Self, ConfigError> {
         let mut partition = Self::empty(config, random, now)?;
         if partition.config.gossip.is_some() {
@@ -54,16 +58,21 @@ impl<P: Policy> Partition<P> {
         Ok(partition)
     }
 
-    /// Starts a node that may have lost a part of its data: after an unclean stop under a sync policy
-    /// weaker than [`Storage`] asks for, or from an older copy of its storage or of another node's. It
-    /// takes a new identity and catches up from the others like one that is
-    /// [recovered](Self::recover), and is spared most of the transfer: what the storage holds is its head
-    /// start. `None` if the storage holds nothing.
+    /// Starts a replica from storage that may be incomplete or out of date.
     ///
-    /// The storage MUST hold the state after some prefix of the commits of one node of this cluster.
+    /// Use this after an unclean shutdown if the fsync policy is weaker than [`Storage`] requires.
+    /// Also use it to start from a backup of this node's storage or of another node's storage.
+    ///
+    /// As with [`recover`](Self::recover), the node takes a new replica ID and catches up from
+    /// other replicas. It keeps the stored data, which avoids most of the state transfer. Returns
+    /// `None` if the storage is empty.
+    ///
+    /// The storage MUST hold the state that results from some prefix of the commits of one node of
+    /// this cluster.
     ///
     /// # Errors
-    /// If the storage cannot be read, or holds what no node can have stored.
+    /// Fails if the configuration is invalid, or if the storage is unreadable or holds invalid
+    /// data.
     pub fn recover_with(
         config: Config,
         storage: &dyn Storage,
@@ -78,17 +87,24 @@ impl<P: Policy> Partition<P> {
         Ok(Some(partition))
     }
 
-    /// Starts a node with the state in its storage; `None` if the storage holds none.
+    /// Restarts a replica from the state in its storage. Returns `None` if the storage holds no
+    /// state.
     ///
-    /// It serves once other owners have shown that it knows what it had acknowledged, or after
-    /// [`Config::restart_patience_ms`]: its disk may have been rolled back, and what it wrote then would be taken for
-    /// events that others know already. Where that shows it goes on under a new identity.
+    /// The node serves requests once other replicas have confirmed that it still has the writes
+    /// that it acknowledged, or after the timeout [`Config::restart_patience_ms`]. It waits because
+    /// its disk may have been rolled back. A rolled-back node would reuse dots, and peers would
+    /// mistake its new writes for writes that they already have. If the node detects a rollback, it
+    /// continues under a new replica ID.
     ///
-    /// A node that gossips has no owners to ask, and serves at once. Storage that may not be its latest MUST go to
-    /// [`recover_with`](Self::recover_with), or it differs from the others for good.
+    /// A node of the gossip store has no fixed replica set to ask, so it serves requests
+    /// immediately. If its storage may be out of date, the driver MUST use
+    /// [`recover_with`](Self::recover_with) instead. Otherwise the node diverges permanently from
+    /// its peers.
     ///
     /// # Errors
-    /// If the storage cannot be read, or holds what no node can have stored.
+    /// Fails if the configuration is invalid, or if the storage is unreadable or holds invalid
+    /// data.
+    #[doc(alias = "restart")]
     pub fn restore(
         config: Config,
         storage: &dyn Storage,

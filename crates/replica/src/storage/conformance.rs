@@ -1,8 +1,8 @@
-//! The rules of [`Storage`] as a suite that any implementation can run.
+//! A test suite that checks an implementation of [`Storage`] against the trait's contract.
 //!
-//! [`check`] needs two functions: one makes an empty store, the other takes a store, crashes it (or closes
-//! it), and opens again what is left. [`check_failed_commit`] and [`check_failed_scan`] are for
-//! implementations whose tests can make them fail.
+//! [`check`] takes two functions. The first creates an empty store. The second crashes or closes a
+//! store, and then reopens it. If your tests can inject I/O errors into the implementation, also
+//! run [`check_failed_commit`] and [`check_failed_scan`].
 //!
 //! ```
 //! use replica::MemoryStorage;
@@ -18,42 +18,44 @@ use std::fmt;
 use super::{Storage, StorageError, Table, WriteBatch};
 use contents::{Change, Contents, shown};
 
-/// A rule of [`Storage`].
+/// One rule of the [`Storage`] contract.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// S1: all changes of a batch survive a crash, or none.
+    /// S1: either all changes of a batch survive a crash, or none do.
     Atomic,
-    /// S2: what was committed survives a crash.
+    /// S2: every successfully committed batch survives a crash.
     Durable,
-    /// S3: what survives is a prefix of the commits.
+    /// S3: the batches that survive a crash are a prefix of the committed batches.
     Ordered,
-    /// S4: a failed commit does not show, and leaves all or nothing.
+    /// S4: a failed commit is invisible until the storage is reopened. It is then either fully
+    /// present or fully absent.
     FailedCommit,
-    /// S5: scans are complete and ascend, and errors are passed on.
+    /// S5: a scan visits every entry in ascending key order, and propagates errors.
     Scan,
-    /// S6: any bytes, and changes in order.
+    /// S6: keys and values may be arbitrary bytes, and the changes of a batch apply in order.
     AnyBytes,
-    /// S7: tables are apart.
+    /// S7: a change to one table does not affect the other tables.
     Tables,
 }
 
-/// One rule that was broken.
+/// One violation of the [`Storage`] contract that the conformance suite found.
+#[doc(alias = "violation")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Breach {
-    /// The rule.
+    /// The rule that the implementation violated.
     pub rule: Rule,
-    /// What was tried.
+    /// A description of the test case that failed.
     pub case: &'static str,
-    /// What was seen.
+    /// The incorrect behaviour that the test case observed.
     pub detail: String,
 }
 
-/// Everything that the suite found.
+/// All violations of the [`Storage`] contract that one run of the conformance suite found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Breaches(pub Vec<Breach>);
 
 impl Breaches {
-    /// The rules that were broken, ascending, each once.
+    /// Returns the violated rules in ascending order, without duplicates.
     pub fn rules(&self) -> Vec<Rule> {
         let mut rules: Vec<Rule> = self.0.iter().map(|breach| breach.rule).collect();
         rules.sort_unstable();
@@ -77,10 +79,12 @@ const MANY_COMMITS: u32 = 150;
 /// Changes of the large batch.
 const MANY_CHANGES: u32 = 5_000;
 
-/// Runs the suite: `make` makes an empty store; `reopen` takes one, crashes it and opens what is left.
+/// Runs the conformance suite against a [`Storage`] implementation.
+///
+/// `make` creates an empty store. `reopen` crashes the given store and opens the surviving data.
 ///
 /// # Errors
-/// The rules that were broken, case by case.
+/// Returns one [`Breach`] for each test case that failed.
 pub fn check<S: Storage>(
     make: impl FnMut() -> S,
     reopen: impl FnMut(S) -> S,
@@ -101,10 +105,14 @@ pub fn check<S: Storage>(
     collect(cases.into_iter().map(|case| case(&mut subject)))
 }
 
-/// Checks S4 with a storage that can be made to fail: `fail` makes the next commit fail.
+/// Checks rule S4: a failed commit must be invisible until the storage is reopened, and must then
+/// be fully present or fully absent.
+///
+/// `fail` must cause the next commit of the given store to fail. `make` and `reopen` are the same
+/// as for [`check`].
 ///
 /// # Errors
-/// The rules that were broken.
+/// Returns the first violation found.
 pub fn check_failed_commit<S: Storage>(
     mut make: impl FnMut() -> S,
     mut fail: impl FnMut(&mut S),
@@ -140,11 +148,13 @@ pub fn check_failed_commit<S: Storage>(
     collect([run()])
 }
 
-/// Checks that a scan which cannot read everything fails: `fail` makes the scans of a store with two entries
-/// in each table fail.
+/// Checks that a scan returns an error when it cannot read all entries of a table.
+///
+/// `make` creates an empty store. The check writes at least two entries to each table and then
+/// calls `fail`, which must cause the scans of that store to fail.
 ///
 /// # Errors
-/// The rules that were broken.
+/// Returns the first violation found.
 pub fn check_failed_scan<S: Storage>(
     mut make: impl FnMut() -> S,
     mut fail: impl FnMut(&mut S),

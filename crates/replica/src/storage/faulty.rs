@@ -6,59 +6,73 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
 
-/// How a commit fails. It returns an error in every case; the next crash shows what became of the batch.
+/// The effect that an injected commit failure has on the disk.
+///
+/// The commit returns an error in every case. Any surviving changes become visible after the next
+/// crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CommitFault {
-    /// The batch is gone.
+    /// No change of the batch reaches the disk.
     Gone,
-    /// All of the batch is there: the disk had it, and could not say so.
+    /// The whole batch reaches the disk, although the commit reports an error.
     Whole,
-    /// The first so many changes of the batch are there. Breaks S1 if that is some of them and not all.
+    /// The first `n` changes of the batch reach the disk. A partly written batch violates rule S1
+    /// (atomic) of [`Storage`].
     Prefix(usize),
 }
 
-/// What a crash does to the commits that have not been flushed. All of them had returned `Ok`, except that
-/// the last may have failed with [`CommitFault::Whole`] or [`CommitFault::Prefix`].
+/// The effect that a simulated crash has on the commits that have not been flushed.
+///
+/// All unflushed commits returned `Ok`, except that the last one may have failed with
+/// [`CommitFault::Whole`] or [`CommitFault::Prefix`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum CrashFault {
-    /// All of them survive, as the contract demands.
+    /// All unflushed commits survive, as the [`Storage`] contract requires.
     #[default]
     Clean,
-    /// The last so many are lost, as under a weak sync policy. Breaks S2.
+    /// The last `n` unflushed commits are lost, as can happen under a weak fsync policy. This
+    /// violates rule S2 (durable) of [`Storage`].
     LoseTail(usize),
-    /// Of the last one the first so many changes survive. Breaks S1.
+    /// Only the first `n` changes of the last unflushed commit survive. This violates rule S1
+    /// (atomic) of [`Storage`].
+    #[doc(alias = "torn write")]
     Tear(usize),
-    /// The one so many places before the last is lost, and later ones survive. Breaks S3; with 0 it is the
-    /// last one, as with `LoseTail(1)`.
+    /// The commit `n` positions before the last one is lost, and the later commits survive. This
+    /// violates rule S3 (ordered) of [`Storage`]. `Skip(0)` is the same as `LoseTail(1)`.
     Skip(usize),
 }
 
-/// How often a fault is drawn, in thousandths: of commits, and of crashes. Those of one kind add up to 1000 at
-/// most; the rest goes well.
+/// The probabilities of the random faults of a [`FaultyStorage`], in thousandths.
+///
+/// The three commit rates must add up to at most 1000, and so must the three crash rates. The
+/// remaining commits and crashes have no fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct FaultRates {
-    /// Commits that fail and are [gone](CommitFault::Gone).
+    /// Commits per thousand that fail and [write nothing](CommitFault::Gone).
     pub commit_gone: u16,
-    /// Commits that fail and are [there](CommitFault::Whole) all the same.
+    /// Commits per thousand that fail but [write the whole batch](CommitFault::Whole).
     pub commit_whole: u16,
-    /// Commits that fail and leave a [prefix](CommitFault::Prefix).
+    /// Commits per thousand that fail and [write a prefix of the batch](CommitFault::Prefix).
     pub commit_prefix: u16,
-    /// Crashes that [lose a tail](CrashFault::LoseTail).
+    /// Crashes per thousand that [lose the latest commits](CrashFault::LoseTail).
     pub lose_tail: u16,
-    /// Crashes that [tear](CrashFault::Tear) the last commit.
+    /// Crashes per thousand that [keep only part of the last commit](CrashFault::Tear).
     pub tear: u16,
-    /// Crashes that [skip](CrashFault::Skip) a commit.
+    /// Crashes per thousand that [lose one commit and keep the later ones](CrashFault::Skip).
     pub skip: u16,
 }
 
-/// A storage with a volatile cache in front of another one: what a crash loses is lost from the cache.
+/// A [`Storage`] wrapper that injects disk faults. It models a volatile write cache in front of the
+/// underlying storage.
 ///
-/// Commits go into the cache, and scans show them. A [crash](Self::crash) hands to the storage below what
-/// survives it, in order, and forgets the rest; then the storage counts as opened again. Without faults it
-/// keeps the rules of [`Storage`]. After a failed commit it refuses further ones until it has crashed.
+/// Commits go to the cache and are visible to scans. A [crash](Self::crash) writes the surviving
+/// commits to the underlying storage in order, discards the others, and reopens the storage. After
+/// a failed commit, the wrapper rejects further commits until the next crash. If no faults are
+/// injected, the wrapper follows the [`Storage`] contract.
 ///
-/// The cache holds at most [`CACHED_COMMITS`](Self::CACHED_COMMITS) commits; what is older is durable for
-/// good. Dropping the value is a loss of the whole cache.
+/// The cache holds at most [`CACHED_COMMITS`](Self::CACHED_COMMITS) commits. Older commits are
+/// written to the underlying storage, where no crash can lose them. Dropping the wrapper loses the
+/// whole cache.
 ///
 /// ```
 /// use replica::storage::{CrashFault, FaultyStorage};
@@ -74,6 +88,7 @@ pub struct FaultRates {
 /// assert_eq!(left, [b"first"]);
 /// # Ok::<(), replica::StorageError>(())
 /// ```
+#[doc(alias = "fault injection")]
 #[derive(Debug)]
 pub struct FaultyStorage<S = MemoryStorage> {
     durable: S,
@@ -90,13 +105,14 @@ pub struct FaultyStorage<S = MemoryStorage> {
 }
 
 impl<S: Storage> FaultyStorage<S> {
-    /// The most commits that a crash can lose.
+    /// The capacity of the write cache, and so the maximum number of commits that one crash can
+    /// lose.
     pub const CACHED_COMMITS: usize = 64;
 
-    /// A storage over `durable`, without faults.
+    /// Wraps the storage `durable`. No faults are configured initially.
     ///
     /// # Errors
-    /// If `durable` cannot be read.
+    /// Fails if `durable` cannot be read.
     pub fn new(durable: S) -> Result<Self, StorageError> {
         Ok(Self {
             volatile: copy(&durable)?,
@@ -110,57 +126,62 @@ impl<S: Storage> FaultyStorage<S> {
         })
     }
 
-    /// Draws faults from `seed`: of commits, and of crashes by [`crash_at_random`](Self::crash_at_random).
-    /// Equal seeds and equal calls give equal faults.
+    /// Enables random faults, at the given `rates`, in commits and in
+    /// [`crash_at_random`](Self::crash_at_random).
+    ///
+    /// The same `seed` and the same sequence of calls produce the same faults.
     #[must_use]
     pub fn with_seed(mut self, seed: u64, rates: FaultRates) -> Self {
         self.chance = Some((ChaCha8Rng::seed_from_u64(seed), rates));
         self
     }
 
-    /// Fails the commits with these numbers; the first commit of all is number 1. The script goes before
-    /// what is drawn.
+    /// Schedules failures of specific commits, given as pairs of commit number and fault.
+    ///
+    /// Commits are numbered from 1. A scheduled fault takes precedence over a random one.
     #[must_use]
     pub fn with_script(mut self, faults: impl IntoIterator<Item = (u64, CommitFault)>) -> Self {
         self.script.extend(faults);
         self
     }
 
-    /// Commits so far, failed ones included.
+    /// Returns the number of commits so far, including those that failed with an injected fault.
     pub const fn commits(&self) -> u64 {
         self.commits
     }
 
-    /// Commits that a crash may lose.
+    /// Returns the number of unflushed commits, which a crash could lose.
     pub fn cached(&self) -> usize {
         self.cached.len()
     }
 
-    /// What would survive the loss of the whole cache.
+    /// Returns the underlying storage, which holds the data that would survive the loss of the
+    /// whole cache.
     pub const fn durable(&self) -> &S {
         &self.durable
     }
 
-    /// Makes the next commit fail.
+    /// Makes the next commit fail with `fault`.
     pub fn fail_next_commit(&mut self, fault: CommitFault) {
         self.script.insert(self.commits + 1, fault);
     }
 
-    /// Makes every scan fail after so many entries; `None` ends that.
+    /// Makes every scan fail after it has visited at most `after` entries. Pass `None` to let scans
+    /// succeed again.
     pub const fn fail_scans(&mut self, after: Option<usize>) {
         self.scans_fail_after = after;
     }
 
-    /// From now on nothing fails by itself: the script and the seed are forgotten.
+    /// Turns off all scheduled commit faults, random faults and scan failures.
     pub fn heal(&mut self) {
         self.script.clear();
         (self.chance, self.scans_fail_after) = (None, None);
     }
 
-    /// Makes all commits durable that returned `Ok`.
+    /// Writes all cached commits to the underlying storage, so that a crash cannot lose them.
     ///
     /// # Errors
-    /// If the storage below fails, or a commit has failed since the last crash.
+    /// Fails if the underlying storage fails, or if a commit has failed since the last crash.
     pub fn flush(&mut self) -> Result<(), StorageError> {
         if self.has_failed {
             return Err(refused("flush"));
@@ -171,10 +192,11 @@ impl<S: Storage> FaultyStorage<S> {
         Ok(())
     }
 
-    /// Crashes and opens again what is left.
+    /// Simulates a crash that applies `fault` to the unflushed commits, and then reopens the
+    /// storage.
     ///
     /// # Errors
-    /// If the storage below fails.
+    /// Fails if the underlying storage fails.
     pub fn crash(&mut self, fault: CrashFault) -> Result<(), StorageError> {
         match fault {
             CrashFault::Clean => {}
@@ -198,10 +220,12 @@ impl<S: Storage> FaultyStorage<S> {
         Ok(())
     }
 
-    /// Crashes with a fault drawn from the seed, a clean one without a seed, and says which it was.
+    /// Simulates a crash with a randomly chosen fault, and returns that fault.
+    ///
+    /// The crash is always clean unless [`with_seed`](Self::with_seed) has enabled random faults.
     ///
     /// # Errors
-    /// If the storage below fails.
+    /// Fails if the underlying storage fails.
     pub fn crash_at_random(&mut self) -> Result<CrashFault, StorageError> {
         let fault = self.draw_crash();
         self.crash(fault)?;

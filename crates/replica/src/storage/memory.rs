@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::{Storage, StorageError, Table, Visitor, WriteBatch};
 
-/// Storage in memory, for tests and simulations. What was committed survives as long as the value.
+/// An in-memory [`Storage`] for tests and simulations. Committed data lasts until the
+/// `MemoryStorage` is dropped.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryStorage {
     entries: BTreeMap<(Table, Vec<u8>), Vec<u8>>,
