@@ -1,4 +1,8 @@
-//! Runs simulator seeds of a system and reports every violation with the command that replays it.
+//! Runs the deterministic simulator on one store for a range of seeds, and prints each violation
+//! with the command that reproduces it.
+//!
+//! The commands below test the majority store, test a gossip store of 1,000 nodes, and minimise the
+//! run of seed 17 if it fails.
 //!
 //! ```text
 //! cargo run --release -p replica --example simulate -- --system A --seeds 0..1000
@@ -25,41 +29,45 @@ mod figures;
 #[path = "simulate/plot.rs"]
 mod plot;
 
-/// Runs simulator seeds of a system under random faults and checks every promise it makes.
+/// Simulates a store under random faults for a range of seeds, and checks all its guarantees.
 #[derive(Debug, Parser)]
 struct Options {
-    /// The system: A majority, B timestamped, C causal, D siblings, E gossip, L linearizable.
+    /// The store to simulate: A (majority), B (timestamped), C (causal), D (sibling), E (gossip),
+    /// or L (clients use the linearizable level).
     #[arg(long, default_value = "A", value_parser = parse_system)]
     system: System,
-    /// The seeds, as FROM..TO.
+    /// The range of seeds to run, as FROM..TO. TO is excluded.
     #[arg(long, default_value = "0..100", value_parser = parse_range)]
     seeds: std::ops::Range<u64>,
-    /// Random actions in each run; 150 if it is not given. Without it a run of E with more than 100 nodes is
-    /// about one write that spreads while messages are lost.
+    /// Number of random actions (operations, faults and delays) in each run; 150 by default. If
+    /// this is omitted for a gossip store with more than 100 nodes, each run instead measures how
+    /// one write spreads over a lossy network.
     #[arg(long)]
     actions: Option<usize>,
-    /// Number of nodes; drawn from each seed if it is not given.
+    /// Number of nodes. By default, the seed decides.
     #[arg(long, value_parser = clap::value_parser!(u32).range(3..=i64::from(replica::MAX_NODES)))]
     nodes: Option<u32>,
-    /// Peers that a node gossips with in a round.
+    /// Number of peers that a node contacts in each gossip round.
     #[arg(long, default_value_t = Campaign::default().fanout, value_parser = clap::value_parser!(u32).range(1..))]
     fanout: u32,
-    /// Probability that a message is lost; drawn from each seed if it is not given.
+    /// Probability that a message is lost, from 0 to 1. By default, the seed decides.
     #[arg(long, value_parser = parse_probability)]
     loss: Option<f64>,
-    /// Run each seed once. Otherwise every seed runs twice, and both runs must be the same to the last message.
+    /// Run each seed only once. By default, each seed runs twice to check that the simulation is
+    /// deterministic.
     #[arg(long)]
     once: bool,
-    /// Reduce every seed that fails to a small schedule that still fails, and print it as a test.
+    /// Minimise each failing run to a small schedule that still fails, and print the schedule as a
+    /// Rust test.
     #[arg(long)]
     shrink: bool,
-    /// Most runs for reducing one seed.
+    /// Maximum number of runs that --shrink may use for one seed.
     #[arg(long, default_value_t = 5_000)]
     shrink_runs: usize,
-    /// Print one JSON object for each seed and one for all of them.
+    /// Print the results as JSON: one object for each seed, then one summary object.
     #[arg(long)]
     json: bool,
-    /// Write a plot of convergence and of bytes per round to this file.
+    /// Write an SVG plot of convergence and of bytes sent per round to this file.
     #[arg(long)]
     svg: Option<PathBuf>,
 }

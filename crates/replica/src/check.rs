@@ -1,20 +1,20 @@
-//! Checkers of histories: what clients did and saw, whatever store they talked to.
+//! Consistency checkers for recorded histories of client operations. They work with any store.
 //!
-//! A [`History`] holds operations with the moments of their invocation and completion. It comes from a
-//! simulation, a cluster in one process, or from processes that each write their part as JSON lines. All
-//! moments of a history are read from one clock, or are steps of one total order.
+//! A [`History`] lists operations with their invocation and completion times. It can come from a
+//! simulation, from an in-process cluster, or from several processes that each write their part as
+//! JSON lines. All times in a history must come from one clock, or be positions in one total order.
 //!
-//! | checker | judges | by |
+//! | checker | property | evidence |
 //! |---|---|---|
-//! | [`sessions`] | read your writes, monotonic reads and writes, writes follow reads, causality across keys | versions of a last-writer-wins store |
-//! | [`linearizability`] | single keys as registers | values alone |
-//! | [`siblings`] | multi-value keys: nothing vanishes, comes back, or comes from nowhere; replicas converge | dots and contexts |
+//! | [`sessions`] | the four session guarantees; causality across keys | last-writer-wins versions |
+//! | [`linearizability`] | each key is a linearizable register | values only |
+//! | [`siblings`] | no sibling is lost, revived or invented; replicas converge | dots and contexts |
 //!
-//! An operation without completion has an unknown outcome: it may take effect at any later moment, or
-//! never. An operation that certainly had no effect must not be in the history.
+//! An operation without a completion time has an unknown outcome: it may take effect at any later
+//! time, or never. Do not record an operation that is known to have had no effect.
 //!
-//! Checkers never judge what they cannot know, so what they find is wrong; but writes of one key should have
-//! values of their own, or less is found.
+//! The checkers report only what the history proves, so a reported violation is real. Give each
+//! write to a key a unique value, or the checkers will miss some violations.
 //!
 //! ```
 //! use replica::check::{Call, History, SessionId, linearizability};
@@ -32,6 +32,8 @@
 //! assert!(error.to_string().contains("session 3 read sky = \"grey\" at 5..6"));
 //! ```
 
+#![doc(alias = "consistency checker")]
+
 mod history;
 pub mod linearizability;
 pub mod sessions;
@@ -45,7 +47,7 @@ pub use history::{
 use bytes::Bytes;
 use std::fmt;
 
-/// Everything that a checker found wrong.
+/// All violations that a checker found in a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violations<V>(pub Vec<V>);
 
@@ -59,7 +61,7 @@ impl<V> Violations<V> {
 }
 
 impl<V: fmt::Display> fmt::Display for Violations<V> {
-    /// One line for each.
+    /// Writes one line for each violation.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (i, violation) in self.0.iter().enumerate() {
             let end = if i == 0 { "" } else { "\n" };

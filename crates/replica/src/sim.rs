@@ -1,11 +1,16 @@
-//! A deterministic simulator: the protocol of every node in one thread, in virtual time, under faults
-//! drawn from one seed.
+//! A deterministic simulator that runs a whole cluster in one thread, in virtual time, with random
+//! faults.
 //!
-//! The same seed gives the same run, to the last message. After every step the invariants I1 to I5 are
-//! checked at the node that moved; afterwards the history of operations is checked for writes that
-//! were acknowledged and lost, and for deleted values that came back. Once all faults have ended every node must
-//! answer new requests, at every level, and all must know the same again within a bound: a cluster that does nothing
-//! keeps every promise but this one.
+//! One seed determines the entire run, including every message. The simulator checks three kinds of
+//! properties:
+//!
+//! - **Invariants.** After each step, it checks the replica invariants at the node that took the
+//!   step. They are listed as I1 to I5 in `docs/architecture.md`.
+//! - **Safety.** After the run, it checks the history of client operations for acknowledged writes
+//!   that were lost and for deleted values that reappeared.
+//! - **Liveness.** After all faults have ended, every node must serve new requests at every
+//!   consistency level, and the replicas must converge within a time limit. Without this check, a
+//!   cluster that does nothing would pass.
 //!
 //! ```
 //! use replica::sim::{Campaign, run_seed};
@@ -13,6 +18,8 @@
 //! let report = run_seed(7, &Campaign::default());
 //! assert_eq!(report.violations, Vec::<String>::new());
 //! ```
+
+#![doc(alias = "deterministic simulation")]
 
 mod campaign;
 mod history;

@@ -11,119 +11,127 @@ use super::shown;
 use crate::NodeId;
 use crate::sim::Action;
 
-/// A client that calls one after another, with or without a token.
+/// Identifies a client session: a client that issues operations one at a time, with or without a
+/// session token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SessionId(pub u64);
 
-/// The number of an operation in its history, from 0 in the order of recording.
+/// Identifies an operation within a [`History`]. IDs start at 0 and follow the order of recording.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct OperationId(pub u64);
 
-/// Which write of a last-writer-wins key it was. No two writes have the same.
+/// Identifies one write to a last-writer-wins key. No two writes have the same version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
-    /// When it was written.
+    /// The timestamp of the write.
     pub timestamp: Timestamp,
-    /// Its event.
+    /// The dot of the write.
     pub dot: Dot,
 }
 
-/// One value of a multi-value key.
+/// One of the concurrent values of a multi-value key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Sibling {
-    /// The event that wrote it.
+    /// The dot of the write that stored this value.
     pub dot: Dot,
-    /// The value.
+    /// The stored value.
     #[serde(with = "text")]
     pub value: Bytes,
 }
 
-/// What an operation does, and what came of it. The results count once the operation is complete.
+/// The kind of an operation, with its arguments and results. The results are meaningful only after
+/// the operation has completed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Call {
-    /// A write.
+    /// A write or delete of a single-valued key.
     Write {
-        /// The new value, or `None` for a delete.
+        /// The value written, or `None` for a delete.
         #[serde(with = "text::option", default)]
         value: Option<Bytes>,
-        /// Under which version it took effect at last, as the store said.
+        /// The final version of the write, if the store reported one.
         #[serde(default)]
         version: Option<Version>,
     },
-    /// A read.
+    /// A read of a single-valued key.
     Read {
-        /// The value, or `None` if there is none.
+        /// The value returned, or `None` if the key was absent.
         #[serde(with = "text::option", default)]
         value: Option<Bytes>,
-        /// The version that it saw; that of a delete if the store remembers it.
+        /// The version that the read observed. For a deleted key this is the version of the delete,
+        /// if the store still has it.
         #[serde(default)]
         version: Option<Version>,
     },
-    /// A write of a multi-value key: it replaces what its writer had seen of the key.
+    /// A write or delete of a multi-value key. It replaces the values that the client had seen.
     WriteSibling {
-        /// The new value, or `None` for a delete.
+        /// The value written, or `None` for a delete.
         #[serde(with = "text::option", default)]
         value: Option<Bytes>,
-        /// The events that the writer had seen.
+        /// The causal context of the write: the dots that the client had seen.
         #[serde(default)]
         seen: CausalContext,
-        /// Its event, if the store said it.
+        /// The dot of the write, if the store reported one.
         #[serde(default)]
         dot: Option<Dot>,
     },
     /// A read of a multi-value key.
     ReadSiblings {
-        /// All values.
+        /// All concurrent values that the read returned.
         siblings: Vec<Sibling>,
     },
 }
 
-/// One operation of a client on one key.
+/// One recorded client operation on one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
-    /// Who called.
+    /// The session that issued the operation.
     pub session: SessionId,
-    /// The node that was asked, if that is known.
+    /// The node that received the request, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
-    /// The key.
+    /// The key that was read or written.
     #[serde(with = "text")]
     pub key: Bytes,
-    /// When it was invoked.
+    /// The time at which the client invoked the operation.
     pub invoked: u64,
-    /// When it succeeded; `None` if it has not, or failed with its effect unknown.
+    /// The time at which the operation succeeded. `None` if it is still pending, or if it failed
+    /// with an unknown outcome.
     #[serde(default)]
     pub completed: Option<u64>,
-    /// What it did.
+    /// The kind of operation, with its arguments and results.
     pub call: Call,
 }
 
-/// A session goes on where another one stood: it has got its token.
+/// The transfer of a session token from one session to another. The receiving session inherits the
+/// causal dependencies in the token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandOver {
-    /// Whose token it is.
+    /// The session that exported the token.
     pub from: SessionId,
-    /// When the token was made: what `from` had completed by then is in it.
+    /// The time at which the token was exported. The token covers the operations that `from` had
+    /// completed by then.
     pub given: u64,
-    /// Who takes it.
+    /// The session that imported the token.
     pub to: SessionId,
-    /// When it was taken: what `to` invokes from then on has it.
+    /// The time at which the token was imported. The token applies to the operations that `to`
+    /// invokes from then on.
     pub taken: u64,
 }
 
-/// What a node shows for a multi-value key after all is quiet.
+/// The values of a multi-value key at one node, recorded after all operations and replication have
+/// finished.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalState {
-    /// The node.
+    /// The node whose state was recorded.
     pub node: NodeId,
-    /// The key.
+    /// The key whose values were recorded.
     #[serde(with = "text")]
     pub key: Bytes,
-    /// All values.
+    /// All concurrent values of the key at that node.
     pub siblings: Vec<Sibling>,
 }
 
@@ -136,11 +144,12 @@ enum Line {
     Final(FinalState),
 }
 
-/// A recorded history.
+/// A recorded history of client operations, which is the input to the checkers.
 ///
-/// As JSON lines it is one object per line, in any order: `{"operation": ..}`, `{"hand_over": ..}` or
-/// `{"final": ..}` with the fields of [`Operation`], [`HandOver`] and [`FinalState`]. Keys and values are
-/// text; bytes that are not printable ASCII, and `\`, are written as Rust escapes them in byte strings.
+/// In the JSON lines format, each line holds one object, and the lines may be in any order. An
+/// object is `{"operation": ..}`, `{"hand_over": ..}` or `{"final": ..}`, with the fields of
+/// [`Operation`], [`HandOver`] or [`FinalState`] respectively. Keys and values are JSON strings.
+/// Backslashes and bytes outside printable ASCII are escaped as in a Rust byte string literal.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct History {
     operations: BTreeMap<OperationId, Operation>,
@@ -149,22 +158,22 @@ pub struct History {
     next: u64,
 }
 
-/// A history that could not be read.
+/// The error returned when [`History::read_json_lines`] cannot read or parse a line.
 #[derive(Debug, thiserror::Error)]
 #[error("line {line} of the history: {cause}")]
 pub struct HistoryError {
-    /// The line, from 1.
+    /// The number of the offending line, counted from 1.
     pub line: usize,
-    /// What is wrong with it.
+    /// The reason why the line was rejected.
     pub cause: String,
 }
 
-/// An operation of a history, as errors name it.
+/// An operation that a checker cites as evidence of a violation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Witness {
-    /// Its number.
+    /// The ID of the operation in its history.
     pub id: OperationId,
-    /// The operation.
+    /// A copy of the operation.
     pub operation: Box<Operation>,
 }
 
@@ -176,33 +185,33 @@ impl Witness {
 }
 
 impl History {
-    /// The operations, in the order of recording.
+    /// Iterates over the operations in the order in which they were recorded.
     pub fn operations(&self) -> impl Iterator<Item = (OperationId, &Operation)> {
         self.operations
             .iter()
             .map(|(id, operation)| (*id, operation))
     }
 
-    /// The tokens that were handed over.
+    /// Returns the recorded transfers of session tokens.
     pub fn hand_overs(&self) -> &[HandOver] {
         &self.hand_overs
     }
 
-    /// What nodes showed at the end.
+    /// Returns the node states that were recorded at the end of the run.
     pub fn finals(&self) -> &[FinalState] {
         &self.finals
     }
 
-    /// An operation as errors name it.
+    /// Returns the operation `id` as a [`Witness`], or `None` if the history has no such operation.
     pub fn witness(&self, id: OperationId) -> Option<Witness> {
         let operation = self.operations.get(&id)?;
         Some(Witness::new(id, operation))
     }
 
-    /// Adds an operation.
+    /// Appends an operation to the history and returns its ID.
     ///
     /// # Panics
-    /// If it was completed before it was invoked.
+    /// Panics if the operation's completion time is earlier than its invocation time.
     pub fn push(&mut self, operation: Operation) -> OperationId {
         let (invoked, completed) = (operation.invoked, operation.completed);
         assert!(
@@ -215,8 +224,10 @@ impl History {
         id
     }
 
-    /// Records that an operation starts. Its outcome is unknown until it is
-    /// [completed](Self::complete); a read that never is says nothing.
+    /// Records that a client invoked an operation at the time `at`, and returns the operation's ID.
+    ///
+    /// The outcome is unknown until you call [`complete`](Self::complete). The checkers ignore
+    /// reads that never complete.
     pub fn invoke(
         &mut self,
         session: SessionId,
@@ -235,10 +246,11 @@ impl History {
         })
     }
 
-    /// Records that an operation has succeeded. `call` is the same call with its results.
+    /// Records that the operation `id` succeeded at the time `at`. `call` is the original call with
+    /// its results filled in.
     ///
     /// # Panics
-    /// If there is no such operation, or it starts later.
+    /// Panics if the history has no operation `id`, or if `at` is earlier than its invocation time.
     pub fn complete(&mut self, id: OperationId, at: u64, call: Call) {
         let operation = self.operations.get_mut(&id);
         let operation = operation.unwrap_or_else(|| panic!("{id} was never invoked"));
@@ -250,22 +262,24 @@ impl History {
         (operation.completed, operation.call) = (Some(at), call);
     }
 
-    /// Removes an operation that certainly had no effect, now or later.
+    /// Removes the operation `id` from the history. Use this only if the operation has had no
+    /// effect and can never have one.
     pub fn cancel(&mut self, id: OperationId) {
         self.operations.remove(&id);
     }
 
-    /// Records that a token has changed hands.
+    /// Records the transfer of a session token from one session to another.
     pub fn hand_over(&mut self, hand_over: HandOver) {
         self.hand_overs.push(hand_over);
     }
 
-    /// Records what a node shows after all is quiet.
+    /// Records the values of a key at one node after all operations and replication have finished.
     pub fn push_final(&mut self, state: FinalState) {
         self.finals.push(state);
     }
 
-    /// Adds another recorder's part. Its operations get numbers after those that are here.
+    /// Appends a history that was recorded separately, for example by another process. The appended
+    /// operations get new IDs that follow the existing ones.
     pub fn extend(&mut self, other: Self) {
         for operation in other.operations.into_values() {
             self.push(operation);
@@ -274,10 +288,10 @@ impl History {
         self.finals.extend(other.finals);
     }
 
-    /// Writes the history as JSON lines.
+    /// Writes the history to `out` in the JSON lines format.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Returns any I/O error from `out`.
     pub fn write_json_lines(&self, mut out: impl Write) -> io::Result<()> {
         let operations = self.operations.values().cloned().map(Line::Operation);
         let hand_overs = self.hand_overs.iter().copied().map(Line::HandOver);
@@ -289,11 +303,11 @@ impl History {
         Ok(())
     }
 
-    /// Reads a history from JSON lines. Empty lines are passed over.
+    /// Reads a history in the JSON lines format, skipping empty lines.
     ///
     /// # Errors
-    /// If a line cannot be read, is not part of a history, or says that an operation was completed before it
-    /// was invoked.
+    /// Fails if a line cannot be read, is not a valid history record, or describes an operation
+    /// that completed before it was invoked.
     pub fn read_json_lines(input: impl BufRead) -> Result<Self, HistoryError> {
         let mut history = Self::default();
         for (i, line) in input.lines().enumerate() {
@@ -318,7 +332,8 @@ impl History {
 }
 
 impl From<&crate::sim::History> for History {
-    /// Each operation in a session of its own, and without versions, which the simulator does not record.
+    /// Converts a simulator history. Each operation gets its own session and has no version,
+    /// because the simulator does not record versions.
     fn from(simulated: &crate::sim::History) -> Self {
         let mut history = Self::default();
         for (session, operation) in (0..).zip(simulated.operations()) {

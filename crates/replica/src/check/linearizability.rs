@@ -1,17 +1,23 @@
-//! Whether each key behaves like one register that every operation touches at one moment between its
-//! invocation and its completion.
+//! Checks that each key behaves as a linearizable register: every operation appears to take effect
+//! at one instant between its invocation and its completion.
 //!
-//! Keys are judged alone, as linearizability is local (Herlihy and Wing, 1990). Only [`Call::Write`] and
-//! [`Call::Read`] count, and of these only values: a key is absent at first, and a delete makes it absent.
-//! A write of unknown outcome may take effect at any moment after its invocation, or never; a read without
-//! completion says nothing. Moments that are equal are concurrent.
+//! The checker examines each key separately, because linearizability is a local property (Herlihy
+//! and Wing, 1990). It considers only the values in [`Call::Write`] and [`Call::Read`], and ignores
+//! versions. A key is absent initially and after a delete. A write with an unknown outcome may take
+//! effect at any time after its invocation, or never. A read that never completed is ignored.
+//! Events with equal times are concurrent.
 //!
-//! Where no value was written twice, absence aside, a write and the reads of its value are ordered as one:
-//! nearly linear time, see `linearizability/blocks.rs`. Otherwise the search is that of Wing and Gong, *Testing
-//! and verifying concurrent objects* (1993), with the memoisation of Lowe, *Testing for linearizability* (2017):
-//! a set of operations that have taken effect, with the value that they left, is looked at once. A read that
-//! fits is taken at once, as it changes nothing. That takes time exponential in the number of writes that
-//! overlap, and linear in the length of the history.
+//! # Algorithms
+//!
+//! If no value is written to a key twice (deletes may repeat), the checker orders each write
+//! together with the reads of its value as one block. This takes nearly linear time.
+//!
+//! Otherwise the checker uses the search of Wing and Gong, *Testing and verifying concurrent
+//! objects* (1993), with the memoisation of Lowe, *Testing for linearizability* (2017). The search
+//! visits each *configuration* once. A configuration is a set of linearized operations together
+//! with the resulting value. A read that matches the current value is linearized immediately,
+//! because it changes nothing. The search takes time exponential in the number of overlapping
+//! writes, and linear in the length of the history.
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,52 +27,55 @@ use super::{Call, History, Operation, OperationId, Violations, Witness};
 
 mod blocks;
 
-/// The most configurations that [`check`] looks at for one key; each takes some hundred bytes.
+/// The maximum number of search states (configurations) that [`check`] explores for one key. Each
+/// state takes a few hundred bytes of memory.
 pub const MAX_CONFIGURATIONS: usize = 1_000_000;
 
 /// How many of the operations before the dead end are printed.
 const SHOWN: usize = 8;
 
-/// A key that is not linearizable, or not surely so.
+/// The reason why a key is not linearizable, or why the checker could not decide.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Violation {
-    /// A read returned a value that no write had begun to write.
+    /// A read returned a value that matches no write invoked before the read completed.
     NeverWritten {
-        /// The read.
+        /// The offending read.
         read: Witness,
     },
-    /// No order of the operations explains what was read.
+    /// No valid order of the key's operations explains the results of its reads.
     NotLinearizable {
-        /// The key.
+        /// The key whose history is not linearizable.
         key: Bytes,
-        /// One of the longest orders that fit.
+        /// One of the longest sequences of operations that the checker could linearize.
         linearized: Vec<Witness>,
-        /// What had to come next and does not fit.
+        /// The operation that had to come after `linearized` but is inconsistent with it.
         stuck: Witness,
     },
-    /// The search was given up.
+    /// The search reached its limit without a result. The key may or may not be linearizable.
     TooHard {
-        /// The key.
+        /// The key that the checker could not decide.
         key: Bytes,
-        /// How many configurations were looked at.
+        /// The number of search states that the checker explored.
         configurations: usize,
     },
 }
 
-/// Checks every key.
+/// Checks that the history of every key is linearizable.
 ///
 /// # Errors
-/// One violation for each key that is not linearizable, or cannot be judged within
-/// [`MAX_CONFIGURATIONS`]; and one for each read of a value that nobody wrote.
+/// Returns one violation for each key that is not linearizable or cannot be decided within
+/// [`MAX_CONFIGURATIONS`] search states. If a key has reads of values that were never written,
+/// returns one violation for each such read instead.
 pub fn check(history: &History) -> Result<(), Violations<Violation>> {
     check_within(history, MAX_CONFIGURATIONS)
 }
 
-/// Checks every key with another bound on the search.
+/// Checks that the history of every key is linearizable, exploring at most `max_configurations`
+/// search states for each key.
 ///
 /// # Errors
-/// As [`check`].
+/// Returns the same kinds of violations as [`check`].
 pub fn check_within(
     history: &History,
     max_configurations: usize,

@@ -1,23 +1,33 @@
-//! What a session may rely on in a last-writer-wins store.
+//! Checks session guarantees and causal consistency in the history of a last-writer-wins store.
 //!
-//! The four guarantees of Terry et al., *Session guarantees for weakly consistent replicated data* (1994),
-//! judged by the order of versions, and what follows when sessions read from each other:
+//! The first four guarantees are from Terry et al., *Session guarantees for weakly consistent
+//! replicated data* (1994). Each applies within one session, and carries over to a session that
+//! imports its token. The fifth applies when one session reads another session's write.
 //!
-//! | guarantee | in one session, or one that was handed over |
-//! |---|---|
-//! | [read your writes](Guarantee::ReadYourWrites) | a read of a key returns the session's last completed write of it, or a later version |
-//! | [monotonic reads](Guarantee::MonotonicReads) | it returns what an earlier read returned, or a later version |
-//! | [monotonic writes](Guarantee::MonotonicWrites) | a write wins over the session's earlier writes of the key |
-//! | [writes follow reads](Guarantee::WritesFollowReads) | a write wins over what the session has read of the key |
-//! | [causality](Guarantee::Causality) | who has read a write has seen all that its session had read and written before it, of any key |
+//! - [Read your writes](Guarantee::ReadYourWrites): a read returns the session's last completed
+//!   write to the key, or a later version.
+//! - [Monotonic reads](Guarantee::MonotonicReads): a read returns the version that the session read
+//!   before, or a later version.
+//! - [Monotonic writes](Guarantee::MonotonicWrites): a write wins over the session's earlier writes
+//!   to the key.
+//! - [Writes follow reads](Guarantee::WritesFollowReads): a write wins over the versions of the key
+//!   that the session has read.
+//! - [Causality](Guarantee::Causality): a session that reads a write also observes everything that
+//!   the writer's session had read or written before that write, for all keys.
 //!
-//! Only [`Call::Write`] and [`Call::Read`] count. Versions compare in the order of last-writer-wins: by
-//! timestamp, then value, then event. A key is absent at first. A read that returns neither value nor version
-//! is judged as the latest delete that may have happened, as the store may have forgotten which it was; what the
-//! session had seen by then has been deleted, and does not come back.
+//! The checker considers only [`Call::Write`] and [`Call::Read`]. It orders versions as
+//! last-writer-wins does: by timestamp, then by value, then by dot. Every key is initially absent.
 //!
-//! A write that was minted again has the version under which it was answered; a read may have seen it under
-//! an earlier one. A write of unknown outcome binds its session to nothing, and may be read at any time.
+//! A read may return neither a value nor a version, because the store may have purged the
+//! tombstone. The checker treats such a read as observing the latest delete that could have
+//! happened. The values that the session had seen until then count as deleted and must not
+//! reappear.
+//!
+//! A write that was reissued with a higher timestamp has the version that was reported to the
+//! client. A read may have observed that write under an earlier version. A write with an unknown
+//! outcome places no constraint on its session, and may be read at any time.
+
+#![doc(alias("session guarantees", "causal consistency"))]
 
 use bytes::Bytes;
 use crdt::LwwEntry;
@@ -26,23 +36,23 @@ use std::fmt;
 
 use super::{Call, HandOver, History, Operation, OperationId, SessionId, Violations, Witness};
 
-/// What a session may rely on.
+/// A consistency guarantee that a session can rely on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Guarantee {
-    /// Reads see the session's own writes.
+    /// A read observes the session's own earlier writes.
     ReadYourWrites,
-    /// Reads never go back.
+    /// A read never returns an older version than an earlier read in the session did.
     MonotonicReads,
-    /// Writes win over the session's earlier writes.
+    /// A write wins over the session's earlier writes to the same key.
     MonotonicWrites,
-    /// Writes win over what the session has read.
+    /// A write wins over the versions of the key that the session has read.
     WritesFollowReads,
-    /// What was seen brings with it all that its writer had seen.
+    /// A session that observes a write also observes everything that the writer had observed.
     Causality,
 }
 
 impl Guarantee {
-    /// All of them.
+    /// All five guarantees.
     pub const ALL: [Self; 5] = [
         Self::ReadYourWrites,
         Self::MonotonicReads,
@@ -52,45 +62,47 @@ impl Guarantee {
     ];
 }
 
-/// What a history shows that must not be.
+/// An anomaly that the session checker found in a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Violation {
-    /// A guarantee was broken.
+    /// An operation violated a session guarantee.
     Broken {
-        /// Which.
+        /// The guarantee that was violated.
         guarantee: Guarantee,
-        /// What the session had to see, or to win over.
+        /// The operation whose version `later` was required to observe or to overwrite.
         earlier: Witness,
-        /// What did not.
+        /// The operation that violated the guarantee.
         later: Witness,
     },
-    /// A read returned what nobody had begun to write.
+    /// A read returned a value or version that matches no write invoked before the read completed.
     NeverWritten {
-        /// The read.
+        /// The offending read.
         read: Witness,
     },
-    /// Two writes have one version.
+    /// Two different writes have the same version.
     SameVersion {
-        /// One.
+        /// One of the two writes.
         first: Witness,
-        /// The other.
+        /// The other write with the same version.
         second: Witness,
     },
 }
 
-/// Checks all guarantees.
+/// Checks `history` against all five session guarantees.
 ///
 /// # Errors
-/// Everything that must not be.
+/// Returns every violation found.
 pub fn check(history: &History) -> Result<(), Violations<Violation>> {
     check_only(history, &Guarantee::ALL)
 }
 
-/// Checks some guarantees; reads of what nobody wrote are always wrong.
+/// Checks `history` against the listed `guarantees` only.
+///
+/// Reads of values that were never written, and writes that share a version, are always reported.
 ///
 /// # Errors
-/// Everything that must not be.
+/// Returns every violation found.
 pub fn check_only(
     history: &History,
     guarantees: &[Guarantee],

@@ -1,18 +1,23 @@
-//! Whether a multi-value store keeps every write that nothing has replaced.
+//! Checks that a multi-value store keeps each write until another write replaces it.
 //!
-//! Only [`Call::WriteSibling`], [`Call::ReadSiblings`] and [`FinalState`] count, key by key. A write replaces
-//! the events of its key that its writer had seen; a delete replaces them and writes nothing. Then
+//! The checker examines each key separately. It considers only [`Call::WriteSibling`],
+//! [`Call::ReadSiblings`] and [`FinalState`]. A write replaces the values whose dots its client had
+//! seen. A delete replaces those values too, but adds no new one. The checker verifies four
+//! properties:
 //!
-//! - what was read had been written, under that event;
-//! - an acknowledged write is there in every later read, or something that replaces it is: a value in the
-//!   same read, an acknowledged write, or a delete that had started;
-//! - nothing comes back: what an acknowledged write has replaced is not read later, and no read shows a
-//!   value beside another that replaces it;
-//! - nodes that are quiet show the same.
+//! - Every value that a read returns was written, under the dot that the read reports.
+//! - An acknowledged write appears in every later read unless it was replaced. The replacement must
+//!   be a value in the same read, an acknowledged write, or a delete that had already been invoked.
+//! - A replaced value never reappears. No read returns a value that an earlier acknowledged write
+//!   replaced, and no read returns a value together with its replacement.
+//! - All nodes hold the same values at the end of the run.
 //!
-//! Reads have to be such that see every acknowledged write; those at weaker levels must not be in the history.
-//! A write of unknown outcome may be read at any time after its invocation, or never. A write whose event the
-//! store did not say is known by its value from the first read that shows it.
+//! The history must contain only reads at a consistency level that observes every acknowledged
+//! write. A write with an unknown outcome may be read at any time after its invocation, or never.
+//! If the store did not report the dot of a write, the checker takes the dot from the first read
+//! that returns the write's value.
+
+#![doc(alias = "multi-value register")]
 
 use bytes::Bytes;
 use crdt::{CausalContext, Dot};
@@ -21,69 +26,71 @@ use std::fmt;
 
 use super::{Call, FinalState, History, Operation, OperationId, Sibling, Violations, Witness};
 
-/// Something that shows all values of a key.
+/// An observation of all concurrent values of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Observation {
-    /// A read.
+    /// The values that a client's read returned.
     Read(Witness),
-    /// A node at the end, after all operations.
+    /// The values that a node held after all operations had finished.
     Final(FinalState),
 }
 
-/// What a history shows that must not be.
+/// An anomaly that the sibling checker found in a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Violation {
-    /// An acknowledged write is not there, and nothing that was done explains it.
+    /// An acknowledged write is missing, and no recorded write or delete can have replaced it.
+    #[doc(alias = "lost write")]
     Vanished {
-        /// The write.
+        /// The write that was lost.
         write: Witness,
-        /// Where it is missing.
+        /// The read or final state that lacks the write.
         missing_in: Observation,
     },
-    /// A value is shown although something has replaced it.
+    /// A value was observed after a write or delete had replaced it.
     Replaced {
-        /// Where it is shown.
+        /// The read or final state that contains the replaced value.
         shown_in: Observation,
-        /// The value.
+        /// The value that should no longer be visible.
         sibling: Sibling,
-        /// What has replaced it.
+        /// The write or delete that replaced the value.
         by: Witness,
     },
-    /// A value is shown that nobody had begun to write, or under an event that is not its own.
+    /// An observed value matches no write that had been invoked, or appears under the wrong dot.
     NeverWritten {
-        /// Where it is shown.
+        /// The read or final state that contains the value.
         shown_in: Observation,
-        /// The value.
+        /// The value that matches no write.
         sibling: Sibling,
     },
-    /// An event is shown twice at once.
+    /// The same dot appears twice in one read or final state.
     Repeated {
-        /// Where it is shown.
+        /// The read or final state that contains the duplicate.
         shown_in: Observation,
-        /// The event.
+        /// The duplicated dot.
         dot: Dot,
     },
-    /// Two writes have one event.
+    /// Two different writes have the same dot.
     SameDot {
-        /// One.
+        /// One of the two writes.
         first: Witness,
-        /// The other.
+        /// The other write with the same dot.
         second: Witness,
     },
-    /// Two nodes show different values at the end.
+    /// Two nodes hold different values for a key at the end of the run.
     Diverged {
-        /// One.
+        /// The final state of one node.
         first: FinalState,
-        /// The other.
+        /// The final state of a node that disagrees with `first`.
         second: FinalState,
     },
 }
 
-/// Checks every key.
+/// Checks every multi-value key in `history` for lost, revived or invented values, and for
+/// divergence between nodes.
 ///
 /// # Errors
-/// Everything that must not be.
+/// Returns every violation found.
 pub fn check(history: &History) -> Result<(), Violations<Violation>> {
     let mut keys: BTreeMap<&Bytes, Key<'_>> = BTreeMap::new();
     for (id, operation) in history.operations() {

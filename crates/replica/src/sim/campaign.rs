@@ -15,33 +15,38 @@ use super::workload::{
 };
 use crate::{Config, Lww, NodeId};
 
-/// What the seeds of a campaign have in common.
+/// The settings that a series of random simulation runs share. Each run derives its remaining
+/// settings from its seed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Campaign {
-    /// The system.
+    /// The store to simulate.
     pub system: System,
-    /// Whether a run is about how one write spreads while messages are lost, and nothing else happens; for
-    /// [`System::Gossip`].
+    /// Whether each run only measures how a single write spreads over a lossy network, with no
+    /// other operations or faults. Applies only to [`System::Gossip`].
     pub spread: bool,
-    /// Random actions in each run: operations, faults, and time that passes.
+    /// Number of random actions in each run. An action is a client operation, a fault, or an
+    /// advance of virtual time.
     pub actions: usize,
-    /// Virtual milliseconds within which a healed cluster must have converged.
+    /// The time limit for the cluster to converge after all faults have ended, in virtual
+    /// milliseconds.
     pub settle_ms: u64,
-    /// Number of nodes; drawn from each seed if it is not said.
+    /// Number of nodes. If `None`, the seed decides.
     pub nodes: Option<u32>,
-    /// How many peers a node gossips with in a round.
+    /// Number of peers that a node contacts in each gossip round.
     pub fanout: u32,
-    /// Probability that a message is lost; drawn from each seed if it is not said.
+    /// The probability that a message is lost. If `None`, the seed decides.
     pub loss: Option<f64>,
-    /// Whether clients name their writes and ask again for them; drawn from each seed if it is not said.
+    /// Whether clients attach idempotency keys to their writes and retry them. If `None`, the seed
+    /// decides.
     pub retries: Option<bool>,
-    /// Whether nodes pause and clocks stand still; drawn from each seed if it is not said.
+    /// Whether the run pauses nodes and freezes clocks. If `None`, the seed decides.
     pub stalls: Option<bool>,
-    /// Whether clients mix levels and choose what a session promises, and horizons are raised
-    /// ([`Schedule::mixes`]); drawn from each seed if it is not said.
+    /// Whether clients vary their consistency levels and session guarantees, and whether the run
+    /// raises garbage-collection watermarks. See [`Schedule::mixes`]. If `None`, the seed decides.
     pub mixes: Option<bool>,
-    /// Whether disks lose entries silently ([`Step::Damage`]), machines that were replaced go on ([`Step::StandIn`]) and disks that
-    /// were given up are found again; drawn from each seed if it is not said.
+    /// Whether the run injects three rare faults: a disk silently loses an entry
+    /// ([`Step::Damage`]), a replaced machine returns ([`Step::StandIn`]), or a node restarts from
+    /// a disk that was considered lost. If `None`, the seed decides.
     pub mishaps: Option<bool>,
 }
 
@@ -63,13 +68,18 @@ impl Default for Campaign {
     }
 }
 
-/// Runs one seed: a random cluster under random operations and faults, then healing, then the checks. A panic is
-/// reported like any other violation.
+/// Runs the simulation that `seed` determines, and returns its report.
+///
+/// The run builds a random cluster, applies random operations and faults, ends all faults, and then
+/// checks the store's guarantees. A panic during the run is reported as a violation.
 pub fn run_seed(seed: u64, campaign: &Campaign) -> Report {
     record_seed(seed, campaign).0
 }
 
-/// The same, with the run as a schedule; one in which a single write spreads has none.
+/// Runs a simulation like [`run_seed`], and also returns the run as a replayable [`Schedule`].
+///
+/// The schedule is `None` for a gossip run that only measures the spread of one write
+/// ([`Campaign::spread`]).
 pub fn record_seed(seed: u64, campaign: &Campaign) -> (Report, Option<Schedule>) {
     let (report, schedule) = match campaign.system {
         System::Majority => run(seed, campaign, Majority::default()),

@@ -5,38 +5,45 @@ use std::collections::BTreeMap;
 
 use crate::NodeId;
 
-/// One operation of a client, with the moments at which it was invoked and completed. Moments are
-/// steps of one total order of events, not times.
+/// One client operation in a simulator [`History`].
+///
+/// The invocation and completion are logical times from [`History::tick`]: positions in one total
+/// order of events, not milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation {
-    /// The node that was asked.
+    /// The node that received the request.
     pub node: NodeId,
-    /// The key.
+    /// The key that was read or written.
     pub key: Bytes,
-    /// What was done.
+    /// The kind of operation, with the value that was written or read.
     pub action: Action,
-    /// When it was invoked.
+    /// The logical time at which the client invoked the operation.
     pub invoked: u64,
-    /// When it succeeded; `None` if it has not, or failed with its effect unknown.
+    /// The logical time at which the operation succeeded. `None` if it is still pending, or if it
+    /// failed with an unknown outcome.
     pub completed: Option<u64>,
 }
 
-/// What an operation does.
+/// The kind of a client [`Operation`], with the value that was written or read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// A write, or with `None` a delete.
+    /// A write of the given value, or a delete if the value is `None`.
     Write(Option<Bytes>),
-    /// A read at level `Quorum`, and what it returned.
+    /// A read at level `Quorum` or stronger, with the value that it returned.
     Read(Option<Bytes>),
 }
 
-/// A recorded history, from any driver.
+/// A history of client operations that can be checked against the guarantees of level `Quorum`. Any
+/// driver can record one.
 ///
-/// It satisfies what level `Quorum` promises if every read returns a value that was written, by a write
-/// that had started before the read ended, and that no other write had replaced: none that was
-/// invoked after that write was acknowledged and acknowledged before the read was invoked. So no
-/// acknowledged write is lost, and no deleted value comes back. A write that failed with its effect
-/// unknown may take effect at any later moment.
+/// The history is valid if every read returns the value of a write `w` that meets two conditions:
+///
+/// - `w` was invoked before the read completed.
+/// - `w` had not been overwritten. A write overwrites `w` if it was invoked after `w` was
+///   acknowledged, and was itself acknowledged before the read was invoked.
+///
+/// In a valid history, no acknowledged write is lost and no deleted value reappears. A write that
+/// failed with an unknown outcome may take effect at any later time.
 #[derive(Debug, Clone, Default)]
 pub struct History {
     operations: Vec<Operation>,
@@ -44,23 +51,24 @@ pub struct History {
 }
 
 impl History {
-    /// The next moment.
+    /// Advances the history's logical clock and returns the new time.
     pub fn tick(&mut self) -> u64 {
         self.clock += 1;
         self.clock
     }
 
-    /// Adds an operation. A write that certainly had no effect must not be added.
+    /// Appends an operation. Do not append a write that is known to have had no effect.
     pub fn push(&mut self, operation: Operation) {
         self.operations.push(operation);
     }
 
-    /// The operations.
+    /// Returns the recorded operations.
     pub fn operations(&self) -> &[Operation] {
         &self.operations
     }
 
-    /// Adds what a node shows after all is quiet: a read after everything else.
+    /// Records the final value of `key` at `node`, as a read that follows all earlier operations.
+    /// Call this after the cluster has converged.
     pub fn push_final_read(&mut self, node: NodeId, key: Bytes, value: Option<Bytes>) {
         let (invoked, completed) = (self.tick(), Some(self.tick()));
         self.push(Operation {
@@ -72,10 +80,10 @@ impl History {
         });
     }
 
-    /// Checks every read.
+    /// Checks that every completed read returned a value that level `Quorum` allows.
     ///
     /// # Errors
-    /// One line for each read that the writes do not allow.
+    /// Returns one message for each read whose value had been overwritten or was never written.
     pub fn check(&self) -> Result<(), Vec<String>> {
         let mut by_key: BTreeMap<&Bytes, Vec<&Operation>> = BTreeMap::new();
         for operation in &self.operations {

@@ -9,25 +9,28 @@ use crate::NodeId;
 /// How many times the greatest latency a straggler takes at most.
 const STRAGGLES: u64 = 20;
 
-/// A network that loses, repeats, delays and reorders, and that can be cut, in one direction or both.
+/// A simulated network that can lose, duplicate, delay and reorder messages. Each link can also be
+/// blocked in one or both directions.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Network {
-    /// Probability that a message is lost.
+    /// The probability that a message is lost.
     pub loss: f64,
-    /// Probability that a message arrives a second time, later.
+    /// The probability that a message is delivered twice.
     pub duplication: f64,
-    /// Least latency, in milliseconds.
+    /// The minimum latency, in milliseconds.
     pub min_latency_ms: u64,
-    /// Greatest latency, in milliseconds; the spread is what reorders.
+    /// The maximum normal latency, in milliseconds. Messages are reordered because their latencies
+    /// vary between the minimum and this value.
     pub max_latency_ms: u64,
-    /// Probability that a message takes up to twenty times the greatest latency.
+    /// The probability that a message is unusually slow and takes up to 20 times `max_latency_ms`.
     pub straggler: f64,
-    /// The directions in which nothing gets through.
+    /// The blocked links, as pairs of sender and receiver. The network drops every message sent on
+    /// these links.
     pub cut: BTreeSet<(NodeId, NodeId)>,
 }
 
 impl Default for Network {
-    /// Reliable, with a latency of 1 to 5 ms.
+    /// Returns a reliable network with a latency of 1 to 5 ms.
     fn default() -> Self {
         Self {
             loss: 0.0,
@@ -41,12 +44,14 @@ impl Default for Network {
 }
 
 impl Network {
-    /// Lets nothing through from one node to another.
+    /// Blocks all messages from the node `from` to the node `to`. The opposite direction is
+    /// unaffected.
     pub fn cut(&mut self, from: NodeId, to: NodeId) {
         self.cut.insert((from, to));
     }
 
-    /// Lets nothing through between the two groups, in either direction.
+    /// Creates a network partition: blocks all messages between the groups `one` and `other`, in
+    /// both directions.
     pub fn partition(&mut self, one: &[NodeId], other: &[NodeId]) {
         for a in one {
             for b in other {
@@ -56,12 +61,12 @@ impl Network {
         }
     }
 
-    /// Mends all cuts.
+    /// Unblocks all links. Loss, duplication and latency settings are unaffected.
     pub fn heal(&mut self) {
         self.cut.clear();
     }
 
-    /// Whether nothing gets through from one node to another.
+    /// Returns `true` if messages from the node `from` to the node `to` are blocked.
     pub fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         self.cut.contains(&(from, to))
     }

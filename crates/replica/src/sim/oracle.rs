@@ -10,35 +10,47 @@ use std::fmt::Debug;
 
 use crate::{CausalValue, CausalWrite, Lww, MultiValue, Partition, Policy};
 
-/// A policy that can be simulated: one for which there is an oracle.
+/// A [`Policy`] that the simulator can run, because it has an [`Oracle`] to check the replicas
+/// against.
 pub trait Simulated: Policy {
-    /// What knows every event of a partition.
+    /// The reference model that records every write to one partition.
     type Oracle: Oracle<Self>;
 
-    /// What a history says of a cell; `None` if it shows nothing.
+    /// Returns the bytes that represent `cell` as a read result in the history, or `None` if the
+    /// cell has no visible value.
     fn shown(cell: &Self::Cell) -> Option<Bytes>;
 
-    /// What an event has left in a cell, a value or a tombstone, with its time in a store by time; `None` if it has
-    /// left nothing there.
+    /// Returns the timestamp and value that the write with the given dot has stored in the cell, or
+    /// `None` if the cell does not hold that write.
+    ///
+    /// The inner value is `None` for a tombstone. The timestamp is meaningful only in a
+    /// last-writer-wins store.
     fn written(_cell: &Self::Cell, _event: Dot) -> Option<(Timestamp, Option<Bytes>)> {
         None
     }
 }
 
-/// Every event of one partition, and what follows from them.
+/// A reference model of one partition. It records every write, and derives the state that each
+/// replica should have.
+#[doc(alias = "reference model")]
 pub trait Oracle<P: Policy + ?Sized>: Default + Debug {
-    /// Records the events that the owner has minted since it was looked at last.
+    /// Records the writes that the replica `partition` has issued since the previous call for that
+    /// replica.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// Returns a message if the replica's log or data is inconsistent with one of the new writes.
     fn note_minted(&mut self, partition: &Partition<P>) -> Result<(), String>
     where
         P: Sized;
 
-    /// Checks I1, I4 and I5 at one owner.
+    /// Checks one replica against the model.
+    ///
+    /// Every stored dot must be in the replica's causal context (invariant I1). The event log must
+    /// map dots to the correct keys (I4). The visible state of each key must follow from the writes
+    /// that the replica has seen (I5).
     ///
     /// # Errors
-    /// The invariant that does not hold.
+    /// Returns a description of the violated invariant.
     fn check_node(&self, partition: &Partition<P>) -> Result<(), String>
     where
         P: Sized;
@@ -81,7 +93,8 @@ impl Simulated for Lww {
     }
 }
 
-/// The events of a store by time, by key, those that win first.
+/// The [`Oracle`] for last-writer-wins stores. It keeps all writes to each key, ordered with the
+/// winner first.
 #[derive(Debug, Default)]
 pub struct LwwOracle {
     by_key: BTreeMap<Bytes, Vec<LwwEntry<Bytes>>>,
@@ -106,8 +119,8 @@ impl Oracle<Lww> for LwwOracle {
         Ok(())
     }
 
-    /// Each key shows the winner of those of its events that are known there, or, if that is a
-    /// tombstone, nothing.
+    /// Checks that each key holds the winner among the writes that the replica has seen. If the
+    /// winner is a tombstone, the key may be absent.
     fn check_node(&self, partition: &Partition) -> Result<(), String> {
         let (node, replica) = (partition.config().node, partition.replica());
         replica
@@ -170,10 +183,11 @@ impl<W: CausalWrite> Simulated for CausalValue<W> {
     }
 }
 
-/// The events of a store without an order of time, and what each has made obsolete.
+/// The [`Oracle`] for stores that order writes by causality instead of by timestamp. It records
+/// each write and the earlier writes that it made obsolete.
 ///
-/// An event is live where it is known, unless an event is known there that has made it obsolete, itself
-/// or through others.
+/// A replica that has seen a write must store that write, unless the replica has also seen a write
+/// that made it obsolete, directly or transitively.
 #[derive(Debug, Default)]
 pub struct CausalOracle {
     by_key: BTreeMap<Bytes, BTreeMap<Dot, Minting>>,

@@ -4,8 +4,10 @@ use super::report::{Course, DiskFaults, NamedWrites, Report};
 use super::system::System;
 use crate::Counters;
 
-/// How often the rare paths of some runs were taken. A campaign that has not taken one of them has not
-/// shown anything of it.
+/// Coverage counts for the rare code paths and faults in a set of simulation runs.
+///
+/// If a path has a count of zero, the runs provide no evidence that the path works.
+#[doc(alias = "coverage")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Probes {
     counters: Counters,
@@ -15,7 +17,7 @@ pub struct Probes {
 }
 
 impl Probes {
-    /// Adds those of one more run.
+    /// Adds the counts from the report of one run.
     pub fn note(&mut self, report: &Report) {
         self.counters = self.counters.plus(report.counters);
         self.disks = self.disks.plus(report.disk_faults);
@@ -23,7 +25,7 @@ impl Probes {
         self.course = self.course.plus(report.course);
     }
 
-    /// Each path, in words, with how often it was taken.
+    /// Returns the name of each path with the number of times that the runs took it.
     pub fn all(&self) -> Vec<(&'static str, u64)> {
         let mut all = of_nodes(self.counters);
         all.extend(of_disks(self.disks));
@@ -32,7 +34,7 @@ impl Probes {
         all
     }
 
-    /// Those that a system can take and that were not taken.
+    /// Returns the names of the paths that the store `system` can take but that no run took.
     pub fn missing(&self, system: System) -> Vec<&'static str> {
         let missing = self.all().into_iter();
         let missing = missing.filter(|(path, times)| *times == 0 && applies(system, path));

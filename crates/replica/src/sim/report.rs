@@ -7,48 +7,51 @@ use super::simulation::{Lag, Round};
 use super::system::System;
 use crate::Counters;
 
-/// How one seed went.
+/// The results and statistics of one simulation run.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
-    /// The seed.
+    /// The seed of the run.
     pub seed: u64,
-    /// The cluster and the faults that the seed drew.
+    /// A one-line description of the run's cluster and fault settings.
     pub setting: String,
-    /// What was found to be wrong; empty for a good run.
+    /// A description of each failed check. Empty if the run passed.
     pub violations: Vec<String>,
-    /// How often the rarer paths were taken, summed over all nodes.
+    /// The protocol counters, summed over all nodes.
     pub counters: Counters,
-    /// How often disks failed, and what was noticed of it.
+    /// Counts of the injected disk faults and of their detection.
     pub disk_faults: DiskFaults,
-    /// What became of writes that have a name.
+    /// Statistics on the writes that had an idempotency key.
     pub named: NamedWrites,
-    /// What else the run has been through.
+    /// Counts of other events in the run, such as node pauses and frozen clocks.
     pub course: Course,
-    /// How far reads at level `One` were behind, one after the other.
+    /// The staleness of each read at level `One`, in order of completion.
     pub lags: Vec<Lag>,
-    /// Operations that succeeded, and all that were made.
+    /// The number of client operations that succeeded, and the total number of client operations.
     pub succeeded: (usize, usize),
-    /// Nodes.
+    /// Number of nodes in the cluster.
     pub nodes: u32,
-    /// Whether the healed cluster has converged.
+    /// Whether the cluster converged after all faults had ended.
     pub converged: bool,
-    /// Each sync interval from the end of all faults until it had.
+    /// The statistics of each sync interval from the end of all faults until convergence.
     pub rounds: Vec<Round>,
-    /// Virtual milliseconds from the end of all faults until it had, counted in whole sync intervals.
+    /// The time from the end of all faults until convergence, in virtual milliseconds. It is a
+    /// whole number of sync intervals.
     pub converge_ms: u64,
-    /// Rounds until it had once more, after new writes through every node.
+    /// Number of sync intervals that the cluster needed to converge again after the final liveness
+    /// check, which issues new writes through the nodes.
     pub live_rounds: usize,
-    /// Messages sent.
+    /// Number of messages sent.
     pub messages: u64,
-    /// Bytes of all messages.
+    /// Total size of the messages sent, in bytes.
     pub bytes: u64,
-    /// Requests that failed, by what was said of them.
+    /// Number of client operations that did not succeed.
     pub refused: usize,
-    /// Keys whose history has too many possible orders to be judged: nothing is said of them.
+    /// Number of keys that the linearizability checker could not decide because their histories
+    /// have too many possible orders. These keys neither pass nor fail.
     pub unjudged: usize,
-    /// The system.
+    /// The store that was simulated.
     pub system: System,
-    /// A hash of all that happened.
+    /// A hash of all messages and replies in the run. Replaying the run must give the same hash.
     pub trace_hash: u128,
 }
 
@@ -74,26 +77,29 @@ impl Report {
     }
 }
 
-/// How often the disks of a run failed.
+/// Counts of the disk faults that a simulation run injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct DiskFaults {
-    /// Commits that failed: their node stopped, and started again with what was there.
+    /// Number of commits that failed. After each, the node stopped and restarted from its disk.
     pub failed_commits: u64,
-    /// Torn stores that were refused at the start: their node came back without data.
+    /// Number of restarts at which a node rejected its disk because of a partly written commit. The
+    /// node then recovered without its data.
     pub torn_stores_refused: u64,
-    /// Nodes that came back without the last of their commits.
+    /// Number of restarts at which a node had lost its latest commits.
     pub lost_tails: u64,
-    /// Nodes that were started with an older image of their disk.
+    /// Number of restarts from an older image of the node's disk.
     pub rollbacks: u64,
-    /// Nodes among them that were under way: with requests pending, messages in flight and faults on.
+    /// Number of `rollbacks` that happened while the cluster was active, with requests pending,
+    /// messages in flight and faults enabled.
     pub rollbacks_under_way: u64,
-    /// Partitions in which the others knew more of such a node than it did itself, so that it had to notice.
+    /// Number of partitions in which a rolled-back node was required to detect the rollback,
+    /// because peers knew of writes or incarnations that its disk lacked.
     pub rollbacks_noticed: u64,
 }
 
 impl DiskFaults {
-    /// The sums.
+    /// Returns the field-by-field sum of `self` and `other`.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
         Self {
@@ -107,26 +113,29 @@ impl DiskFaults {
     }
 }
 
-/// What became of the writes of a run that have a name.
+/// Statistics on the writes with an idempotency key in a simulation run.
+#[doc(alias = "idempotency key")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct NamedWrites {
-    /// Writes that were asked for under a name.
+    /// Number of distinct writes that clients submitted with an idempotency key.
     pub begun: u64,
-    /// Times that one of them was asked for again.
+    /// Number of times that a client retried a write with the same idempotency key.
     pub retries: u64,
-    /// Retries that were answered by another owner than the one that had carried out the write.
+    /// Number of retries that were completed by a different replica from the one that had executed
+    /// the write.
     pub answered_elsewhere: u64,
-    /// Answers that it is not known whether the write was carried out.
+    /// Number of replies that reported the outcome of a write as unknown.
     pub unknown: u64,
-    /// Writes that were carried out twice, since the owners had forgotten their names.
+    /// Number of writes that were executed twice because the replicas had forgotten their
+    /// idempotency keys.
     pub forgotten: u64,
-    /// Writes of which it is not known whether they were carried out, after all else has come to an end.
+    /// Number of writes whose outcome was still unknown at the end of the run.
     pub undecided: u64,
 }
 
 impl NamedWrites {
-    /// The sums.
+    /// Returns the field-by-field sum of `self` and `other`.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
         Self {
@@ -140,28 +149,30 @@ impl NamedWrites {
     }
 }
 
-/// What a run has been through, beside disks that fail and writes with names.
+/// Counts of miscellaneous events in a simulation run: pauses, clock faults, watermark changes and
+/// liveness checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Course {
-    /// Times that a node was paused.
+    /// Number of times that a node was paused.
     pub pauses: u64,
-    /// Messages and requests that have waited for nodes that were paused.
+    /// Number of messages and requests that were queued for a paused node.
     pub held: u64,
-    /// Times that the physical clock of a node stopped.
+    /// Number of times that a node's physical clock was frozen.
     pub frozen_clocks: u64,
-    /// Nodes that began to serve again, after they had come back, while the network was cut.
+    /// Number of times that a restarted node resumed serving while some network link was blocked.
     pub recoveries_while_cut: u64,
-    /// Times that the horizon of a node was raised.
+    /// Number of times that a node's garbage-collection watermark was raised.
     pub horizons_raised: u64,
-    /// Requests that had to succeed, after all faults had ended.
+    /// Number of requests in the final liveness check. These requests must succeed, because all
+    /// faults have ended.
     pub live_requests: u64,
-    /// Times that one of them was made again.
+    /// Number of times that a request in the final liveness check was retried.
     pub live_retries: u64,
 }
 
 impl Course {
-    /// The sums.
+    /// Returns the field-by-field sum of `self` and `other`.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
         Self {

@@ -11,158 +11,199 @@ use super::system::System;
 use crate::storage::CommitFault;
 use crate::{Config, NodeId};
 
-/// One thing that happens in a run. What cannot happen when its turn comes is left out: a node that is down
-/// cannot fail, and none loses its data while too few others have theirs.
+/// One step of a [`Schedule`]: a client operation, a fault, a repair, or an advance of virtual
+/// time.
+///
+/// The simulator skips a step that is not possible when the step is reached. For example, a node
+/// that is down cannot crash, and a node cannot lose its data while too few other nodes have
+/// theirs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Step {
-    /// A client writes at the level that its system promises most of.
+    /// A client writes a key. The workload of the simulated store chooses the consistency level.
     Write {
-        /// The node that is asked.
+        /// The node that receives the request.
         node: NodeId,
-        /// The key.
+        /// The key to write.
         key: Bytes,
-        /// The value, or `None` to delete.
+        /// The value to write, or `None` to delete the key.
         value: Option<Bytes>,
     },
-    /// A client writes at level `One`, where its system mixes levels.
+    /// A client of the majority or sibling store writes at level `One`. In the other stores, this
+    /// step is the same as [`Write`](Self::Write).
     WriteOne {
-        /// The node that is asked.
+        /// The node that receives the request.
         node: NodeId,
-        /// The key.
+        /// The key to write.
         key: Bytes,
-        /// The value, or `None` to delete.
+        /// The value to write, or `None` to delete the key.
         value: Option<Bytes>,
     },
-    /// A client writes under a name, at the level that its system promises most of. Left out if its client
-    /// waits for something else; without the name in a gossip store.
+    /// A client writes with an idempotency key. The workload of the simulated store chooses the
+    /// consistency level.
+    ///
+    /// The step is skipped if the client is waiting for another operation. In the gossip store, the
+    /// write is sent without the idempotency key.
     WriteNamed {
-        /// The node that is asked.
+        /// The node that receives the request.
         node: NodeId,
-        /// The key.
+        /// The key to write.
         key: Bytes,
-        /// A value that no other write of the key has, or `None` to delete.
+        /// The value to write, or `None` to delete the key. No other write to the key may use the
+        /// same value.
         value: Option<Bytes>,
-        /// The name, of no other write.
+        /// The idempotency key. No other write may use the same one.
         name: u32,
     },
-    /// A client asks again for a write that has a name, whatever it was answered before. Left out if there
-    /// is no such write, its client has given it up, or too many attempts at it are under way.
+    /// A client retries a write that has an idempotency key, regardless of any earlier reply.
+    ///
+    /// The step is skipped if there is no such write, if the client has abandoned it, or if too
+    /// many attempts of it are in flight.
     Retry {
-        /// The node that is asked.
+        /// The node that receives the retry.
         node: NodeId,
-        /// The name.
+        /// The idempotency key of the write to retry.
         name: u32,
     },
-    /// A client reads.
+    /// A client reads a key.
     Read {
-        /// The node that is asked.
+        /// The node that receives the request.
         node: NodeId,
-        /// The key.
+        /// The key to read.
         key: Bytes,
     },
-    /// Nothing gets through any more from one node to another.
+    /// The network blocks all messages from one node to another, in that direction only.
     Cut {
-        /// The sender.
+        /// The node whose messages are dropped.
         from: NodeId,
-        /// The receiver.
+        /// The node that no longer receives the messages.
         to: NodeId,
     },
-    /// Nothing gets through any more between two groups.
+    /// A network partition blocks all messages between two groups of nodes.
+    #[doc(alias = "network partition")]
     Part {
-        /// One group.
+        /// The nodes on one side of the network partition.
         one: Vec<NodeId>,
-        /// The other.
+        /// The nodes on the other side of the network partition.
         other: Vec<NodeId>,
     },
-    /// All cuts are mended.
+    /// The network unblocks all links.
     Heal,
-    /// All cuts are mended, the network loses, repeats and delays nothing any more, commits that were to fail
-    /// will not, nodes that are paused go on, and clocks go and are right.
+    /// All network, disk and clock faults end.
+    ///
+    /// The network becomes reliable and unblocks all links. Scheduled commit failures are
+    /// cancelled. Paused nodes resume, and all clocks run with the correct time. Crashed nodes stay
+    /// down.
     Calm,
-    /// A node goes down.
+    /// The node crashes.
+    #[doc(alias = "crash")]
     Fail(NodeId),
-    /// A node that is down comes back with its disk.
+    /// A crashed node restarts from its disk.
     Restart(NodeId),
-    /// A node that is down comes back without its data.
+    /// A crashed node restarts with an empty disk and recovers its data from other replicas.
     Recover(NodeId),
-    /// A node that is down comes back with the last image of its disk, and what it has committed since is
-    /// lost, as a sync policy allows that is weaker than the contract of storage: it takes a new identity and
-    /// counts as one that has lost its data. Without an image it comes back without its data.
+    /// A crashed node restarts from its latest disk [image](Self::Image), and so loses all later
+    /// commits. This models a weak fsync policy.
+    ///
+    /// The node takes a new replica ID and counts as a node that has lost its data. If there is no
+    /// image, the node restarts with an empty disk.
     LoseTail(NodeId),
-    /// A node's next commit fails, and the node goes down.
+    /// The next commit of a node fails, and the node then crashes.
     FailCommit {
-        /// The node.
+        /// The node whose commit fails.
         node: NodeId,
-        /// What is on its disk afterwards.
+        /// How much of the failed commit reaches the disk.
         fault: CommitFault,
     },
-    /// An image of a node's disk is kept, if the node is not down.
+    /// The simulator saves an image of the node's disk, for use by [`LoseTail`](Self::LoseTail) and
+    /// [`RollBack`](Self::RollBack). Skipped if the node is down.
+    #[doc(alias = "snapshot")]
     Image(NodeId),
-    /// The network is mended for a while, and no commit fails; when all nodes are up, nothing is under way, and all that
-    /// this one has written is known to others, it stops and starts with the last image of its disk, and hears from all
-    /// others before anything else happens. Left out while a node is down or paused, and in a gossip store.
+    /// The node restarts from its latest disk [image](Self::Image), without being told that the
+    /// disk was rolled back.
+    ///
+    /// If the node is certain to detect the rollback with the help of its peers, the rollback
+    /// happens immediately. Otherwise the simulator first makes the cluster *quiescent*. It
+    /// suspends network and disk faults, and waits until all nodes are up, nothing is in flight,
+    /// and the node's writes have reached its peers. The restarted node then hears from all its
+    /// peers before the run continues.
+    ///
+    /// The step is skipped in the gossip store and while any node is down. A rollback that needs a
+    /// quiescent cluster is also skipped while any node is paused.
     RollBack(NodeId),
-    /// When all have come to rest, as for [`RollBack`](Self::RollBack), and know the same, a node starts again with a disk that
-    /// lacks the entry of a key and shows no sign of it. The run goes on when an audit has made it give up its data. Left out if it
-    /// shows nothing under the key, and with fewer than three owners.
+    /// A node restarts from a disk that has silently lost the entry of one key.
+    ///
+    /// The simulator first waits until the cluster is quiescent, as for
+    /// [`RollBack`](Self::RollBack), and has converged. The run continues once a checksum
+    /// comparison has made the node discard its data. The step is skipped if the node has no value
+    /// for the key, or if the key has fewer than three replicas.
+    #[doc(alias = "silent corruption")]
     Damage {
-        /// The node.
+        /// The node whose disk loses the entry.
         node: NodeId,
-        /// The key.
+        /// The key whose entry is lost.
         key: Bytes,
     },
-    /// When all have come to rest, as for [`RollBack`](Self::RollBack), a node is taken for dead, and an empty machine recovers in its
-    /// place. Then that is gone, and the first goes on as if nothing had been. The run goes on when it has given up its name.
+    /// A node is presumed dead and replaced, but then the original machine returns.
+    ///
+    /// The simulator first waits until the cluster is quiescent, as for
+    /// [`RollBack`](Self::RollBack). An empty machine then recovers in the node's place and serves
+    /// for a while. The replacement disappears, and the original machine resumes with its state
+    /// unchanged. The run continues once the original has abandoned its old replica ID.
     StandIn {
-        /// The node.
+        /// The node that is temporarily replaced.
         node: NodeId,
-        /// For how long the other machine serves, in milliseconds.
+        /// How long the replacement serves, in milliseconds.
         ms: u64,
     },
-    /// A node's physical clock is so far ahead of virtual time from now on.
+    /// A node's physical clock runs at a fixed offset from virtual time from this step onwards.
     Skew {
-        /// The node.
+        /// The node whose clock is skewed.
         node: NodeId,
-        /// How far, in milliseconds.
+        /// The offset in milliseconds. A positive offset puts the clock ahead.
         ms: i64,
     },
-    /// A node takes no input, and its timers do not go off: nothing is lost, and all of it comes later at
-    /// once. Left out while the node is down.
+    /// The node pauses: it processes no input and runs no timers. It catches up on both when it
+    /// resumes. Skipped if the node is down.
     Pause(NodeId),
-    /// A node that is paused goes on.
+    /// A paused node resumes.
     Resume(NodeId),
-    /// A node's physical clock stands still, while the node runs.
+    /// The node's physical clock freezes while the node keeps running.
     FreezeClock(NodeId),
-    /// A physical clock that stands still goes again, and shows at once what it would have shown.
+    /// The node's frozen clock jumps to the reading that it would have had without the freeze, and
+    /// runs again.
     ThawClock(NodeId),
-    /// The horizon of a node that takes the caller's timestamps is raised. Left out while it is paused.
+    /// A node raises its garbage-collection watermark, in a store whose clients supply the
+    /// timestamps. Skipped if the node is paused.
     RaiseHorizon {
-        /// The node.
+        /// The node that raises its watermark.
         node: NodeId,
-        /// The horizon.
+        /// The new watermark, as a timestamp.
         time: u64,
     },
-    /// A node is told whether it can reach another, true or not. Left out while it is paused.
+    /// A node is told that a peer is reachable or unreachable. The hint may be wrong. Skipped if
+    /// the node is paused.
     Hint {
-        /// The node that is told.
+        /// The node that receives the hint.
         node: NodeId,
-        /// The other.
+        /// The peer that the hint is about.
         other: NodeId,
-        /// What it is told.
+        /// Whether the hint reports the peer as reachable.
         reachable: bool,
     },
-    /// Virtual time passes.
+    /// Virtual time advances while the nodes run.
     Run {
-        /// How much, in milliseconds.
+        /// The duration, in virtual milliseconds.
         ms: u64,
     },
 }
 
-/// A run that can be replayed, and [made smaller](super::shrink).
+/// A simulation run written as a list of steps, which can be replayed and
+/// [minimised](super::shrink).
 ///
-/// When the steps are done the network is calmed, nodes that are down are brought back, and after the
-/// cluster has settled all that its system promises is checked. `Display` prints it as a test.
+/// After the last step, the simulator ends all faults, restarts the crashed nodes and waits for the
+/// cluster to converge. It then checks all guarantees of the simulated store. The `Display`
+/// implementation prints the schedule as a Rust test.
 ///
 /// ```
 /// use replica::sim::{Schedule, Step, System};
@@ -182,26 +223,32 @@ pub enum Step {
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Schedule {
-    /// The system whose clients act and whose promises are checked.
+    /// The store to simulate. It selects the client workload and the guarantees to check.
     pub system: System,
-    /// Seed of the identities and of the network.
+    /// The seed for replica IDs and for the network's random behaviour.
     pub seed: u64,
-    /// The configuration of every node; its `node` is set for each.
+    /// The configuration that all nodes share. The simulator sets its `node` field for each node.
     pub node: Config,
-    /// The network at the start.
+    /// The network settings at the start of the run.
     pub network: Network,
-    /// Virtual milliseconds within which the healed cluster must have converged.
+    /// The time limit for the cluster to converge after all faults have ended, in virtual
+    /// milliseconds.
     pub settle_ms: u64,
-    /// Whether clients mix the levels of reads and writes, those of system C ask for one session guarantee
-    /// alone or for none, and what those of system D read is judged. Which, the seed decides.
+    /// Whether clients vary the consistency levels of their reads and writes.
+    ///
+    /// If set, clients of the causal store may also request only one session guarantee, or none,
+    /// depending on the seed. In the sibling store, the results of reads are also checked.
     pub mixes: bool,
-    /// The steps, each with the place in the random numbers of the run from which its part of them is drawn:
-    /// what becomes of its messages stays the same when other steps are left out.
+    /// The steps, each paired with the position in the random number stream at which the step
+    /// starts.
+    ///
+    /// Because the positions are fixed, removing one step does not change the random numbers that
+    /// decide the loss and delay of another step's messages.
     pub steps: Vec<(u64, Step)>,
 }
 
 impl Schedule {
-    /// Nothing happens on a reliable network.
+    /// Creates a schedule with no steps and a reliable network.
     pub fn new(system: System, seed: u64, node: Config) -> Self {
         Self {
             system,
@@ -214,10 +261,10 @@ impl Schedule {
         }
     }
 
-    /// Runs it. A panic on the way is reported like any other violation.
+    /// Runs the schedule and returns its report. A panic during the run is reported as a violation.
     ///
     /// # Panics
-    /// If the configuration is not valid.
+    /// Panics if the configuration is invalid.
     pub fn run(&self) -> Report {
         player::replay(self)
     }

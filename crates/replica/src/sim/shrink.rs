@@ -5,11 +5,14 @@ use super::report::Report;
 use super::schedule::{Schedule, Step};
 use crate::{Config, NodeId};
 
-/// Reduces a schedule to a small one on which `fails` still says so: fewer steps, fewer nodes, fewer keys, a
-/// calmer network, the default configuration, shorter times. Runs at most `max_runs` schedules. `None` if
-/// the schedule does not fail to begin with.
+/// Minimises a failing schedule: returns a smaller schedule whose report still satisfies `fails`.
 ///
-/// What is left is small, not smallest: no single step can be left out, unless the runs were used up before.
+/// The search tries fewer steps, fewer nodes, fewer keys, fewer network faults, default
+/// configuration values and shorter delays. It runs at most `max_runs` schedules. Returns `None` if
+/// the original schedule does not fail.
+///
+/// The result is a local minimum. Removing any single step makes the failure disappear, unless the
+/// search reached `max_runs` first.
 ///
 /// ```
 /// use replica::sim::{Campaign, record_seed, shrink};
@@ -22,6 +25,7 @@ use crate::{Config, NodeId};
 /// assert!(small.steps.len() <= 4, "{small}");
 /// assert!(small.run().succeeded.0 > 1);
 /// ```
+#[doc(alias = "minimize")]
 pub fn shrink(
     schedule: &Schedule,
     max_runs: usize,

@@ -28,22 +28,25 @@ use crate::{
 /// Where virtual time starts, as nodes see it: some moment in 2024.
 const START_UNIX_MS: u64 = 1_720_000_000_000;
 
-/// What a simulation is made of.
+/// The configuration of a [`Simulation`].
 #[derive(Debug, Clone)]
 pub struct SimConfig {
-    /// The configuration of every node; its `node` is set for each.
+    /// The configuration that all nodes share. The simulator sets its `node` field for each node.
     pub node: Config,
-    /// In a cluster that gossips, the peers that single nodes have heard of, in place of those in `node`.
+    /// The initial peer lists of individual nodes in the gossip store. An entry overrides the peer
+    /// list in `node`.
     pub peers: BTreeMap<NodeId, Vec<NodeId>>,
-    /// Seed of all that is random.
+    /// The seed for all random choices in the simulation.
     pub seed: u64,
-    /// Whether the invariants are checked after every step, or where a driver asks for it: with hundreds of
-    /// owners the checks would take longer than the run.
+    /// Whether to check the invariants after every step, or only when the caller requests a check.
+    ///
+    /// Turn this off for partitions with hundreds of replicas, where the checks would take longer
+    /// than the run itself.
     pub checks_every_step: bool,
 }
 
 impl SimConfig {
-    /// A simulation that checks every step.
+    /// Creates a configuration that checks the invariants after every step.
     pub const fn new(node: Config, seed: u64) -> Self {
         Self {
             node,
@@ -54,32 +57,34 @@ impl SimConfig {
     }
 }
 
-/// The disk of a node: the storage of each of its partitions.
+/// The simulated disk of a node, with one storage for each of the node's partitions.
 pub type Disk = BTreeMap<PartitionId, MemoryStorage>;
 
-/// What happened in one sync interval.
+/// Convergence and traffic statistics for one sync interval of a simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Round {
-    /// Owners that lacked something at its end.
+    /// Number of replicas that still lacked some write at the end of the interval.
     pub behind: usize,
-    /// Bytes of all messages sent in it.
+    /// Total size of the messages sent during the interval, in bytes.
     pub bytes: u64,
-    /// Messages sent in it.
+    /// Number of messages sent during the interval.
     pub messages: u64,
 }
 
-/// A client request that was made.
+/// A handle to a submitted client request. Pass it to [`Simulation::wait`] or
+/// [`Simulation::take_reply`] to get the result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(RequestId);
 
-/// Nodes, network, virtual time and the checks.
+/// A simulated cluster, with its nodes, network, virtual clock and invariant checks.
 ///
-/// Times are in virtual milliseconds. A violation is kept, and found with
-/// [`violations`](Self::violations); the run goes on, because what happens next helps to understand.
+/// All times are in virtual milliseconds. When a check fails, the simulation records the failure in
+/// [`violations`](Self::violations) and continues, because the later events help with diagnosis.
+#[doc(alias = "deterministic simulation")]
 #[derive(Debug)]
 pub struct Simulation<P: Simulated = Lww> {
     config: SimConfig,
-    /// The network; may be changed at any time.
+    /// The simulated network. You may change its settings at any time.
     pub network: Network,
     nodes: BTreeMap<NodeId, SimNode<P>>,
     owners: BTreeMap<PartitionId, Vec<NodeId>>,
@@ -129,10 +134,10 @@ enum Queued<P: Simulated> {
 }
 
 impl<P: Simulated> Simulation<P> {
-    /// A brand-new cluster, every node up and empty.
+    /// Creates a new cluster in which every node is up and empty.
     ///
     /// # Panics
-    /// If the configuration is not valid.
+    /// Panics if the configuration is invalid.
     pub fn new(config: SimConfig) -> Self {
         let (nodes, placement) = (config.node.nodes, config.node.placement());
         let owners = placement.partitions().map(|p| (p, placement.owners(p)));
@@ -188,18 +193,18 @@ impl<P: Simulated> Simulation<P> {
         simulation
     }
 
-    /// All nodes.
+    /// Iterates over the IDs of all nodes, including nodes that are down.
     pub fn node_ids(&self) -> impl Iterator<Item = NodeId> + use<P> {
         (1..=self.config.node.nodes).map(NodeId)
     }
 
-    /// The node's state machine; `None` while it is down.
+    /// Returns the state machine of `node`, or `None` while the node is down.
     pub fn node(&self, node: NodeId) -> Option<&Node<P>> {
         self.nodes.get(&node)?.node.as_ref()
     }
 
-    /// The node's state machine of the first partition; `None` while the node is down, or if it does not
-    /// own that.
+    /// Returns the state machine of partition 0 on `node`, or `None` if the node is down or is not
+    /// a replica of that partition.
     pub fn partition(&self, node: NodeId) -> Option<&Partition<P>> {
         self.node(node)?.partition(PartitionId(0))
     }
@@ -210,37 +215,38 @@ impl<P: Simulated> Simulation<P> {
         owners.filter_map(move |owner| self.node(*owner)?.partition(partition))
     }
 
-    /// The configuration that all nodes share.
+    /// Returns the configuration that all nodes share.
     pub const fn config(&self) -> &Config {
         &self.config.node
     }
 
-    /// Virtual time.
+    /// Returns the virtual time, in milliseconds since the start of the simulation.
     pub const fn now_ms(&self) -> u64 {
         self.now_ms
     }
 
-    /// Messages sent so far.
+    /// Returns the number of messages that nodes have sent so far, including lost messages.
     pub const fn messages(&self) -> u64 {
         self.messages
     }
 
-    /// Bytes of all messages sent so far, in the binary format of nodes.
+    /// Returns the total size in bytes of all messages sent so far, in the binary format that nodes
+    /// use.
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The random numbers of this run.
+    /// Returns the simulation's seeded random number generator.
     pub const fn rng(&mut self) -> &mut ChaCha8Rng {
         &mut self.rng
     }
 
-    /// What was found to be wrong so far.
+    /// Returns a description of each check that has failed so far.
     pub fn violations(&self) -> &[String] {
         &self.violations
     }
 
-    /// The history of operations so far.
+    /// Returns the client operations recorded so far.
     pub const fn history(&self) -> &History {
         &self.history
     }
@@ -249,13 +255,17 @@ impl<P: Simulated> Simulation<P> {
         &mut self.history
     }
 
-    /// A hash of all that happened: equal for equal seeds.
+    /// Returns a hash of all messages and replies so far. Runs with the same seed and the same
+    /// inputs have the same hash.
     pub const fn trace_hash(&self) -> u128 {
         self.trace
     }
 
-    /// How often the rarer paths were taken, by all nodes together, past lives included. The identities that all had
-    /// at the start are left out: each of the `incarnations` follows a loss of data.
+    /// Returns the sum of the protocol counters of all nodes, including the counts from before each
+    /// restart.
+    ///
+    /// The `incarnations` count excludes the replica IDs that the nodes took when the cluster was
+    /// created. It therefore counts only the IDs taken after a loss of data.
     pub fn counters(&self) -> Counters {
         let nodes = self.nodes.values().filter_map(|n| n.node.as_ref());
         let all = self.past.iter().copied().chain(nodes.flat_map(counters_of));
@@ -265,7 +275,7 @@ impl<P: Simulated> Simulation<P> {
         all
     }
 
-    /// Makes a request, of which the history is not told.
+    /// Submits a client request to `node` without recording it in the history.
     pub fn ask(&mut self, node: NodeId, request: Request<P::Write>) -> Ticket {
         self.next_request += 1;
         let id = RequestId(self.next_request);
@@ -275,7 +285,7 @@ impl<P: Simulated> Simulation<P> {
         Ticket(id)
     }
 
-    /// How far each read at level `One` that was answered was behind.
+    /// Returns the staleness of each completed read at level `One`.
     pub fn lags(&self) -> &[Lag] {
         self.lags.measured()
     }
@@ -304,15 +314,17 @@ impl<P: Simulated> Simulation<P> {
         }
     }
 
-    /// The answer to a request, if there is one yet. It can be taken once.
+    /// Takes the result of a request, or returns `None` if the request is still pending. Each
+    /// result can be taken only once.
     pub fn take_reply(&mut self, ticket: Ticket) -> Option<Result<Outcome<P::Cell>, RequestError>> {
         self.replies.remove(&ticket.0)
     }
 
-    /// Runs until the request is answered and returns the answer.
+    /// Runs the simulation until the request completes, and returns its result.
     ///
     /// # Panics
-    /// If it is not answered within its deadline: requests are always answered.
+    /// Panics if the request does not complete within twice the request timeout. The protocol must
+    /// reply to every request.
     pub fn wait(&mut self, ticket: Ticket) -> Result<Outcome<P::Cell>, RequestError> {
         let end_ms = self.now_ms + 2 * self.config.node.request_timeout_ms;
         loop {
@@ -327,7 +339,7 @@ impl<P: Simulated> Simulation<P> {
         }
     }
 
-    /// Runs for some virtual milliseconds.
+    /// Runs the simulation for `ms` virtual milliseconds.
     pub fn run_for(&mut self, ms: u64) {
         let end_ms = self.now_ms + ms;
         while self.step(end_ms) {}
@@ -518,7 +530,7 @@ impl<P: Simulated> Simulation<P> {
 }
 
 impl Simulation {
-    /// Makes a request at level `Quorum`. It is recorded in the history.
+    /// Submits a client request to `node` at level `Quorum`, and records it in the history.
     pub fn request(&mut self, node: NodeId, command: Command) -> Ticket {
         self.request_at(node, command, Level::Quorum)
     }
@@ -545,8 +557,11 @@ impl Simulation {
         Ticket(id)
     }
 
-    /// Writes at level `One`, which promises no more than that the write may be seen: in the history it
-    /// may take effect at any moment.
+    /// Submits a write to `node` at level `One`, and records it in the history with an unknown
+    /// outcome.
+    ///
+    /// Level `One` does not guarantee that later reads see the write, so the history check allows
+    /// the write to take effect at any time.
     pub fn write_one(&mut self, node: NodeId, command: Command) {
         let (key, action) = (command.key().clone(), action_of(&command));
         let (invoked, completed) = (self.history.tick(), None);

@@ -1,25 +1,34 @@
 //! The systems that are simulated.
 
-/// Which system is simulated: the letters are those of `tests/REQUIREMENTS.md`.
+/// The store that a simulation exercises. It selects the client workload and the guarantees to
+/// check.
+///
+/// Each variant has a [letter](Self::letter), which the `simulate` example accepts as `--system`.
+#[doc(alias = "store")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum System {
-    /// A: the majority store.
+    /// The majority store (letter `A`): every node holds every key, and reads and writes use
+    /// majority quorums.
     #[default]
     Majority,
-    /// B: the caller's timestamps, `K` of `N` nodes.
+    /// The timestamped store (letter `B`): clients supply the timestamps, and each key is stored on
+    /// `K` of the `N` nodes.
     Timestamped,
-    /// C: partitions and sessions.
+    /// The causal store (letter `C`): keys are partitioned, and client sessions get causal
+    /// consistency.
     Causal,
-    /// D: concurrent values, on the protocol that repairs loss.
+    /// The sibling store (letter `D`): concurrent writes to a key are all kept. The simulator runs
+    /// the variant that uses the replication protocol, which repairs message loss.
     Siblings,
-    /// E: gossip.
+    /// The gossip store (letter `E`): writes spread between randomly chosen peers, without quorums.
     Gossip,
-    /// L: the linearizable level.
+    /// A last-writer-wins store whose clients use the `Linearizable` consistency level (letter
+    /// `L`).
     Linearizable,
 }
 
 impl System {
-    /// All of them.
+    /// All stores that the simulator can exercise.
     pub const ALL: [Self; 6] = [
         Self::Majority,
         Self::Timestamped,
@@ -29,7 +38,7 @@ impl System {
         Self::Linearizable,
     ];
 
-    /// Its letter.
+    /// Returns the letter that identifies this store in reports and on the command line.
     pub const fn letter(self) -> char {
         match self {
             Self::Majority => 'A',
@@ -41,7 +50,7 @@ impl System {
         }
     }
 
-    /// The system of a letter.
+    /// Returns the store that `letter` identifies, ignoring case, or `None` for an unknown letter.
     pub fn of_letter(letter: char) -> Option<Self> {
         let letter = letter.to_ascii_uppercase();
         Self::ALL.into_iter().find(|s| s.letter() == letter)

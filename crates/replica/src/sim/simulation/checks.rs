@@ -43,15 +43,21 @@ impl<P: Simulated> Checked<P> {
 }
 
 impl<P: Simulated> Simulation<P> {
-    /// Heals the network, brings every node up, and runs until all nodes are ready, know the same and
-    /// show the same; false if that takes more than `limit_ms`.
+    /// Resets the network to its fault-free default and runs until the cluster has converged.
+    /// Returns `false` if that takes longer than `limit_ms`.
+    ///
+    /// This does not restart nodes. The cluster cannot converge while a replica is down.
     pub fn settle(&mut self, limit_ms: u64) -> bool {
         self.network = Network::default();
         self.run_rounds(limit_ms).1
     }
 
-    /// Runs a sync interval at a time until all nodes are ready and know the same, or `limit_ms` have
-    /// passed; returns what happened in each, and whether they do. The network stays as it is.
+    /// Runs one sync interval at a time until the cluster has converged or `limit_ms` has passed.
+    /// Network faults stay in effect.
+    ///
+    /// The cluster has converged when no request is pending and all replicas of each partition are
+    /// serving with the same causal context. Returns the statistics of each interval, and whether
+    /// the cluster converged.
     pub fn run_rounds(&mut self, limit_ms: u64) -> (Vec<Round>, bool) {
         let (end_ms, mut rounds) = (self.now_ms + limit_ms, Vec::new());
         loop {
@@ -112,14 +118,19 @@ impl<P: Simulated> Simulation<P> {
         self.asked.is_empty() && self.owners.iter().all(is_equal)
     }
 
-    /// Checks the invariants at every node, and between all owners of each partition.
+    /// Checks the invariants at every node and between the replicas of each partition. Failures are
+    /// added to [`violations`](Self::violations).
     pub fn check_all(&mut self) {
         for node in self.node_ids() {
             self.check(node);
         }
     }
 
-    /// Reads every key at every node after all is quiet, then checks the whole history.
+    /// Reads every key in the history at each of its running replicas, and then checks the whole
+    /// history.
+    ///
+    /// Call this after the cluster has converged. Failures are added to
+    /// [`violations`](Self::violations).
     pub fn check_final(&mut self) {
         let keys: BTreeSet<Bytes> = self
             .history
@@ -151,7 +162,7 @@ impl<P: Simulated> Simulation<P> {
         }
     }
 
-    /// What each owner of a key holds of it.
+    /// Returns the CRDT state of `key` at each of its replicas that is running.
     pub fn held(&self, key: &Bytes) -> Vec<(NodeId, P::Cell)> {
         let partition = self.config.node.placement().partition_of(key);
         let up = self.up_owners(partition);

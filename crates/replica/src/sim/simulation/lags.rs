@@ -7,16 +7,20 @@ use std::collections::BTreeMap;
 use crate::sim::oracle::Simulated;
 use crate::{Level, NodeId, Outcome, Request};
 
-/// How far a read at level `One`, of a session or not, was behind.
+/// The staleness of one read at level `One`, with or without a session.
 ///
-/// It has missed a write of its key if that was acknowledged, at whatever level, before the read was invoked,
-/// the read has not seen its event, and, in a store by time, nothing that is later was read in its place.
+/// A read has *missed* a write to its key if all of the following hold:
+///
+/// - The write was acknowledged, at any level, before the read was invoked.
+/// - The read's causal context does not contain the write's dot.
+/// - In a last-writer-wins store, the read did not return a newer write instead.
+#[doc(alias = "staleness")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Lag {
-    /// How long before the read was invoked the first of the writes that it has missed was acknowledged, in
-    /// virtual milliseconds: for so long there had been something newer. 0 for a read that has missed nothing.
+    /// The time from the acknowledgement of the earliest missed write to the invocation of the
+    /// read, in virtual milliseconds. It is 0 if the read missed no write.
     pub ms: u64,
-    /// How many writes it has missed.
+    /// Number of acknowledged writes that the read missed.
     pub writes: u64,
 }
 

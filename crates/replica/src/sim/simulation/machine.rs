@@ -57,7 +57,9 @@ impl<P: Simulated> SimNode<P> {
 }
 
 impl<P: Simulated> Simulation<P> {
-    /// Takes a node down; with its disk if it has one, otherwise with all its data.
+    /// Crashes `node`. The node keeps its disk, so it loses all its data only if it is not
+    /// configured to be durable.
+    #[doc(alias = "crash")]
     pub fn fail(&mut self, node: NodeId) {
         // What has waited for it is lost with it.
         drop(self.end_pause(node));
@@ -74,7 +76,7 @@ impl<P: Simulated> Simulation<P> {
         }
     }
 
-    /// Brings a node back without its data.
+    /// Restarts `node` with an empty disk, so that it must recover its data from other replicas.
     pub fn recover(&mut self, node: NodeId) {
         let (config, random, now) = (self.node_config(node), self.rng.random(), self.now_of(node));
         let recovered = Node::recover(config, random, now).expect("a valid configuration");
@@ -82,19 +84,21 @@ impl<P: Simulated> Simulation<P> {
         self.run_on(node, recovered);
     }
 
-    /// Brings a node back with what is on its disk, or, if that is nothing, without data.
+    /// Restarts `node` from its disk. If the disk is empty, the node recovers its data from other
+    /// replicas.
     ///
     /// # Panics
-    /// If the disk holds what no node can have stored.
+    /// Panics if the disk holds invalid data.
     pub fn restart(&mut self, node: NodeId) {
         let restarted = self.try_restart(node);
         restarted.unwrap_or_else(|error| panic!("the disk of {node} is refused: {error}"));
     }
 
-    /// The same for a disk that may be broken. If it is refused the node stays down.
+    /// Restarts `node` from a disk that may be corrupt. If the node rejects the disk, it stays
+    /// down.
     ///
     /// # Errors
-    /// Why the disk is refused.
+    /// Returns the reason why the node rejected the disk.
     pub fn try_restart(&mut self, node: NodeId) -> Result<(), StorageError> {
         self.start_with(node, |config, disk, random, now| {
             let storage = |partition| Some(disk.get(&partition)? as &dyn crate::Storage);
@@ -102,11 +106,11 @@ impl<P: Simulated> Simulation<P> {
         })
     }
 
-    /// Brings a node back that may have lost a part of its data, with what is on its disk as a head start:
-    /// [`Node::recover_with`]. If the disk is refused the node stays down.
+    /// Restarts `node` from a disk that may be incomplete or out of date, using
+    /// [`Node::recover_with`]. If the node rejects the disk, it stays down.
     ///
     /// # Errors
-    /// Why the disk is refused.
+    /// Returns the reason why the node rejected the disk.
     pub fn recover_with(&mut self, node: NodeId) -> Result<(), StorageError> {
         self.start_with(node, |config, disk, random, now| {
             let storage = |partition| Some(disk.get(&partition)? as &dyn crate::Storage);
@@ -166,16 +170,19 @@ impl<P: Simulated> Simulation<P> {
         self.after_input(node);
     }
 
-    /// Makes the next commit of a node fail, unless it goes down before. After a failed commit the node does
-    /// nothing more; [`fail`](Self::fail) and [`try_restart`](Self::try_restart) bring it back with what was
-    /// left of the commit.
+    /// Makes the next commit of `node` fail with `fault`. A crash of the node before that commit
+    /// cancels the fault.
+    ///
+    /// The node stops serving after the failed commit. Call [`fail`](Self::fail) and then
+    /// [`try_restart`](Self::try_restart) to restart it with the part of the commit that reached
+    /// the disk.
     pub fn fail_next_commit(&mut self, node: NodeId, fault: CommitFault) {
         if let Some(sim_node) = self.nodes.get_mut(&node) {
             sim_node.next_fault = Some(fault);
         }
     }
 
-    /// Commits that were to fail no longer will. Returns how each would have.
+    /// Cancels all scheduled commit failures, and returns each cancelled fault with its node.
     pub fn heal_disks(&mut self) -> Vec<(NodeId, CommitFault)> {
         let nodes = self.nodes.iter_mut();
         let faults = nodes.filter_map(|(id, node)| Some((*id, node.next_fault.take()?)));
@@ -188,36 +195,41 @@ impl<P: Simulated> Simulation<P> {
         matches!(fault, Some(CommitFault::Prefix(_)))
     }
 
-    /// The state of a node's disk, to be put back later with [`set_disk`](Self::set_disk).
+    /// Returns a snapshot of the disk of `node`. Use [`set_disk`](Self::set_disk) to restore it
+    /// later.
     pub fn disk(&self, node: NodeId) -> Option<Disk> {
         self.nodes.get(&node).map(|n| n.storage.clone())
     }
 
-    /// Replaces a node's disk, as restoring an old image does.
+    /// Replaces the disk of `node`, as if an operator had restored a disk image.
     pub fn set_disk(&mut self, node: NodeId, disk: Disk) {
         if let Some(sim_node) = self.nodes.get_mut(&node) {
             sim_node.storage = disk;
         }
     }
 
-    /// Sets how far a node's physical clock is ahead of virtual time.
+    /// Sets the physical clock of `node` to run `skew_ms` milliseconds ahead of virtual time. A
+    /// negative value sets it behind.
     pub fn set_skew(&mut self, node: NodeId, skew_ms: i64) {
         if let Some(sim_node) = self.nodes.get_mut(&node) {
             sim_node.skew_ms = skew_ms;
         }
     }
 
-    /// An operator's decision that a recovering node goes on with fewer sources.
+    /// Lets the recovering `node` finish recovery from fewer replicas than normal, as an operator
+    /// command would. See [`Node::handle_accept_loss`].
     pub fn accept_loss(&mut self, node: NodeId) {
         self.input(node, |node, now| node.handle_accept_loss(now));
     }
 
-    /// Raises the horizon of a node that takes the caller's timestamps: [`Node::handle_horizon`].
+    /// Raises the garbage-collection watermark of `node` in a store whose clients supply the
+    /// timestamps. See [`Node::handle_horizon`].
     pub fn raise_horizon(&mut self, node: NodeId, horizon: crdt::Timestamp) {
         self.input(node, |node, now| node.handle_horizon(horizon, now));
     }
 
-    /// Tells a node whether it can reach another.
+    /// Tells `node` that the peer `other` is reachable or unreachable. The hint does not change the
+    /// network and need not be true.
     pub fn hint(&mut self, node: NodeId, other: NodeId, reachable: bool) {
         self.input(node, |node, now| {
             node.handle_reachable(other, reachable, now);

@@ -31,9 +31,11 @@ pub(super) enum Held<P: Simulated> {
 }
 
 impl<P: Simulated> Simulation<P> {
-    /// Stops a node where it is, with all it has in memory: it takes no input, and its timers do not go off,
-    /// until it [goes on](Self::resume) or [fails](Self::fail). What reaches it meanwhile waits, up to a
-    /// bound. Nothing happens to a node that is down.
+    /// Pauses `node`, like `SIGSTOP`, until it is [resumed](Self::resume) or [crashed](Self::fail).
+    ///
+    /// A paused node keeps its memory, but processes no input and runs no timers. Its incoming
+    /// messages and requests wait in a bounded queue. The call has no effect on a node that is
+    /// down.
     pub fn pause(&mut self, node: NodeId) {
         let since_ms = self.now_ms;
         if let Some(sim_node) = self.nodes.get_mut(&node)
@@ -45,8 +47,10 @@ impl<P: Simulated> Simulation<P> {
         }
     }
 
-    /// Lets a node go on that was paused: it gets all that has waited in the order in which it came, and
-    /// its timers that are overdue go off, before that or after.
+    /// Resumes a paused node.
+    ///
+    /// The node processes its queued messages and requests in arrival order. Its overdue timers run
+    /// either before or after the queued input, chosen at random.
     pub fn resume(&mut self, node: NodeId) {
         let Some(held) = self.end_pause(node) else {
             return;
@@ -69,12 +73,13 @@ impl<P: Simulated> Simulation<P> {
         self.schedule_wake(node);
     }
 
-    /// Whether a node is paused.
+    /// Returns `true` if `node` is paused.
     pub fn is_paused(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|n| n.pause.is_some())
     }
 
-    /// Stops the physical clock of a node, which runs on and asks it. Nothing happens if it stands still.
+    /// Freezes the physical clock of `node` at its current reading, while the node keeps running.
+    /// The call has no effect if the clock is already frozen.
     pub fn freeze_clock(&mut self, node: NodeId) {
         let unix_ms = self.now_of(node).unix_ms;
         if let Some(sim_node) = self.nodes.get_mut(&node) {
@@ -82,14 +87,15 @@ impl<P: Simulated> Simulation<P> {
         }
     }
 
-    /// Lets the physical clock of a node go again, from what it would show now.
+    /// Unfreezes the physical clock of `node`. The clock jumps to the reading that it would have
+    /// had without the freeze.
     pub fn thaw_clock(&mut self, node: NodeId) {
         if let Some(sim_node) = self.nodes.get_mut(&node) {
             sim_node.frozen_unix_ms = None;
         }
     }
 
-    /// All nodes that are paused go on, and all physical clocks go and show virtual time.
+    /// Resumes all paused nodes, unfreezes all physical clocks and removes all clock skew.
     pub fn heal_clocks(&mut self) {
         for node in self.node_ids() {
             self.thaw_clock(node);
