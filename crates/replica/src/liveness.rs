@@ -149,7 +149,7 @@ impl Default for PhiConfig {
 
 /// The error returned when a [`PhiConfig`] parameter is out of range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
+#[error("invalid failure detector configuration: {0}")]
 pub struct PhiConfigError(&'static str);
 
 /// Longest window, in intervals.
@@ -205,13 +205,17 @@ impl PhiAccrual {
     /// 10,000, or if `min_deviation_ms` is zero.
     pub fn new(config: PhiConfig) -> Result<Self, PhiConfigError> {
         if !(config.threshold.is_finite() && config.threshold > 0.0) {
-            return Err(PhiConfigError("the threshold must be a positive number"));
+            return Err(PhiConfigError(
+                "`threshold` must be a finite number greater than zero",
+            ));
         }
         if !(1..=MAX_WINDOW).contains(&config.window) {
-            return Err(PhiConfigError("the window must be 1 to 10000 intervals"));
+            return Err(PhiConfigError(
+                "`window` must be between 1 and 10000 intervals",
+            ));
         }
         if config.min_deviation_ms == 0 {
-            return Err(PhiConfigError("the least deviation must not be zero"));
+            return Err(PhiConfigError("`min_deviation_ms` must be at least 1"));
         }
         let nodes = BTreeMap::new();
         Ok(Self { config, nodes })

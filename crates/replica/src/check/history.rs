@@ -160,7 +160,7 @@ pub struct History {
 
 /// The error returned when [`History::read_json_lines`] cannot read or parse a line.
 #[derive(Debug, thiserror::Error)]
-#[error("line {line} of the history: {cause}")]
+#[error("cannot read line {line} of the history: {cause}")]
 pub struct HistoryError {
     /// The number of the offending line, counted from 1.
     pub line: usize,
@@ -319,7 +319,7 @@ impl History {
             match serde_json::from_str(&line).map_err(|error| wrong(error.to_string()))? {
                 Line::Operation(operation) => {
                     if operation.completed.is_some_and(|at| at < operation.invoked) {
-                        return Err(wrong("completed before it was invoked".to_owned()));
+                        return Err(wrong("`completed` is earlier than `invoked`".to_owned()));
                     }
                     history.push(operation);
                 }
@@ -367,7 +367,8 @@ mod text {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Bytes, D::Error> {
         let text = String::deserialize(from)?;
-        unescape(&text).ok_or_else(|| D::Error::custom(format!("bad escape in {text:?}")))
+        unescape(&text)
+            .ok_or_else(|| D::Error::custom(format!("invalid escape sequence in {text:?}")))
     }
 
     fn unescape(text: &str) -> Option<Bytes> {

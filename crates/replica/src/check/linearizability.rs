@@ -344,7 +344,7 @@ impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NeverWritten { read } => {
-                write!(f, "not linearizable: {read}: nobody had written that")
+                write!(f, "not linearizable: {read}: no write matches this read")
             }
             Self::NotLinearizable {
                 key,
@@ -352,10 +352,10 @@ impl fmt::Display for Violation {
                 stuck,
             } => {
                 let key = key.escape_ascii();
-                write!(f, "{key} is not linearizable: {stuck} does not fit")?;
+                write!(f, "{key} is not linearizable: {stuck} cannot be ordered")?;
                 let left_out = linearized.len().saturating_sub(SHOWN);
                 match (left_out, linearized.len()) {
-                    (_, 0) => write!(f, " before everything else")?,
+                    (_, 0) => write!(f, " first")?,
                     (0, _) => write!(f, " after")?,
                     _ => write!(f, " after {left_out} operations and")?,
                 }
@@ -370,7 +370,11 @@ impl fmt::Display for Violation {
                 configurations,
             } => {
                 let key = key.escape_ascii();
-                write!(f, "{key}: given up after {configurations} configurations")
+                write!(
+                    f,
+                    "cannot decide whether {key} is linearizable: the search stopped after \
+                     {configurations} states; raise the limit with `check_within`"
+                )
             }
         }
     }

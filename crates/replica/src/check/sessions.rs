@@ -503,10 +503,13 @@ impl fmt::Display for Violation {
                 guarantee,
                 earlier,
                 later,
-            } => write!(f, "{guarantee}: {later} although before it {earlier}"),
-            Self::NeverWritten { read } => write!(f, "nobody had written what {read}"),
+            } => write!(
+                f,
+                "{guarantee} violated: {later}, although earlier {earlier}"
+            ),
+            Self::NeverWritten { read } => write!(f, "a read matches no write: {read}"),
             Self::SameVersion { first, second } => {
-                write!(f, "two writes have one version: {first}, and {second}")
+                write!(f, "two writes have the same version: {first}, and {second}")
             }
         }
     }

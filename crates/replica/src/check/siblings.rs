@@ -340,7 +340,10 @@ impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Vanished { write, missing_in } => {
-                write!(f, "a value has vanished: {write}; but {missing_in}")
+                write!(
+                    f,
+                    "an acknowledged write was lost: {write}; but {missing_in}"
+                )
             }
             Self::Replaced {
                 shown_in,
@@ -348,13 +351,15 @@ impl fmt::Display for Violation {
                 by,
             } => write!(f, "{shown_in}: {sibling} was replaced when {by}"),
             Self::NeverWritten { shown_in, sibling } => {
-                write!(f, "{shown_in}: nobody had written {sibling}")
+                write!(f, "{shown_in}: no write matches {sibling}")
             }
-            Self::Repeated { shown_in, dot } => write!(f, "{shown_in}: {dot} is there twice"),
+            Self::Repeated { shown_in, dot } => write!(f, "{shown_in}: dot {dot} appears twice"),
             Self::SameDot { first, second } => {
-                write!(f, "two writes have one event: {first}, and {second}")
+                write!(f, "two writes have the same dot: {first}, and {second}")
             }
-            Self::Diverged { first, second } => write!(f, "{first}, but {second}"),
+            Self::Diverged { first, second } => {
+                write!(f, "replicas diverged: {first}, but {second}")
+            }
         }
     }
 }

@@ -123,27 +123,46 @@ pub fn check_failed_commit<S: Storage>(
         let mut storage = make();
         let (first, second) = (numbered(1), numbered(2));
         let mut before = Contents::default();
-        commit(&mut storage, &first, &mut before, "a commit that goes well")?;
+        commit(
+            &mut storage,
+            &first,
+            &mut before,
+            "a commit before the failure",
+        )?;
         fail(&mut storage);
         if storage.commit(&second).is_ok() {
-            return Err(wrong("it did not fail".into()));
+            return Err(wrong(
+                "the commit succeeded although `fail` was called".into(),
+            ));
         }
         let mut after = before.clone();
         after.apply(&second);
         let shown = read(&storage, "a scan after a failed commit")?;
         if shown != before {
             let differs = shown.differs_from(&before);
-            return Err(wrong(format!("it shows before a crash: {differs}")));
+            return Err(wrong(format!(
+                "the batch is visible before reopening: {differs}"
+            )));
         }
         let mut storage = reopen(storage);
         let left = read(&storage, "a scan after a failed commit and a crash")?;
         if left != before && left != after {
             let differs = left.differs_from(&before);
-            return Err(wrong(format!("a part of it is there: {differs}")));
+            return Err(wrong(format!("only part of the batch survived: {differs}")));
         }
         let (third, mut expected) = (numbered(3), left);
-        commit(&mut storage, &third, &mut expected, "a commit after that")?;
-        expect(&storage, &expected, Rule::Durable, "a commit after that")
+        commit(
+            &mut storage,
+            &third,
+            &mut expected,
+            "a commit after reopening",
+        )?;
+        expect(
+            &storage,
+            &expected,
+            Rule::Durable,
+            "a commit after reopening",
+        )
     };
     collect([run()])
 }
@@ -295,8 +314,9 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
             }
         });
         if (visited, &result) != (2, &Err(error)) {
-            let detail =
-                format!("{visited} entries visited instead of 2, and the scan: {result:?}");
+            let detail = format!(
+                "expected the visitor's error after 2 entries, got {result:?} after {visited}"
+            );
             return Err(breach(Rule::Scan, case, detail));
         }
         Ok(())
@@ -318,7 +338,7 @@ impl<S: Storage, M: FnMut() -> S, R: FnMut(S) -> S> Subject<M, R> {
             .iter()
             .map(|batch| own_changes(batch).filter(|put| left.shows(put)).count())
             .collect();
-        let detail = format!("changes that were left of each batch: {found:?}");
+        let detail = format!("number of surviving changes in each batch: {found:?}");
         let is_torn = |(found, batch): (&usize, &WriteBatch)| match *found {
             0 => left.shows(&batch.changes[0]),
             found => found != own_changes(batch).count(),
@@ -444,7 +464,7 @@ fn read(storage: &impl Storage, case: &'static str) -> Result<Contents, Breach> 
         scanned.map_err(|error| breach(Rule::Scan, case, error.to_string()))?;
         if let Some(pair) = keys.windows(2).find(|pair| pair[0] >= pair[1]) {
             let (first, second) = (shown(&pair[0]), shown(&pair[1]));
-            let detail = format!("{table:?}: {first} came before {second}");
+            let detail = format!("the scan of {table:?} is out of order: {first} before {second}");
             return Err(breach(Rule::Scan, case, detail));
         }
     }

@@ -322,7 +322,10 @@ fn copy(storage: &impl Storage) -> Result<MemoryStorage, StorageError> {
 }
 
 fn refused(operation: &'static str) -> StorageError {
-    StorageError::new(operation, "a commit failed before: the storage must crash")
+    StorageError::new(
+        operation,
+        "an earlier commit failed; call `crash` to reopen the storage",
+    )
 }
 
 /// Which of the faults happens, if any.

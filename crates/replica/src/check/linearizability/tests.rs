@@ -118,8 +118,8 @@ fn keys_are_judged_alone_and_only_what_is_wrong_is_reported() {
     let found = check(&both).expect_err("k lost a write");
     assert_eq!(
         found.to_string(),
-        "k is not linearizable: session 2 read k = absent at 3..4 (operation 1) does not fit after \
-         session 1 wrote k = \"a\" at 1..2 (operation 0)"
+        "k is not linearizable: session 2 read k = absent at 3..4 (operation 1) cannot be \
+         ordered after session 1 wrote k = \"a\" at 1..2 (operation 0)"
     );
 }
 
@@ -251,7 +251,11 @@ fn a_search_that_grows_too_large_is_given_up_and_says_so() {
     let mut plan: Vec<Plan<'_>> = writes.iter().map(|w| (w.as_str(), 1, Some(100))).collect();
     plan.extend([("?3", 101, Some(102)), ("?4", 103, Some(104))]);
     let found = check_within(&history(&plan), 1_000).expect_err("a million orders");
-    assert_eq!(found.to_string(), "k: given up after 1001 configurations");
+    assert_eq!(
+        found.to_string(),
+        "cannot decide whether k is linearizable: the search stopped after 1001 states; raise the \
+         limit with `check_within`"
+    );
 }
 
 #[test]

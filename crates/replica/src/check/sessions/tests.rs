@@ -409,8 +409,8 @@ fn violations_read_well() {
     let found = check(&story.history).expect_err("it did not read its write");
     assert_eq!(
         found.to_string(),
-        "read your writes: session 1 read x = absent at 2..3 (operation 1) although before it \
-         session 1 wrote x = \"a\" @1 by 1.1 at 0..1 (operation 0)"
+        "read your writes violated: session 1 read x = absent at 2..3 (operation 1), although \
+         earlier session 1 wrote x = \"a\" @1 by 1.1 at 0..1 (operation 0)"
     );
 }
 

@@ -276,9 +276,9 @@ fn violations_read_well() {
     );
     assert_eq!(
         found.expect_err("b has vanished").to_string(),
-        "node 3 shows k = {\"a\" by 1.1, \"b\" by 1.2, \"z\" by 1.9} at the end: nobody had written \"z\" by \
+        "node 3 shows k = {\"a\" by 1.1, \"b\" by 1.2, \"z\" by 1.9} at the end: no write matches \"z\" by \
          1.9\n\
-         a value has vanished: session 2 wrote k = \"b\" by 1.2 having seen <> at 2..3 (operation 1); but \
+         an acknowledged write was lost: session 2 wrote k = \"b\" by 1.2 having seen <> at 2..3 (operation 1); but \
          session 4 read k = {\"a\" by 1.1} at 4..5 (operation 2)"
     );
 }
