@@ -171,7 +171,7 @@
 //! The repository has a larger example in `crates/crdt/tests/law_kit.rs`. Its deliberate bug is
 //! found in the same three ways, and by the fuzz target `fuzz/fuzz_targets/own_type_planted.rs`.
 //! For causal types, whose specifications depend on which operations had seen which, see
-//! `crates/crdt-model/src/subjects/causal.rs`.
+//! `tests/model/src/subjects/causal.rs`.
 
 mod history;
 mod run;

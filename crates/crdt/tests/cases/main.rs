@@ -1,0 +1,14 @@
+//! Directed tests of the public API. They share one binary so that generic code is compiled once.
+
+mod auto_traits;
+mod collections;
+mod delta_buffer;
+mod golden;
+mod hostile_views;
+mod identities;
+mod known_failures;
+mod lww_difference;
+mod nested;
+mod plain;
+mod schedules;
+mod wire;

@@ -1,0 +1,34 @@
+//! The merge laws and other properties, on random and exhaustively enumerated histories.
+
+mod histories;
+mod law_kit;
+mod laws;
+mod long_runs;
+mod merge_report;
+mod small_scope;
+mod stability;
+mod strategies;
+mod types;
+
+use proptest::test_runner::Config;
+
+/// Whether `tests/full` is running. `cargo test` is not optimised and runs a sample.
+fn is_full() -> bool {
+    std::env::var_os("FULL_TESTS").is_some()
+}
+
+/// Returns how many cases to run of a property that runs `full` cases when `PROPTEST_CASES` is 256.
+fn cases(full: u32) -> u32 {
+    let of_256 = if is_full() {
+        Config::default().cases
+    } else {
+        12
+    };
+    let cases = (u64::from(full) * u64::from(of_256)).div_ceil(256);
+    u32::try_from(cases).unwrap_or(u32::MAX)
+}
+
+/// The configuration of `proptest!` blocks.
+fn config() -> Config {
+    Config::with_cases(cases(256))
+}
