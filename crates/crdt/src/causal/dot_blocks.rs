@@ -356,12 +356,6 @@ impl<V> DotBlocks<V> {
         }
     }
 
-    /// The values of the live dots, ascending by dot within each writer.
-    pub(crate) fn values(&self) -> impl Iterator<Item = &V> {
-        let blocks = self.writers.iter().flat_map(|writer| &writer.blocks);
-        blocks.flat_map(|block| &block.values)
-    }
-
     /// The live dots as places with their values.
     pub(crate) fn places(&self) -> impl Iterator<Item = (Place, &V)> + '_ {
         self.writers
