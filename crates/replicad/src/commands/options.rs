@@ -171,7 +171,7 @@ mod tests {
             let Err(Reply::Error(message)) = Options::parse(b"k", &words(line), &kinds) else {
                 panic!("{line} is taken")
             };
-            assert!(message.ends_with("are LEVEL, TIMEOUT"), "{message}");
+            assert!(message.contains("are LEVEL, TIMEOUT, each"), "{message}");
         }
         for line in [
             "LEVEL two",

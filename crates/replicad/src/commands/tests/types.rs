@@ -432,8 +432,8 @@ fn counters_and_sets_are_refused_at_the_linearizable_level_and_strings_are_not()
         "MGET n",
         "STRLEN n",
     ] {
-        let refusal = "ERR concurrent writes are merged here, or kept side by side, in no order: \
-                       nothing is linearizable";
+        let refusal = "ERR level Linearizable is not available because this store merges concurrent writes or keeps them as \
+                       siblings; use another level";
         assert_eq!(c.error(line), refusal, "{line}");
     }
     c.expect("GET v", &Reply::Null);
