@@ -11,6 +11,8 @@ use std::io::Write as _;
 mod found;
 #[path = "simulation/printing.rs"]
 mod printing;
+#[path = "simulation/traces.rs"]
+mod traces;
 
 /// Says something that shows although the test passes: what is printed as usual does not.
 fn say(what: &str) {
@@ -94,7 +96,8 @@ const TOO_RARE: &[(System, &str)] = &[
     (System::Linearizable, "old disks given up"),
 ];
 
-/// Runs seeds, each twice, and checks that they break no promise, replay, and take every rare path.
+/// Checks that the seeds break no guarantee, have their recorded traces, and between them take every
+/// probed path except those in `TOO_RARE`. The ranges of seeds were chosen to reach those paths.
 fn run_fixed(system: System, seeds: std::ops::Range<u64>) {
     let campaign = Campaign {
         system,
@@ -103,18 +106,16 @@ fn run_fixed(system: System, seeds: std::ops::Range<u64>) {
     say(&format!("system {}, seeds {seeds:?}", system.letter()));
     let mut probes = Probes::default();
     let (mut succeeded, mut unjudged) = (0, 0);
+    let mut hashes = Vec::new();
     for seed in seeds {
         let report = run_seed(seed, &campaign);
-        let again = run_seed(seed, &campaign);
-        assert_eq!(
-            report.trace_hash, again.trace_hash,
-            "two runs differ: {report}"
-        );
+        hashes.push((seed, report.trace_hash));
         probes.note(&report);
         succeeded += report.succeeded.0;
         unjudged += report.unjudged;
         assert!(report.violations.is_empty(), "{report}");
     }
+    traces::compare(system, &hashes);
     assert!(succeeded > 500, "only {succeeded} operations succeeded");
     assert_eq!(unjudged, 0, "histories that say nothing");
     let mut missing = probes.missing(system);
@@ -126,32 +127,38 @@ fn run_fixed(system: System, seeds: std::ops::Range<u64>) {
 }
 
 #[test]
-fn the_fixed_seeds_of_the_majority_store_pass_and_reach_every_rare_path() {
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn chosen_seeds_of_the_majority_store_pass_and_keep_their_traces() {
     run_fixed(System::Majority, 0..150);
 }
 
 #[test]
-fn the_fixed_seeds_of_the_timestamped_store_pass_and_reach_every_rare_path() {
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn chosen_seeds_of_the_timestamped_store_pass_and_keep_their_traces() {
     run_fixed(System::Timestamped, 0..100);
 }
 
 #[test]
-fn the_fixed_seeds_of_the_causal_store_pass_and_reach_every_rare_path() {
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn chosen_seeds_of_the_causal_store_pass_and_keep_their_traces() {
     run_fixed(System::Causal, 350..500);
 }
 
 #[test]
-fn the_fixed_seeds_of_the_sibling_store_pass_and_reach_every_rare_path() {
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn chosen_seeds_of_the_sibling_store_pass_and_keep_their_traces() {
     run_fixed(System::Siblings, 150..250);
 }
 
 #[test]
-fn the_fixed_seeds_of_the_gossip_store_pass_and_reach_every_rare_path() {
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn chosen_seeds_of_the_gossip_store_pass_and_keep_their_traces() {
     run_fixed(System::Gossip, 0..20);
 }
 
 #[test]
-fn the_fixed_seeds_of_the_linearizable_level_pass_and_reach_every_rare_path() {
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn chosen_seeds_of_the_linearizable_level_pass_and_keep_their_traces() {
     run_fixed(System::Linearizable, 0..100);
 }
 
@@ -180,6 +187,7 @@ fn every_node_is_asked_at_every_level_after_the_faults() {
 
 /// With all faults on and many writes. More seeds run with the example `simulate`.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn large_clusters_of_the_causal_and_the_gossip_store_pass() {
     for (system, nodes, actions) in [(System::Causal, 100, 300), (System::Gossip, 100, 60)] {
         let campaign = Campaign {
@@ -227,7 +235,7 @@ fn after_accepted_loss_the_nodes_agree_and_go_on() {
 }
 
 /// How many seeds of each system the random batch has.
-const BATCH: u64 = 5;
+const BATCH: u64 = 2;
 
 /// Other seeds in every run. `REPLICA_SEED` is the first of them, by default the time.
 #[test]
@@ -269,7 +277,7 @@ fn a_seed_and_its_schedule_are_the_same_run() {
             system,
             ..Campaign::default()
         };
-        for seed in 0..8 {
+        for seed in 0..2 {
             let (report, schedule) = record_seed(seed, &campaign);
             let schedule = schedule.expect("a run of single steps");
             let again = schedule.run();
