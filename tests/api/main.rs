@@ -1,0 +1,119 @@
+//! Compares the public API of each crate with its snapshot in this directory.
+//!
+//! ```sh
+//! cargo test -p system-tests --features api --test api                # compare; `.ci/run` does this
+//! UPDATE_API=1 cargo test -p system-tests --features api --test api   # record additions
+//! ```
+//!
+//! `UPDATE_API` never records a breaking change.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+
+/// Returns one line for each public item of a crate.
+fn listing(package: &str) -> String {
+    // `RUSTC_BOOTSTRAP` would make build scripts in the usual target directory run again.
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("api");
+    let status = Command::new(env!("CARGO"))
+        // Rustdoc's JSON output is unstable.
+        .env("RUSTC_BOOTSTRAP", "1")
+        .env("CARGO_TARGET_DIR", &target)
+        .args([
+            "rustdoc",
+            "--quiet",
+            "--lib",
+            "--all-features",
+            "-p",
+            package,
+        ])
+        .args([
+            "--",
+            "-Zunstable-options",
+            "--output-format=json",
+            "--cap-lints=allow",
+        ])
+        .status();
+    assert!(status.expect("cargo runs").success(), "rustdoc failed");
+    public_api::Builder::from_rustdoc_json(target.join(format!("doc/{package}.json")))
+        .omit_blanket_impls(true)
+        .omit_auto_trait_impls(true)
+        .build()
+        .expect("the `public-api` crate reads the JSON of this rustdoc version")
+        .to_string()
+}
+
+/// Returns the type that a line is a field or variant of.
+fn parent(line: &str) -> Option<&str> {
+    let line = line.trim_start_matches("#[non_exhaustive] ");
+    let path = line.strip_prefix("pub ")?.split([' ', '(']).next()?;
+    Some(path.trim_end_matches(':').rsplit_once("::")?.0)
+}
+
+/// Returns the lines that disappeared, and the new fields and variants of exhaustive types.
+fn breaks(old: &str, new: &str) -> Vec<String> {
+    let (old, new): (BTreeSet<_>, BTreeSet<_>) = (old.lines().collect(), new.lines().collect());
+    let mut exhaustive: BTreeSet<&str> = old.iter().filter_map(|line| parent(line)).collect();
+    for line in &old {
+        if let Some(item) = line.strip_prefix("#[non_exhaustive] pub ") {
+            let item = item
+                .trim_start_matches("struct ")
+                .trim_start_matches("enum ");
+            exhaustive.remove(item.split([' ', '<', '(']).next().unwrap_or(item));
+        }
+    }
+    let removed = old.difference(&new).map(|line| format!("removed: {line}"));
+    let extends = |line: &&&str| parent(line).is_some_and(|parent| exhaustive.contains(parent));
+    let extended = new.difference(&old).filter(extends);
+    let extended = extended.map(|line| format!("added to an exhaustive type: {line}"));
+    removed.chain(extended).collect()
+}
+
+fn check(package: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("api/{package}.txt"));
+    let snapshot = std::fs::read_to_string(&path).expect("the snapshot is readable");
+    let current = listing(package);
+    let breaks = breaks(&snapshot, &current);
+    assert!(
+        breaks.is_empty(),
+        "{package} breaks its API:\n{}",
+        breaks.join("\n")
+    );
+    if std::env::var_os("UPDATE_API").is_some() {
+        std::fs::write(&path, &current).expect("the snapshot is writable");
+    } else {
+        assert!(
+            current == snapshot,
+            "{package} has new public items: run this test with UPDATE_API=1 and commit the snapshot"
+        );
+    }
+}
+
+#[test]
+fn crdt_keeps_its_api() {
+    check("crdt");
+}
+
+#[test]
+fn replica_keeps_its_api() {
+    check("replica");
+}
+
+#[test]
+fn replicad_keeps_its_api() {
+    check("replicad");
+}
+
+#[test]
+fn removals_and_extensions_of_exhaustive_types_are_breaks() {
+    let old = "pub enum a::Closed\npub a::Closed::One(u8)\n\
+               #[non_exhaustive] pub enum a::Open<T>\npub a::Open::One\n\
+               pub struct a::Plain\npub a::Plain::x: u8\npub fn a::f(u8)\n";
+    let added = |line: &str| breaks(old, &format!("{old}{line}\n")).len();
+    assert_eq!(added("pub fn a::Closed::new() -> Self"), 0);
+    assert_eq!(added("pub a::Open::Two"), 0);
+    assert_eq!(added("pub a::Closed::Two"), 1);
+    assert_eq!(added("pub a::Plain::y: u8"), 1);
+    let changed = breaks(old, &old.replace("f(u8)", "f(u16)"));
+    assert_eq!(changed, ["removed: pub fn a::f(u8)"]);
+}
