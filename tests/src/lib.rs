@@ -9,3 +9,15 @@ pub mod siblings;
 #[doc = include_str!("../../README.md")]
 #[derive(Debug)]
 pub struct Readme;
+
+/// The examples of the library guide.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/libraries.md")]
+#[derive(Debug)]
+pub struct LibraryGuide;
+
+/// The example on the front page of `replica`.
+#[cfg(doctest)]
+#[doc = include_str!("../../crates/replica/README.md")]
+#[derive(Debug)]
+pub struct ReplicaReadme;
