@@ -83,6 +83,7 @@ fn a_hundred_nodes_share_the_keys() {
 
 /// C1 at full size in the simulator: 100 nodes, a lossy network, requests for keys that others own.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a_hundred_simulated_nodes_forward_over_a_lossy_network() {
     let mut simulation = simulation(100, 3, 11);
     simulation.network.loss = 0.05;

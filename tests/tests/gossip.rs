@@ -71,6 +71,7 @@ fn gossip_is_the_same_on_threads_and_in_the_simulator() {
 /// E1, E2, E3: 1000 nodes, five random peers each, one message in ten lost: one write is everywhere
 /// within a few rounds.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a_write_reaches_a_thousand_nodes_in_a_few_rounds() {
     for seed in 0..3 {
         let mut simulation = simulation(1000, 5, 0.1, seed);
@@ -93,6 +94,7 @@ fn a_write_reaches_a_thousand_nodes_in_a_few_rounds() {
 /// E1, E3: after writes stop all nodes hold the same value of every key: the latest, and on a tie the
 /// smaller; the simulator checks every step.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn all_nodes_end_with_the_same_values() {
     for seed in 0..20 {
         let mut simulation = simulation::<Lww>(20, 3, 0.2, seed);

@@ -55,6 +55,7 @@ fn quorum_reads_are_refuted_as_linearizable_but_keep_what_they_promise() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn operations_that_are_answered_one_by_one_are_linearizable_while_none_fails() {
     let mut judged = 0;
     for seed in 0..40 {

@@ -143,6 +143,7 @@ fn shared(thread: usize, i: usize) -> Command {
 /// the history of all writes, while one node after the other fails and comes back; afterwards all nodes
 /// hold everything. A node that lost everything catches up in bulk: in chunks of thousands of keys.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a7_many_threads_and_keys_while_nodes_fail_and_recover() {
     let load = Load::new(Cluster::builder(3), 12_500);
     check_load(&load);

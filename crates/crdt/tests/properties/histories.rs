@@ -1,6 +1,6 @@
 //! Random histories of the causal map against a model that keeps every event (see `crdt-model`).
 //!
-//! `PROPTEST_CASES=n` plays 4 n histories of each suite. A failure prints its smallest script; its seed is
+//! A failure prints its smallest script; its seed is
 //! kept under `proptest-regressions` and played first from then on.
 
 use crdt_model::{Counters, Kind, Lww, Mv, Op, Probes, Script, Sets, Setup, run};
@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestError, TestRunner};
 use std::cell::RefCell;
 
-/// Histories for each case that proptest is configured for (256 if nothing is said).
-const HISTORIES_PER_CASE: u32 = 4;
+/// Histories of each suite in a full run.
+const HISTORIES: u32 = 1_024;
 /// From so many histories on, every situation that the suites are about must have occurred.
 const PROBED_FROM: u32 = 500;
 
@@ -85,7 +85,7 @@ fn play<K: Kind>() -> (u32, Probes) {
         source_file: Some(file!()),
         ..Config::default()
     };
-    config.cases = config.cases.saturating_mul(HISTORIES_PER_CASE);
+    config.cases = crate::cases(HISTORIES);
     let cases = config.cases;
     let probes = RefCell::new(Probes::default());
     let mut runner = TestRunner::new(config);

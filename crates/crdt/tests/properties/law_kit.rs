@@ -46,6 +46,8 @@ mod by_proptest {
 
     // What a user writes: `Script` is `Arbitrary`, and the check is one call.
     proptest! {
+        #![proptest_config(crate::config())]
+
         #[test]
         fn the_sound_type_passes(script: Script) {
             prop_assert_eq!(check_script::<Sound>(&script), Ok(()));
@@ -86,7 +88,9 @@ mod by_quickcheck {
 
     #[test]
     fn the_sound_type_passes() {
-        quickcheck().quickcheck(sound as fn(Script) -> TestResult);
+        quickcheck()
+            .tests(crate::cases(TRIES).into())
+            .quickcheck(sound as fn(Script) -> TestResult);
     }
 
     #[test]
@@ -114,7 +118,8 @@ mod by_fuzzing {
 
     #[test]
     fn the_sound_type_passes() {
-        inputs().for_each(|bytes| own_type(&bytes));
+        let inputs = inputs().take(crate::cases(TRIES) as usize);
+        inputs.for_each(|bytes| own_type(&bytes));
     }
 
     #[test]

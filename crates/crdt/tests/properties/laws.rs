@@ -347,6 +347,8 @@ fn any_order_converges<K: Kind>(
 }
 
 proptest! {
+    #![proptest_config(crate::config())]
+
     /// Every law of section 3.6, for every lattice, on triples of states of one run with
     /// last-writer-wins cells.
     #[test]
@@ -419,7 +421,7 @@ mod by_quickcheck {
             )
         }
         QuickCheck::new()
-            .tests(2_000)
+            .tests(crate::cases(2_000).into())
             .quickcheck(obeys as fn(Dots, Dots, Dots) -> TestResult);
     }
 
@@ -440,7 +442,7 @@ mod by_quickcheck {
         }
         QuickCheck::new()
             .rng(quickcheck::Gen::new(400))
-            .tests(400)
+            .tests(crate::cases(400).into())
             .quickcheck(agrees as fn(Vec<u8>) -> TestResult);
     }
 }

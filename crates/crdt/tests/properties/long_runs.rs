@@ -201,6 +201,7 @@ fn written(dot: Dot) -> MvCell<u8> {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn the_entries_of_a_map_do_not_go_through_all_gaps_of_its_knowledge() {
     type Map = CausalMap<u32, MvCell<u8>>;
     let entries: Vec<_> = (0..VERY_MANY).zip(every_second(2).map(written)).collect();
@@ -212,6 +213,7 @@ fn the_entries_of_a_map_do_not_go_through_all_gaps_of_its_knowledge() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn exceptions_do_not_go_through_the_base_or_each_other() {
     type Exceptions = Vec<(Interval<u32>, CausalContext)>;
     let base: CausalContext = every_second(1).collect();
@@ -257,6 +259,7 @@ fn the_adds_of_one_element_do_not_go_through_each_other() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a_record_under_a_key_is_not_gone_through_for_each_change_of_it() {
     type Record = (AddWinsSet<u32>, MvCell<u32>);
     let mut replica = CausalReplica::<OrMap<u8, Record>>::new(ObjectId(1), WRITER);
@@ -271,6 +274,7 @@ fn a_record_under_a_key_is_not_gone_through_for_each_change_of_it() {
 
 /// What is new in a small delta is found by looking for what it names, the second time too.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn the_news_of_small_deltas_do_not_go_through_the_state() -> Result<(), IdentityReused> {
     type Record = (AddWinsSet<u32>, OrMap<u32, MvCell<u32>>);
     const KEYS: u32 = VERY_MANY / 4;
@@ -298,6 +302,7 @@ fn the_news_of_small_deltas_do_not_go_through_the_state() -> Result<(), Identity
 
 /// What was replaced here is live nowhere: one look at all entries tells it of all listed keys.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a_closer_look_at_a_listing_goes_through_the_map_once() -> Result<(), JoinError> {
     const KEYS: u32 = VERY_MANY / 4;
     let [mut a, mut b] = [WRITER, ReplicaId(2)].map(MapReplica::<u32, MvCell<u8>>::new);

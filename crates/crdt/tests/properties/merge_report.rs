@@ -76,6 +76,8 @@ fn play<S: Cell>(
 }
 
 proptest! {
+    #![proptest_config(crate::config())]
+
     #[test]
     fn a_report_says_what_a_comparison_says(steps in steps()) {
         play::<AddWinsSet<u8>>(&steps, |set, what| set.add(what))?;

@@ -213,6 +213,7 @@ const MV_WRITES: [Write; 3] = [
 /// I1, I4, I5 and the lattice laws in every reachable state of two last-writer-wins writes, ties, lagging
 /// clocks and deletes included, with read repairs and answers cut after one event.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn last_writer_wins_with_repairs_and_cut_answers_in_every_order() {
     let states = explore::<Lww>(&Scope {
         talk: Talk::RepairsAndAnswers,
@@ -225,6 +226,7 @@ fn last_writer_wins_with_repairs_and_cut_answers_in_every_order() {
 
 /// The same with transfers in chunks, from any sender, in any order, and one key that is written.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn last_writer_wins_with_chunks_in_every_order() {
     let states = explore::<Lww>(&Scope {
         talk: Talk::Chunks,
@@ -238,6 +240,7 @@ fn last_writer_wins_with_chunks_in_every_order() {
 /// I1, I4, I5 and the lattice laws in every reachable state of two multi-value writes or removals, with
 /// read repairs and answers cut after one event.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn multi_value_with_repairs_and_cut_answers_in_every_order() {
     let states = explore::<Mv>(&Scope {
         talk: Talk::RepairsAndAnswers,
@@ -250,6 +253,7 @@ fn multi_value_with_repairs_and_cut_answers_in_every_order() {
 
 /// The same with transfers in chunks, from any sender, in any order, and one key that is written.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn multi_value_with_chunks_in_every_order() {
     let states = explore::<Mv>(&Scope {
         talk: Talk::Chunks,
@@ -262,6 +266,7 @@ fn multi_value_with_chunks_in_every_order() {
 
 /// Sets and counters under the keys, in every reachable state of two changes, with read repairs and cut answers.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn sets_and_counters_with_repairs_and_cut_answers_in_every_order() {
     let scope = Scope {
         talk: Talk::RepairsAndAnswers,

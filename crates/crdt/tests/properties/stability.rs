@@ -182,6 +182,7 @@ fn explore(ops: &[Op], limit: usize, purgers: usize) -> (usize, usize) {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a_purge_changes_no_visible_value_with_removals_that_mint_no_event() {
     let (states, purged) = explore(&[Op::Enable, Op::Disable, Op::Reset], 3, 1);
     assert!(
@@ -191,6 +192,7 @@ fn a_purge_changes_no_visible_value_with_removals_that_mint_no_event() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a_purge_changes_no_visible_value_with_authors_who_have_read_nothing() {
     let (states, purged) = explore(&[Op::EnableBlindly, Op::Disable], 3, 1);
     assert!(
@@ -200,6 +202,7 @@ fn a_purge_changes_no_visible_value_with_authors_who_have_read_nothing() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn purges_at_all_replicas_agree() {
     let (states, purged) = explore(&[Op::Enable, Op::Disable, Op::Reset], 2, 2);
     assert!(

@@ -98,6 +98,7 @@ fn must_hold(checked: &impl Checker<World>) -> BTreeSet<&'static str> {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a_linearizable_read_beside_a_write() {
     let level = Consistency::Linearizable;
     always_holds(Scenario {
@@ -109,6 +110,7 @@ fn a_linearizable_read_beside_a_write() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn linearizable_reads_beside_a_write() {
     let level = Consistency::Linearizable;
     holds(&Scenario {
@@ -124,6 +126,7 @@ fn linearizable_reads_beside_a_write() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn linearizable_operations_while_a_node_loses_its_data() {
     let level = Consistency::Linearizable;
     holds(&Scenario {
@@ -144,6 +147,7 @@ fn linearizable_operations_while_a_node_loses_its_data() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn linearizable_operations_of_five_nodes() {
     let level = Consistency::Linearizable;
     holds(&Scenario {
@@ -189,6 +193,7 @@ fn a_session_reads_what_it_has_written() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn sessions_never_go_back() {
     let level = Consistency::One;
     holds(&Scenario {
@@ -213,6 +218,7 @@ fn sessions_never_go_back() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn sessions_while_a_node_loses_its_data() {
     let level = Consistency::One;
     holds(&Scenario {
@@ -247,6 +253,7 @@ fn a_session_goes_on_at_a_node_that_starts_again_with_its_disk() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn sessions_while_a_node_starts_again_with_its_disk() {
     let level = Consistency::One;
     holds(&Scenario {
@@ -266,6 +273,7 @@ fn sessions_while_a_node_starts_again_with_its_disk() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn linearizable_operations_while_a_node_starts_again_with_its_disk() {
     let level = Consistency::Linearizable;
     holds(&Scenario {
@@ -303,6 +311,7 @@ fn deletes_and_purges(budget: Budget) -> Scenario {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a_deleted_value_does_not_come_back_after_a_purge() {
     holds(&deletes_and_purges(Budget {
         copies: 1,
@@ -314,6 +323,7 @@ fn a_deleted_value_does_not_come_back_after_a_purge() {
 /// What the deleted value was written with may still be on its way to the node that deletes it: nobody has promised
 /// anything, so nobody may forget the tombstone.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a_late_value_does_not_come_back_after_a_purge() {
     let level = Consistency::Quorum;
     holds(&Scenario {
@@ -333,6 +343,7 @@ fn a_late_value_does_not_come_back_after_a_purge() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a_purge_holds_when_a_node_starts_again_with_its_disk() {
     holds(&deletes_and_purges(Budget {
         restarts: 1,

@@ -176,7 +176,9 @@ fn run(script: &[Step]) -> Result<Tally, TestCaseError> {
 #[test]
 fn no_operation_happens_twice_and_none_that_was_acknowledged_is_missing() {
     let total = RefCell::new(Tally::default());
-    let mut runner = TestRunner::new(Cases::default());
+    // Fewer cases do not reliably reach every outcome.
+    let cases = Cases::default().cases.max(256);
+    let mut runner = TestRunner::new(Cases::with_cases(cases));
     let result = runner.run(&scripts(), |script| {
         let tally = run(&script)?;
         let mut total = total.borrow_mut();

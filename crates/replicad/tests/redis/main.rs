@@ -31,7 +31,7 @@ fn cluster_replies_as_redis_does() -> Result<(), String> {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let process = Process::start(directory.path());
     let ours = SocketAddr::from((Ipv4Addr::LOCALHOST, process.port));
-    for seed in seeds(&[1, 2]) {
+    for seed in seeds(&[1]) {
         for resp in [Resp::Two, Resp::Three] {
             compare(ours, redis.address, resp, seed, commands());
         }

@@ -98,6 +98,7 @@ fn a_flipped_bit_in_a_closed_store_is_found_or_changes_nothing() {
 
 /// After an unclean stop, damage in what the last commit wrote looks like a commit that was never finished.
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a_flipped_bit_in_a_store_that_was_not_closed_costs_the_last_commit_at_most() {
     let (bytes, expected, before) = made(false);
     let mut tally = Tally::default();
@@ -112,6 +113,7 @@ fn a_flipped_bit_in_a_store_that_was_not_closed_costs_the_last_commit_at_most() 
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a_page_that_is_lost_or_belongs_elsewhere_is_found_or_changes_nothing() {
     const PAGE: usize = 4096;
     let (bytes, expected, _) = made(true);

@@ -23,19 +23,13 @@ const ENCODED_SCRIPTS: u32 = 24;
 /// Steps of one script.
 const STEPS: usize = 32;
 
-/// As many cases as `PROPTEST_CASES` asks for, in proportion.
-fn scaled(cases: u32) -> u32 {
-    let asked = u64::from(cases) * u64::from(Config::default().cases) / 256;
-    u32::try_from(asked.max(1)).unwrap_or(u32::MAX)
-}
-
 fn run<T: Debug>(
     cases: u32,
     strategy: &impl Strategy<Value = T>,
     check: impl Fn(T) -> Result<(), LawViolation>,
 ) {
     let config = Config {
-        cases: scaled(cases),
+        cases: crate::cases(cases),
         failure_persistence: None,
         ..Config::default()
     };
@@ -61,7 +55,7 @@ pub(crate) fn by_quickcheck<S: Subject + 'static>() {
     }
     QuickCheck::new()
         .rng(Gen::new(STEPS))
-        .tests(u64::from(scaled(SCRIPTS)))
+        .tests(u64::from(crate::cases(SCRIPTS)))
         .quickcheck(obeys::<S> as fn(Script) -> TestResult);
 }
 
@@ -142,15 +136,20 @@ where
     }
 }
 
-/// Two changes on three replicas, and three on two, everything through both encodings.
+/// Enumerates all short histories, sending everything through both encodings: two changes on three
+/// replicas and three changes on two. The sample has two changes on two replicas.
 pub(crate) fn in_small_scopes<S: Subject>(choices: &[(u8, u8)])
 where
     S::State: Serialize + DeserializeOwned,
 {
     let scope = SmallScope::of(choices.iter().copied());
-    for scope in [scope.clone(), scope.with(2, 3)] {
+    let (scopes, least) = match crate::is_full() {
+        true => (vec![scope.clone(), scope.with(2, 3)], 200),
+        false => (vec![scope.with(2, 2)], 20),
+    };
+    for scope in scopes {
         match check_small_scope::<Encoded<S>>(&scope) {
-            Ok(states) => assert!(states > 200, "vacuous: {states} states"),
+            Ok(states) => assert!(states > least, "vacuous: {states} states"),
             Err(violation) => panic!("{violation}"),
         }
     }

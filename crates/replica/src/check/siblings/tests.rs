@@ -391,6 +391,7 @@ fn histories_of_a_multi_value_register_are_right() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn histories_of_broken_registers_are_caught_by_what_they_break() {
     let expected: [(Bug, Kind); 4] = [
         (Bug::LastWriterWins, vanished),

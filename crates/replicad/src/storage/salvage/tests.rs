@@ -242,6 +242,7 @@ impl Tally {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn of_a_store_with_a_flipped_bit_each_partition_is_as_it_was_or_lost() {
     let made = made(SyncPolicy::Always, true);
     let mut tally = Tally::default();
@@ -306,6 +307,7 @@ fn of_a_store_that_was_cut_each_partition_is_as_it_was_or_lost() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn a_store_that_was_not_closed_is_saved_as_one_that_was_not() {
     let hour = SyncPolicy::Interval(Duration::from_secs(3_600));
     for (policy, standing) in [
