@@ -75,8 +75,8 @@ pub struct Counters {
     /// Number of write requests for which this node first asked the other replicas whether they
     /// knew the idempotency key.
     pub operations_asked_about: u64,
-    /// Number of writes that this node executed after it had asked the other replicas and none of
-    /// them knew the idempotency key.
+    /// Number of retried writes that this node executed, after every replica confirmed that the
+    /// first attempt had not been executed.
     pub operations_begun: u64,
     /// Number of times this node rejoined with its stored data and peers confirmed that the data
     /// was current.
