@@ -421,7 +421,7 @@ pub(super) fn run_alone<S: StringPolicy>(actor: Actor<S>) {
     match runtime {
         Ok(runtime) => runtime.block_on(actor.run()),
         Err(error) => {
-            tracing::error!(%error, "the operating system refused a resource that the node needs")
+            tracing::error!(%error, "the operating system refused a resource that the node needs");
         }
     }
 }
