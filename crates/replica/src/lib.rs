@@ -140,6 +140,9 @@ pub mod storage;
 mod sync;
 mod timestamped;
 
+pub use bytes::Bytes;
+pub use crdt;
+
 pub use causal::{CausalSession, CausalStore, SessionError};
 pub use checksum::checksum;
 pub use clock::Now;
