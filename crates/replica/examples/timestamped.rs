@@ -14,9 +14,11 @@
 )]
 
 use crdt::HybridClock;
-use replica::{Outcome, TimestampedStore};
+use replica::{NodeId, Outcome, TimestampedStore};
 use std::error::Error;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn main() -> Result<(), Box<dyn Error>> {
     let store = TimestampedStore::new(5, Some(3))?;
@@ -48,6 +50,29 @@ fn main() -> Result<(), Box<dyn Error>> {
     assert!(node(up).put("cellar", "13 degrees", 400));
     assert_eq!(node(up).get("cellar").as_deref(), Some("13 degrees"));
     store.cluster().recover(owners[0])?;
+    store.cluster().wait_until_settled(TIMEOUT)?;
+
+    // A network partition cuts off two of the three replicas. A majority of all nodes remains, so the
+    // store keeps working: another node stands in, and hands the write over when the network heals.
+    let cut_off = [owners[0], owners[2]];
+    let rest: Vec<NodeId> = (1..=5)
+        .map(NodeId)
+        .filter(|n| !cut_off.contains(n))
+        .collect();
+    store.cluster().partition(&cut_off, &rest);
+    assert!(node(up).put("cellar", "10 degrees", 450));
+    assert_eq!(node(up).get("cellar").as_deref(), Some("10 degrees"));
+    assert_eq!(
+        node(cut_off[0].0).get("cellar").as_deref(),
+        Some("13 degrees"),
+        "stale"
+    );
+    store.cluster().heal();
+    store.cluster().wait_until_settled(TIMEOUT)?;
+    assert_eq!(
+        node(cut_off[0].0).get("cellar").as_deref(),
+        Some("10 degrees")
+    );
 
     // A caller without its own versions can use a hybrid logical clock. Its timestamps are unique
     // if each caller has its own slot (here 1). They always increase, and they follow the wall

@@ -11,6 +11,7 @@ mod cell;
 mod engine;
 mod latency;
 mod links;
+mod stand_ins;
 mod subscription;
 mod topology;
 mod waiting;

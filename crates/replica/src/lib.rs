@@ -136,6 +136,7 @@ mod request;
 mod session;
 pub mod siblings;
 pub mod sim;
+mod stand_in;
 pub mod storage;
 mod sync;
 mod timestamped;
@@ -158,7 +159,8 @@ pub use gossip::{GossipNode, GossipStore};
 pub use identity::{NodeId, incarnation, incarnation_number, node_of};
 pub use majority::{MajorityError, MajorityNode, MajorityStore};
 pub use message::{
-    Envelope, Extent, Message, StoreListing, StoredCell, SyncAnswer, map_values, visit_values,
+    Envelope, Extent, HintMessage, Message, StoreListing, StoredCell, SyncAnswer, map_values,
+    visit_values,
 };
 pub use node::{MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester};
 pub use operation::{Operation, OperationAnswer, OperationId};
@@ -171,5 +173,6 @@ pub use policy::{
 };
 pub use request::{Command, Floor, Level, Met, Outcome, Request, RequestError, RequestId};
 pub use session::{Guarantees, InvalidToken, Session, Token, TokenTooLarge};
+pub use stand_in::StandIn;
 pub use storage::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
 pub use timestamped::{ReadMode, TimestampedNode, TimestampedStore};

@@ -1,5 +1,6 @@
 //! What nodes say to each other.
 
+mod hints;
 mod runs;
 mod values;
 mod views;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 
 use crate::{OperationAnswer, OperationId};
 
+pub use hints::HintMessage;
 pub use values::{map_values, visit_values};
 
 /// The CRDT state stored under each key of a last-writer-wins store.
@@ -201,6 +203,9 @@ pub enum Message<C = StoredCell> {
         /// writes have reached every replica. The deltas may treat all their dots as seen.
         closed: Arc<Closed>,
     },
+    /// A message to or from a stand-in. Only requests at [`Level::Sloppy`](crate::Level::Sloppy)
+    /// cause these messages.
+    Hint(HintMessage<C>),
 }
 
 /// The reply to an anti-entropy request: the writes that the requester lacks, and the sender's
@@ -276,6 +281,7 @@ impl<C> Message<C> {
             }
             Self::SyncAnswer(answer) => &answer.listings,
             Self::TransferAnswer { listings, .. } => listings,
+            Self::Hint(hint) => hint.listing().map_or(&[], std::slice::from_ref),
             _ => &[],
         }
     }
@@ -295,6 +301,10 @@ impl<C> Message<C> {
             } => std::slice::from_mut(Arc::make_mut(listing)),
             Self::SyncAnswer(answer) => &mut answer.listings,
             Self::TransferAnswer { listings, .. } => listings,
+            Self::Hint(hint) => match hint.listing_mut() {
+                Some(listing) => std::slice::from_mut(Arc::make_mut(listing)),
+                None => &mut [],
+            },
             _ => &mut [],
         }
     }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::storage::{Storage, StorageError, WriteBatch};
 use crate::{
     Config, ConfigError, Envelope, Lww, NodeId, Now, Outcome, Output, Partition, PartitionId,
-    Placement, Policy, Request, RequestError, RequestId,
+    Placement, Policy, Request, RequestError, RequestId, StandIn,
 };
 pub use behind::Requester;
 use forwarding::Forwards;
@@ -41,6 +41,7 @@ type Answer<P> = Result<Outcome<<P as Policy>::Cell>, RequestError>;
 ///   replies, or has restarted and lost the reply, the write fails with an error that reports the
 ///   outcome as unknown.
 /// - A write with an idempotency key ([`Request::named`]) goes to the next replica as a retry.
+///   So does a write at [`Level::Sloppy`](crate::Level::Sloppy).
 ///
 /// To stop a node without leaving the outcome of forwarded writes unknown, call
 /// [`handle_leave`](Self::handle_leave) first.
@@ -50,6 +51,7 @@ pub struct Node<P: Policy = Lww> {
     partitions: BTreeMap<PartitionId, Partition<P>>,
     forwards: Forwards<P>,
     serving: Serving<P>,
+    stand_in: StandIn<P>,
     /// Whose request each request at a partition is.
     origins: BTreeMap<RequestId, Origin>,
     next_request: u64,
@@ -254,6 +256,7 @@ impl<P: Policy> Node<P> {
         Ok(Self {
             serving: Serving::new(forwards.life(), config.max_kept_answers),
             forwards,
+            stand_in: StandIn::new(&config, random),
             origins: BTreeMap::new(),
             next_request: 0,
             awaited_by: None,
@@ -280,6 +283,11 @@ impl<P: Policy> Node<P> {
         self.partitions.get(&partition)
     }
 
+    /// Returns the hints that this node keeps for partitions that it does not replicate.
+    pub const fn stand_in(&self) -> &StandIn<P> {
+        &self.stand_in
+    }
+
     /// Iterates over the partitions that this node replicates, in ascending order of ID.
     pub fn partitions(&self) -> impl Iterator<Item = (PartitionId, &Partition<P>)> + '_ {
         self.partitions
@@ -300,7 +308,8 @@ impl<P: Policy> Node<P> {
     /// [`handle_timeout`](Self::handle_timeout), on the `Now::elapsed_ms` clock.
     pub fn deadline(&self) -> Option<u64> {
         let partitions = self.partitions.values().filter_map(Partition::deadline);
-        partitions.chain(self.forwards.next_due()).min()
+        let others = [self.forwards.next_due(), self.stand_in.deadline()];
+        partitions.chain(others.into_iter().flatten()).min()
     }
 
     /// Takes the pending state changes and outputs of all partitions. The driver must make the
@@ -346,6 +355,13 @@ impl<P: Policy> Node<P> {
             }
         }
         self.taken = taken;
+        for (to, partition, envelope) in self.stand_in.take_outputs() {
+            let message = NodeMessage::Partition {
+                partition,
+                envelope,
+            };
+            outputs.push(NodeOutput::Send { to, message });
+        }
         for (request, result) in answers {
             self.answer(request, result);
         }
@@ -396,11 +412,10 @@ impl<P: Policy> Node<P> {
             NodeMessage::Partition {
                 partition,
                 envelope,
-            } => {
-                if let Some(partition) = self.partitions.get_mut(&partition) {
-                    partition.handle_message(from, envelope, now);
-                }
-            }
+            } => match self.partitions.get_mut(&partition) {
+                Some(partition) => partition.handle_message(from, envelope, now),
+                None => self.stand_in.handle_message(from, envelope, now),
+            },
             NodeMessage::Forward {
                 number,
                 asker,
@@ -432,6 +447,7 @@ impl<P: Policy> Node<P> {
                 partition.handle_timeout(now);
             }
         }
+        self.stand_in.handle_timeout(now);
         for next in self.forwards.expire(now) {
             self.send_forward(Some(next));
         }

@@ -25,6 +25,7 @@ mod pending_writes;
 mod reads;
 mod recovery;
 mod report;
+mod sloppy;
 mod stable;
 mod starting;
 mod sync;
@@ -34,7 +35,7 @@ mod writes;
 
 use bytes::Bytes;
 use crdt::{CausalContext, Change, Cut, MapReplica, OwnerView, Promises, ReplicaId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::clock::Clock;
@@ -102,6 +103,8 @@ pub struct Partition<P: Policy = Lww> {
     /// When a name was last taken because of what others said.
     named_ms: Option<u64>,
     peers: Peers,
+    /// Unreachable nodes that are not replicas. Tracked only in stores with sloppy quorums.
+    unreachable_stand_ins: BTreeSet<NodeId>,
     writes: PendingWrites<P::Write>,
     reads: PendingReads<P>,
     operations: Operations,
@@ -318,6 +321,9 @@ impl<P: Policy> Partition<P> {
     /// Processes a message that the driver received from the peer `from`.
     pub fn handle_message(&mut self, from: NodeId, envelope: Envelope<P::Cell>, now: Now) {
         self.now = now;
+        if let Message::Hint(message) = envelope.message {
+            return self.handle_hint(from, message);
+        }
         let is_known = self.config.gossip.is_some() || self.peers.contains(from);
         if matches!(self.phase, Phase::StorageFailed(_)) || !is_known {
             return;
@@ -412,7 +418,7 @@ impl<P: Policy> Partition<P> {
                 self.note_transfer(from, &cut, &listings, next, &closed);
             }
             // A sender without an identity can only say hello, and that it is not reconciled.
-            (_, None) => {}
+            (_, None) | (Message::Hint(_), _) => {}
         }
         self.check_reconciled();
     }
@@ -440,6 +446,7 @@ impl<P: Policy> Partition<P> {
     /// hint for routing requests: a wrong report cannot violate safety.
     pub fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
         self.now = now;
+        self.note_stand_in_reachable(node, reachable);
         if !self.peers.set_reachable(node, reachable) {
             return;
         }

@@ -46,6 +46,15 @@ pub trait Policy: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Returns a write that gives an empty key the contents and timestamp of `cell`.
+    ///
+    /// Replicas apply hints through this method. With the default, which returns `None`, no node can
+    /// stand in for a replica at [`Level::Sloppy`](crate::Level::Sloppy).
+    fn write_of(cell: &Self::Cell) -> Option<Self::Write> {
+        let _none = cell;
+        None
+    }
+
     /// Returns the timestamp that a new write to this cell must exceed, or `None` if there is no
     /// such bound.
     fn time_of(cell: &Self::Cell) -> Option<Timestamp>;
@@ -121,6 +130,13 @@ impl Policy for Lww {
 
     fn timestamp_of(write: &LwwWrite) -> Option<Timestamp> {
         write.timestamp
+    }
+
+    fn write_of(cell: &Self::Cell) -> Option<LwwWrite> {
+        cell.live().map(|live| LwwWrite {
+            value: live.value.clone(),
+            timestamp: Some(live.timestamp),
+        })
     }
 
     fn time_of(cell: &Self::Cell) -> Option<Timestamp> {

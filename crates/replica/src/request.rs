@@ -76,6 +76,25 @@ pub enum Level {
     /// Quorum-Acknowledged Broadcasts*, 1997 (the multi-writer register).
     #[doc(alias = "strong consistency")]
     Linearizable,
+    /// A sloppy quorum with hinted handoff. Requests succeed while at least one replica of the key is
+    /// reachable, and for a write at least `W` nodes in all.
+    ///
+    /// A write is acknowledged once `W` nodes hold it or a newer write. If too few replicas reply,
+    /// other nodes [stand in](crate::StandIn) for them. A stand-in keeps the write in memory and hands
+    /// it to the missing replicas when they return.
+    ///
+    /// A read returns the newest value among the reachable replicas, and among the stand-ins if a
+    /// replica is unreachable or late. It does not fail because of a missing quorum, so it can miss a
+    /// write that only unreachable nodes hold.
+    ///
+    /// A stand-in never counts for another level. Until the handoff, a read at `Quorum` can therefore
+    /// miss a write that was acknowledged at this level.
+    ///
+    /// This level requires [`ClockKind::Caller`](crate::ClockKind::Caller). The timestamp makes each
+    /// write idempotent, so the request must not have an idempotency key. In a cluster of several
+    /// processes, upgrade every node from 0.1.0 before you use this level.
+    #[doc(alias = "sloppy quorum", alias = "hinted handoff")]
+    Sloppy,
 }
 
 /// A read or write of one key. `W` is the write type of the store's [`Policy`](crate::Policy).

@@ -1,4 +1,4 @@
-//! The timestamped store: the caller's timestamps decide, each key on `K` of the nodes (system B).
+//! The timestamped store: the caller's timestamps decide, each key on `K` of the nodes.
 
 use bytes::Bytes;
 use crdt::Timestamp;
@@ -12,8 +12,12 @@ use crate::{
 /// The read and write quorum sizes of a [`TimestampedStore`], where each key has `K` replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ReadMode {
-    /// A write waits for `W = (K + 1) / 2` replicas, and a read merges the replies of
-    /// `R = K - W + 1`. The quorums overlap, so a read sees every acknowledged write.
+    /// Sloppy quorums ([`Level::Sloppy`]). A write waits for `W = (K + 1) / 2` nodes, and other nodes
+    /// stand in for replicas that are down. A read returns the newest value among the reachable
+    /// nodes. With the default `K`, every call works while a majority of all nodes is up.
+    ///
+    /// For strict quorums, send a [`Request`] at [`Level::Quorum`] through
+    /// [`TimestampedStore::cluster`]. Such a read needs `R = K - W + 1` replicas.
     #[default]
     Quorum,
     /// Read one, write all. A read needs one replica, and sends no messages if the node that
@@ -65,9 +69,9 @@ impl TimestampedStore {
     ///
     /// `owners` is the replication factor. It defaults to `(nodes + 1) / 2`.
     ///
-    /// Tolerating the loss of one node takes a replication factor of at least 3, but the default
-    /// for three or four nodes is 2. With two replicas, only one acknowledges a write, so the write
-    /// can be lost with that node. A read then needs both replicas.
+    /// The default for three or four nodes is 2. Only one of two replicas acknowledges a write, so
+    /// the write is lost if that node loses its data before it has sent the write on. A replication
+    /// factor of 3 or more prevents that.
     ///
     /// # Errors
     /// Fails if `nodes` is out of range (the minimum is 3), or if `owners` is 0 or greater than
@@ -171,7 +175,7 @@ impl TryFrom<Cluster> for TimestampedStore {
 impl TimestampedNode {
     /// Writes `value` to `key` with the given timestamp.
     ///
-    /// Returns `true` once a write quorum of the key's replicas has stored this write or a newer
+    /// Returns `true` once a write quorum has stored this write or a newer
     /// one. Returns `false` if the write was rejected or no quorum was reached. A write that
     /// reached no quorum may still take effect. Use [`try_put`](Self::try_put) to get the error.
     #[must_use = "a write that is not acknowledged may be lost"]
@@ -182,7 +186,7 @@ impl TimestampedNode {
     /// Reads the value of `key` that has the highest timestamp.
     ///
     /// Returns `None` if the key is absent or deleted, and also if the read fails, for example
-    /// because too few replicas are reachable. Use [`try_get`](Self::try_get) to distinguish a
+    /// because none of the key's replicas is reachable. Use [`try_get`](Self::try_get) to distinguish a
     /// missing key from a failure.
     pub fn get(&self, key: &str) -> Option<String> {
         self.try_get(key).ok().flatten()
@@ -220,10 +224,10 @@ impl TimestampedNode {
     /// returned as replacement characters.
     ///
     /// # Errors
-    /// Fails if the read was rejected or too few of the key's replicas replied.
+    /// Fails if the read was rejected or none of the key's replicas replied.
     pub fn try_get(&self, key: &str) -> Result<Option<String>, RequestError> {
         let level = match self.mode {
-            ReadMode::Quorum => Level::Quorum,
+            ReadMode::Quorum => Level::Sloppy,
             ReadMode::ReadOptimised => Level::One,
         };
         let request = Request::new(Command::get(bytes_of(key)), level);
@@ -233,6 +237,11 @@ impl TimestampedNode {
     }
 
     fn write(&self, command: Command) -> Result<Outcome, RequestError> {
-        self.node.execute(Request::new(command, Level::Quorum))
+        let level = match self.mode {
+            ReadMode::Quorum => Level::Sloppy,
+            // A read asks one replica, so a stand-in cannot take a replica's place.
+            ReadMode::ReadOptimised => Level::Quorum,
+        };
+        self.node.execute(Request::new(command, level))
     }
 }

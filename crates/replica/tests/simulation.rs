@@ -11,6 +11,8 @@ use std::io::Write as _;
 mod found;
 #[path = "simulation/printing.rs"]
 mod printing;
+#[path = "simulation/sloppy.rs"]
+mod sloppy;
 #[path = "simulation/traces.rs"]
 mod traces;
 
@@ -167,7 +169,7 @@ fn chosen_seeds_of_the_linearizable_level_pass_and_keep_their_traces() {
 fn every_node_is_asked_at_every_level_after_the_faults() {
     for (system, levels) in [
         (System::Majority, 4),
-        (System::Timestamped, 3),
+        (System::Timestamped, 4),
         (System::Causal, 3),
         (System::Siblings, 3),
         (System::Gossip, 1),

@@ -167,6 +167,7 @@ fn work<P: Policy>(engine: &Engine<P>) {
                 for cell in engine.cells() {
                     guard(|| engine.tick(cell));
                 }
+                guard(|| engine.tick_stand_ins());
                 guard(|| engine.announce_failures());
             }
         }

@@ -12,8 +12,8 @@ use super::subscription::Subscribers;
 use super::waiting::{Answer, Place};
 use crate::sync::{AtomicU64, Moment, Mutex, Ordering, RwLockWriteGuard, unix_ms};
 use crate::{
-    Command, Config, Level, Message, NodeId, Now, Output, Partition, PartitionId, Placement,
-    Policy, Request, RequestError, RequestId,
+    ClockKind, Command, Config, Level, Message, NodeId, Now, Output, Partition, PartitionId,
+    Placement, Policy, Request, RequestError, RequestId, StandIn,
 };
 
 /// Messages that a thread still delivers for others once its own request is answered.
@@ -36,6 +36,8 @@ pub(super) struct Engine<P: Policy> {
     pub(super) announced: Mutex<Vec<bool>>,
     /// The subscribers of nodes that own nothing.
     pub(super) bystanders: Mutex<BTreeMap<NodeId, Subscribers>>,
+    /// One for each node, `None` while the node is down. Empty if the store has no sloppy quorums.
+    pub(super) stand_ins: Vec<Mutex<Option<StandIn<P>>>>,
     start: Moment,
     /// Milliseconds since 1970 when the cluster started, as the system clock now says.
     start_unix_ms: AtomicU64,
@@ -45,7 +47,7 @@ pub(super) struct Engine<P: Policy> {
 /// What one call has to do.
 #[derive(Debug)]
 pub(super) struct Work<C> {
-    queue: VecDeque<Delivery<C>>,
+    pub(super) queue: VecDeque<Delivery<C>>,
     replies: Vec<(RequestId, Answer<C>)>,
     awaited: Option<(NodeId, PartitionId, RequestId)>,
     answer: Option<Answer<C>>,
@@ -82,6 +84,7 @@ impl<P: Policy> Engine<P> {
             background: Background::default(),
             announced: Mutex::new(vec![true; nodes as usize]),
             bystanders: Mutex::default(),
+            stand_ins: Vec::new(),
             start: Moment::now(),
             start_unix_ms: AtomicU64::new(0),
             seed: AtomicU64::new(seed),
@@ -103,6 +106,10 @@ impl<P: Policy> Engine<P> {
             let place = engine.place(node, partition);
             engine.index[place] = u32::try_from(engine.cells.len()).ok();
             engine.cells.push(NodeCell::new(config, state));
+        }
+        if config.clock == ClockKind::Caller {
+            engine.stand_ins.resize_with(nodes as usize, Mutex::default);
+            engine.nodes().for_each(|n| engine.reset_stand_in(n, true));
         }
         Ok(engine)
     }
@@ -280,7 +287,7 @@ impl<P: Policy> Engine<P> {
             return;
         }
         let Some(cell) = self.cell(delivery.to, delivery.partition) else {
-            return;
+            return self.deliver_to_stand_in(delivery, work);
         };
         let Entered::Guard(mut state) = cell.try_enter() else {
             work.queue.extend(cell.leave(delivery));
@@ -434,6 +441,7 @@ fn is_bulk<C>(message: &Message<C>) -> bool {
         | Message::Read { .. }
         | Message::WriteBack { .. }
         | Message::WrittenBack { .. }
+        | Message::Hint(_)
         | Message::ReadAnswer { .. } => false,
         Message::Hello { .. }
         | Message::HelloAnswer { .. }

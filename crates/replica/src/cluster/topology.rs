@@ -14,6 +14,7 @@ impl<P: Policy> Engine<P> {
         let cells = self.cells_of(node);
         let mut announced = lock(&self.announced);
         announced[node.0 as usize - 1] = false;
+        self.reset_stand_in(node, false);
         for cell in cells {
             self.take_down(cell);
         }
@@ -56,6 +57,9 @@ impl<P: Policy> Engine<P> {
             } else if has_failed {
                 self.tell_of_all(cell);
             }
+        }
+        if has_failed {
+            self.reset_stand_in(node, true);
         }
         announced[node.0 as usize - 1] = true;
         self.announce(&mut announced);
@@ -182,11 +186,14 @@ impl<P: Policy> Engine<P> {
             announced[node.0 as usize - 1] &= cells.all(|cell| cell.look().partition.is_some());
         }
         for cell in self.cells() {
-            for peer in &cell.peers {
+            // Sloppy quorums also need to know which of the other nodes can stand in.
+            let others = self.nodes().take(self.stand_ins.len());
+            let others = others.filter(|node| *node != cell.node && !cell.peers.contains(node));
+            for peer in others.chain(cell.peers.iter().copied()) {
                 let is_up = announced[peer.0 as usize - 1];
-                let reachable = is_up && !self.links.is_partitioned(cell.node, *peer);
+                let reachable = is_up && !self.links.is_partitioned(cell.node, peer);
                 self.input(cell, |partition, now| {
-                    partition.handle_reachable(*peer, reachable, now);
+                    partition.handle_reachable(peer, reachable, now);
                 });
             }
         }
@@ -196,19 +203,20 @@ impl<P: Policy> Engine<P> {
     /// remain: of an event that only a lost incarnation held, others may know that it is obsolete for
     /// some keys, and nobody can tell them of the rest.
     pub(super) fn is_settled(&self) -> bool {
-        self.placement().partitions().all(|partition| {
-            let owners = self.placement().owners(partition).into_iter();
-            let mut all = owners.filter_map(|owner| {
-                self.look(self.cell(owner, partition)?, |partition| {
-                    let knowledge = partition.replica().knowledge().clone();
-                    (partition.state(), knowledge)
+        !self.is_handing_off()
+            && self.placement().partitions().all(|partition| {
+                let owners = self.placement().owners(partition).into_iter();
+                let mut all = owners.filter_map(|owner| {
+                    self.look(self.cell(owner, partition)?, |partition| {
+                        let knowledge = partition.replica().knowledge().clone();
+                        (partition.state(), knowledge)
+                    })
+                });
+                all.next().is_none_or(|(state, first)| {
+                    let is_same = |(other, knowledge)| other == State::Up && knowledge == first;
+                    state == State::Up && all.all(is_same)
                 })
-            });
-            all.next().is_none_or(|(state, first)| {
-                let is_same = |(other, knowledge)| other == State::Up && knowledge == first;
-                state == State::Up && all.all(is_same)
             })
-        })
     }
 
     pub(super) fn raise_horizon(&self, horizon: crdt::Timestamp) {

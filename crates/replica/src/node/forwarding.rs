@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Answer, MessageOf, NodeMessage};
-use crate::{Config, NodeId, Now, PartitionId, Policy, Request, RequestError, RequestId};
+use crate::{Config, Level, NodeId, Now, PartitionId, Policy, Request, RequestError, RequestId};
 
 /// The requests that this node has forwarded.
 pub(super) struct Forwards<P: Policy> {
@@ -312,14 +312,15 @@ impl<P: Policy> Forwards<P> {
 }
 
 impl<P: Policy> Pending<P> {
-    /// Turns a write into a retry of itself, which any owner may see to; false if it has no name.
+    /// Turns a write into a retry of itself, which any owner may see to; false unless it has an idempotency key or is
+    /// idempotent, as a sloppy write is.
     const fn become_retry(&mut self) -> bool {
         match &mut self.forwarded.operation {
             Some(operation) => {
                 operation.is_retry = true;
                 true
             }
-            None => false,
+            None => matches!(self.forwarded.level, Level::Sloppy),
         }
     }
 

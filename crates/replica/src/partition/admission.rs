@@ -63,7 +63,7 @@ impl<P: Policy> Partition<P> {
         self.counters.times_ahead += u64::from(is_ahead);
     }
 
-    fn is_owner(&self, node: NodeId) -> bool {
+    pub(super) fn is_owner(&self, node: NodeId) -> bool {
         node == self.config.node || self.peers.contains(node)
     }
 

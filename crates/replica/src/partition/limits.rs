@@ -50,6 +50,11 @@ impl<P: Policy> Partition<P> {
         if request.level == Level::Linearizable {
             self.check_linearizable()?;
         }
+        if request.level == Level::Sloppy
+            && (self.config.clock != ClockKind::Caller || request.operation.is_some())
+        {
+            return Err(RequestError::SloppyNotOffered);
+        }
         let (pending, limit) = (
             self.writes.len() + self.reads.len(),
             self.config.max_pending,

@@ -2,7 +2,7 @@
 
 use super::Partition;
 use super::pending_reads::Purpose;
-use crate::{NodeId, Policy, RequestError};
+use crate::{Level, NodeId, Policy, RequestError};
 
 impl<P: Policy> Partition<P> {
     /// Gives up reads past their deadline and asks again for others.
@@ -12,9 +12,16 @@ impl<P: Policy> Partition<P> {
             return;
         }
         let (mut expired, mut resend, mut back) = (Vec::new(), Vec::new(), Vec::new());
-        let mut next = None::<u64>;
+        let (mut next, mut sloppy) = (None::<u64>, Vec::new());
         for (read, pending) in &mut self.reads.reads {
-            if now_ms >= pending.due.deadline_ms {
+            let is_late = now_ms >= pending.due.deadline_ms;
+            if pending.met.level == Level::Sloppy
+                && pending.purpose.is_some()
+                && now_ms >= pending.due.next()
+            {
+                sloppy.push((*read, is_late));
+            }
+            if is_late {
                 expired.push(*read);
                 continue;
             }
@@ -36,6 +43,9 @@ impl<P: Policy> Partition<P> {
             }
         }
         self.reads.due_ms = next;
+        for (read, is_late) in sloppy {
+            self.relax_read(read, is_late);
+        }
         for read in expired {
             self.give_up_read(read, |answered, needed| RequestError::Deadline {
                 answered,
@@ -57,6 +67,20 @@ impl<P: Policy> Partition<P> {
     pub(super) fn fail_hopeless(&mut self) {
         self.fail_hopeless_writes();
         let reachable = self.peers.reachable_count() + 1;
+        let mut sloppy = Vec::new();
+        for (read, pending) in &mut self.reads.reads {
+            if pending.met.level == Level::Sloppy
+                && pending.purpose.is_some()
+                && pending.needed > reachable
+            {
+                pending.needed = reachable;
+                sloppy.push(*read);
+            }
+        }
+        for read in sloppy {
+            self.ask_stand_ins(read);
+            self.finish_read(read);
+        }
         let hopeless = self
             .reads
             .reads

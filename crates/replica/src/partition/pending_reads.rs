@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::due::Due;
 use super::operations::Retry;
+use super::sloppy::SloppyRead;
 use super::writes::Start;
 use crate::message::Message;
 use crate::{Floor, Met, NodeId, OperationId, Outcome, Policy, RequestId};
@@ -42,6 +43,7 @@ pub(super) struct PendingRead<P: Policy> {
     /// The digest of what is live at each owner that has answered. What an owner has said was joined, and
     /// counts though it loses its data later.
     pub(super) answers: BTreeMap<NodeId, u128>,
+    pub(super) sloppy: SloppyRead,
     pub(super) due: Due,
 }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::due::Due;
 use super::writes::Start;
-use crate::{Met, OperationId, RequestId};
+use crate::{Level, Met, NodeId, OperationId, RequestId};
 
 /// The writes that this node coordinates and that have not been answered.
 ///
@@ -67,6 +67,8 @@ pub(super) struct Attempt {
     /// not complete when those requests came that wait for no later event.
     pub(super) placed_behind: Option<u64>,
     pub(super) owners: SmallVec<[(ReplicaId, Stand); 4]>,
+    /// Nodes that keep the write as a hint. They count only at [`Level::Sloppy`].
+    pub(super) stand_ins: Vec<NodeId>,
 }
 
 /// What has become of an event at an owner that has joined it.
@@ -103,6 +105,7 @@ impl Attempt {
     /// How many owners count for a request that the event answers.
     fn counted<W>(&self, request: &Pending<W>) -> usize {
         match self.may_lose(request) {
+            true if request.met.level == Level::Sloppy => self.owners.len() + self.stand_ins.len(),
             true => self.owners.len(),
             false => self.holders(),
         }
@@ -247,6 +250,23 @@ impl<W> PendingWrites<W> {
         if attempt.holders() >= placing {
             attempt.placed_behind = Some(dot.counter);
         }
+        self.take_answered(key, dot)
+    }
+
+    /// Records that a stand-in keeps the write `dot`, and removes the requests that this completes.
+    pub(super) fn note_kept(&mut self, from: NodeId, dot: Dot) -> Option<Answered<W>> {
+        let key = self.keys.get(&dot)?.clone();
+        let writes = self.by_key.get_mut(&key)?;
+        let attempt = writes.attempts.iter_mut().find(|a| a.dot == dot)?;
+        if !attempt.stand_ins.contains(&from) {
+            attempt.stand_ins.push(from);
+        }
+        self.take_answered(key, dot)
+    }
+
+    fn take_answered(&mut self, key: Bytes, dot: Dot) -> Option<Answered<W>> {
+        let writes = self.by_key.get_mut(&key)?;
+        let attempt = writes.attempts.iter().find(|a| a.dot == dot)?;
         let has_lost = attempt.owners.iter().any(|(_, s)| *s == Stand::Lost);
         let (waiting, mut answered) = (&mut writes.requests, Vec::new());
         let is_answered = |r: &Pending<W>| answers(dot, r.dot) && r.needed <= attempt.counted(r);

@@ -13,6 +13,7 @@ use super::Partition;
 use super::due::Due;
 use super::operations::Retry;
 use super::pending_reads::{PendingRead, Purpose};
+use super::sloppy::SloppyRead;
 use super::writes::Start;
 use crate::message::{Message, StoreListing};
 use crate::{
@@ -33,10 +34,13 @@ impl<P: Policy> Partition<P> {
         if let Err(error) = self.check_nothing_lost(&floor) {
             return self.reply(request, Err(error));
         }
-        let needed = self.owners_needed(level, self.config.read_quorum);
+        let needed = match level {
+            Level::Sloppy => self.peers.reachable_count() + 1,
+            _ => self.owners_needed(level, self.config.read_quorum),
+        };
         let met = Met::asked(level, &floor);
         let is_covered = floor.context.is_empty() || self.covers(&key, &floor);
-        if needed == 1 && level != Level::Linearizable && is_covered {
+        if needed == 1 && !matches!(level, Level::Linearizable | Level::Sloppy) && is_covered {
             let outcome = self.outcome_of(&key, 1, met);
             return self.reply(request, Ok(outcome));
         }
@@ -208,12 +212,16 @@ impl<P: Policy> Partition<P> {
             floor,
             met,
             answers: BTreeMap::new(),
+            sloppy: SloppyRead::default(),
             due,
         };
         let question = pending.question(read);
         self.reads.reads.insert(read, pending);
         for peer in self.peers.all() {
             self.send(peer, question.clone());
+        }
+        if met.level == Level::Sloppy && needed < self.config.replication_factor as usize {
+            self.ask_stand_ins(read);
         }
         self.finish_read(read);
     }
@@ -337,12 +345,12 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Goes on with a read that enough owners have answered; forgets it once all have.
-    fn finish_read(&mut self, read: u64) {
+    pub(super) fn finish_read(&mut self, read: u64) {
         let Some(pending) = self.reads.reads.get(&read) else {
             return;
         };
         let owners = pending.answers.len() + 1;
-        if owners < pending.needed {
+        if owners < pending.needed || pending.sloppy.is_waiting() {
             return;
         }
         let (key, met) = (pending.key.clone(), pending.met);

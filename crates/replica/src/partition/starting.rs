@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use crdt::{MapReplica, Promises, ReplicaId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::audit::Audits;
@@ -135,6 +135,7 @@ impl<P: Policy> Partition<P> {
             is_confirmed: false,
             named_ms: None,
             peers: Peers::new(&config),
+            unreachable_stand_ins: BTreeSet::new(),
             writes: PendingWrites::default(),
             reads: PendingReads::new(random),
             operations: Operations::new(match config.gossip {

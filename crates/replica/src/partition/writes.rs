@@ -8,11 +8,11 @@ use std::sync::Arc;
 use super::Partition;
 use super::due::Due;
 use super::limits::{check_growth, clock_error};
-use super::pending_writes::{Attempt, Pending, Stand};
+use super::pending_writes::{Answered, Attempt, Pending, Stand};
 use crate::message::{Message, StoreListing};
 use crate::{
-    Floor, Level, Met, NodeId, Operation, OperationId, Outcome, Policy, RequestError, RequestId,
-    Verdict,
+    ClockKind, Floor, Level, Met, NodeId, Operation, OperationId, Outcome, Policy, RequestError,
+    RequestId, Verdict,
 };
 
 /// An event that was made, or the one that has won over what was to be written.
@@ -69,7 +69,8 @@ impl<P: Policy> Partition<P> {
         }
         let id = start.request;
         let needed = self.owners_needed(start.level, self.config.write_quorum);
-        if let Err(error) = self.check_reachable(needed) {
+        let stand_ins = self.stand_ins_for(start.level);
+        if let Err(error) = self.check_reachable(needed.saturating_sub(stand_ins)) {
             return self.reply(id, Err(error));
         }
         let minted = match self.mint(start, needed) {
@@ -91,6 +92,8 @@ impl<P: Policy> Partition<P> {
         };
         if needed > 1 {
             self.writes.insert(&start.key, request, minted.attempt);
+            let missing = needed.saturating_sub(self.peers.reachable_count() + 1);
+            self.send_hints(dot, &listing, missing.min(stand_ins));
             return self.send_write(dot, &listing);
         }
         match request.operation {
@@ -132,6 +135,7 @@ impl<P: Policy> Partition<P> {
             dot,
             placed_behind: None,
             owners: SmallVec::from_slice(&[(self.replica.id(), waiting.stand)]),
+            stand_ins: Vec::new(),
         };
         self.writes.insert(&start.key, request, attempt);
         self.send_write(dot, listing);
@@ -141,7 +145,7 @@ impl<P: Policy> Partition<P> {
     pub(super) const fn owners_needed(&self, level: Level, quorum: u32) -> usize {
         match level {
             Level::One => 1,
-            Level::Quorum | Level::Linearizable => quorum as usize,
+            Level::Quorum | Level::Linearizable | Level::Sloppy => quorum as usize,
             Level::All => self.config.replication_factor as usize,
         }
     }
@@ -183,7 +187,7 @@ impl<P: Policy> Partition<P> {
                 let takes_time = P::BY_TIME && P::timestamp_of(&start.write).is_none();
                 takes_time && start.operation.is_some()
             }
-            Level::One => false,
+            Level::One | Level::Sloppy => false,
         }
     }
 
@@ -251,6 +255,7 @@ impl<P: Policy> Partition<P> {
             dot: written.dot,
             placed_behind: start.asked_behind.filter(|_| self.is_placed(start)),
             owners: SmallVec::from_slice(&[(self.replica.id(), Stand::Held)]),
+            stand_ins: Vec::new(),
         };
         // Nobody waits for a write at level `One`, but who waits for an earlier one may be answered by it.
         self.writes.note_attempt(&start.key, &attempt);
@@ -298,6 +303,7 @@ impl<P: Policy> Partition<P> {
                 dot: live.unwrap_or(Dot::new(self.replica.id(), 0)),
                 placed_behind: None,
                 owners: SmallVec::from_slice(&[(self.replica.id(), Stand::Held)]),
+                stand_ins: Vec::new(),
             },
             listing: Arc::new(self.replica.list_key(start.key.clone())),
             took_effect: false,
@@ -358,9 +364,18 @@ impl<P: Policy> Partition<P> {
 
     fn note_stand(&mut self, from: ReplicaId, dot: Dot, stand: Stand) {
         let placing = self.config.owners_that_meet_writes();
-        let Some(answered) = self.writes.note((from, stand), dot, placing) else {
-            return;
-        };
+        if let Some(answered) = self.writes.note((from, stand), dot, placing) {
+            self.reply_answered(answered);
+        }
+    }
+
+    pub(super) fn note_kept(&mut self, from: NodeId, dot: Dot) {
+        if let Some(answered) = self.writes.note_kept(from, dot) {
+            self.reply_answered(answered);
+        }
+    }
+
+    fn reply_answered(&mut self, answered: Answered<P::Write>) {
         for (mut request, acknowledged) in answered.requests {
             request.took_effect &= !(request.is_doubtful && answered.has_lost);
             self.pace.note(request.due.waited_ms(self.now.elapsed_ms));
@@ -396,6 +411,28 @@ impl<P: Policy> Partition<P> {
                     self.reply(request.id, Err(error.clone()));
                 }
             }
+        }
+    }
+
+    /// Applies a write that no client waits for. A write at or below the horizon is dropped.
+    pub(super) fn write_unawaited(&mut self, key: Bytes, write: P::Write) {
+        let start = Start {
+            request: RequestId(0),
+            operation: None,
+            is_cleared: false,
+            key,
+            write,
+            context: None,
+            level: Level::One,
+            met: Met::default(),
+            above: Timestamp::default(),
+            asked_behind: None,
+            due: Due::new(self.now.elapsed_ms, &self.config, self.pace, None),
+        };
+        if let Ok(minted) = self.mint(&start, 1)
+            && minted.is_new
+        {
+            self.spread(&minted.listing);
         }
     }
 
@@ -479,6 +516,7 @@ impl<P: Policy> Partition<P> {
             return;
         };
         let newest = writes.newest_of_each_writer();
+        let is_sloppy = writes.requests.iter().any(|r| r.met.level == Level::Sloppy);
         for (dot, answered) in newest {
             let is_own = dot.replica == self.replica.id();
             let written = is_own.then(|| self.replica.list_written(key.clone(), dot));
@@ -487,6 +525,9 @@ impl<P: Policy> Partition<P> {
                 .flatten()
                 .unwrap_or_else(|| self.replica.list_known(key.clone()));
             let listing = Arc::new(listing);
+            if is_sloppy {
+                self.send_hints(dot, &listing, usize::MAX);
+            }
             let operations = self.writes.operations_answered_by(dot);
             for peer in self.peers.all() {
                 if !answered.iter().any(|id| crate::node_of(*id) == peer) {
@@ -504,7 +545,14 @@ impl<P: Policy> Partition<P> {
     /// Answers the writes that too few reachable nodes are left for.
     pub(super) fn fail_hopeless_writes(&mut self) {
         let reachable = self.peers.reachable_count() + 1;
-        self.give_up_all_writes(|request| request.needed > reachable);
+        let stand_ins = match self.config.clock {
+            ClockKind::Caller => self.stand_ins().count(),
+            _ => 0,
+        };
+        self.give_up_all_writes(|request| match request.met.level {
+            Level::Sloppy => request.needed > reachable + stand_ins,
+            _ => request.needed > reachable,
+        });
     }
 
     /// Answers all pending writes: this node no longer coordinates.

@@ -337,6 +337,12 @@ pub enum RequestError {
         /// The configured limit in bytes.
         limit: usize,
     },
+    /// The request cannot use [`Level::Sloppy`]. Nothing was changed.
+    #[error(
+        "level Sloppy requires a store with caller-supplied timestamps and a request without an \
+         idempotency key; use another level"
+    )]
+    SloppyNotOffered,
 }
 
 impl RequestError {

@@ -88,6 +88,7 @@ impl fmt::Display for Met {
             Level::Quorum => "quorum",
             Level::All => "all",
             Level::Linearizable => "linearizable",
+            Level::Sloppy => "sloppy",
         };
         let session = if self.session {
             ", after the session"

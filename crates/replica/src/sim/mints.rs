@@ -20,6 +20,9 @@ pub(super) struct Mint {
 /// cannot be told from another, so of those all times are kept.
 #[derive(Debug, Default)]
 pub(super) struct Mints {
+    /// A hint can carry a copy of the write that beat a sloppy write. Applying the copy repeats that
+    /// write's value and timestamp, but does not execute the write again.
+    pub(super) is_applying_hint: bool,
     names: BTreeMap<(Bytes, Bytes), u32>,
     events: BTreeMap<u32, Vec<Mint>>,
     deletes: BTreeMap<Dot, Timestamp>,
@@ -70,7 +73,9 @@ impl Mints {
                     self.deletes.insert(dot, timestamp);
                     continue;
                 };
-                if let Some(name) = self.names.get(&(key.clone(), value)) {
+                if let Some(name) = self.names.get(&(key.clone(), value))
+                    && !self.is_applying_hint
+                {
                     let mint = Mint {
                         dot,
                         timestamp,

@@ -21,8 +21,9 @@ use super::mints::Mints;
 use super::network::Network;
 use super::oracle::Simulated;
 use crate::{
-    Command, Config, Counters, Level, Lww, MemoryStorage, MessageOf, Node, NodeId, NodeOutput, Now,
-    Outcome, Partition, PartitionId, Request, RequestError, RequestId,
+    Command, Config, Counters, Level, Lww, MemoryStorage, Message, MessageOf, Node, NodeId,
+    NodeMessage, NodeOutput, Now, Outcome, Partition, PartitionId, Request, RequestError,
+    RequestId,
 };
 
 /// Where virtual time starts, as nodes see it: some moment in 2024.
@@ -359,7 +360,7 @@ impl<P: Simulated> Simulation<P> {
         match self.queued.remove(&id) {
             Some(Queued::Deliver { from, to, message }) => {
                 if let Some(message) = self.hold_message(from, to, message) {
-                    self.input(to, |node, now| node.handle_message(from, *message, now));
+                    self.deliver(from, to, *message);
                 }
             }
             // It is asked what is due when it goes on.
@@ -380,6 +381,13 @@ impl<P: Simulated> Simulation<P> {
             None => {}
         }
         true
+    }
+
+    fn deliver(&mut self, from: NodeId, to: NodeId, message: MessageOf<P>) {
+        self.mints.is_applying_hint = matches!(&message,
+            NodeMessage::Partition { envelope, .. } if matches!(envelope.message, Message::Hint(_)));
+        self.input(to, |node, now| node.handle_message(from, message, now));
+        self.mints.is_applying_hint = false;
     }
 
     fn input(&mut self, node: NodeId, feed: impl FnOnce(&mut Node<P>, Now)) {

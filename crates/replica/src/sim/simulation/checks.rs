@@ -115,7 +115,9 @@ impl<P: Simulated> Simulation<P> {
             });
             is_quiet(first) && same && others == owners.len()
         };
-        self.asked.is_empty() && self.owners.iter().all(is_equal)
+        let mut nodes = self.nodes.values().filter_map(|n| n.node.as_ref());
+        let has_hints = nodes.any(|node| node.stand_in().hint_count() > 0);
+        self.asked.is_empty() && !has_hints && self.owners.iter().all(is_equal)
     }
 
     /// Checks the invariants at every node and between the replicas of each partition. Failures are

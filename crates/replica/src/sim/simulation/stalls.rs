@@ -62,7 +62,7 @@ impl<P: Simulated> Simulation<P> {
         for held in held {
             match held {
                 Held::Message { from, message } => {
-                    self.input(node, |node, now| node.handle_message(from, *message, now));
+                    self.deliver(from, node, *message);
                 }
                 Held::Request { id, request } => self.start(node, id, *request),
             }

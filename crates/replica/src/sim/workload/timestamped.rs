@@ -1,4 +1,4 @@
-//! The clients of system B.
+//! The clients of the timestamped store.
 
 use bytes::Bytes;
 use crdt::{Dot, LwwCell, Timestamp};
@@ -18,6 +18,8 @@ pub(in crate::sim) struct Timestamped {
     open: Open<(Bytes, Option<Written>, Floors)>,
     retries: Retries<Lww, (Bytes, Written)>,
     acknowledged: Floors,
+    /// Writes acknowledged at level `Sloppy`. Reads may miss them until the handoff.
+    sloppy: Vec<(Bytes, Written)>,
     violations: Vec<String>,
     mixes: bool,
     /// All deletes that were asked for, whatever became of them.
@@ -102,6 +104,7 @@ impl Timestamped {
         // Nothing is promised of what one node shows, or of what one node holds.
         let (floors, written) = match level {
             Level::One => (Floors::new(), None),
+            Level::Sloppy => (Floors::new(), written),
             _ => (self.acknowledged.clone(), written),
         };
         self.open.push(ticket, (key, written, floors));
@@ -123,6 +126,7 @@ impl Workload<Lww> for Timestamped {
             true => match simulation.rng().random_range(0..100) {
                 0..30 if is_read => Level::One,
                 30..40 => Level::All,
+                40..75 => Level::Sloppy,
                 _ => Level::Quorum,
             },
         };
@@ -134,7 +138,7 @@ impl Workload<Lww> for Timestamped {
     }
 
     fn levels(&self) -> &'static [Level] {
-        &[Level::One, Level::Quorum, Level::All]
+        &[Level::One, Level::Quorum, Level::All, Level::Sloppy]
     }
 
     fn try_at(&mut self, simulation: &mut Simulation, trial: Trial) {
@@ -172,6 +176,9 @@ impl Workload<Lww> for Timestamped {
         }
         for ((key, written, floors), result) in self.open.take(simulation) {
             match (written, result) {
+                (Some(written), Ok(outcome)) if outcome.met().level == Level::Sloppy => {
+                    self.sloppy.push((key, written));
+                }
                 (Some(written), Ok(_)) => self.note_acknowledged(key, written),
                 (None, Ok(Outcome::Read { cell, .. })) => {
                     self.check_read(&key, &floors, written_in(&cell).as_ref(), "a read");
@@ -182,6 +189,12 @@ impl Workload<Lww> for Timestamped {
     }
 
     fn check(&mut self, simulation: &mut Simulation, keys: &[Bytes]) -> Vec<String> {
+        // A stand-in forgets its hints when it restarts, so the loss of one disk can lose a sloppy write.
+        if simulation.counters().incarnations == 0 {
+            for (key, written) in std::mem::take(&mut self.sloppy) {
+                self.note_acknowledged(key, written);
+            }
+        }
         let floors = std::mem::take(&mut self.acknowledged);
         for key in keys {
             for (node, cell) in simulation.held(key) {

@@ -1,0 +1,210 @@
+//! The stand-in's side of sloppy quorums. `partition/sloppy.rs` has the replica's side.
+
+use bytes::Bytes;
+use crdt::{CausalContext, DotStore as _, Listing, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::{
+    ClockKind, Config, Envelope, HintMessage, Lww, Message, NodeId, Now, PartitionId, Placement,
+    Policy, StoreListing,
+};
+
+/// The most bytes of keys and values that one node keeps for others.
+const MAX_BYTES: usize = 256 << 20;
+
+/// Unconfirmed handoffs to one replica at a time. Also the most that a silent replica is sent per
+/// sync interval.
+const WINDOW: usize = 64;
+
+/// The state machine that keeps writes for unavailable replicas, and hands the writes over when
+/// those replicas return. See [`Level::Sloppy`](crate::Level::Sloppy).
+///
+/// [`Node`](crate::Node) and [`Cluster`](crate::Cluster) include a stand-in. A driver that runs
+/// [`Partition`](crate::Partition)s directly gives each node one `StandIn`, and passes it the
+/// messages for partitions that the node does not replicate.
+///
+/// A stand-in keeps one *hint* per key: the delta of the newest write that it was given. It generates
+/// no dots, and drops a hint only when every replica has confirmed it or a newer write replaces it.
+///
+/// Hints are kept in memory only, up to [`Config::max_pending`] keys and 256 MiB. A full stand-in
+/// does not acknowledge further writes.
+#[doc(alias = "hinted handoff", alias = "fallback node")]
+#[derive(Debug)]
+pub struct StandIn<P: Policy = Lww> {
+    placement: Placement,
+    /// Zero if the store has no sloppy quorums.
+    max_hints: usize,
+    interval_ms: u64,
+    hints: BTreeMap<Bytes, Hint<P::Cell>>,
+    bytes: usize,
+    /// The keys that each replica has yet to confirm. No set is empty.
+    owed: BTreeMap<NodeId, BTreeSet<Bytes>>,
+    /// Starts at a random value, so that a confirmation from before a restart matches no hint.
+    next_number: u64,
+    next_handoff_ms: u64,
+    outputs: Vec<(NodeId, PartitionId, Envelope<P::Cell>)>,
+}
+
+#[derive(Debug)]
+struct Hint<C> {
+    number: u64,
+    listing: Arc<StoreListing<C>>,
+    bytes: usize,
+}
+
+impl<P: Policy> StandIn<P> {
+    /// Creates a stand-in without hints. `random` must differ each time that the node starts.
+    pub fn new(config: &Config, random: u64) -> Self {
+        let is_used = config.clock == ClockKind::Caller && config.gossip.is_none();
+        Self {
+            placement: config.placement(),
+            max_hints: if is_used { config.max_pending } else { 0 },
+            interval_ms: config.sync_interval_ms,
+            hints: BTreeMap::new(),
+            bytes: 0,
+            owed: BTreeMap::new(),
+            next_number: random,
+            next_handoff_ms: 0,
+            outputs: Vec::new(),
+        }
+    }
+
+    /// Returns the number of keys that this node holds a hint for.
+    pub fn hint_count(&self) -> usize {
+        self.hints.len()
+    }
+
+    /// Iterates over the replicas that have yet to confirm at least one hint.
+    pub fn awaited(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.owed.keys().copied()
+    }
+
+    /// Returns the time at which the driver must next call
+    /// [`handle_timeout`](Self::handle_timeout), on the `Now::elapsed_ms` clock.
+    pub fn deadline(&self) -> Option<u64> {
+        (!self.hints.is_empty()).then_some(self.next_handoff_ms)
+    }
+
+    /// Takes the messages to send, each with its destination and partition.
+    pub fn take_outputs(&mut self) -> Vec<(NodeId, PartitionId, Envelope<P::Cell>)> {
+        std::mem::take(&mut self.outputs)
+    }
+
+    /// Processes a message from the peer `from` for a partition that this node does not replicate.
+    pub fn handle_message(&mut self, from: NodeId, envelope: Envelope<P::Cell>, now: Now) {
+        let Message::Hint(message) = envelope.message else {
+            return;
+        };
+        match message {
+            HintMessage::Keep { dot, listing } => {
+                if self.hints.is_empty() {
+                    self.next_handoff_ms = now.elapsed_ms + self.interval_ms;
+                }
+                if let Some(key) = self.keep(from, &listing) {
+                    self.send(from, &key, HintMessage::Kept { dot });
+                }
+            }
+            HintMessage::Read { read, key } => {
+                let listing = self.hints.get(&key).map(|hint| Arc::clone(&hint.listing));
+                self.send(from, &key, HintMessage::ReadAnswer { read, listing });
+            }
+            HintMessage::HandedOff { key, number } => self.note_handed_off(from, &key, number),
+            _ => {}
+        }
+    }
+
+    /// Offers hints to the replicas that have not confirmed them, once per sync interval.
+    pub fn handle_timeout(&mut self, now: Now) {
+        if self.deadline().is_none_or(|due| due > now.elapsed_ms) {
+            return;
+        }
+        self.next_handoff_ms = now.elapsed_ms + self.interval_ms;
+        let mut due = Vec::new();
+        for (replica, keys) in &self.owed {
+            due.extend(keys.iter().take(WINDOW).map(|key| (*replica, key.clone())));
+        }
+        for (replica, key) in due {
+            self.hand_off(replica, &key);
+        }
+    }
+
+    /// Returns the key if this node now holds the write or a newer one.
+    fn keep(&mut self, from: NodeId, listing: &Arc<StoreListing<P::Cell>>) -> Option<Bytes> {
+        let Listing::Key(new) = &**listing else {
+            return None;
+        };
+        let key = new.key();
+        let replicas = self.placement.owners(self.placement.partition_of(key));
+        if !replicas.contains(&from) {
+            return None;
+        }
+        let held = self.hints.get(key);
+        if held.is_some_and(|held| !wins_over::<P>(new.cell(), &held.listing)) {
+            return Some(key.clone());
+        }
+        let bytes = key.len() + P::weight(new.cell());
+        let total = self.bytes + bytes - held.map_or(0, |held| held.bytes);
+        if total > MAX_BYTES || (held.is_none() && self.hints.len() >= self.max_hints) {
+            return None;
+        }
+        self.bytes = total;
+        self.next_number = self.next_number.wrapping_add(1);
+        let hint = Hint {
+            number: self.next_number,
+            listing: Arc::clone(listing),
+            bytes,
+        };
+        self.hints.insert(key.clone(), hint);
+        for replica in replicas {
+            self.owed.entry(replica).or_default().insert(key.clone());
+        }
+        Some(key.clone())
+    }
+
+    fn note_handed_off(&mut self, from: NodeId, key: &Bytes, number: u64) {
+        let is_current = self.hints.get(key).is_some_and(|h| h.number == number);
+        let Some(keys) = self.owed.get_mut(&from) else {
+            return;
+        };
+        if !is_current || !keys.remove(key) {
+            return;
+        }
+        if keys.is_empty() {
+            self.owed.remove(&from);
+        } else if let Some(next) = keys.iter().nth(WINDOW - 1).cloned() {
+            self.hand_off(from, &next);
+        }
+        if !self.owed.values().any(|keys| keys.contains(key)) {
+            self.bytes -= self.hints.remove(key).map_or(0, |hint| hint.bytes);
+        }
+    }
+
+    fn hand_off(&mut self, to: NodeId, key: &Bytes) {
+        if let Some(hint) = self.hints.get(key) {
+            let (number, listing) = (hint.number, Arc::clone(&hint.listing));
+            self.send(to, key, HintMessage::HandOff { number, listing });
+        }
+    }
+
+    /// A stand-in has no replica ID, membership view or clock in the partition.
+    fn send(&mut self, to: NodeId, key: &[u8], message: HintMessage<P::Cell>) {
+        let envelope = Envelope {
+            from: None,
+            view: Arc::default(),
+            clock: Timestamp::default(),
+            message: Message::Hint(message),
+        };
+        let partition = self.placement.partition_of(key);
+        self.outputs.push((to, partition, envelope));
+    }
+}
+
+/// With empty contexts, the join of two last-writer-wins cells compares only their writes.
+fn wins_over<P: Policy>(new: &P::Cell, held: &StoreListing<P::Cell>) -> bool {
+    let Listing::Key(held) = held else {
+        return true;
+    };
+    let nothing = CausalContext::default();
+    held.cell().clone().join(&nothing, new, &nothing)
+}
