@@ -68,7 +68,8 @@ pub struct Config {
     /// The source of write timestamps.
     pub clock: ClockKind,
     /// Whether the node returns its changes to the driver to be persisted. If `false`, a restart
-    /// loses all of the node's data.
+    /// loses all of the node's data, and starting the node from storage is an error. The default is
+    /// `false`.
     pub durable: bool,
     /// The maximum key size in bytes.
     pub max_key_bytes: usize,
@@ -263,6 +264,9 @@ pub enum ConfigError {
     /// The named timeout or interval is longer than 2^40 milliseconds.
     #[error("{0} must be at most {MAX_INTERVAL_MS} milliseconds")]
     TooLong(&'static str),
+    /// A node was started from storage, but [`Config::durable`] is `false`.
+    #[error("the node was given storage that it would never write to: set Config::durable to true")]
+    NotDurable,
 }
 
 impl Config {
@@ -299,6 +303,13 @@ impl Config {
             max_log_events: 1 << 20,
             max_exceptions: 4_096,
             max_exception_bytes: 4 << 20,
+        }
+    }
+
+    pub(crate) const fn check_durable(&self) -> Result<(), ConfigError> {
+        match self.durable {
+            true => Ok(()),
+            false => Err(ConfigError::NotDurable),
         }
     }
 

@@ -184,8 +184,8 @@ impl<P: Policy> Node<P> {
     /// A partition whose storage is missing or empty recovers its data from other replicas.
     ///
     /// # Errors
-    /// Fails if the configuration is invalid, or if a partition's storage is unreadable or holds
-    /// invalid data.
+    /// Fails if the configuration is invalid or not [durable](Config::durable), or if a partition's
+    /// storage is unreadable or holds invalid data.
     #[doc(alias = "restart")]
     pub fn restore<'s>(
         config: Config,
@@ -193,6 +193,7 @@ impl<P: Policy> Node<P> {
         random: u64,
         now: Now,
     ) -> Result<Self, StorageError> {
+        config.check_durable()?;
         Self::start(config, random, |config, random| {
             let restored = match storage(config.partition) {
                 Some(storage) => Partition::restore(config.clone(), storage, random, now)?,
@@ -212,14 +213,15 @@ impl<P: Policy> Node<P> {
     /// its data.
     ///
     /// # Errors
-    /// Fails if the configuration is invalid, or if a partition's storage is unreadable or holds
-    /// invalid data.
+    /// Fails if the configuration is invalid or not [durable](Config::durable), or if a partition's
+    /// storage is unreadable or holds invalid data.
     pub fn recover_with<'s>(
         config: Config,
         storage: impl Fn(PartitionId) -> Option<&'s dyn Storage>,
         random: u64,
         now: Now,
     ) -> Result<Self, StorageError> {
+        config.check_durable()?;
         Self::start(config, random, |config, random| {
             let recovered = match storage(config.partition) {
                 Some(storage) => Partition::recover_with(config.clone(), storage, random, now)?,

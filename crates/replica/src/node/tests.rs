@@ -598,3 +598,17 @@ fn what_a_stranger_forwards_or_what_others_own_is_not_taken_up() {
         );
     }
 }
+
+#[test]
+fn storage_is_refused_by_a_node_that_would_never_write_to_it() {
+    let (config, store) = (|| Config::new(NodeId(1), 3), MemoryStorage::default());
+    let results = [
+        Node::<Lww>::restore(config(), |_| None, 7, at(0)).map(drop),
+        Node::<Lww>::recover_with(config(), |_| Some(&store), 7, at(0)).map(drop),
+        Partition::<Lww>::restore(config(), &store, 7, at(0)).map(drop),
+        Partition::<Lww>::recover_with(config(), &store, 7, at(0)).map(drop),
+    ];
+    for result in results {
+        assert_eq!(result, Err(ConfigError::NotDurable.into()));
+    }
+}

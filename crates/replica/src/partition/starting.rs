@@ -71,14 +71,15 @@ impl<P: Policy> Partition<P> {
     /// this cluster.
     ///
     /// # Errors
-    /// Fails if the configuration is invalid, or if the storage is unreadable or holds invalid
-    /// data.
+    /// Fails if the configuration is invalid or not [durable](Config::durable), or if the storage is
+    /// unreadable or holds invalid data.
     pub fn recover_with(
         config: Config,
         storage: &dyn Storage,
         random: u64,
         now: Now,
     ) -> Result<Option<Self>, StorageError> {
+        config.check_durable()?;
         let mut partition = Self::empty(config, random, now)?;
         if !partition.restore_from(storage, Identity::GivenUp)? {
             return Ok(None);
@@ -102,8 +103,8 @@ impl<P: Policy> Partition<P> {
     /// its peers.
     ///
     /// # Errors
-    /// Fails if the configuration is invalid, or if the storage is unreadable or holds invalid
-    /// data.
+    /// Fails if the configuration is invalid or not [durable](Config::durable), or if the storage is
+    /// unreadable or holds invalid data.
     #[doc(alias = "restart")]
     pub fn restore(
         config: Config,
@@ -111,6 +112,7 @@ impl<P: Policy> Partition<P> {
         random: u64,
         now: Now,
     ) -> Result<Option<Self>, StorageError> {
+        config.check_durable()?;
         let mut partition = Self::empty(config, random, now)?;
         let restored = partition.restore_from(storage, Identity::Kept)?;
         partition.now = now;

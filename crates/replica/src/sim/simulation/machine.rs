@@ -127,7 +127,10 @@ impl<P: Simulated> Simulation<P> {
         let Some(sim_node) = self.nodes.get_mut(&node) else {
             return Ok(());
         };
-        let started = start(config, &sim_node.storage, random, now)?;
+        let started = match config.durable {
+            true => start(config, &sim_node.storage, random, now)?,
+            false => Node::recover(config, random, now)?,
+        };
         self.run_on(node, started);
         Ok(())
     }
