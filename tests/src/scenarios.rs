@@ -222,9 +222,9 @@ pub fn timestamps() -> Vec<Vec<Step>> {
         ),
         (
             &[
-                (1, None, u64::MAX, true),
+                (1, None, u64::MAX - 1, true),
                 (2, Some("v"), 0, false),
-                (3, Some("w"), u64::MAX, true),
+                (3, Some("w"), u64::MAX - 1, true),
             ],
             Some("w"),
         ),

@@ -388,3 +388,20 @@ fn timestamps_come_from_one_side_only() {
         .execute(Request::new(put, Level::Quorum));
     assert_eq!(with.map(|_| ()), Err(RequestError::TimestampNotTaken));
 }
+
+/// B4.
+#[test]
+fn every_value_that_can_be_written_can_be_deleted() {
+    let node = store(3, 3).node(1);
+    let refused = node
+        .try_put("k", "v", u64::MAX)
+        .expect_err("no delete could win");
+    assert!(
+        refused.to_string().contains(&u64::MAX.to_string()),
+        "{refused}"
+    );
+    assert_eq!(node.try_get("k"), Ok(None));
+    assert!(node.put("k", "v", u64::MAX - 1));
+    assert!(node.delete("k", u64::MAX));
+    assert_eq!(node.try_get("k"), Ok(None));
+}

@@ -1,7 +1,7 @@
 //! Coordinating writes, and acknowledging those of others.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot, DotStore as _, ReplicaId, Timestamp};
+use crdt::{CausalContext, Cell as _, Dot, DotStore as _, ReplicaId, Timestamp};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -231,6 +231,11 @@ impl<P: Policy> Partition<P> {
             let before = P::weight(edit);
             took_effect = P::apply(edit, &start.write, *time);
             fits = check_growth::<P>(before, edit, limit);
+            // A delete loses a tie, so nothing could ever delete this value.
+            if took_effect && given == Some(Timestamp(u64::MAX)) && edit.is_visible() {
+                let may_take_effect = false;
+                fits = Err(RequestError::ClockExhausted { may_take_effect });
+            }
             if fits.is_err() {
                 return false;
             }

@@ -246,10 +246,12 @@ pub enum RequestError {
         /// Whether the request was a write that a replica may have stored.
         may_take_effect: bool,
     },
-    /// The node cannot assign a timestamp, because its clock has reached its maximum value. Nothing
-    /// was changed unless `may_take_effect` is `true`.
+    /// No later timestamp is left. Either the node's clock has reached its maximum, or the caller
+    /// gave a value the timestamp `u64::MAX`, which no delete could exceed. Nothing was changed
+    /// unless `may_take_effect` is `true`.
     #[error(
-        "the node's clock has reached its maximum value and cannot assign a timestamp{}",
+        "no timestamp is left: the timestamp of a value must be below {}{}",
+        u64::MAX,
         if *.may_take_effect { "; the write may still take effect" } else { "" }
     )]
     ClockExhausted {

@@ -29,7 +29,7 @@ fn all_that_nodes_hold_together_gets_into_a_new_cluster() {
             b"\0\r\n\xff",
             b"\xff\n$1\r\n",
             b"TIMESTAMP",
-            b"18446744073709551615",
+            b"18446744073709551614",
         ],
         &[b"INCRBY", b"count", b"-42"],
         &[b"INCR", b"none"],
