@@ -6,6 +6,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::error::is_unreadable;
 use super::hold::Hold;
 use super::reserve::Reserve;
 
@@ -42,10 +43,18 @@ impl StorageBackend for SwitchedBackend {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        match self.hold.is_holding() {
+        let read = match self.hold.is_holding() {
             true => self.hold.read(&*self.medium, offset, out),
             false => self.medium.read(offset, out),
-        }
+        };
+        // redb reports failed reads and failed writes alike, so the error's kind must differ.
+        read.map_err(|error| match is_unreadable(&error) {
+            true => io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("cannot read the page at byte {offset}: {error}"),
+            ),
+            false => error,
+        })
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -148,7 +148,27 @@ impl StoreError {
 }
 
 /// Whether the system's error says that a file is not what it should be, rather than out of reach.
-fn is_damage(error: &io::Error) -> bool {
+pub(super) fn is_damage(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput, UnexpectedEof};
     matches!(error.kind(), InvalidData | InvalidInput | UnexpectedEof)
+}
+
+/// Whether the error of a read means that the disk or the file system has lost these bytes.
+///
+/// The same error of a write or an fsync says nothing about the data in the file.
+pub(super) fn is_unreadable(error: &io::Error) -> bool {
+    #[cfg(unix)]
+    use rustix::io::Errno;
+    let lost: &[i32] = &[
+        #[cfg(unix)]
+        Errno::IO.raw_os_error(),
+        // File systems report wrong checksums and invalid metadata with these two.
+        #[cfg(target_os = "linux")]
+        Errno::BADMSG.raw_os_error(),
+        #[cfg(target_os = "linux")]
+        Errno::UCLEAN.raw_os_error(),
+    ];
+    error
+        .raw_os_error()
+        .is_some_and(|code| lost.contains(&code))
 }

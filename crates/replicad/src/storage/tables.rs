@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::changes::{Changes, Place, RowKey, Rows};
 use super::entry::{Piece, TableName};
+use super::error::is_damage;
 use super::journal::JOURNAL_TABLE;
 use super::long_values::{TableWriter, with_rest};
 use super::record::RECORD_TABLE;
@@ -27,6 +28,7 @@ impl<E: Into<redb::Error>> From<E> for ReadError {
     fn from(error: E) -> Self {
         match error.into() {
             redb::Error::Corrupted(cause) => Self::Damaged(cause),
+            redb::Error::Io(cause) if is_damage(&cause) => Self::Damaged(cause.to_string()),
             error => Self::Engine(error),
         }
     }

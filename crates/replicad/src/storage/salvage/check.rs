@@ -23,8 +23,8 @@ impl Commit {
     pub(in crate::storage) fn newest(medium: &Arc<dyn StorageBackend>) -> Result<Self, ReadError> {
         let medium = Arc::clone(medium);
         let found = Pages::open(Reader { medium, at: 0 })?;
-        let (pages, root) =
-            found.ok_or_else(|| ReadError::Damaged("the file header is invalid".into()))?;
+        let (pages, root) = found
+            .ok_or_else(|| ReadError::Damaged("the file header is invalid or unreadable".into()))?;
         Ok(Self { pages, root })
     }
 
@@ -34,12 +34,14 @@ impl Commit {
         self.pages.visit(self.root, &mut tables)?;
         if !tables.gaps.is_empty() || tables.found.len() as u64 != self.root.entries {
             return Err(ReadError::Damaged(
-                "a page of the table directory is invalid".into(),
+                "a page of the table directory is invalid or unreadable".into(),
             ));
         }
         for (name, definition) in tables.found {
-            let damaged =
-                || ReadError::Damaged(format!("a page of table {} is invalid", name.as_str()));
+            let damaged = || {
+                let name = name.as_str();
+                ReadError::Damaged(format!("a page of table {name} is invalid or unreadable"))
+            };
             let Some(tree) = table_of(&definition).ok_or_else(damaged)? else {
                 continue;
             };
@@ -80,9 +82,9 @@ impl Visit for Entries<'_> {
 
 /// A medium as a file.
 #[derive(Debug)]
-struct Reader {
-    medium: Arc<dyn StorageBackend>,
-    at: u64,
+pub(super) struct Reader {
+    pub(super) medium: Arc<dyn StorageBackend>,
+    pub(super) at: u64,
 }
 
 impl Read for Reader {

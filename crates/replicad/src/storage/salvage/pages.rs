@@ -9,6 +9,8 @@
 use std::io::{self, Read, Seek, SeekFrom};
 use twox_hash::XxHash3_128;
 
+use crate::storage::error::is_unreadable;
+
 /// Bytes of a page of order 0.
 const PAGE_BYTES: u64 = 4096;
 
@@ -86,8 +88,9 @@ impl<F: Read + Seek> Pages<F> {
             return Ok(None);
         }
         let mut header = [0; HEADER_BYTES];
-        file.rewind()?;
-        file.read_exact(&mut header)?;
+        if !read_at(&mut file, 0, &mut header)? {
+            return Ok(None);
+        }
         let found = || {
             let field = |at| Some(u64::from(number_32(&header, at)?));
             let is_known = header.starts_with(&MAGIC) && field(12)? == PAGE_BYTES;
@@ -153,8 +156,9 @@ impl<F: Read + Seek> Pages<F> {
             return Ok(None);
         };
         let mut held = Page(vec![0; bytes]);
-        self.file.seek(SeekFrom::Start(offset))?;
-        self.file.read_exact(&mut held.0)?;
+        if !read_at(&mut self.file, offset, &mut held.0)? {
+            return Ok(None);
+        }
         let is_sound = held
             .used()
             .is_some_and(|used| XxHash3_128::oneshot(used) == page.checksum);
@@ -174,6 +178,15 @@ impl<F: Read + Seek> Pages<F> {
         let offset = base.checked_add(in_region)?;
         let is_there = offset.checked_add(bytes)? <= self.length;
         Some((offset, usize::try_from(bytes).ok()?)).filter(|_| is_there)
+    }
+}
+
+/// Fills `out` from `offset`. Returns false if the disk has lost some of these bytes.
+fn read_at(file: &mut (impl Read + Seek), offset: u64, out: &mut [u8]) -> io::Result<bool> {
+    file.seek(SeekFrom::Start(offset))?;
+    match file.read_exact(out) {
+        Err(error) if is_unreadable(&error) => Ok(false),
+        read => read.map(|()| true),
     }
 }
 

@@ -1,5 +1,8 @@
 //! Tests of what is saved of damaged stores.
 
+#[cfg(unix)]
+mod unreadable;
+
 use redb::backends::InMemoryBackend;
 use redb::{Database, TableDefinition};
 use replica::{NodeId, Storage as _, StorageError, WriteBatch};
