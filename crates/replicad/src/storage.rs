@@ -31,6 +31,7 @@ mod long_values;
 mod metrics;
 mod node_dir;
 mod options;
+mod page_cache;
 mod partition_store;
 mod reader;
 mod record;

@@ -15,6 +15,7 @@ use super::create;
 use super::entry::TableName;
 use super::hold::Hold;
 use super::journal::Backlog;
+use super::page_cache::PageCache;
 use super::record::{find_life, put_state};
 use super::reserve::Reserve;
 use super::salvage::Commit;
@@ -27,6 +28,7 @@ use crate::panics::caught;
 pub(super) struct Engine {
     database: Database,
     medium: Arc<dyn StorageBackend>,
+    cache: PageCache,
     switch: SyncSwitch,
     reserve: Arc<Reserve>,
     progress: Mutex<Progress>,
@@ -69,9 +71,11 @@ impl Engine {
     pub(super) fn open(
         path: &Path,
         medium: impl StorageBackend,
+        cache: PageCache,
         reserve: Reserve,
         options: StoreOptions,
     ) -> Result<Self, StoreError> {
+        cache.reload().map_err(|e| StoreError::io(path, e))?;
         let length = medium.len().map_err(|e| StoreError::io(path, e))?;
         let (switch, hold) = (SyncSwitch::new(true), Hold::new(length));
         let medium: Arc<dyn StorageBackend> = Arc::new(medium);
@@ -105,6 +109,7 @@ impl Engine {
         Ok(Self {
             database,
             medium,
+            cache,
             switch,
             reserve,
             progress: Mutex::default(),
@@ -357,6 +362,8 @@ impl Engine {
     }
 
     pub(super) fn verify(&self) -> Result<(), StorageError> {
+        let reloaded = self.cache.reload();
+        reloaded.map_err(|e| StorageError::new("syncing the store", e))?;
         let newest = || Commit::newest(&self.medium);
         self.read_beside(newest, |_, commit| commit?.check())
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use super::create;
 use super::engine::Engine;
+use super::page_cache::PageCache;
 use super::reserve::Reserve;
 use super::state::Standing;
 use super::{
@@ -59,7 +60,8 @@ impl Store {
         }
         let medium = FileBackend::new(file).map_err(|e| StoreError::opening(path, e))?;
         let reserve = Reserve::open(create::with_suffix(path, "reserve"), options.reserve_bytes);
-        let engine = Arc::new(Engine::open(path, medium, reserve, options)?);
+        let cache = PageCache::of(path).map_err(|e| StoreError::io(path, e))?;
+        let engine = Arc::new(Engine::open(path, medium, cache, reserve, options)?);
         Ok(Self { engine })
     }
 
@@ -73,7 +75,8 @@ impl Store {
         medium: impl StorageBackend,
         options: StoreOptions,
     ) -> Result<Self, StoreError> {
-        let engine = Arc::new(Engine::open(path, medium, Reserve::default(), options)?);
+        let (cache, reserve) = (PageCache::default(), Reserve::default());
+        let engine = Arc::new(Engine::open(path, medium, cache, reserve, options)?);
         Ok(Self { engine })
     }
 
@@ -177,6 +180,8 @@ impl Store {
     }
 
     /// Reads every entry and checks it, to find damage that has come since the store was opened.
+    ///
+    /// On Linux, this first syncs the file and drops it from the page cache.
     ///
     /// # Errors
     /// If an entry is damaged or cannot be read.

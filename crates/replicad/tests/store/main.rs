@@ -7,6 +7,8 @@ mod full_disk;
 mod journal;
 mod long_values;
 mod medium;
+#[cfg(target_os = "linux")]
+mod page_cache;
 mod policies;
 mod snapshots;
 
