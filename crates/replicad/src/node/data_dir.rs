@@ -15,7 +15,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use super::forming::new_cluster;
-use crate::storage::ClusterId;
+use crate::storage::{ClusterId, sync_directory};
 
 /// Version of the layout; another one is refused.
 const FORMAT: u32 = 1;
@@ -173,7 +173,7 @@ impl DataDir {
 
     /// Makes the names in the directory durable.
     fn sync(&self) -> io::Result<()> {
-        File::open(&self.path)?.sync_all()
+        sync_directory(&self.path)
     }
 
     fn starting(&self) -> PathBuf {
@@ -190,8 +190,8 @@ impl DataDir {
     /// Makes the name of a node's new store durable: a store is no use if loss of power takes its name.
     pub(super) fn settle(&self, node: NodeId) -> Result<(), DataDirError> {
         let dir = self.node(node);
-        let sync = || File::open(&dir)?.sync_all().and_then(|()| self.sync());
-        sync().map_err(|e| io_error(&dir, e))
+        let synced = sync_directory(&dir).and_then(|()| self.sync());
+        synced.map_err(|e| io_error(&dir, e))
     }
 
     /// Whether a node has a store.

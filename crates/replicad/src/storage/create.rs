@@ -59,9 +59,13 @@ pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     sync_directory(directory(to))
 }
 
-/// Makes the names in a directory durable.
-pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
+/// Makes the names in a directory durable. Does nothing on platforms other than Unix, where
+/// [`File::open`] cannot open a directory.
+pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
+    if cfg!(unix) {
+        File::open(path)?.sync_all()?;
+    }
+    Ok(())
 }
 
 /// The directory that a file is in.
