@@ -45,7 +45,7 @@ mod store_file;
 mod tables;
 
 pub use cluster_id::ClusterId;
-pub(crate) use create::sync_directory;
+pub(crate) use create::{create_directory, create_file, sync_directory};
 pub use error::StoreError;
 pub(crate) use metrics::StoreMetrics;
 pub use node_dir::{NodeDir, NodeDirError};

@@ -10,12 +10,12 @@
 
 use replica::NodeId;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use super::forming::new_cluster;
-use crate::storage::{ClusterId, sync_directory};
+use crate::storage::{ClusterId, create_directory, create_file, sync_directory};
 
 /// Version of the layout; another one is refused.
 const FORMAT: u32 = 1;
@@ -97,7 +97,7 @@ impl DataDir {
             path: path.to_owned(),
             cluster: new_cluster(),
         };
-        fs::create_dir_all(path).map_err(|e| io_error(path, e))?;
+        create_directory(path).map_err(|e| io_error(path, e))?;
         let manifest = dir.manifest();
         let text = match fs::read_to_string(&manifest) {
             Ok(text) => text,
@@ -147,7 +147,7 @@ impl DataDir {
                 path: self.path.clone(),
             });
         }
-        let write = || File::create(&mark)?.sync_all().and_then(|()| self.sync());
+        let write = || create_file(&mark)?.sync_all().and_then(|()| self.sync());
         write().map_err(|e| io_error(&mark, e))
     }
 
@@ -162,7 +162,7 @@ impl DataDir {
         let (manifest, mark) = (self.manifest(), self.starting());
         // The mark becomes the manifest in one step: there is no moment with neither or both.
         let write = || {
-            let mut file = File::create(&mark)?;
+            let mut file = create_file(&mark)?;
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
             fs::rename(&mark, &manifest)?;
@@ -183,7 +183,7 @@ impl DataDir {
     /// The file of a node's store; its directory is made.
     pub(super) fn store(&self, node: NodeId) -> Result<PathBuf, DataDirError> {
         let dir = self.node(node);
-        fs::create_dir_all(&dir).map_err(|e| io_error(&dir, e))?;
+        create_directory(&dir).map_err(|e| io_error(&dir, e))?;
         Ok(dir.join("store"))
     }
 
@@ -214,8 +214,8 @@ impl DataDir {
         let dir = self.node(node);
         let mark = dir.join("failed");
         match failed {
-            true => fs::create_dir_all(&dir)
-                .and_then(|()| File::create(&mark).map(drop))
+            true => create_directory(&dir)
+                .and_then(|()| create_file(&mark).map(drop))
                 .map_err(|e| io_error(&mark, e)),
             false => remove(&mark),
         }

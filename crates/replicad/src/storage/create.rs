@@ -1,7 +1,7 @@
-//! Making a store, and durable names.
+//! Creates stores, files and directories: durably, and accessible only to their owner.
 
 use redb::{Database, backends::FileBackend};
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -15,13 +15,7 @@ use super::{StoreError, StoreOptions};
 pub(super) fn create(path: &Path, options: &StoreOptions) -> Result<(), StoreError> {
     let partial = with_suffix(path, "new");
     let io = |e| StoreError::io(&partial, e);
-    let file = File::options()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .open(&partial)
-        .map_err(io)?;
+    let file = create_file(&partial).map_err(io)?;
     let medium = FileBackend::new(file).map_err(|e| StoreError::opening(&partial, e))?;
     guarded_open(&partial, || {
         let made = Database::builder().create_with_backend(medium);
@@ -31,11 +25,34 @@ pub(super) fn create(path: &Path, options: &StoreOptions) -> Result<(), StoreErr
     rename(&partial, path).map_err(|e| StoreError::io(path, e))
 }
 
-/// Makes a directory, with those that it is in, durably.
-pub(super) fn create_directory(path: &Path) -> io::Result<()> {
+/// Returns options that open a file for reading and writing, and give a new file mode 0600.
+pub(super) fn private_file() -> OpenOptions {
+    let mut options = File::options();
+    options.read(true).write(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options
+}
+
+/// Returns a builder that gives new directories mode 0700.
+pub(super) fn private_directory() -> DirBuilder {
+    #[cfg_attr(not(unix), expect(unused_mut, reason = "only Unix has modes"))]
+    let mut builder = DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder
+}
+
+/// Creates a private file, or empties an existing file.
+pub(crate) fn create_file(path: &Path) -> io::Result<File> {
+    private_file().create(true).truncate(true).open(path)
+}
+
+/// Creates a private directory and its missing parents, durably.
+pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
     let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
     let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
-    fs::create_dir_all(path)?;
+    private_directory().recursive(true).create(path)?;
     missing
         .into_iter()
         .map(directory)

@@ -17,7 +17,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use super::create::{create_directory, holds_only, rename, with_suffix};
+use super::create::{create_directory, create_file, holds_only, private_file, rename, with_suffix};
 use super::{ClusterId, OpenedStore, Store, StoreError, StoreFile, StoreOptions, StoreOwner};
 use crate::node::Offer;
 use crate::terms::{StoreTerms, TermsDifference};
@@ -402,7 +402,7 @@ fn write_manifest(directory: &Path, manifest: &Manifest) -> Result<(), NodeDirEr
 fn write_json(path: &Path, contents: &impl Serialize) -> Result<(), NodeDirError> {
     let partial = with_suffix(path, "new");
     let write = || {
-        let mut file = File::create(&partial)?;
+        let mut file = create_file(&partial)?;
         serde_json::to_writer_pretty(&mut file, contents)?;
         file.write_all(b"\n")?;
         file.sync_all()?;
@@ -461,8 +461,7 @@ fn holds_nothing(path: &Path) -> Result<bool, NodeDirError> {
 
 pub(super) fn lock(directory: &Path) -> Result<File, NodeDirError> {
     let path = directory.join(LOCK);
-    let file = File::options()
-        .write(true)
+    let file = private_file()
         .create(true)
         .truncate(false)
         .open(&path)

@@ -10,6 +10,8 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::create::create_file;
+
 /// The part of the bytes that have to be free which is put by: a large commit fits into it.
 const PART: u64 = 4;
 
@@ -58,7 +60,7 @@ impl Reserve {
             return;
         };
         if held.file.is_none() {
-            held.file = File::create(path).ok();
+            held.file = create_file(path).ok();
         }
         let Held { file, bytes } = &mut *held;
         if let Some(file) = file {

@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::create::{create_directory, holds_only, rename};
+use super::create::{create_directory, create_file, holds_only, rename};
 use super::engine::guarded_open;
 use super::node_dir::{self, LOCK, MANIFEST, NodeDirError, STORE};
 use super::record::note_life;
@@ -112,7 +112,7 @@ fn copy_store(
 ) -> Result<(), RestoreError> {
     let from = snapshot.join(super::snapshot::STORE);
     let mut source = File::open(&from).map_err(|e| StoreError::io(&from, e))?;
-    let copied = File::create(to).and_then(|mut target| {
+    let copied = create_file(to).and_then(|mut target| {
         let copied = copy_bytes(&mut source, &mut target)?;
         target.sync_all()?;
         Ok(copied)

@@ -15,7 +15,9 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use twox_hash::XxHash3_128;
 
-use super::create::{holds_only, rename, sync_directory, with_suffix};
+use super::create::{
+    create_file, holds_only, private_directory, private_file, rename, sync_directory, with_suffix,
+};
 use super::engine::Engine;
 use super::entry::TableName;
 use super::long_values::TableWriter;
@@ -133,7 +135,9 @@ impl Engine {
 
     fn snapshot_into(&self, directory: &Path) -> Result<SnapshotManifest, StorageError> {
         let failed = |cause: &dyn std::fmt::Display| StorageError::new("snapshot", cause);
-        fs::create_dir(directory).map_err(|e| failed(&e))?;
+        private_directory()
+            .create(directory)
+            .map_err(|e| failed(&e))?;
         let store = directory.join(STORE);
         let entries = self.read(|from| {
             copy(from, &store, self.options.owner).map_err(|error| match error {
@@ -156,7 +160,7 @@ impl Engine {
                 bytes,
                 checksum,
             };
-            let mut file = File::create(directory.join(MANIFEST))?;
+            let mut file = create_file(&directory.join(MANIFEST))?;
             serde_json::to_writer_pretty(&mut file, &manifest)?;
             file.write_all(b"\n")?;
             file.sync_all()?;
@@ -176,9 +180,7 @@ enum CopyError {
 /// Copies all entries, each checked, to a new store that is marked as a copy; returns their number.
 fn copy(from: &View, to: &Path, owner: StoreOwner) -> Result<u64, CopyError> {
     let target = |e: redb::Error| CopyError::Target(e);
-    let file = File::options()
-        .read(true)
-        .write(true)
+    let file = private_file()
         .create_new(true)
         .open(to)
         .map_err(|e| target(e.into()))?;

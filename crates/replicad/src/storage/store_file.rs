@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use super::create::{rename, with_suffix};
+use super::create::{create_file, rename, with_suffix};
 use super::salvage::{Place, Salvage};
 use super::{Space, Store, StoreError, StoreOptions};
 
@@ -114,13 +114,7 @@ impl StoreFile {
         let Some(salvage) = Salvage::of(damaged, &self.path, self.options.owner)? else {
             return Ok(None);
         };
-        let file = File::options()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .open(to)
-            .map_err(|e| StoreError::io(to, e))?;
+        let file = create_file(to).map_err(|e| StoreError::io(to, e))?;
         let medium = FileBackend::new(file).map_err(|e| StoreError::opening(to, e))?;
         salvage.save(medium, to).map(Some)
     }

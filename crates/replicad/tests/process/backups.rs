@@ -1,10 +1,12 @@
 //! What operators do with the stores of nodes that do not run.
 
-use crate::common::{complaint, run};
+use crate::common::{Process, complaint, run};
 use crate::dumps::on;
 use crate::nodes::{Cluster, until};
-use crate::utf8;
+use crate::{temporary, utf8};
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Output;
 
 fn done(output: Output) -> Vec<u8> {
@@ -89,4 +91,35 @@ fn only_the_store_of_a_stopped_node_is_compacted() {
     done(compact());
     cluster.start(0);
     cluster.until_up();
+}
+
+/// Asserts that only the owner can access `path` and everything in it.
+fn assert_private(path: &Path) {
+    let mode = fs::metadata(path).expect("it exists").permissions().mode() & 0o777;
+    let expected = if path.is_dir() { 0o700 } else { 0o600 };
+    assert_eq!(mode, expected, "{} has mode {mode:o}", path.display());
+    for entry in fs::read_dir(path).into_iter().flatten() {
+        assert_private(&entry.expect("an entry").path());
+    }
+}
+
+#[test]
+fn data_directories_and_snapshots_are_accessible_only_to_their_owner() {
+    let directory = temporary();
+    let [data, snapshot, restored] = ["a/data", "b", "c"].map(|name| directory.path().join(name));
+    let process = Process::start(&data);
+    let port = process.port.to_string();
+    process.ask(1, &[b"SET", b"k", b"v"]);
+    done(run(&["snapshot", utf8(&snapshot), "--port", &port]));
+    done(run(&["node", "fail", "3", "--port", &port]));
+    process.stop();
+    done(run(&[
+        "restore",
+        utf8(&snapshot),
+        "--data-dir",
+        utf8(&restored),
+    ]));
+    for name in ["a", "b", "c"] {
+        assert_private(&directory.path().join(name));
+    }
 }

@@ -104,6 +104,12 @@ fn a_damaged_store_is_kept_as_it_was_and_only_what_is_damaged_is_lost() {
     let aside = opened.put_aside.expect("it was damaged");
     assert!(fs::read(&aside.path).expect("it is kept") == damaged);
     assert_eq!(aside.path, directory.path().join("store.damaged-1"));
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::PermissionsExt as _;
+        let salvaged = fs::metadata(&path).expect("a new store");
+        assert_eq!(salvaged.permissions().mode() & 0o777, 0o600);
+    }
     assert_eq!(opened.store.standing(), Standing::Intact);
     assert!(opened.store.was_closed_properly());
     check(&aside, &opened.store, 2);
