@@ -13,6 +13,7 @@ use super::backend::{SwitchedBackend, SyncSwitch};
 use super::changes::Changes;
 use super::create;
 use super::entry::TableName;
+use super::error::failure;
 use super::hold::Hold;
 use super::journal::Backlog;
 use super::page_cache::PageCache;
@@ -342,7 +343,7 @@ impl Engine {
                 transaction.commit()?;
                 Ok(changes)
             };
-            write().map_err(|e| StorageError::new("writing to the store", e))
+            write().map_err(|e| failure("writing to the store", &self.path, e))
         });
         // What the engine does when it is closed reaches the disk.
         self.switch.set(true);
@@ -363,7 +364,7 @@ impl Engine {
 
     pub(super) fn verify(&self) -> Result<(), StorageError> {
         let reloaded = self.cache.reload();
-        reloaded.map_err(|e| StorageError::new("syncing the store", e))?;
+        reloaded.map_err(|e| failure("syncing the store", &self.path, e))?;
         let newest = || Commit::newest(&self.medium);
         self.read_beside(newest, |_, commit| commit?.check())
     }
@@ -406,12 +407,13 @@ impl Engine {
         result.map_err(|error| match error {
             ReadError::Damaged(cause) => {
                 let cause = self.damage.get_or_init(|| cause);
-                StorageError::new(
+                failure(
                     "reading the store",
+                    &self.path,
                     format!("the store is corrupt: {cause}"),
                 )
             }
-            ReadError::Engine(error) => StorageError::new("reading the store", error),
+            ReadError::Engine(error) => failure("reading the store", &self.path, error),
             ReadError::Visitor(error) => error,
         })
     }

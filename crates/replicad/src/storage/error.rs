@@ -1,6 +1,7 @@
 //! Why a store cannot be used.
 
 use redb::DatabaseError;
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -145,6 +146,11 @@ impl StoreError {
             cause,
         }
     }
+}
+
+/// Returns the error of an operation on an open store or a snapshot, with the path that it concerns.
+pub(super) fn failure(operation: &'static str, path: &Path, cause: impl Display) -> StorageError {
+    StorageError::new(operation, format!("{}: {cause}", path.display()))
 }
 
 /// Whether the system's error says that a file is not what it should be, rather than out of reach.

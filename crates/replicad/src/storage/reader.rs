@@ -2,6 +2,7 @@
 
 use replica::StorageError;
 use std::fmt;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -48,8 +49,10 @@ impl StoreReader {
     ///
     /// # Errors
     /// If the system does not say.
-    pub fn file_bytes(&self) -> std::io::Result<u64> {
-        Ok(std::fs::metadata(&self.engine.path)?.len())
+    pub fn file_bytes(&self) -> io::Result<u64> {
+        let path = &self.engine.path;
+        let named = |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", path.display()));
+        Ok(std::fs::metadata(path).map_err(named)?.len())
     }
 
     /// What [`Store::snapshot`](super::Store::snapshot) does.

@@ -117,7 +117,11 @@ fn copy_store(
         target.sync_all()?;
         Ok(copied)
     });
-    let (bytes, checksum) = copied.map_err(|e| StoreError::io(to, e))?;
+    let (bytes, checksum) = copied.map_err(|e| {
+        // Either file may be at fault.
+        let cause = format!("cannot copy from {}: {e}", from.display());
+        StoreError::io(to, io::Error::new(e.kind(), cause))
+    })?;
     if (bytes, &checksum) != (manifest.bytes, &manifest.checksum) {
         let cause = format!(
             "found {bytes} bytes with checksum {checksum}, but expected {} bytes with checksum {}",

@@ -20,6 +20,7 @@ use super::create::{
 };
 use super::engine::Engine;
 use super::entry::TableName;
+use super::error::failure;
 use super::long_values::TableWriter;
 use super::record::note_life;
 use super::state::Life;
@@ -100,9 +101,7 @@ impl Engine {
     /// Copies what the store holds at this moment to a new directory. The directory appears, durably,
     /// once it is complete.
     pub(super) fn snapshot(&self, to: &Path) -> Result<SnapshotReport, StorageError> {
-        let failed = |cause: &dyn std::fmt::Display| {
-            StorageError::new("snapshot", format!("{}: {cause}", to.display()))
-        };
+        let failed = |cause: &dyn std::fmt::Display| failure("snapshot", to, cause);
         if to.extension().is_some_and(|end| end == "partial") {
             return Err(failed(
                 &"the suffix .partial is reserved for unfinished snapshots, which get deleted; \
@@ -134,7 +133,7 @@ impl Engine {
     }
 
     fn snapshot_into(&self, directory: &Path) -> Result<SnapshotManifest, StorageError> {
-        let failed = |cause: &dyn std::fmt::Display| StorageError::new("snapshot", cause);
+        let failed = |cause: &dyn std::fmt::Display| failure("snapshot", directory, cause);
         private_directory()
             .create(directory)
             .map_err(|e| failed(&e))?;

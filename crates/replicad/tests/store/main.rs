@@ -9,6 +9,7 @@ mod long_values;
 mod medium;
 #[cfg(target_os = "linux")]
 mod page_cache;
+mod paths;
 mod policies;
 mod snapshots;
 
