@@ -19,7 +19,7 @@ use super::journal::Backlog;
 use super::page_cache::PageCache;
 use super::record::{find_life, put_state};
 use super::reserve::Reserve;
-use super::salvage::Commit;
+use super::salvage::{Commit, other_version};
 use super::state::Life;
 use super::tables::{ReadError, View, clear};
 use super::{Room, Space, StoreError, StoreMetrics, StoreOptions, SyncPolicy};
@@ -78,6 +78,8 @@ impl Engine {
     ) -> Result<Self, StoreError> {
         cache.reload().map_err(|e| StoreError::io(path, e))?;
         let length = medium.len().map_err(|e| StoreError::io(path, e))?;
+        // redb closes the medium when it refuses the file.
+        let version = other_version(&medium);
         let (switch, hold) = (SyncSwitch::new(true), Hold::new(length));
         let medium: Arc<dyn StorageBackend> = Arc::new(medium);
         let reserve = Arc::new(reserve);
@@ -97,7 +99,7 @@ impl Engine {
         let mut database = guarded_open(path, || {
             builder
                 .create_with_backend(backend)
-                .map_err(|e| StoreError::opening(path, e))
+                .map_err(|e| StoreError::opening(path, e).unless_of_version(version))
         })?;
         if !was_checked.load(Ordering::Relaxed) {
             guarded_open(path, || check_pages(&mut database, path))?;

@@ -85,6 +85,18 @@ pub enum StoreError {
         /// What failed.
         cause: StorageError,
     },
+    /// It has a file format that this program's version of redb cannot read.
+    #[error(
+        "{path} has redb file format {found}, which this version of replicad cannot read; run the \
+         version that wrote the file, or move the file away so that the node fetches its data \
+         from the other nodes. The file was not modified"
+    )]
+    EngineFormat {
+        /// The file.
+        path: PathBuf,
+        /// The version of its format.
+        found: u8,
+    },
 }
 
 impl StoreError {
@@ -107,6 +119,15 @@ impl StoreError {
                 path,
                 cause: error.to_string(),
             },
+        }
+    }
+
+    /// Replaces a report of corruption if the file has another `version` of redb's format. redb
+    /// reports both in the same way.
+    pub(super) fn unless_of_version(self, version: Option<u8>) -> Self {
+        match (self, version) {
+            (Self::Damaged { path, .. }, Some(found)) => Self::EngineFormat { path, found },
+            (error, _) => error,
         }
     }
 

@@ -28,6 +28,7 @@ use super::state::Life;
 use super::tables::put_rows;
 use super::{Space, StoreError, StoreOwner};
 pub(super) use check::Commit;
+pub(super) use pages::other_version;
 use pages::{Pages, Tree, Visit, table_of};
 
 /// Bytes of the new store that are kept in memory while it is made.

@@ -174,3 +174,30 @@ fn a_disk_that_damages_one_store_after_another_needs_somebody_who_looks_at_it() 
     );
     assert!(fs::read(&path).expect("it is there") == damaged);
 }
+
+#[test]
+fn store_of_a_newer_redb_format_is_refused_and_one_with_a_changed_version_byte_is_quarantined() {
+    const SLOTS: [usize; 2] = [64, 192];
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("store");
+    let file = file(&path);
+    filled(&file).close().expect("it closes");
+    let mut changed = fs::read(&path).expect("it is read");
+    changed[SLOTS[0]] = 4;
+    let mut both_slots = changed.clone();
+    both_slots[SLOTS[1]] = 4;
+    let mut one_commit = changed.clone();
+    let (slot, checksum) = one_commit[SLOTS[0]..SLOTS[1]].split_at_mut(112);
+    checksum.copy_from_slice(&twox_hash::XxHash3_128::oneshot(slot).to_le_bytes());
+    for newer in [both_slots, one_commit] {
+        fs::write(&path, &newer).expect("written");
+        let refused = file.open().expect_err("a newer format");
+        assert!(
+            matches!(refused, StoreError::EngineFormat { found: 4, .. }),
+            "{refused}"
+        );
+        assert!(fs::read(&path).expect("it is still there") == newer);
+    }
+    fs::write(&path, changed).expect("written");
+    assert!(file.open().expect("it opens").put_aside.is_some());
+}

@@ -6,7 +6,9 @@
 //! What checks from there down is what that commit held: an older page in the place of a newer one has
 //! another checksum, and no page can be left out.
 
+use redb::StorageBackend;
 use std::io::{self, Read, Seek, SeekFrom};
+use std::ops::Range;
 use twox_hash::XxHash3_128;
 
 use crate::storage::error::is_unreadable;
@@ -30,6 +32,9 @@ const SLOT_CHECKSUM: usize = 112;
 
 /// The version of the form that is read.
 const VERSION: u8 = 3;
+
+/// Versions that redb may have or get. Other bytes, such as 0x00 and 0xff, mean an overwritten slot.
+const PLAUSIBLE_VERSIONS: Range<u8> = 1..32;
 
 /// Levels of a tree. The engine's own limit, which no real tree comes near.
 const MAX_DEPTH: usize = 128;
@@ -181,6 +186,28 @@ impl<F: Read + Seek> Pages<F> {
     }
 }
 
+/// Returns the version of a redb file that has another format than [`VERSION`].
+///
+/// One changed version byte is corruption. A version counts only if the checksum of its commit slot
+/// is valid, or if both slots agree: another format may compute its checksums differently.
+pub(in crate::storage) fn other_version(medium: &dyn StorageBackend) -> Option<u8> {
+    let mut header = [0; HEADER_BYTES];
+    medium.read(0, &mut header).ok()?;
+    let slots = SLOTS.map(|at| &header[at..at + SLOT_BYTES]);
+    let agree = slots[0][0] == slots[1][0];
+    let credible = slots.into_iter().filter(|slot| agree || has_checksum(slot));
+    let mut versions = credible.map(|slot| slot[0]);
+    let other =
+        versions.find(|version| *version != VERSION && PLAUSIBLE_VERSIONS.contains(version));
+    other.filter(|_| header.starts_with(&MAGIC))
+}
+
+/// Whether a commit slot matches its checksum.
+fn has_checksum(slot: &[u8]) -> bool {
+    let (held, checksum) = slot.split_at(SLOT_CHECKSUM);
+    XxHash3_128::oneshot(held).to_le_bytes() == checksum
+}
+
 /// Fills `out` from `offset`. Returns false if the disk has lost some of these bytes.
 fn read_at(file: &mut (impl Read + Seek), offset: u64, out: &mut [u8]) -> io::Result<bool> {
     file.seek(SeekFrom::Start(offset))?;
@@ -192,10 +219,9 @@ fn read_at(file: &mut (impl Read + Seek), offset: u64, out: &mut [u8]) -> io::Re
 
 /// The number of a commit, and the tree of its tables; `None` if the slot is damaged or of another version.
 fn slot(bytes: &[u8]) -> Option<(u64, Option<Tree>)> {
-    let (held, checksum) = bytes.split_at_checked(SLOT_CHECKSUM)?;
-    let is_sound = XxHash3_128::oneshot(held).to_le_bytes() == checksum && held[0] == VERSION;
-    let tree = if held[1] == 0 { None } else { tree(held, 8) };
-    is_sound.then_some((number_64(held, TRANSACTION)?, tree))
+    let is_sound = has_checksum(bytes) && bytes[0] == VERSION;
+    let tree = if bytes[1] == 0 { None } else { tree(bytes, 8) };
+    is_sound.then_some((number_64(bytes, TRANSACTION)?, tree))
 }
 
 /// What a table's entry in the tree of tables says: its tree, or that it is empty. `None` if it is no table of ours.
