@@ -2,6 +2,9 @@
 //!
 //! Nothing that is logged holds a value or a password. A key is shown as `shown` gives it. The node never waits for whoever
 //! reads: lines that are not taken are dropped.
+//!
+//! Every line passes through `write`, which escapes control characters. No text from a client, a
+//! peer, a file name or a panic can therefore start a line of its own.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -70,12 +73,14 @@ pub fn install(log: &Log) -> io::Result<Logging> {
 
 /// Writes a line to standard output, for whoever has started the node.
 pub(crate) fn tell(line: impl fmt::Display) {
-    write(Stream::Output, format!("{line}\n").as_bytes());
+    write(Stream::Output, &line.to_string());
 }
 
-/// Writes the last line, which says why the process has failed, to standard error.
+/// Writes why the process has failed to standard error. Each line of `error` gets the same prefix.
 pub(crate) fn tell_failure(error: impl fmt::Display) {
-    write(Stream::Error, format!("error: {error}\n").as_bytes());
+    for line in error.to_string().lines() {
+        write(Stream::Error, &format!("error: {line}"));
+    }
     flush();
 }
 
@@ -84,11 +89,36 @@ pub(crate) fn dropped_lines() -> u64 {
     SPOOL.get().map_or(0, Spool::dropped)
 }
 
-fn write(stream: Stream, line: &[u8]) {
+/// Writes `text` as exactly one line.
+fn write(stream: Stream, text: &str) {
+    let line = one_line(text);
     match SPOOL.get() {
-        Some(spool) => spool.push(stream, line),
-        None => drop(stream.write(line)),
+        Some(spool) => spool.push(stream, line.as_bytes()),
+        None => drop(stream.write(line.as_bytes())),
     }
+}
+
+/// Escapes the characters that end a line or control a terminal, and appends a newline.
+///
+/// The escapes are those of JSON, so a JSON line keeps its meaning.
+fn one_line(text: &str) -> String {
+    let mut line = String::with_capacity(text.len() + 1);
+    for character in text.chars() {
+        match character {
+            '\n' => line.push_str("\\n"),
+            '\r' => line.push_str("\\r"),
+            // Control characters, Unicode's line separators, and changes of text direction.
+            '\0'..='\x1f'
+            | '\x7f'..='\u{9f}'
+            | '\u{2028}'..='\u{202e}'
+            | '\u{2066}'..='\u{2069}' => {
+                line.push_str(&format!("\\u{:04x}", u32::from(character)));
+            }
+            _ => line.push(character),
+        }
+    }
+    line.push('\n');
+    line
 }
 
 /// Takes the log, a whole line at a time.
@@ -96,7 +126,8 @@ struct Lines;
 
 impl io::Write for Lines {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        write(Stream::Error, line);
+        let text = String::from_utf8_lossy(line);
+        write(Stream::Error, text.strip_suffix('\n').unwrap_or(&text));
         Ok(line.len())
     }
 
@@ -124,6 +155,15 @@ pub(crate) fn shown(key: &[u8]) -> impl fmt::Display {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn control_characters_are_escaped_and_json_keeps_its_meaning() {
+        let text = "é\n\r\x1b[2K\u{85}\u{2028}\u{202e}";
+        let escaped = r"é\n\r\u001b[2K\u0085\u2028\u202e";
+        assert_eq!(one_line(text), format!("{escaped}\n"));
+        let json = one_line(&serde_json::to_string(text).expect("JSON"));
+        assert_eq!(serde_json::from_str::<String>(&json).expect("JSON"), text);
+    }
 
     #[test]
     fn a_key_is_escaped_and_cut() {

@@ -1,6 +1,6 @@
 //! A request in the logs of all the nodes that have to do with it.
 
-use crate::common::run;
+use crate::common::{complaint, run};
 use crate::nodes::{Cluster, append, until};
 use replicad::client::Value;
 use std::collections::BTreeSet;
@@ -146,5 +146,21 @@ fn logs_name_requests_in_text_too_and_hold_no_values_and_no_whole_keys() {
     for log in logs {
         assert!(!log.contains("secret"), "a value");
         assert!(!log.contains(&"x".repeat(40)), "a whole key");
+    }
+}
+
+#[test]
+fn path_with_a_newline_cannot_forge_a_log_line_or_an_error_line() {
+    let cluster = logging(3, ["text", "text", "text"]);
+    let path = format!("{}\nFORGED", cluster.data(0).display());
+    let made = cluster.ask(0, &[b"REPLICAD", b"SNAPSHOT", path.as_bytes()]);
+    assert!(matches!(made, Some(Value::Bytes(_))), "{made:?}");
+    until(|| log(&cluster, 0).contains("FORGED"));
+    let failed = run(&["start", "--config", &format!("{path}/missing")]);
+    for text in [log(&cluster, 0), complaint(&failed)] {
+        assert!(
+            text.contains("FORGED") && !text.contains("\nFORGED"),
+            "{text}"
+        );
     }
 }
