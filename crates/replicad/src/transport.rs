@@ -36,6 +36,7 @@ mod options;
 mod peer;
 mod queue;
 mod receiving;
+mod resolver;
 mod stream;
 pub mod tls;
 
@@ -65,6 +66,7 @@ pub use handshake::{Lane, VERSIONS, Versions};
 pub use options::{TransportLimits, TransportOptions, TransportTimeouts};
 use peer::Peer;
 pub use receiving::OWN_BUFFER_BYTES;
+use resolver::Resolver;
 
 /// What takes the messages. It is called on the tasks of the transport and must not block: a message that
 /// finds no room is lost, and the protocol makes good for it.
@@ -104,6 +106,7 @@ pub struct Transport {
 struct Shared {
     options: TransportOptions,
     handler: Arc<dyn Handler>,
+    resolver: Resolver,
     cluster: watch::Sender<Option<ClusterId>>,
     peers: BTreeMap<NodeId, Peer>,
     counters: Counters,
@@ -159,6 +162,15 @@ impl Transport {
         options: TransportOptions,
         handler: Arc<dyn Handler>,
     ) -> Result<Self, TransportError> {
+        Self::start_with(listener, options, handler, Resolver::system())
+    }
+
+    fn start_with(
+        listener: TcpListener,
+        options: TransportOptions,
+        handler: Arc<dyn Handler>,
+        resolver: Resolver,
+    ) -> Result<Self, TransportError> {
         options.validate()?;
         let process =
             getrandom::u64().map_err(|error| TransportError::Random(error.to_string()))?;
@@ -180,6 +192,7 @@ impl Transport {
             cluster: watch::Sender::new(options.cluster),
             options,
             handler,
+            resolver,
             peers,
             counters: Counters::default(),
             process,

@@ -53,6 +53,10 @@ pub enum TransportError {
 /// state of a peer.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkError {
+    #[error("the DNS lookup of {address} failed: {cause}")]
+    Dns { address: String, cause: String },
+    #[error("{dns}; the last good address failed too: {cause}")]
+    Fallback { dns: Box<Self>, cause: Box<Self> },
     #[error("cannot connect to {address}: {cause}")]
     Connect { address: String, cause: io::Error },
     #[error("connecting to {address} timed out after {after:?}")]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{self, Instant, MissedTickBehavior};
 
@@ -46,6 +46,8 @@ struct Dialler {
     to: NodeId,
     lane: Lane,
     cluster: watch::Receiver<Option<ClusterId>>,
+    /// The address of the last connection that completed its handshake.
+    last_good: Option<SocketAddr>,
 }
 
 /// Keeps a lane connected until the transport stops.
@@ -63,6 +65,7 @@ pub(super) async fn run(
         to,
         lane,
         cluster,
+        last_good: None,
     };
     let mut before = None;
     loop {
@@ -137,14 +140,43 @@ impl Dialler {
         }
     }
 
-    /// Opens a connection and shakes hands.
+    /// Looks up the peer and connects to it. If DNS fails, tries the last good address: the handshake
+    /// detects if another process has that address by now.
     async fn connect(&mut self) -> Result<Stream, LinkError> {
+        let name = self.peer().address.clone();
+        let dns = match self.shared.resolver.resolve(&name).await {
+            Ok(found) => return self.connect_to(&name, found).await,
+            Err(dns) => dns,
+        };
+        let Some(address) = self.last_good else {
+            return Err(dns);
+        };
+        match self.connect_to(&address.to_string(), vec![address]).await {
+            Ok(stream) => {
+                let (node, lane) = (self.to.0, self.lane);
+                tracing::warn!(node, ?lane, %address, error = %dns, "DNS failed; using the peer's last good address");
+                Ok(stream)
+            }
+            Err(cause) => Err(LinkError::Fallback {
+                dns: Box::new(dns),
+                cause: Box::new(cause),
+            }),
+        }
+    }
+
+    /// Opens a connection to one of `addresses` and shakes hands.
+    async fn connect_to(
+        &mut self,
+        name: &str,
+        addresses: Vec<SocketAddr>,
+    ) -> Result<Stream, LinkError> {
         let times = self.shared.options.timeouts.clone();
-        let address = self.peer().address.clone();
-        let found = in_time(&address, times.connect, lookup_host(&address)).await?;
-        let tcp = connect_to_one(&address, times.connect, found).await?;
+        let tcp = connect_to_one(name, times.connect, addresses).await?;
+        let address = tcp.peer_addr()?;
         let greeted = time::timeout(times.handshake, self.greet(tcp)).await;
-        greeted.unwrap_or(Err(LinkError::HandshakeTimeout(times.handshake)))
+        let stream = greeted.unwrap_or(Err(LinkError::HandshakeTimeout(times.handshake)))?;
+        self.last_good = Some(address);
+        Ok(stream)
     }
 
     async fn greet(&mut self, tcp: TcpStream) -> Result<Stream, LinkError> {

@@ -27,6 +27,7 @@ pub struct TransportOptions {
     /// Host and port to listen on for peers.
     pub listen: String,
     /// The other nodes, with host and port. Names are looked up anew for each attempt to connect.
+    /// If a lookup fails, the node tries the address at which it last reached the peer.
     pub peers: Vec<(NodeId, String)>,
     /// Certificates. Without them peers are believed what they say, which suits loopback only.
     pub tls: Option<PeerTls>,
@@ -69,7 +70,7 @@ impl Default for TransportLimits {
 /// How long things may take. Nodes of one cluster should agree on `heartbeat` and `dead`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransportTimeouts {
-    /// To look up the name of a peer, and to open a TCP connection to each of its addresses.
+    /// To open a TCP connection to each address of a peer. The DNS lookup has its own timeout of 30 s.
     pub connect: Duration,
     /// From the open connection to the end of the handshake, TLS included.
     pub handshake: Duration,

@@ -1,6 +1,7 @@
 //! Transports that talk to each other, and strangers that talk to them.
 
 mod certificates;
+mod dns;
 mod links;
 mod strangers;
 
