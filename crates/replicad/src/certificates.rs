@@ -16,6 +16,8 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use time::{Duration, OffsetDateTime};
 use tokio_rustls::rustls::pki_types::ServerName;
+use x509_parser::pem::parse_x509_pem;
+use x509_parser::prelude::X509Certificate;
 
 use crate::transport::tls::node_name;
 pub use revocation::revoke;
@@ -64,6 +66,34 @@ pub enum CertificateError {
         /// What it should have been.
         what: &'static str,
     },
+    /// The private key of an authority does not belong to its certificate.
+    #[error(
+        "{key} is not the private key of {certificate}; use the two files that `replicad cert ca` \
+         created together",
+        key = key.display(), certificate = certificate.display()
+    )]
+    WrongKey {
+        /// The file of the key.
+        key: PathBuf,
+        /// The file of the certificate.
+        certificate: PathBuf,
+    },
+    /// The certificate of an authority is not a CA certificate.
+    #[error("{path} is not a CA certificate; create a CA with `replicad cert ca`", path = path.display())]
+    NotAnAuthority {
+        /// The file of the certificate.
+        path: PathBuf,
+    },
+    /// The certificate of an authority has expired.
+    #[error(
+        "the CA certificate {path} has expired, so clients would reject a certificate that it \
+         issues; create a new CA with `replicad cert ca`",
+        path = path.display()
+    )]
+    AuthorityExpired {
+        /// The file of the certificate.
+        path: PathBuf,
+    },
 }
 
 /// The files of a certificate and its key, which were written.
@@ -93,24 +123,49 @@ pub fn make_authority(
 }
 
 /// An authority that signs.
-pub struct Authority(Issuer<'static, KeyPair>);
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    /// The file of its certificate.
+    path: PathBuf,
+    expiry: OffsetDateTime,
+}
 
 impl Authority {
     /// Reads the authority of a directory.
     ///
     /// # Errors
-    /// If a file is missing or not what it should be.
+    /// If a file is missing or not what it should be, or if the key does not belong to the certificate.
     pub fn load(directory: &Path) -> Result<Self, CertificateError> {
-        let (certificate, key) = paths(directory, "ca");
-        let key = KeyPair::from_pem(&read(&key)?)?;
-        Ok(Self(Issuer::from_ca_cert_pem(&read(&certificate)?, key)?))
+        let (path, key_path) = paths(directory, "ca");
+        let key = KeyPair::from_pem(&read(&key_path)?)?;
+        let text = read(&path)?;
+        let issuer = Issuer::from_ca_cert_pem(&text, key)?;
+        let pem = parse_x509_pem(text.as_bytes()).ok();
+        let certificate = pem.as_ref().and_then(|(_, pem)| pem.parse_x509().ok());
+        // Certificates of X.509 version 1 have no extensions, and roots of that version work.
+        let is_ca = |found: &X509Certificate<'_>| found.is_ca() || found.extensions().is_empty();
+        let Some(certificate) = certificate.filter(is_ca) else {
+            return Err(CertificateError::NotAnAuthority { path });
+        };
+        if *certificate.public_key().subject_public_key.data != *issuer.key().public_key_raw() {
+            return Err(CertificateError::WrongKey {
+                key: key_path,
+                certificate: path,
+            });
+        }
+        let expiry = certificate.validity().not_after.to_datetime();
+        Ok(Self {
+            issuer,
+            path,
+            expiry,
+        })
     }
 
     /// Makes a certificate with which `node` of the cluster of this name speaks to its peers, and to clients that
     /// know it by one of `hosts`, names or IP addresses.
     ///
     /// # Errors
-    /// If a host is not allowed, or a file is there already or cannot be written.
+    /// If the authority has expired, a host is not allowed, or a file is there already or cannot be written.
     pub fn make_node(
         &self,
         directory: &Path,
@@ -144,7 +199,7 @@ impl Authority {
     /// Makes a certificate for a client. It is good for no node.
     ///
     /// # Errors
-    /// If a file is there already or cannot be written.
+    /// If the authority has expired, or a file is there already or cannot be written.
     pub fn make_client(
         &self,
         directory: &Path,
@@ -162,11 +217,15 @@ impl Authority {
         directory: &Path,
         stem: &str,
     ) -> Result<Written, CertificateError> {
+        if self.expiry < OffsetDateTime::now_utc() {
+            let path = self.path.clone();
+            return Err(CertificateError::AuthorityExpired { path });
+        }
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
-        let certificate = params.signed_by(&key, &self.0)?;
+        let certificate = params.signed_by(&key, &self.issuer)?;
         write(directory, stem, &certificate.pem(), &key)
     }
 }
@@ -296,6 +355,28 @@ mod tests {
             Authority::load(dir.path()),
             Err(CertificateError::Refused(_))
         ));
+    }
+
+    #[test]
+    fn authority_with_another_key_or_without_a_ca_certificate_is_refused() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let own = make_authority(dir.path(), "demo", 10).expect("an authority");
+        let authority = Authority::load(dir.path()).expect("an authority");
+        let other = authority
+            .make_client(dir.path(), "app", 10)
+            .expect("a certificate");
+        fs::copy(&other.key, &own.key).expect("copied");
+        let refused = Authority::load(dir.path());
+        assert!(
+            matches!(refused, Err(CertificateError::WrongKey { .. })),
+            "{refused:?}"
+        );
+        fs::copy(&other.certificate, &own.certificate).expect("copied");
+        let refused = Authority::load(dir.path());
+        assert!(
+            matches!(refused, Err(CertificateError::NotAnAuthority { .. })),
+            "{refused:?}"
+        );
     }
 
     #[test]

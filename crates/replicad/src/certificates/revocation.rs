@@ -25,7 +25,8 @@ pub fn revoke(directory: &Path, certificate: &Path) -> Result<PathBuf, Certifica
     let authority = pem.parse_x509().map_err(|_| foreign(&own, "certificate"))?;
     let serial = open(certificate, "certificate", |pem| serial(pem, &authority))?;
     let mut revoked = match list.exists() {
-        true => open(&list, "revocation list", |pem| listed(pem, &authority))?,
+        true => all_listed(&read(&list)?, &authority)
+            .ok_or_else(|| foreign(&list, "revocation list"))?,
         false => Revoked::new(),
     };
     let now = OffsetDateTime::now_utc() - BACKDATED;
@@ -44,7 +45,9 @@ pub fn revoke(directory: &Path, certificate: &Path) -> Result<PathBuf, Certifica
         revoked_certs: revoked.into_iter().map(entry).collect(),
         key_identifier_method: KeyIdMethod::Sha256,
     };
-    let text = params.signed_by(&Authority::load(directory)?.0)?.pem()?;
+    let text = params
+        .signed_by(&Authority::load(directory)?.issuer)?
+        .pem()?;
     replace(&list, &text)?;
     Ok(list)
 }
@@ -71,6 +74,16 @@ fn serial(pem: &Pem, authority: &X509Certificate<'_>) -> Option<Vec<u8>> {
     let certificate = pem.parse_x509().ok().filter(|found| !found.is_ca())?;
     let signed = certificate.verify_signature(Some(authority.public_key()));
     signed.ok().map(|()| certificate.raw_serial().to_vec())
+}
+
+/// Returns the entries of all lists in a PEM text, if it has any and the authority has signed each.
+fn all_listed(text: &str, authority: &X509Certificate<'_>) -> Option<Revoked> {
+    let mut all = None;
+    for pem in Pem::iter_from_buffer(text.as_bytes()) {
+        let entries = listed(&pem.ok()?, authority)?;
+        all.get_or_insert_with(Revoked::new).extend(entries);
+    }
+    all
 }
 
 /// What is in a list that the authority has signed.

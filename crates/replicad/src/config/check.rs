@@ -3,12 +3,14 @@
 use replica::MultiValue;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
 use super::error::{SettingsError, SettingsErrors};
 use super::settings::{Conflict, Settings, SyncMode};
 use super::table;
 use crate::policies::MAX_SET_BYTES;
+use crate::transport::tls::expiry;
 
 /// Days before its end from which on a certificate is worth a word.
 const RENEWAL_DAYS: u64 = 30;
@@ -218,6 +220,21 @@ impl Settings {
         }
     }
 
+    /// Returns the Unix time at which each configured certificate expires, by its setting.
+    ///
+    /// rustls ignores the expiry of a CA certificate, but most clients do not.
+    pub(crate) fn certificate_expiries(&self) -> Vec<(&'static str, u64)> {
+        let (peers, clients) = (&self.tls.peers, &self.tls.clients);
+        let files = [
+            ("tls.peers.cert", &peers.cert),
+            ("tls.peers.ca", &peers.ca),
+            ("tls.clients.cert", &clients.cert),
+            ("tls.clients.ca", &clients.ca),
+        ];
+        let of = |(key, file): (_, &Option<PathBuf>)| Some((key, expiry(file.as_ref()?)?));
+        files.into_iter().filter_map(of).collect()
+    }
+
     /// What the settings give up, and what is worth knowing of them, in sentences. Of settings that
     /// [`check`](Self::check) refuses it says no more than it can.
     pub fn gives_up(&self) -> Vec<String> {
@@ -281,7 +298,7 @@ impl Settings {
             }
         }
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        for (key, end) in self.expiries() {
+        for (key, end) in self.certificate_expiries() {
             match end.checked_sub(now).map(|left| left / DAY_SECONDS) {
                 None => said.push(format!("{key}: the certificate has expired")),
                 Some(days @ ..RENEWAL_DAYS) => said.push(format!(

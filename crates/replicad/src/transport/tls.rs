@@ -6,6 +6,8 @@
 //! clients, which has no such name, not as any node. Neither side talks to a certificate that the authority has revoked, where it is
 //! given the list of those.
 
+mod inspect;
+
 use replica::NodeId;
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::UnixTime;
@@ -82,6 +84,28 @@ pub enum TlsError {
         /// The name that it should carry.
         name: String,
     },
+    /// The certificate may identify a client but not a server.
+    #[error(
+        "the certificate {certificate} lacks the extended key usage serverAuth, so peers and \
+         clients cannot connect to this node; create one with `replicad cert node`",
+        certificate = certificate.display()
+    )]
+    NotForServers {
+        /// The file of the certificate.
+        certificate: PathBuf,
+    },
+    /// A revocation list would have no effect, because an older list precedes it in its file.
+    #[error(
+        "{path} holds several revocation lists of the authority \"{authority}\", and only the \
+         first would be used; keep only the newest list",
+        path = path.display()
+    )]
+    IgnoredRevocations {
+        /// The file of the lists.
+        path: PathBuf,
+        /// The name of the authority that issued them.
+        authority: String,
+    },
 }
 
 /// The name of a node in its certificate.
@@ -106,7 +130,7 @@ pub struct Trust<'a> {
 
 impl Trust<'_> {
     fn read(self) -> Result<Trusted, TlsError> {
-        let revoked = self.revoked.map(|path| read_all(path, "revocation list"));
+        let revoked = self.revoked.map(revocation_lists);
         Ok(Trusted {
             roots: certificates(self.authority)?,
             revoked: revoked.transpose()?.unwrap_or_default(),
@@ -155,6 +179,7 @@ pub struct PeerTls {
     certificate: PathBuf,
     /// Why a node that believes what this one does would refuse its certificate.
     objection: Option<String>,
+    is_for_servers: bool,
 }
 
 impl PeerTls {
@@ -167,6 +192,7 @@ impl PeerTls {
         let own = Identity(chain[0].clone());
         let trusted = trust.read()?;
         let objection = trusted.objection_to(&chain);
+        let is_for_servers = inspect::is_for_servers(&chain);
         let configs = peer_configs(&trusted, chain, private_key(key, certificate)?);
         let (client, server) = configs.map_err(|cause| TlsError::Unusable {
             certificate: certificate.to_owned(),
@@ -177,6 +203,7 @@ impl PeerTls {
             server: Arc::new(server),
             own,
             objection,
+            is_for_servers,
             certificate: certificate.to_owned(),
         })
     }
@@ -186,7 +213,7 @@ impl PeerTls {
     ///
     /// # Errors
     /// If it is for another node or cluster, or for clients; if it has expired or is revoked; or if it or the revocation list
-    /// is another authority's.
+    /// is another authority's. Also if it lacks one of the usages `serverAuth` and `clientAuth`.
     pub fn check(&self, node: NodeId, cluster_name: &str) -> Result<(), TlsError> {
         let certificate = self.certificate.clone();
         if !self.own.is(node, cluster_name) {
@@ -196,6 +223,9 @@ impl PeerTls {
                 node,
                 name,
             });
+        }
+        if !self.is_for_servers {
+            return Err(TlsError::NotForServers { certificate });
         }
         let objection = self.objection.clone();
         objection.map_or(Ok(()), |cause| {
@@ -258,13 +288,18 @@ impl Identity {
 /// clients must show a certificate that is believed, otherwise they show none.
 ///
 /// # Errors
-/// If a file cannot be read or the key is not that of the certificate.
+/// If a file cannot be read, the key is not that of the certificate, or the certificate lacks the
+/// usage `serverAuth`.
 pub fn client_facing(
     certificate: &Path,
     key: &Path,
     trust: Option<Trust<'_>>,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let (chain, key) = (certificates(certificate)?, private_key(key, certificate)?);
+    if !inspect::is_for_servers(&chain) {
+        let certificate = certificate.to_owned();
+        return Err(TlsError::NotForServers { certificate });
+    }
     let trusted = trust.map(Trust::read).transpose()?;
     let unusable = |cause: String| TlsError::Unusable {
         certificate: certificate.to_owned(),
@@ -361,6 +396,18 @@ fn provider() -> Arc<CryptoProvider> {
 /// At least one certificate.
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     read_all(path, "certificate")
+}
+
+/// Reads at least one revocation list, and checks that none of the revocations would be ignored.
+fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
+    let lists = read_all(path, "revocation list")?;
+    match inspect::issuer_of_ignored_list(&lists) {
+        None => Ok(lists),
+        Some(authority) => Err(TlsError::IgnoredRevocations {
+            path: path.to_owned(),
+            authority,
+        }),
+    }
 }
 
 /// All there is of a kind in a file: at least one.

@@ -4,6 +4,7 @@ use crate::common::{complaint, free_ports, run};
 use crate::nodes::{Cluster, append, until};
 use crate::operations::figure;
 use crate::{temporary, utf8};
+use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use std::fs::{self, File};
 use std::process::Output;
 
@@ -153,4 +154,80 @@ fn the_end_of_a_certificate_is_told_before_it_comes() {
         .as_secs_f64();
     let days = (figure(metrics, name).expect("a figure") - now) / 86_400.0;
     assert_eq!(days.round(), 3.0);
+}
+
+/// Creates a CA that expires in `ca_year`, and a certificate of node 1 with these `usages`.
+fn issued_elsewhere(ca_year: i32, usages: &[ExtendedKeyUsagePurpose]) -> Issued {
+    let issued = Issued(temporary());
+    let write = |stem: &str, pem: String| fs::write(issued.file(stem), pem).expect("written");
+    let [ca_key, key] = [(); 2].map(|()| KeyPair::generate().expect("a key"));
+    let mut ca = CertificateParams::default();
+    ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    ca.not_after = rcgen::date_time_ymd(ca_year, 1, 1);
+    write("ca", ca.self_signed(&ca_key).expect("a CA").pem());
+    write("ca-key", ca_key.serialize_pem());
+    let mut node = CertificateParams::new(["node-1.replicad.replicad".to_owned()]).expect("a name");
+    node.extended_key_usages = usages.to_vec();
+    let signed = node.signed_by(&key, &Issuer::new(ca, ca_key));
+    write("node-1", signed.expect("a certificate").pem());
+    write("node-1-key", key.serialize_pem());
+    issued
+}
+
+/// Runs `config --check` for node 1 with its certificate in the section `tls.<section>`.
+fn check(issued: &Issued, section: &str) -> Output {
+    let cluster = Cluster::new();
+    append(&cluster.config(0), &issued.section(section, 1, issued));
+    run(&["config", "--check", utf8(&cluster.config(0))])
+}
+
+#[test]
+fn expired_ca_is_named_by_the_check_and_issues_no_certificate() {
+    let issued = issued_elsewhere(2001, &[]);
+    for section in ["peers", "clients"] {
+        let checked = check(&issued, section);
+        let expected = format!("tls.{section}.ca: the certificate has expired");
+        assert!(
+            String::from_utf8_lossy(&checked.stdout).contains(&expected),
+            "{checked:?}"
+        );
+    }
+    let dir = utf8(issued.0.path());
+    let refused = run(&["cert", "node", "--ca", dir, "--out", dir, "--id", "2"]);
+    assert!(
+        complaint(&refused).contains("ca.pem has expired"),
+        "{refused:?}"
+    );
+}
+
+#[test]
+fn expiry_of_a_ca_is_a_metric() {
+    let (issued, mut cluster, metrics) =
+        (issued_elsewhere(2001, &[]), Cluster::new(), free_ports());
+    let listen = format!("[metrics]\nlisten = \"127.0.0.1:{metrics}\"\n");
+    append(
+        &cluster.config(0),
+        &(issued.section("peers", 1, &issued) + &listen),
+    );
+    cluster.start(0);
+    let expiry = |setting: &str| {
+        let name = format!("replicad_certificate_expiry_seconds{{setting={setting:?}}}");
+        figure(metrics, &name)
+    };
+    until(|| expiry("tls.peers.cert").is_some());
+    assert_eq!(expiry("tls.peers.ca"), Some(978_307_200.0));
+}
+
+#[test]
+fn node_certificate_with_only_one_of_the_two_usages_fails_the_check() {
+    use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+    for (usage, section, missing) in [
+        (ClientAuth, "peers", "serverAuth"),
+        (ClientAuth, "clients", "serverAuth"),
+        (ServerAuth, "peers", "client authentication"),
+    ] {
+        let checked = check(&issued_elsewhere(4000, &[usage]), section);
+        assert!(!checked.status.success());
+        assert!(complaint(&checked).contains(missing), "{checked:?}");
+    }
 }

@@ -276,3 +276,35 @@ fn a_certificate_that_peers_would_refuse_shows_at_the_start() {
     std::fs::copy(from, to).expect("a copy");
     objection("node-1", 1);
 }
+
+#[test]
+fn revocation_list_behind_an_older_one_is_an_error_and_revoking_again_merges_both() {
+    let files = Files::new();
+    let file = |name: &str| files.path().join(name);
+    let (authority, list) = (file("ca.pem"), file("revoked.pem"));
+    let [older, newer] = ["client-app", "node-2"].map(|stem| {
+        files.revoke(stem);
+        std::fs::read_to_string(&list).expect("a list")
+    });
+    let is_revoked = || files.load("node-2").check(NodeId(2), "demo").is_err();
+    std::fs::write(&list, format!("{newer}{older}")).expect("written");
+    assert!(is_revoked(), "this order loses no revocation");
+
+    std::fs::write(&list, older + &newer).expect("written");
+    let trust = Trust {
+        revoked: Some(&list),
+        ..of(&authority)
+    };
+    let (certificate, key) = (file("node-1.pem"), file("node-1-key.pem"));
+    for error in [
+        PeerTls::load(trust, &certificate, &key).err(),
+        tls::client_facing(&certificate, &key, Some(trust)).err(),
+    ] {
+        assert!(
+            matches!(error, Some(TlsError::IgnoredRevocations { .. })),
+            "{error:?}"
+        );
+    }
+    files.revoke("node-3");
+    assert!(is_revoked());
+}

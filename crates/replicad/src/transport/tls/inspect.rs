@@ -1,0 +1,54 @@
+//! Finds mistakes in certificates and revocation lists that rustls accepts when it loads them.
+//!
+//! These checks skip input that they cannot parse. rustls reports such input.
+
+use std::collections::BTreeSet;
+use tokio_rustls::rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use x509_parser::oid_registry::OID_X509_EXT_ISSUER_DISTRIBUTION_POINT;
+use x509_parser::revocation_list::CertificateRevocationList;
+use x509_parser::{parse_x509_certificate, parse_x509_crl};
+
+/// Whether every certificate of a chain allows server authentication. A certificate without an
+/// extended key usage allows every usage.
+pub(super) fn is_for_servers(chain: &[CertificateDer<'_>]) -> bool {
+    let mut parsed = chain
+        .iter()
+        .filter_map(|der| parse_x509_certificate(der).ok());
+    parsed.all(|(_, certificate)| match certificate.extended_key_usage() {
+        Ok(Some(usage)) => usage.value.server_auth,
+        Ok(None) | Err(_) => true,
+    })
+}
+
+/// Returns the issuer of a list whose revocations would be ignored. rustls consults only the first
+/// list that covers a certificate.
+pub(super) fn issuer_of_ignored_list(lists: &[CertificateRevocationListDer<'_>]) -> Option<String> {
+    let parsed = lists.iter().filter_map(|der| parse_x509_crl(der).ok());
+    let lists: Vec<_> = parsed.map(|(_, list)| list).collect();
+    lists.iter().enumerate().find_map(|(position, list)| {
+        let first = lists[..position].iter().find(|first| covers(first, list))?;
+        // A newer list may omit certificates that have expired.
+        let is_outdated =
+            (list.last_update(), list.crl_number()) < (first.last_update(), first.crl_number());
+        let is_ignored = !is_outdated && !serials(list).is_subset(&serials(first));
+        is_ignored.then(|| list.issuer().to_string())
+    })
+}
+
+/// Whether `first` applies to all certificates that `second` applies to.
+fn covers(first: &CertificateRevocationList<'_>, second: &CertificateRevocationList<'_>) -> bool {
+    first.issuer().as_raw() == second.issuer().as_raw()
+        && scope(first).is_none_or(|limited| Some(limited) == scope(second))
+}
+
+/// Returns the extension that limits a list to some of its issuer's certificates.
+fn scope<'l>(list: &'l CertificateRevocationList<'_>) -> Option<&'l [u8]> {
+    let mut extensions = list.extensions().iter();
+    let found = extensions.find(|found| found.oid == OID_X509_EXT_ISSUER_DISTRIBUTION_POINT);
+    found.map(|extension| extension.value)
+}
+
+fn serials<'l>(list: &'l CertificateRevocationList<'_>) -> BTreeSet<&'l [u8]> {
+    let entries = list.iter_revoked_certificates();
+    entries.map(|entry| entry.raw_serial()).collect()
+}
