@@ -1,8 +1,8 @@
 //! Who gets in where the files of nodes name certificates.
 
-use crate::common::{complaint, free_ports, run};
+use crate::common::{complaint, free_ports, replicad, run};
 use crate::nodes::{Cluster, append, until};
-use crate::operations::figure;
+use crate::operations::{MANUAL, figure};
 use crate::{temporary, utf8};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use std::fs::{self, File};
@@ -230,4 +230,59 @@ fn node_certificate_with_only_one_of_the_two_usages_fails_the_check() {
         assert!(!checked.status.success());
         assert!(complaint(&checked).contains(missing), "{checked:?}");
     }
+}
+
+/// Returns the last command in the manual's set-up steps that starts with `start`.
+fn documented(start: &str) -> &'static str {
+    let (_, steps) = MANUAL.split_once("## Set up a cluster").expect("a section");
+    let (steps, _) = steps.split_once("\nNodes never create").expect("its end");
+    let mut commands = steps.split(['`', '\n']).map(str::trim);
+    let found = commands.rfind(|command| command.starts_with(start));
+    found.unwrap_or_else(|| panic!("the manual has no `{start}`"))
+}
+
+#[test]
+fn documented_commands_set_up_a_cluster_with_tls_and_a_password() {
+    let (directory, mut cluster) = (temporary(), Cluster::new());
+    let file = |name: &str| directory.path().join(name);
+    fs::write(file("password.txt"), "secret\n").expect("written");
+    let address = format!("127.0.0.1:{}", cluster.clients[0]);
+    let attempt = |command: &str| {
+        let command = command
+            .replace("HOST:PORT", &address)
+            .replace("HOST", "127.0.0.1");
+        let words: Vec<_> = command.split(' ').skip(1).collect();
+        let password = File::open(file("password.txt")).expect("a file");
+        let mut program = replicad(&words);
+        let ran = program.current_dir(&directory).stdin(password).output();
+        ran.expect("the program runs")
+    };
+    let done = |command: &str| {
+        let output = attempt(command);
+        assert!(output.status.success(), "{command}: {}", complaint(&output));
+        String::from_utf8(output.stdout).expect("text")
+    };
+    done(documented("replicad cert ca"));
+    let hash = done(documented("replicad password"));
+    // `Cluster::start` runs this command.
+    assert_eq!(
+        documented("replicad start"),
+        "replicad start --config node.toml"
+    );
+    for (i, id) in ["1", "2", "3"].into_iter().enumerate() {
+        done(&documented("replicad cert node").replace('1', id));
+        let [cert, key] = ["", "-key"].map(|end| file(&format!("node-{id}/node-{id}{end}.pem")));
+        let (own, ca) = (format!("cert = {cert:?}\nkey = {key:?}"), file("ca/ca.pem"));
+        let auth = format!("[auth]\npassword_hash = {:?}", hash.trim());
+        let tls = format!("[tls.peers]\nca = {ca:?}\n{own}\n[tls.clients]\n{own}");
+        append(&cluster.config(i), &format!("{auth}\n{tls}\n"));
+        fs::copy(cluster.config(i), file("node.toml")).expect("copied");
+        done(documented("replicad config --check"));
+        cluster.start(i);
+    }
+    until(|| std::net::TcpStream::connect(&address).is_ok());
+    let bootstrap = documented("replicad bootstrap");
+    done(bootstrap);
+    let verify = bootstrap.replace("bootstrap", "verify");
+    until(|| attempt(&verify).status.success());
 }

@@ -10,7 +10,7 @@ use std::os::unix::fs::FileExt as _;
 use std::process::{Output, Stdio};
 
 /// Every figure, as the manual has it.
-const MANUAL: &str = include_str!("../../../../docs/operations.md");
+pub(crate) const MANUAL: &str = include_str!("../../../../docs/operations.md");
 
 /// A new cluster whose nodes are watched on three ports from `metrics` on. `more` is added to their settings.
 fn watched(more: &str) -> (Cluster, u16) {
