@@ -1,4 +1,4 @@
-//! The causal store: partitioned, available, with session guarantees (system C).
+//! The causal store: a sharded, highly available store with session guarantees.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! The gossip store: very many nodes, each with a full copy (system E).
+//! The gossip store: many nodes that each hold a full copy and synchronise with random peers.
 
 use bytes::Bytes;
 

@@ -1,5 +1,4 @@
-//! The majority store: a replicated map from strings to strings, where a majority of the nodes has the
-//! last word.
+//! The majority store: a replicated map of strings with majority reads and writes.
 
 use std::time::Duration;
 
