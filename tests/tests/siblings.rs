@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use replica::codec::{Codec, CodecError, Json, Postcard};
-use replica::siblings::{Node, Update, UpdateError};
+use replica::siblings::{ConnectedNode, Limits, Node, Update, UpdateError, connected};
 use std::collections::BTreeSet;
 use system_tests::siblings::{all as scenarios, play_everywhere};
 
@@ -242,6 +242,109 @@ fn nodes_are_shared_between_threads_and_values_are_not_copied() {
     };
     assert_eq!(node.receive(update), Ok(true));
     assert_eq!(node.versions("large")[0].0.as_ptr(), pointer);
+}
+
+/// D3.
+#[test]
+fn try_new_needs_no_type_annotation_and_refuses_an_unknown_id() {
+    let node = Node::try_new(0, 3).expect("one of the three");
+    assert_eq!(node.clock(), [0, 0, 0]);
+    let refused = Node::try_new(3, 3).expect_err("IDs start at 0");
+    assert_eq!((refused.node_id, refused.total_nodes), (3, 3));
+}
+
+fn put(node: &ConnectedNode, key: &str, value: &str) {
+    node.put(key.into(), value.into())
+        .expect("within the limits");
+}
+
+/// D1, D5.
+#[test]
+fn write_on_a_connected_node_reaches_all_nodes_without_a_copy() {
+    let nodes = connected(3).expect("a valid count");
+    put(&nodes[0], "k", "old");
+    let value = b"new".to_vec();
+    let pointer = value.as_ptr();
+    nodes[1].put("k".into(), value).expect("within the limits");
+    let refused = nodes[2].put("k".into(), vec![0; (1 << 20) + 1]);
+    assert!(matches!(refused, Err(UpdateError::ValueTooLarge { .. })));
+    for node in &nodes {
+        assert_eq!(node.get("k"), [(b"new".to_vec(), vec![1, 1, 0])]);
+        assert_eq!(node.versions("k")[0].0.as_ptr(), pointer);
+        assert_eq!(node.clock(), [1, 1, 0]);
+    }
+}
+
+/// D2, D4.
+#[test]
+fn writes_across_a_disconnection_become_siblings_on_reconnecting() {
+    let nodes = connected(3).expect("a valid count");
+    nodes[1].disconnect();
+    put(&nodes[0], "k", "a");
+    put(&nodes[1], "k", "b");
+    let a = (b"a".to_vec(), vec![1, 0, 0]);
+    let b = (b"b".to_vec(), vec![0, 1, 0]);
+    let both = [a, b];
+    assert_eq!(nodes[2].get("k"), both[..1]);
+    assert_eq!(nodes[1].get("k"), both[1..]);
+    nodes[1].reconnect();
+    for node in &nodes {
+        assert_eq!(node.get("k"), both);
+    }
+}
+
+/// D4.
+#[test]
+fn reconnecting_node_passes_on_the_writes_of_a_node_that_is_still_disconnected() {
+    let nodes = connected(3).expect("a valid count");
+    nodes[2].disconnect();
+    put(&nodes[0], "k", "a");
+    nodes[0].disconnect();
+    nodes[1].disconnect();
+    nodes[2].reconnect();
+    assert_eq!(nodes[2].get("k"), []);
+    nodes[1].reconnect();
+    assert_eq!(nodes[2].get("k"), [(b"a".to_vec(), vec![1, 0, 0])]);
+}
+
+/// D5.
+#[test]
+fn connected_nodes_converge_while_threads_write_disconnect_and_reconnect() {
+    let nodes = connected(4).expect("a valid count");
+    std::thread::scope(|scope| {
+        for node in &nodes {
+            scope.spawn(move || {
+                for i in 0..200 {
+                    match i % 20 {
+                        5 => node.disconnect(),
+                        10 => node.reconnect(),
+                        _ => {}
+                    }
+                    put(node, &format!("{}", i % 7), &format!("{node:?} {i}"));
+                }
+            });
+        }
+    });
+    for node in &nodes {
+        assert_eq!(node.clock(), [200; 4]);
+        for key in (0..7).map(|key| key.to_string()) {
+            assert_eq!(node.get(&key), nodes[0].get(&key), "{node:?}, key {key}");
+        }
+    }
+}
+
+/// D4.
+#[test]
+fn connected_refuses_a_node_count_out_of_range() {
+    for count in [0, 1_025, usize::MAX] {
+        let refused = connected(count).expect_err("out of range");
+        let expected = format!("the store has {count} nodes: it must have 1 to 1024");
+        assert_eq!(refused.to_string(), expected);
+    }
+    for count in [1, 1_024] {
+        assert_eq!(connected(count).map(|nodes| nodes.len()), Ok(count));
+    }
+    assert!(Limits::default().max_versions >= 1_024, "one per node");
 }
 
 /// One step of a random history.

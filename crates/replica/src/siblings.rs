@@ -1,9 +1,13 @@
 //! The sibling store: a key-value store that uses vector clocks to keep all concurrent versions
 //! (siblings) of a key.
 //!
-//! Each [`Node`] produces messages, and your code delivers them to the other nodes. A message
-//! contains a key, a value and a vector clock. It contains no dot, so nodes order versions by
-//! comparing whole vector clocks.
+//! There are two ways to run the store:
+//!
+//! - [`connected`] creates nodes in this process that send their writes to each other.
+//! - A [`Node`] produces messages, and your code delivers them to the other nodes.
+//!
+//! A message contains a key, a value and a vector clock. It contains no dot, so nodes order
+//! versions by comparing whole vector clocks.
 //!
 //! If you do not need this message format, consider a [`Cluster`](crate::Cluster) with the
 //! [`MultiValue`](crate::MultiValue) policy. It tracks writes by dots, which costs less, and it
@@ -15,6 +19,7 @@
 )]
 
 mod limits;
+mod network;
 mod queue;
 
 use bytes::Bytes;
@@ -28,6 +33,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::codec::{Codec, Postcard};
 pub use limits::{Limits, UnknownNode, UpdateError};
+pub use network::{ConnectedNode, InvalidNodeCount, connected};
 use queue::Queue;
 
 /// One write, as it is sent to the other nodes.
@@ -84,7 +90,7 @@ pub struct Page {
 /// ```
 /// use replica::siblings::Node;
 ///
-/// let (a, b): (Node, Node) = (Node::new(0, 2), Node::new(1, 2));
+/// let (a, b) = (Node::try_new(0, 2)?, Node::try_new(1, 2)?);
 /// a.put("cart".into(), b"tea".to_vec())?;
 /// b.put("cart".into(), b"coffee".to_vec())?;
 /// for message in a.take_messages() {
@@ -93,7 +99,7 @@ pub struct Page {
 /// assert_eq!(b.process_messages().applied, 1);
 /// let both = b.get("cart");
 /// assert_eq!(both, [(b"tea".to_vec(), vec![1, 0]), (b"coffee".to_vec(), vec![0, 1])]);
-/// # Ok::<(), replica::siblings::UpdateError>(())
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[doc(alias = "vector clock store")]
 pub struct Node<C = Postcard> {
@@ -115,9 +121,23 @@ struct State {
     conflicts: u64,
 }
 
+impl Node {
+    /// Creates an empty node with the [`Postcard`] codec and the default [`Limits`]. The store's
+    /// node IDs are `0..total_nodes`.
+    ///
+    /// # Errors
+    /// Fails if `node_id >= total_nodes`.
+    pub fn try_new(node_id: usize, total_nodes: usize) -> Result<Self, UnknownNode> {
+        Self::with_limits(node_id, total_nodes, Limits::default())
+    }
+}
+
 impl<C: Codec<Update>> Node<C> {
-    /// Creates an empty node with the default [`Limits`]. The store's node IDs are
-    /// `0..total_nodes`.
+    /// Creates an empty node with the codec `C` and the default [`Limits`]. The store's node IDs
+    /// are `0..total_nodes`.
+    ///
+    /// Name the codec, as in `Node::<Json>::new(0, 3)`, or use [`try_new`](Node::try_new) for the
+    /// default codec.
     ///
     /// # Panics
     /// Panics if `node_id >= total_nodes`. [`with_limits`](Self::with_limits) returns an error
@@ -192,6 +212,22 @@ impl<C: Codec<Update>> Node<C> {
     /// Fails if the key, value or message exceeds its size limit, the outgoing queue is full, or
     /// the codec cannot encode the update. A failed write changes nothing.
     pub fn put(&self, key: String, value: Vec<u8>) -> Result<(), UpdateError> {
+        self.write(key, value, |update, outgoing| {
+            let message = C::encode(update)?;
+            self.limits.check_message(&message)?;
+            outgoing.check_room(message.len(), &self.limits, "taken")?;
+            outgoing.push(message);
+            Ok(())
+        })
+    }
+
+    /// Passes a new write's update to `send`, and stores the write unless `send` fails.
+    fn write<T>(
+        &self,
+        key: String,
+        value: Vec<u8>,
+        send: impl FnOnce(&Update, &mut Queue) -> Result<T, UpdateError>,
+    ) -> Result<T, UpdateError> {
         self.limits.check_content(&key, &value)?;
         let mut state = self.state();
         let held = state.registers.get(&key).map(MvRegister::clock);
@@ -205,15 +241,11 @@ impl<C: Codec<Update>> Node<C> {
             value: Bytes::from(value),
             vector_clock: self.entries(&clock),
         };
-        let message = C::encode(&update)?;
-        self.limits.check_message(&message)?;
-        let size = message.len();
-        state.outgoing.check_room(size, &self.limits, "taken")?;
+        let sent = send(&update, &mut state.outgoing)?;
         state.clock.raise(event);
         let register = state.registers.entry(update.key).or_default();
         let _delta = register.write_at(clock, update.value);
-        state.outgoing.push(message);
-        Ok(())
+        Ok(sent)
     }
 
     /// Returns all concurrent versions of `key`, each with its vector clock. The result is empty if
