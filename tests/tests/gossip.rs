@@ -6,8 +6,8 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
 use replica::sim::{SimConfig, Simulated, Simulation};
 use replica::{
-    Cluster, Command, Config, ConfigError, Gossip, GossipStore, Level, Lww, MultiValue, NodeId,
-    PartitionId, Request, RequestError, SiblingWrite,
+    Cluster, ClusterError, Command, Config, ConfigError, Gossip, GossipStore, Level, Lww,
+    MultiValue, NodeId, PartitionId, Request, RequestError, SiblingWrite,
 };
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -366,6 +366,67 @@ fn threads_write_and_read_at_every_node() {
     store.node(1).put("k", "a").expect("up");
     store.cluster().wait_until_settled(PATIENCE).expect("quiet");
     assert_eq!(store.node(5).get("k"), Ok(vec![text("a")]));
+}
+
+/// E1.
+#[test]
+fn string_reads_return_text_and_refuse_other_bytes() {
+    let not_utf8 = "the value is not valid UTF-8; read its bytes with `get`";
+    let store = GossipStore::new(3, 2).expect("a valid configuration");
+    let node = store.node(1);
+    assert_eq!(node.get_string("k"), Ok(None));
+    node.put("k", "süß").expect("up");
+    assert_eq!(node.get_string("k"), Ok(Some("süß".into())));
+    node.put("k", vec![0xff]).expect("up");
+    let refused = node.get_string("k").expect_err("not text");
+    assert_eq!(refused.to_string(), not_utf8);
+    store.cluster().fail(NodeId(1));
+    let failed = RequestError::NodeFailed(NodeId(1));
+    assert_eq!(node.get_string("k"), Err(failed.into()));
+
+    let store = GossipStore::<MultiValue>::with_policy(3, 2).expect("a valid configuration");
+    let node = store.node(1);
+    assert_eq!(node.get_strings("k"), Ok(vec![]));
+    node.put("k", "süß").expect("up");
+    assert_eq!(node.get_strings("k"), Ok(vec!["süß".into()]));
+    node.put("k", vec![0xff]).expect("up");
+    let refused = node.get_strings("k").expect_err("not text");
+    assert_eq!(refused.to_string(), not_utf8);
+}
+
+/// E3.
+#[test]
+fn write_stays_local_under_total_loss_and_spreads_under_ten_percent_loss() {
+    let store = GossipStore::new(10, 3).and_then(|store| store.with_loss(1.0));
+    let store = store.expect("a valid configuration");
+    let holders = || {
+        let holds = |node: &u32| store.node(*node).get("k") == Ok(Some(text("v")));
+        (1..=10).filter(holds).count()
+    };
+    store.node(1).put("k", "v").expect("up");
+    let several_rounds = Duration::from_millis(200);
+    assert!(store.cluster().wait_until_settled(several_rounds).is_err());
+    assert_eq!(holders(), 1);
+    store.cluster().set_loss(0.1).expect("a valid rate");
+    store.cluster().wait_until_settled(PATIENCE).expect("quiet");
+    assert_eq!(holders(), 10);
+}
+
+/// E3.
+#[test]
+fn loss_rate_outside_zero_to_one_is_refused_and_changes_nothing() {
+    let store = GossipStore::new(3, 2).expect("a valid configuration");
+    for (rate, shown) in [
+        (-0.1, "-0.1"),
+        (10.0, "10.0"),
+        (f64::INFINITY, "inf"),
+        (f64::NAN, "NaN"),
+    ] {
+        let refused = store.clone().with_loss(rate).map(|_| ());
+        assert_eq!(refused, Err(ClusterError::Loss { rate: shown.into() }));
+    }
+    store.node(1).put("k", "v").expect("up");
+    store.cluster().wait_until_settled(PATIENCE).expect("quiet");
 }
 
 /// E2, E6: n and k are configuration, and what a gossip store cannot do says so.

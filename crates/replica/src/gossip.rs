@@ -1,6 +1,7 @@
 //! The gossip store: many nodes that each hold a full copy and synchronise with random peers.
 
 use bytes::Bytes;
+use std::str::Utf8Error;
 
 use crate::request::bytes_of;
 use crate::{
@@ -24,10 +25,10 @@ use crate::{
 /// use replica::GossipStore;
 /// use std::time::Duration;
 ///
-/// let store = GossipStore::new(20, 5)?;
+/// let store = GossipStore::new(20, 5)?.with_loss(0.1)?;
 /// store.node(1).put("k", "v")?;
 /// store.cluster().wait_until_settled(Duration::from_secs(20))?;
-/// assert_eq!(store.node(20).get("k")?.as_deref(), Some(&b"v"[..]));
+/// assert_eq!(store.node(20).get_string("k")?.as_deref(), Some("v"));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[doc(alias = "eventual consistency", alias = "epidemic")]
@@ -40,6 +41,18 @@ pub struct GossipStore<P: Policy = Lww> {
 #[derive(Debug, Clone)]
 pub struct GossipNode<P: Policy = Lww> {
     node: NodeHandle<P>,
+}
+
+/// An error from reading strings through a [`GossipNode`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum GossipError {
+    /// The read failed, for example because the node is down.
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    /// A stored value is not valid UTF-8.
+    #[error("the value is not valid UTF-8; read its bytes with `get`")]
+    NotUtf8(#[source] Utf8Error),
 }
 
 /// How often a node gossips unless the cluster is built by hand, in milliseconds.
@@ -69,6 +82,18 @@ impl<P: Policy> GossipStore<P> {
             config.sync_interval_ms = ROUND_MS;
         });
         Ok(Self::try_from(builder.build_for()?)?)
+    }
+
+    /// Makes the network drop each message between nodes with probability `rate`.
+    ///
+    /// The nodes still converge at any rate below 1, because later rounds repair the losses. Use
+    /// [`Cluster::set_loss`] to change the rate later.
+    ///
+    /// # Errors
+    /// [`ClusterError::Loss`] if `rate` is not a number from 0 to 1.
+    pub fn with_loss(self, rate: f64) -> Result<Self, ClusterError> {
+        self.cluster.set_loss(rate)?;
+        Ok(self)
     }
 
     /// Returns a client handle to the given node.
@@ -161,6 +186,14 @@ impl GossipNode {
     pub fn get(&self, key: &str) -> Result<Option<Bytes>, RequestError> {
         self.node.read_local(key.as_bytes())
     }
+
+    /// Returns the latest value of `key` that has reached this node, as a string.
+    ///
+    /// # Errors
+    /// Fails if the node has failed, or the value is not valid UTF-8.
+    pub fn get_string(&self, key: &str) -> Result<Option<String>, GossipError> {
+        self.get(key)?.as_ref().map(string_of).transpose()
+    }
 }
 
 impl GossipNode<MultiValue> {
@@ -181,4 +214,17 @@ impl GossipNode<MultiValue> {
         let cell = self.node.cell_local(key.as_bytes())?.unwrap_or_default();
         Ok(cell.values().cloned().collect())
     }
+
+    /// Returns all concurrent values of `key` that have reached this node, as strings.
+    ///
+    /// # Errors
+    /// Fails if the node has failed, or one of the values is not valid UTF-8.
+    pub fn get_strings(&self, key: &str) -> Result<Vec<String>, GossipError> {
+        self.get(key)?.iter().map(string_of).collect()
+    }
+}
+
+fn string_of(value: &Bytes) -> Result<String, GossipError> {
+    let text = std::str::from_utf8(value).map_err(GossipError::NotUtf8)?;
+    Ok(text.to_owned())
 }

@@ -20,7 +20,7 @@ pub struct ClusterBuilder {
     latency: Option<(RangeInclusive<Duration>, u64)>,
 }
 
-/// The reason why a [`Cluster`] could not be started.
+/// The reason why a [`Cluster`] could not be started, or rejected a setting.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClusterError {
@@ -43,6 +43,12 @@ pub enum ClusterError {
         shortest: Duration,
         /// The requested maximum latency.
         longest: Duration,
+    },
+    /// The rate passed to [`Cluster::set_loss`] is not a number from 0 to 1.
+    #[error("invalid loss rate {rate}: it must be 0 to 1, for example 0.1 for 10 %")]
+    Loss {
+        /// The requested rate, as text.
+        rate: String,
     },
 }
 
@@ -70,8 +76,8 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the seed for the random bits in replica IDs. By default the operating system provides
-    /// the seed.
+    /// Sets the seed for the random bits in replica IDs and for
+    /// [message loss](Cluster::set_loss). By default the operating system provides the seed.
     pub const fn seed(mut self, seed: u64) -> Self {
         self.seed = Some(seed);
         self

@@ -73,7 +73,7 @@ impl<P: Policy> Engine<P> {
         latency: Option<Latency>,
     ) -> Result<Self, ClusterError> {
         let (nodes, placement) = (config.nodes, config.placement());
-        let links = Links::new(nodes as usize);
+        let links = Links::new(nodes as usize, seed);
         let mut engine = Self {
             nodes,
             placement,
@@ -351,6 +351,7 @@ impl<P: Policy> Engine<P> {
             debug_assert!(ready.persist.is_none(), "a cluster without storage");
             for output in ready.outputs {
                 match output {
+                    Output::Send { .. } if self.links.draw_loss() => {}
                     Output::Send { to, envelope } => work.queue.push_back(Delivery {
                         from: cell.node,
                         to,

@@ -1,11 +1,31 @@
-//! Which node's messages reach which.
+//! The faults of the network between the nodes: cut links, partitions and message loss.
 
-use crate::NodeId;
-use crate::sync::{AtomicU8, Ordering};
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt as _, SeedableRng as _};
 
-/// Nobody is told of it.
+use super::cell::lock;
+use super::{Cluster, ClusterError};
+use crate::sync::{AtomicU8, AtomicU64, Mutex, Ordering};
+use crate::{NodeId, Policy};
+
+impl<P: Policy> Cluster<P> {
+    /// Drops each subsequent message between nodes with probability `rate`. The nodes are not
+    /// notified.
+    ///
+    /// The rate is 0 at first, and [`heal`](Self::heal) does not change it. Forwarding a request to
+    /// a replica of its key is a direct call, which is never lost.
+    ///
+    /// # Errors
+    /// [`ClusterError::Loss`] if `rate` is not a number from 0 to 1. The previous rate then stays.
+    #[doc(alias = "packet loss", alias = "drop")]
+    pub fn set_loss(&self, rate: f64) -> Result<(), ClusterError> {
+        self.inner.engine.links.set_loss(rate)
+    }
+}
+
+/// A cut that the nodes are not notified of.
 const SILENT: u8 = 1;
-/// Those at its ends are told.
+/// A cut that the nodes at both ends are notified of.
 const ANNOUNCED: u8 = 2;
 
 /// For each pair of nodes and direction, what keeps messages from getting through.
@@ -13,12 +33,35 @@ const ANNOUNCED: u8 = 2;
 pub(super) struct Links {
     nodes: usize,
     cuts: Vec<AtomicU8>,
+    /// The probability that a message is lost, as the bits of an `f64`.
+    loss: AtomicU64,
+    rng: Mutex<ChaCha8Rng>,
 }
 
 impl Links {
-    pub(super) fn new(nodes: usize) -> Self {
+    pub(super) fn new(nodes: usize, seed: u64) -> Self {
         let cuts = (0..nodes * nodes).map(|_| AtomicU8::new(0)).collect();
-        Self { nodes, cuts }
+        Self {
+            nodes,
+            cuts,
+            loss: AtomicU64::new(0_f64.to_bits()),
+            rng: Mutex::new(ChaCha8Rng::seed_from_u64(seed)),
+        }
+    }
+
+    /// Draws whether one message is lost. Takes no lock while the loss rate is 0.
+    pub(super) fn draw_loss(&self) -> bool {
+        let rate = f64::from_bits(self.loss.load(Ordering::Acquire));
+        rate > 0.0 && lock(&self.rng).random_bool(rate)
+    }
+
+    fn set_loss(&self, rate: f64) -> Result<(), ClusterError> {
+        if !(0.0..=1.0).contains(&rate) {
+            let rate = format!("{rate:?}");
+            return Err(ClusterError::Loss { rate });
+        }
+        self.loss.store(rate.to_bits(), Ordering::Release);
+        Ok(())
     }
 
     /// Whether nothing gets through from one node to another.
@@ -48,5 +91,22 @@ impl Links {
 
     fn link(&self, from: NodeId, to: NodeId) -> &AtomicU8 {
         &self.cuts[(from.0 as usize - 1) * self.nodes + to.0 as usize - 1]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn share_of_lost_messages_matches_the_loss_rate() {
+        let links = Links::new(3, 7);
+        let lost = || (0..10_000).filter(|_| links.draw_loss()).count();
+        assert_eq!(lost(), 0);
+        for (rate, expected) in [(0.1, 900..=1_100), (1.0, 10_000..=10_000), (0.0, 0..=0)] {
+            links.set_loss(rate).expect("a valid rate");
+            let lost = lost();
+            assert!(expected.contains(&lost), "{lost} lost at rate {rate}");
+        }
     }
 }
