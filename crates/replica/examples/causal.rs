@@ -1,72 +1,62 @@
-//! Uses session guarantees so that no client sees an answer before the question it replies to.
+//! Runs client sessions through a lagging replica and a node failure.
 //!
-//! The store has twelve nodes and keeps each key on three of them. A single replica serves each
-//! request, which keeps the store highly available. A session token records what a session has
-//! seen, and clients pass tokens to each other as bytes.
+//! Five nodes keep each key on three of them, and a single replica serves each request. A session
+//! never reads a value older than one that it has read or written.
 //!
 //! ```text
 //! cargo run -p replica --example causal
 //! ```
 
-use replica::{CausalStore, ClockKind, Cluster, RequestError, SessionError, Token};
+use replica::{CausalStore, RequestError, SessionError, Token};
 use std::error::Error;
 use std::time::Duration;
 
+const TIMEOUT: Duration = Duration::from_secs(10);
+
 fn main() -> Result<(), Box<dyn Error>> {
-    let drift_bound_ms = 60_000;
-    let cluster = Cluster::builder(12).configure(|config| {
-        config.clock = ClockKind::Hybrid { drift_bound_ms };
-        config.partitions = 48;
-        *config = config.clone().with_owners(3);
-        // This timeout also limits how long a request waits for the writes its session depends on.
-        config.request_timeout_ms = 300;
-    });
-    let store = CausalStore::from(cluster.build()?);
+    let store = CausalStore::new(5, 3)?;
+    let cluster = store.cluster();
+    let placement = cluster.placement();
+    let replicas = placement.owners(placement.partition_of(b"venue"));
+    let (healthy, lagging) = (cluster.node(replicas[0]), cluster.node(replicas[2]));
 
-    // Ann writes a question through one node. Bob reads it and answers through another node.
+    // Ann reads her own write through any node.
     let mut ann = store.session();
-    ann.put(&store.node(1), "question", "where shall we meet?")?;
-    let note: Vec<u8> = ann.token().to_bytes();
-    let mut bob = store.resume(Token::from_bytes(&note)?);
-    let question = bob.get(&store.node(7), "question")?;
-    assert_eq!(question.as_deref(), Some(&b"where shall we meet?"[..]));
-    bob.put(&store.node(7), "answer", "at the harbour")?;
-
-    // Bob's token also covers Ann's write. A session resumed from it sees both writes through any
-    // node.
-    let note = bob.token().to_bytes();
-    let mut eve = store.resume(Token::from_bytes(&note)?);
-    for number in 1..=12 {
-        let answer = eve.get(&store.node(number), "answer")?;
-        assert_eq!(answer.as_deref(), Some(&b"at the harbour"[..]));
-        assert!(eve.get(&store.node(number), "question")?.is_some());
+    ann.put(&healthy, "venue", "harbour")?;
+    for node in cluster.nodes() {
+        assert_eq!(ann.get(&node, "venue")?, Some("harbour".into()));
     }
 
-    // One replica fails and loses its data. The session continues with the other two.
-    store
-        .cluster()
-        .wait_until_settled(Duration::from_secs(10))?;
-    let placement = store.cluster().placement();
-    let owners = placement.owners(placement.partition_of(b"answer"));
-    let (failed, up) = (owners[0], &owners[1..]);
-    store.cluster().fail(failed);
-    let (one, other) = (store.node(up[0].0), store.node(up[1].0));
-    assert!(eve.get(&one, "answer")?.is_some());
+    // One replica is cut off and misses Ann's next write. A new session reads the old value there.
+    cluster.partition(&replicas[..2], &[lagging.id()]);
+    ann.put(&healthy, "venue", "station")?;
+    let stale = store.session().get(&lagging, "venue")?;
+    assert_eq!(stale, Some("harbour".into()));
 
-    // Partition the two remaining replicas from each other, and let Eve write on one side. On the
-    // other side, a new session reads the stale value. Eve's session gets an error there instead,
-    // because the stale value would violate read-your-writes.
-    store.cluster().partition(&up[..1], &up[1..]);
-    eve.put(&one, "answer", "at the station")?;
-    let stale = store.session().get(&other, "answer")?;
-    assert_eq!(stale.as_deref(), Some(&b"at the harbour"[..]));
-    let refused = eve.get(&other, "answer");
+    // Ann sends Bob her session token. The lagging replica now refuses to give Bob the old value.
+    let token: Vec<u8> = ann.token().to_bytes();
+    let mut bob = store.resume(Token::from_bytes(&token)?);
+    let mut impatient_bob = bob.clone().within(Duration::from_millis(200));
     assert!(matches!(
-        refused,
+        impatient_bob.get(&lagging, "venue"),
         Err(SessionError::Request(RequestError::SessionUnmet { .. }))
     ));
-    store.cluster().heal();
-    let answer = eve.get(&other, "answer")?;
-    assert_eq!(answer.as_deref(), Some(&b"at the station"[..]));
+
+    // Once the network heals, the replica fetches the missing write before it replies.
+    cluster.heal();
+    assert_eq!(bob.get(&lagging, "venue")?, Some("station".into()));
+
+    // A replica fails and loses its data. Bob continues through another node.
+    cluster.fail(lagging.id());
+    bob.put(&healthy, "venue", "museum")?;
+
+    // The replica restarts empty and catches up. Bob's write wins, because he had seen Ann's.
+    cluster.recover(lagging.id())?;
+    cluster.wait_until_settled(TIMEOUT)?;
+    assert_eq!(ann.get(&lagging, "venue")?, Some("museum".into()));
+
+    // The session guarantees cover deletes too.
+    ann.delete(&healthy, "venue")?;
+    assert_eq!(ann.get(&lagging, "venue")?, None);
     Ok(())
 }

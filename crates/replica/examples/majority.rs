@@ -1,8 +1,6 @@
-//! Runs an in-process store of strings that survives the loss of a node.
+//! Runs a store of strings through a write conflict, a node failure and the loss of its quorum.
 //!
-//! Three nodes each store every key, and every read and write needs a majority. The example writes
-//! while one node is down, recovers that node from the other two, and shows that a node in a
-//! minority partition returns errors.
+//! Three nodes each store every key, and every read and write needs two of them.
 //!
 //! ```text
 //! cargo run -p replica --example majority
@@ -10,39 +8,51 @@
 
 use replica::{MajorityError, MajorityStore};
 use std::error::Error;
+use std::thread;
 use std::time::Duration;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let store = MajorityStore::new(3)?;
     let (a, b, c) = (store.node(1), store.node(2), store.node(3));
 
-    // A write that starts after another was acknowledged wins, whichever nodes the two writes use.
-    a.insert("colour", "red")?;
-    b.insert("colour", "blue")?;
-    assert_eq!(c.get("colour")?.as_deref(), Some("blue"));
+    // Two clients write the same key at the same time. All nodes pick the same winner.
+    thread::scope(|threads| {
+        threads.spawn(|| a.insert("key1", "value1").expect("all nodes are up"));
+        threads.spawn(|| b.insert("key1", "value2").expect("all nodes are up"));
+    });
+    let winner = a.get("key1")?;
+    assert!(matches!(winner.as_deref(), Some("value1" | "value2")));
+    assert_eq!(b.get("key1")?, winner);
+    assert_eq!(c.get("key1")?, winner);
 
-    // Two of three nodes are a majority, so writes still succeed. Requests to the failed node fail.
+    // Node C fails and loses its data. A and B are still a majority, so writes succeed.
     store.fail(3);
-    for number in 0..1_000 {
-        a.insert(&format!("key {number}"), "written while a node was down")?;
-    }
-    b.delete("colour")?;
-    assert!(matches!(c.get("colour"), Err(MajorityError::NodeFailed(_))));
+    a.insert("key2", "value3")?;
+    assert!(matches!(c.get("key2"), Err(MajorityError::NodeFailed(_))));
 
-    // The node restarts empty under a new replica ID, and serves once it has caught up.
+    // C restarts empty, and copies the data from A and B before it serves requests.
     store.recover(3)?;
     store.wait_until_up(3, Duration::from_secs(10))?;
-    assert_eq!(
-        c.get("key 999")?.as_deref(),
-        Some("written while a node was down")
-    );
-    assert_eq!(c.get("colour")?, None, "what was deleted stays deleted");
+    assert_eq!(c.get("key1")?, winner);
+    assert_eq!(c.get("key2")?.as_deref(), Some("value3"));
 
-    // A node that cannot reach a majority returns errors instead of possibly stale data.
+    // A network partition cuts A off. A misses a delete, but never returns the stale value.
     store.partition(&[1], &[2, 3]);
-    assert!(a.insert("colour", "green").is_err() && a.get("colour").is_err());
-    b.insert("colour", "white")?;
+    b.delete("key2")?;
+    assert!(a.get("key2").is_err());
     store.heal();
-    assert_eq!(a.get("colour")?.as_deref(), Some("white"));
+    assert_eq!(a.get("key2")?, None);
+
+    // With two nodes down there is no majority, so reads and writes fail.
+    store.fail(2);
+    store.fail(3);
+    assert!(matches!(
+        a.get("key1"),
+        Err(MajorityError::Replication { needed: 2, .. })
+    ));
+    assert!(matches!(
+        a.insert("key3", "value4"),
+        Err(MajorityError::Replication { needed: 2, .. })
+    ));
     Ok(())
 }

@@ -1,64 +1,59 @@
-//! Runs a store that keeps all concurrent writes, with custom message delivery and JSON messages.
+//! Keeps concurrent writes as siblings, through delayed, reordered and duplicated messages.
 //!
-//! Each version has a vector clock. Concurrent versions are kept as siblings until a write that has
-//! seen them replaces them. Messages may be delayed, duplicated and reordered.
+//! Each version of a key has a vector clock with one entry per node. A write replaces only the
+//! versions that its node has seen.
 //!
 //! ```text
 //! cargo run -p replica --example siblings
 //! ```
 
-use replica::codec::Json;
-use replica::siblings::{Node, UpdateError};
+use replica::siblings::{self, Node};
+use std::error::Error;
 
-fn values(node: &Node<Json>, key: &str) -> Vec<String> {
-    let versions = node.versions(key).into_iter();
-    versions
-        .map(|(value, _)| String::from_utf8_lossy(&value).into_owned())
-        .collect()
+fn main() -> Result<(), Box<dyn Error>> {
+    connected_nodes()?;
+    unreliable_delivery()
 }
 
-fn main() -> Result<(), UpdateError> {
-    let nodes: [Node<Json>; 3] = [0, 1, 2].map(|id| Node::new(id, 3));
-    let [phone, laptop, tablet] = &nodes;
+/// Connected nodes send their writes to each other.
+fn connected_nodes() -> Result<(), Box<dyn Error>> {
+    let nodes = siblings::connected(3)?;
+    let (phone, laptop, tablet) = (&nodes[0], &nodes[1], &nodes[2]);
 
-    // Two devices write the same key concurrently.
-    phone.put("cart".into(), b"tea".to_vec())?;
-    laptop.put("cart".into(), b"coffee".to_vec())?;
-    let (tea, coffee) = (phone.take_messages(), laptop.take_messages());
-    assert!(std::str::from_utf8(&tea[0]).is_ok_and(|json| json.contains("vector_clock")));
+    // The laptop is offline, so these writes are concurrent. Both are kept.
+    laptop.disconnect();
+    phone.put("cart".into(), "tea".into())?;
+    laptop.put("cart".into(), "coffee".into())?;
+    laptop.reconnect();
+    let tea = ("tea".into(), vec![1, 0, 0]);
+    let coffee = ("coffee".into(), vec![0, 1, 0]);
+    assert_eq!(tablet.get("cart"), [tea, coffee]);
 
-    // Deliver the messages to all nodes. Order does not matter, and duplicates are harmless.
-    for message in coffee.iter().chain(&tea).chain(&coffee) {
-        for node in &nodes {
-            node.deliver(message.clone())?;
-        }
-    }
+    // The tablet has seen both siblings, so its write replaces both on every node.
+    tablet.put("cart".into(), "both".into())?;
     for node in &nodes {
-        assert!(node.process_messages().refused.is_empty());
-        assert_eq!(values(node, "cart"), ["tea", "coffee"], "both are kept");
+        assert_eq!(node.get("cart"), [("both".into(), vec![1, 1, 1])]);
     }
-    let clocks: Vec<Vec<usize>> = tablet.get("cart").into_iter().map(|(_, c)| c).collect();
-    assert_eq!(clocks, [[1, 0, 0], [0, 1, 0]], "neither has seen the other");
+    Ok(())
+}
 
-    // The application merges the siblings. Its write has seen both versions, so it replaces both.
-    let merged = values(tablet, "cart").join(" and ");
-    tablet.put("cart".into(), merged.into_bytes())?;
-    for message in tablet.take_messages() {
-        phone.deliver(message.clone())?;
-        laptop.deliver(message)?;
-    }
-    for node in [phone, laptop] {
-        assert_eq!(node.process_messages().applied, 1);
-        let versions = node.get("cart");
-        assert_eq!(versions, [(b"tea and coffee".to_vec(), vec![1, 1, 1])]);
-    }
+/// With a plain `Node`, your code delivers the messages, in any order and any number of times.
+fn unreliable_delivery() -> Result<(), Box<dyn Error>> {
+    let (phone, laptop) = (Node::try_new(0, 2)?, Node::try_new(1, 2)?);
+    phone.put("cart".into(), "tea".into())?;
+    phone.put("cart".into(), "milk".into())?;
+    let messages = phone.take_messages();
 
-    // The node ignores a late copy of a replaced version and rejects a malformed message. Neither
-    // changes the stored value.
-    phone.deliver(coffee[0].clone())?;
-    phone.deliver(b"{}".to_vec())?;
-    let processed = phone.process_messages();
-    assert_eq!((processed.superfluous, processed.refused.len()), (1, 1));
-    assert_eq!(values(phone, "cart"), ["tea and coffee"]);
+    // The second message overtakes the first, and arrives twice.
+    laptop.deliver(messages[1].clone())?;
+    laptop.deliver(messages[1].clone())?;
+    assert_eq!(laptop.process_messages().applied, 1);
+
+    // The first message arrives late. Its clock shows that it is outdated.
+    laptop.deliver(messages[0].clone())?;
+    assert_eq!(laptop.process_messages().applied, 0);
+
+    assert_eq!(laptop.get("cart"), [("milk".into(), vec![2, 0])]);
+    assert_eq!(laptop.get("cart"), phone.get("cart"));
     Ok(())
 }
