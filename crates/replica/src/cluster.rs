@@ -63,6 +63,7 @@ use latency::Latency;
 /// |---|---|---|
 /// | [`fail`](Cluster::fail), [`partition`](Cluster::partition) | yes | fails immediately |
 /// | [`cut`](Cluster::cut) | no | fails when it times out |
+/// | [`set_loss`](Cluster::set_loss) | no | fails when it times out |
 ///
 /// ```
 /// use replica::{Cluster, Command, Level, NodeId, Request};

@@ -26,7 +26,7 @@
 //! | [`TimestampedStore`] | each key on `K` nodes; quorum reads and writes | the highest caller-supplied timestamp wins |
 //! | [`CausalStore`] | each key on `K` nodes; one replica replies, with session guarantees | last writer wins, by hybrid logical clock |
 //! | [`GossipStore`] | every key on every node; local reads and writes, spread by gossip | last writer wins, or keep siblings |
-//! | [`siblings::Node`] | every key on every node; your code delivers the messages | keep all concurrent versions, with vector clocks |
+//! | [`siblings`] | every key on every node; the nodes are connected in process, or your code delivers the messages | keep all concurrent versions, with vector clocks |
 //!
 //! The first four stores wrap a [`Cluster`]. Use `Cluster` directly to choose the [`Config`], a
 //! consistency [`Level`] per request, or the conflict [`Policy`]. [`CausalValue`] is the policy for
@@ -155,7 +155,7 @@ pub use config::{
     ClockKind, Config, ConfigError, GivenUp, Gossip, MAX_NODES, MAX_OPERATION_MEMORY,
     MAX_PARTITIONS,
 };
-pub use gossip::{GossipNode, GossipStore};
+pub use gossip::{GossipError, GossipNode, GossipStore};
 pub use identity::{NodeId, incarnation, incarnation_number, node_of};
 pub use majority::{MajorityError, MajorityNode, MajorityStore};
 pub use message::{
