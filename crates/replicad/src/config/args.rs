@@ -1,7 +1,9 @@
 //! The flags that choose and change settings, for every subcommand that needs them.
 
 use clap::Args;
-use std::path::PathBuf;
+use encoding_rs::{Encoding, UTF_8};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use super::error::{SettingsError, SettingsErrors, Source};
 use super::read::Reader;
@@ -54,7 +56,7 @@ impl ConfigArgs {
     ) -> Result<Settings, SettingsErrors> {
         let mut reader = Reader::default();
         if let Some(path) = &self.config {
-            let text = std::fs::read_to_string(path).map_err(|cause| SettingsError::File {
+            let text = read_text(path).map_err(|cause| SettingsError::File {
                 path: path.clone(),
                 cause: cause.to_string(),
             })?;
@@ -76,5 +78,62 @@ impl ConfigArgs {
             reader.set(flag);
         }
         reader.finish()
+    }
+}
+
+/// Reads a text file in the encoding that its byte order mark names, or in UTF-8 if it has none.
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    let bytes = fs::read(path)?;
+    let (encoding, mark) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
+    match encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]) {
+        // UTF-16 without a byte order mark is often valid UTF-8, with a NUL in every character.
+        Some(text) if !text.contains('\0') => Ok(text.into_owned()),
+        _ => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("the file is not {} text; save it as UTF-8", encoding.name()),
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = "[node]\r\ndata_dir = \"caf\u{e9}\"\r\n";
+
+    fn load(bytes: &[u8]) -> Result<Settings, SettingsErrors> {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("node.toml");
+        fs::write(&path, bytes).expect("written");
+        let arguments = ConfigArgs {
+            config: Some(path),
+            ..ConfigArgs::default()
+        };
+        arguments.load_with(std::iter::empty())
+    }
+
+    fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(bytes).collect()
+    }
+
+    #[test]
+    fn configuration_file_is_decoded_by_its_byte_order_mark() {
+        let expected = load(TEXT.as_bytes()).expect("valid");
+        let marked = format!("\u{feff}{TEXT}");
+        for bytes in [
+            utf16(&marked, u16::to_le_bytes),
+            utf16(&marked, u16::to_be_bytes),
+            marked.into_bytes(),
+        ] {
+            assert_eq!(load(&bytes).expect("valid"), expected);
+        }
+    }
+
+    #[test]
+    fn configuration_file_in_an_unknown_encoding_is_refused_with_advice() {
+        for bytes in [b"# caf\xe9\n".to_vec(), utf16("[node]", u16::to_le_bytes)] {
+            let error = load(&bytes).expect_err("not UTF-8").to_string();
+            assert!(error.contains("save it as UTF-8"), "{error}");
+        }
     }
 }
