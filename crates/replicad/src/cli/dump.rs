@@ -10,6 +10,7 @@ use std::io::{self, BufWriter, Write};
 use std::process::ExitCode;
 
 use super::keys::Keys;
+use super::markers::Marker;
 use super::{CliError, Format, Target, info, tsv};
 use crate::client::{Client, Value, encode};
 use crate::commands::context_text;
@@ -65,7 +66,7 @@ pub(super) async fn dump_rows(
 ) -> Result<LeftOut, CliError> {
     let conflict = info(&mut client, "conflict").await?;
     let mut rows = RowWriter {
-        output: Output::new(format, output),
+        output: Output::new(format, output).map_err(cannot_write)?,
         has_timestamps: conflict == ConflictPolicy::Caller.as_str(),
         left_out: LeftOut::default(),
     };
@@ -211,16 +212,22 @@ struct RowWriter<W: Write> {
 }
 
 enum Output<W: Write> {
-    Tsv(Box<csv::Writer<W>>),
+    Tsv(Box<tsv::Writer<W>>),
     Jsonl(W),
-    Commands(W),
+    Commands(CommandWriter<W>),
+}
+
+/// Writes commands as clients send them, and counts them for the end marker.
+struct CommandWriter<W> {
+    output: W,
+    commands: u64,
 }
 
 impl<W: Write> RowWriter<W> {
     fn string(&mut self, key: &[u8], value: &[u8], timestamp: Option<&[u8]>) -> io::Result<()> {
         let timestamp = timestamp.filter(|_| self.has_timestamps);
         if let (Output::Commands(output), Some(timestamp)) = (&mut self.output, timestamp) {
-            return write_command(output, &[b"R.PUT", key, value, b"TIMESTAMP", timestamp]);
+            return output.command(&[b"R.PUT", key, value, b"TIMESTAMP", timestamp]);
         }
         self.left_out.timestamps += u64::from(timestamp.is_some());
         self.output.row(key, value)
@@ -234,10 +241,7 @@ impl<W: Write> RowWriter<W> {
         };
         let nothing = context_text(key, &Floor::default());
         bytes_of(values).try_for_each(|value| {
-            write_command(
-                output,
-                &[b"R.SET", key, value, b"CONTEXT", nothing.as_bytes()],
-            )
+            output.command(&[b"R.SET", key, value, b"CONTEXT", nothing.as_bytes()])
         })
     }
 
@@ -247,11 +251,11 @@ impl<W: Write> RowWriter<W> {
             return Ok(());
         };
         if sum != 0 {
-            return write_command(output, &[b"INCRBY", key, sum.to_string().as_bytes()]);
+            return output.command(&[b"INCRBY", key, sum.to_string().as_bytes()]);
         }
         // Adding 0 makes no counter.
-        write_command(output, &[b"INCR", key])?;
-        write_command(output, &[b"DECR", key])
+        output.command(&[b"INCR", key])?;
+        output.command(&[b"DECR", key])
     }
 
     fn set(&mut self, key: &[u8], members: &[Value]) -> io::Result<()> {
@@ -266,7 +270,7 @@ impl<W: Write> RowWriter<W> {
         match words.len() {
             // It was emptied on the way.
             2 => Ok(()),
-            _ => write_command(output, &words),
+            _ => output.command(&words),
         }
     }
 }
@@ -278,44 +282,58 @@ fn bytes_of(values: &[Value]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Writes a command as clients send it.
-fn write_command(output: &mut impl Write, words: &[&[u8]]) -> io::Result<()> {
-    let mut command = BytesMut::new();
-    encode(words, &mut command);
-    output.write_all(&command)
+impl<W: Write> CommandWriter<W> {
+    fn command(&mut self, words: &[&[u8]]) -> io::Result<()> {
+        self.commands += 1;
+        self.write(words)
+    }
+
+    fn marker(&mut self, marker: Marker) -> io::Result<()> {
+        self.write(&[b"ECHO", marker.to_string().as_bytes()])?;
+        // If the dump is killed, its reader must already have the begin marker.
+        self.output.flush()
+    }
+
+    fn write(&mut self, words: &[&[u8]]) -> io::Result<()> {
+        let mut command = BytesMut::new();
+        encode(words, &mut command);
+        self.output.write_all(&command)
+    }
 }
 
 impl<W: Write> Output<W> {
-    fn new(format: Format, output: W) -> Self {
-        match format {
-            Format::Tsv => Self::Tsv(Box::new(tsv::writer(output))),
+    fn new(format: Format, output: W) -> io::Result<Self> {
+        Ok(match format {
+            Format::Tsv => Self::Tsv(Box::new(tsv::Writer::new(output))),
             Format::Jsonl => Self::Jsonl(output),
-            Format::Commands => Self::Commands(output),
-        }
+            Format::Commands => {
+                let mut writer = CommandWriter {
+                    output,
+                    commands: 0,
+                };
+                writer.marker(Marker::Begin)?;
+                Self::Commands(writer)
+            }
+        })
     }
 
     /// Writes a key and its value.
     fn row(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         match self {
-            Self::Tsv(writer) => {
-                let written = writer.write_record([tsv::encode(key), tsv::encode(value)]);
-                written.map_err(|error| match error.into_kind() {
-                    csv::ErrorKind::Io(cause) => cause,
-                    other => io::Error::other(format!("{other:?}")),
-                })
-            }
+            Self::Tsv(writer) => writer.row(key, value),
             Self::Jsonl(output) => {
                 serde_json::to_writer(&mut *output, &JsonRow::new(key, value))?;
                 output.write_all(b"\n")
             }
-            Self::Commands(output) => write_command(output, &[b"SET", key, value]),
+            Self::Commands(output) => output.command(&[b"SET", key, value]),
         }
     }
 
     fn finish(self) -> io::Result<()> {
         match self {
             Self::Tsv(mut writer) => writer.flush(),
-            Self::Jsonl(mut output) | Self::Commands(mut output) => output.flush(),
+            Self::Jsonl(mut output) => output.flush(),
+            Self::Commands(mut writer) => writer.marker(Marker::End(writer.commands)),
         }
     }
 }

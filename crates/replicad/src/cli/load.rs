@@ -1,19 +1,20 @@
 //! `replicad load`: writes the rows of a file, many at a time.
 
 use clap::Args;
-use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use indicatif::{ProgressBar, ProgressStyle};
 use std::collections::VecDeque;
 use std::fmt::Display;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal};
+use std::io::{self, IsTerminal, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 use tokio::sync::mpsc;
 
-use super::rows::{Row, RowFormat, Rows};
+use super::rows::{Content, Decoded, ReadOptions, Row, Rows};
 use super::{CliError, Target, info, say};
 use crate::client::{Client, Value};
+use crate::logs::shown;
 use crate::store::ConflictPolicy;
 
 /// Rows that are sent and not answered. Enough to fill the nodes' group commits.
@@ -24,18 +25,16 @@ const WINDOW_BYTES: usize = 8 * 1024 * 1024;
 const ROWS_AHEAD: usize = 64;
 /// Rows that were not loaded and are named; the others are counted.
 const REPORTS: u64 = 20;
-const READ_BYTES: usize = 256 * 1024;
 
 #[derive(Debug, Args)]
 pub(super) struct LoadOptions {
     /// The file to import, or - for standard input.
     file: PathBuf,
-    /// Input format. By default, inferred from the file extension.
-    #[arg(long, value_enum)]
-    format: Option<RowFormat>,
-    /// Maximum size of one row in the input, in bytes.
-    #[arg(long, default_value_t = 16 * 1024 * 1024)]
-    max_line_bytes: usize,
+    #[command(flatten)]
+    read: ReadOptions,
+    /// Load a dump even if its counters already exist. The dump's counts are added to them.
+    #[arg(long)]
+    add_to_counters: bool,
     /// Timestamp for rows that have none. Needed if the cluster orders writes by client-supplied
     /// timestamps (store.conflict = "caller").
     #[arg(long)]
@@ -55,24 +54,16 @@ pub(super) struct Summary {
     pub(super) refused: u64,
     /// Bytes of the keys and values that were acknowledged.
     pub(super) bytes: u64,
+    pub(super) decoded: Decoded,
 }
 
 pub(super) async fn load(options: &LoadOptions) -> Result<ExitCode, CliError> {
-    let (input, length) = open(&options.file)?;
-    let Some(format) = options.format.or_else(|| RowFormat::of_path(&options.file)) else {
-        return Err(CliError::Other(format!(
-            "cannot infer the format of {} from its extension; pass --format tsv, jsonl, lines or \
-             commands",
-            options.file.display()
-        )));
-    };
-    let client = options.target.connect().await?;
-    let rows = Rows::new(input, format, options.max_line_bytes);
-    let report = Report::new(&options.file, length);
     let started = Instant::now();
-    let (summary, outcome) = load_rows(client, rows, options.timestamp, report).await;
-    let seconds = started.elapsed().as_secs_f64();
-    say(summary.line(seconds))?;
+    let (summary, outcome) = match options.file.as_os_str() == "-" {
+        true => load_stream(io::stdin(), options).await?,
+        false => load_file(options).await?,
+    };
+    say(summary.line(started.elapsed().as_secs_f64()))?;
     outcome?;
     let complete = summary.bad == 0 && summary.refused == 0;
     Ok(if complete {
@@ -82,71 +73,144 @@ pub(super) async fn load(options: &LoadOptions) -> Result<ExitCode, CliError> {
     })
 }
 
-/// The input, and its length if it is known.
-fn open(path: &Path) -> Result<(Box<dyn BufRead + Send>, Option<u64>), CliError> {
-    if path.as_os_str() == "-" {
-        return Ok((
-            Box::new(BufReader::with_capacity(READ_BYTES, io::stdin())),
-            None,
-        ));
-    }
-    let error = |cause| CliError::File {
-        action: "read",
-        path: path.display().to_string(),
-        cause,
-    };
-    let file = File::open(path).map_err(error)?;
+/// The summary of a load that has begun, and the error that ended it early, if any.
+pub(super) type Outcome = (Summary, Result<(), CliError>);
+
+/// Reads a file twice: first to check all of it, then to write its rows.
+pub(super) async fn load_file(options: &LoadOptions) -> Result<Outcome, CliError> {
+    let error = |cause| options.cannot_read(cause);
+    let mut file = File::open(&options.file).map_err(error)?;
     let metadata = file.metadata().map_err(error)?;
-    let length = metadata.is_file().then_some(metadata.len());
-    Ok((Box::new(BufReader::with_capacity(READ_BYTES, file)), length))
+    if !metadata.is_file() {
+        return load_stream(file, options).await;
+    }
+    let report = Report::new(&options.file, Some(metadata.len()));
+    let checked = async {
+        let rows = options.open(file.try_clone().map_err(error)?, &report)?;
+        read_rows(rows, options.counter_check().await?, None, options).await
+    };
+    if let Err(error) = checked.await {
+        return Err(CliError::Other(format!("{error}\nnothing was loaded")));
+    }
+    file.rewind().map_err(error)?;
+    report.bar.reset();
+    load_rows(options.open(file, &report)?, None, report, options).await
 }
 
-/// Writes every row and returns what became of them, also if the connection or the file broke on the
-/// way.
-pub(super) async fn load_rows(
-    mut client: Client,
-    rows: Rows<impl BufRead + Send + 'static>,
-    timestamp: Option<u64>,
+/// Loads an input that can be read only once, and checks each row before it is written.
+pub(super) async fn load_stream(
+    input: impl Read + Send + 'static,
+    options: &LoadOptions,
+) -> Result<Outcome, CliError> {
+    let report = Report::new(&options.file, None);
+    let rows = options.open(input, &report)?;
+    load_rows(rows, options.counter_check().await?, report, options).await
+}
+
+impl LoadOptions {
+    fn open(&self, input: impl Read + Send + 'static, report: &Report) -> Result<Rows, CliError> {
+        let rows = Rows::open(report.bar.wrap_read(input), &self.file, &self.read);
+        rows.map_err(|cause| self.cannot_read(cause))
+    }
+
+    /// Opens the connection for [`refuse_existing_counters`], unless the check is turned off.
+    async fn counter_check(&self) -> Result<Option<Client>, CliError> {
+        match self.add_to_counters {
+            true => Ok(None),
+            false => self.target.connect().await.map(Some),
+        }
+    }
+
+    fn cannot_read(&self, cause: io::Error) -> CliError {
+        CliError::File {
+            action: "read",
+            path: self.file.display().to_string(),
+            cause,
+        }
+    }
+}
+
+async fn load_rows(
+    rows: Rows,
+    counter_check: Option<Client>,
     report: Report,
-) -> (Summary, Result<(), CliError>) {
-    let path = report.path.clone();
-    let (sender, receiver) = mpsc::channel(ROWS_AHEAD);
-    let conflict = match info(&mut client, "conflict").await {
-        Ok(conflict) => conflict,
-        Err(error) => return (Summary::default(), Err(error)),
-    };
+    options: &LoadOptions,
+) -> Result<Outcome, CliError> {
+    let mut client = options.target.connect().await?;
+    let conflict = info(&mut client, "conflict").await?;
     let mut loading = Loading {
         client,
         times: Times {
             are_taken: conflict == ConflictPolicy::Caller.as_str(),
-            of_others: timestamp.map(|timestamp| timestamp.to_string()),
+            of_others: options.timestamp.map(|timestamp| timestamp.to_string()),
         },
         report,
         summary: Summary::default(),
         in_flight: VecDeque::new(),
     };
-    // A file, or a program at the other end of a pipe, may be slow; replies are received meanwhile.
-    let reader = tokio::task::spawn_blocking(move || read_rows(rows, &sender));
-    let mut result = loading.run(receiver).await;
-    if result.is_ok() {
-        result = match reader.await {
-            Ok(read) => read.map_err(|cause| CliError::File {
-                action: "read",
-                path,
-                cause,
-            }),
-            Err(error) => Err(CliError::Other(error.to_string())),
-        };
-    }
+    let (sender, receiver) = mpsc::channel(ROWS_AHEAD);
+    // If reading fails, the rows in flight are still awaited, so that the summary counts them.
+    let reading = async { Ok(read_rows(rows, counter_check, Some(sender), options).await) };
+    let result = tokio::try_join!(reading, loading.run(receiver)).and_then(|(read, ())| read);
     loading.report.finish();
-    (loading.summary, result)
+    let result = result.map(|decoded| loading.summary.decoded = decoded);
+    Ok((loading.summary, result))
 }
 
-fn read_rows(mut rows: Rows<impl BufRead>, sender: &mpsc::Sender<Row>) -> io::Result<()> {
-    while let Some(row) = rows.next()? {
-        if sender.blocking_send(row).is_err() {
-            break;
+/// Reads all rows, checks their counters, and passes the rows to `output` if there is one.
+async fn read_rows(
+    rows: Rows,
+    mut counter_check: Option<Client>,
+    output: Option<mpsc::Sender<Row>>,
+    options: &LoadOptions,
+) -> Result<Decoded, CliError> {
+    let (sender, mut receiver) = mpsc::channel(ROWS_AHEAD);
+    let wants_all = output.is_some();
+    // A file, or a program at the other end of a pipe, may be slow; replies are received meanwhile.
+    let reader = tokio::task::spawn_blocking(move || {
+        rows.read(
+            |row| match wants_all || matches!(row.content, Content::Counter(_)) {
+                true => sender.blocking_send(row).map_err(io::Error::other),
+                false => Ok(()),
+            },
+        )
+    });
+    let mut batch = Vec::new();
+    while receiver.recv_many(&mut batch, ROWS_AHEAD).await > 0 {
+        if let Some(client) = &mut counter_check {
+            refuse_existing_counters(client, &batch).await?;
         }
+        for row in batch.drain(..) {
+            if let Some(output) = &output {
+                output.send(row).await.map_err(CliError::other)?;
+            }
+        }
+    }
+    let read = reader.await.map_err(CliError::other)?;
+    read.map_err(|cause| options.cannot_read(cause))
+}
+
+/// Fails if the key of a counter in `rows` exists. A dump creates a counter by incrementing it.
+async fn refuse_existing_counters(client: &mut Client, rows: &[Row]) -> Result<(), CliError> {
+    let mut keys = Vec::new();
+    for row in rows {
+        if let Content::Counter(words) = &row.content {
+            client.queue(&[b"EXISTS", &words[1]]);
+            keys.push(&words[1]);
+        }
+    }
+    for key in keys {
+        let key = shown(key);
+        let reason = match client.receive().await? {
+            Value::Integer(0) => continue,
+            Value::Integer(_) => "already exists in the cluster".to_owned(),
+            Value::Error(message) => format!("cannot be looked up ({message})"),
+            other => return Err(other.unexpected("EXISTS").into()),
+        };
+        return Err(CliError::Other(format!(
+            "the dump's counter '{key}' {reason}, and loading a dump twice doubles its counters; \
+             load into an empty cluster, or pass --add-to-counters to add the counts"
+        )));
     }
     Ok(())
 }
@@ -202,18 +266,18 @@ impl Loading {
     }
 
     fn send(&mut self, row: Row) {
-        self.report.advance(row.end);
         match row.content {
-            Ok(words) => {
+            Content::Command(words) | Content::Counter(words) => {
                 let words: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
                 self.client.queue(&self.times.fit(&words));
                 let size: usize = words.iter().skip(1).map(|word| word.len()).sum();
                 self.in_flight.push_back((row.line, size as u64));
             }
-            Err(reason) => {
+            Content::Bad(reason) => {
                 self.summary.bad += 1;
                 self.report.row(row.line, reason);
             }
+            Content::Note(note) => self.report.print(row.line, format_args!("note: {note}")),
         }
     }
 
@@ -241,22 +305,30 @@ impl Summary {
             bad,
             refused,
             bytes,
+            decoded: Decoded { quoted, base64 },
         } = self;
         let rate = if seconds > 0.0 {
             *loaded as f64 / seconds
         } else {
             0.0
         };
+        let decoded = match quoted + base64 {
+            0 => String::new(),
+            _ => format!(
+                "; {base64} fields decoded from base64 and {quoted} unquoted (--literal keeps them \
+                 as written)"
+            ),
+        };
         format!(
             "{loaded} rows loaded, {bad} bad, {refused} refused; {bytes} bytes in {seconds:.2} s \
-             ({rate:.0} rows/s)"
+             ({rate:.0} rows/s){decoded}"
         )
     }
 }
 
 /// Tells the user how it goes, on standard error: a progress bar if that is a terminal, and the rows
 /// that were not loaded.
-pub(super) struct Report {
+struct Report {
     path: String,
     bar: ProgressBar,
     rows: u64,
@@ -264,14 +336,17 @@ pub(super) struct Report {
 
 impl Report {
     fn new(path: &Path, length: Option<u64>) -> Self {
-        let bar = match length {
-            _ if !io::stderr().is_terminal() => ProgressBar::hidden(),
-            Some(length) => ProgressBar::new(length).with_style(
-                ProgressStyle::with_template("{wide_bar} {bytes} of {total_bytes}, {eta} left")
-                    .unwrap_or_else(|_| ProgressStyle::default_bar()),
+        let (bar, template) = match length {
+            _ if !io::stderr().is_terminal() => (ProgressBar::hidden(), ""),
+            Some(length) => (
+                ProgressBar::new(length),
+                "{wide_bar} {bytes} of {total_bytes}, {eta} left",
             ),
-            None => ProgressBar::new_spinner(),
+            None => (ProgressBar::new_spinner(), "{spinner} {bytes}"),
         };
+        if let Ok(style) = ProgressStyle::with_template(template) {
+            bar.set_style(style);
+        }
         Self {
             path: path.display().to_string(),
             bar,
@@ -279,20 +354,17 @@ impl Report {
         }
     }
 
-    fn advance(&self, bytes: u64) {
-        self.bar.set_position(bytes);
-        if self.bar.length().is_none() {
-            self.bar.set_message(HumanBytes(bytes).to_string());
+    fn row(&mut self, line: u64, reason: impl Display) {
+        self.rows += 1;
+        if self.rows <= REPORTS {
+            self.print(line, reason);
         }
     }
 
     #[expect(clippy::print_stderr, reason = "bad rows are reported to the user")]
-    fn row(&mut self, line: u64, reason: impl Display) {
-        self.rows += 1;
-        if self.rows <= REPORTS {
-            let path = &self.path;
-            self.bar.suspend(|| eprintln!("{path}:{line}: {reason}"));
-        }
+    fn print(&self, line: u64, text: impl Display) {
+        let path = &self.path;
+        self.bar.suspend(|| eprintln!("{path}:{line}: {text}"));
     }
 
     #[expect(clippy::print_stderr, reason = "bad rows are reported to the user")]
@@ -304,16 +376,6 @@ impl Report {
                 self.path,
                 self.rows - REPORTS
             );
-        }
-    }
-
-    /// A report that goes nowhere but for its counts.
-    #[cfg(test)]
-    pub(super) fn hidden() -> Self {
-        Self {
-            path: "test".into(),
-            bar: ProgressBar::hidden(),
-            rows: 0,
         }
     }
 }

@@ -11,6 +11,7 @@ mod explain;
 mod horizon;
 mod keys;
 mod load;
+mod markers;
 mod node;
 mod password;
 mod rows;
@@ -62,6 +63,9 @@ enum Command {
     /// Start all nodes first. Then run this command once, against any one of them.
     Bootstrap(start::BootstrapArgs),
     /// Import keys and values from a file into a running cluster.
+    ///
+    /// The input may be compressed with gzip. A file is checked before anything is written, so an
+    /// ambiguous file or an incomplete dump loads nothing. A pipe is checked while it loads.
     ///
     /// Exits with status 1 if any row was not loaded.
     Load(load::LoadOptions),

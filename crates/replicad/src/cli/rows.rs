@@ -1,321 +1,248 @@
-//! The rows of a file, read one at a time whatever the length of the file or of its lines.
+//! The reader of `replicad load`: turns a stream of bytes into commands, in bounded memory.
+//!
+//! [`source`] removes compression and decodes text, [`detect`] chooses the format, and [`table`],
+//! [`json`] and [`commands`] read one kind of format each. A flaw that affects one row makes that
+//! row [`Content::Bad`]. A flaw that puts the meaning of the whole input in doubt is an error.
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use clap::ValueEnum;
-use serde::Deserialize;
-use std::borrow::Cow;
-use std::collections::VecDeque;
-use std::io::{self, BufRead, Read as _};
+mod commands;
+mod detect;
+mod inline;
+mod json;
+mod lines;
+mod records;
+mod source;
+mod table;
+
+use clap::{Args, ValueEnum};
+use std::io::{self, Read};
 use std::path::Path;
 
-use super::tsv;
+use lines::Lines;
+use source::{Source, TextEncoding};
 
 /// How rows are written in a file that is loaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum RowFormat {
-    /// A key and a value per row, separated by a tab. Extra columns are ignored. Fields may be
-    /// quoted as in CSV.
+    /// A key and a value per row, separated by a tab. Fields may be quoted as in CSV. A field that
+    /// starts with `base64:` is decoded from base64. See --literal.
     Tsv,
+    /// A key and a value per row, separated by a comma, a semicolon or a tab. Fields may be quoted.
+    Csv,
     /// One JSON object per line with the fields `key` and `value`, or `key_base64` and
-    /// `value_base64`.
+    /// `value_base64`. A value that is not a string is stored as its JSON text.
     Jsonl,
+    /// An array of objects as in `jsonl`, or one object that maps keys to values.
+    Json,
     /// One key per line. The line number becomes the value.
     Lines,
-    /// Redis commands in RESP encoding, as written by `replicad dump --format commands`.
+    /// Redis commands: one per line, or in RESP encoding as in an append-only file and in the
+    /// output of `replicad dump --format commands`.
     Commands,
 }
 
-impl RowFormat {
-    /// The format that the ending of a file's name stands for.
-    pub(super) fn of_path(path: &Path) -> Option<Self> {
-        match path.extension()?.to_str()?.to_ascii_lowercase().as_str() {
-            "tsv" | "tab" => Some(Self::Tsv),
-            "jsonl" | "ndjson" => Some(Self::Jsonl),
-            "txt" | "lines" => Some(Self::Lines),
-            "resp" => Some(Self::Commands),
-            _ => None,
+/// The flags that say how to read the input.
+#[derive(Debug, Clone, Args)]
+pub(super) struct ReadOptions {
+    /// Input format. By default, inferred from the file extension and the content.
+    #[arg(long, value_enum)]
+    format: Option<RowFormat>,
+    /// Encoding of text without a byte order mark, such as windows-1252 or utf-16le. The default is
+    /// UTF-8. `binary` stores the bytes unchanged.
+    #[arg(long, value_name = "NAME", value_parser = TextEncoding::parse)]
+    encoding: Option<TextEncoding>,
+    /// Field separator of CSV: one character, or `tab`. By default, inferred from the content.
+    #[arg(long, value_name = "CHARACTER", value_parser = separator)]
+    separator: Option<u8>,
+    /// Skip the header row and any title above it. By default, only a header that has the columns
+    /// `key` and `value` is skipped.
+    #[arg(long, conflicts_with = "no_header")]
+    header: bool,
+    /// Load the first row even if it looks like a header.
+    #[arg(long)]
+    no_header: bool,
+    /// Column that holds the key: a number from 1, a name in the header, or a JSON field.
+    #[arg(long, value_name = "COLUMN", value_parser = column)]
+    key_column: Option<String>,
+    /// Column that holds the value: a number from 1, a name in the header, or a JSON field.
+    #[arg(long, value_name = "COLUMN", value_parser = column)]
+    value_column: Option<String>,
+    /// Store TSV and CSV fields exactly as written. Without this flag, the quotes around a field
+    /// are removed, and a TSV field that starts with `base64:` is decoded.
+    #[arg(long)]
+    literal: bool,
+    /// Load only the commands for this Redis database, from an input that uses SELECT.
+    #[arg(long, value_name = "NUMBER")]
+    database: Option<u64>,
+    /// Maximum size of one row in the input, in bytes.
+    #[arg(long, default_value_t = 16 * 1024 * 1024)]
+    max_line_bytes: usize,
+}
+
+fn separator(text: &str) -> Result<u8, &'static str> {
+    match text.as_bytes() {
+        b"tab" | b"\\t" => Ok(b'\t'),
+        [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
+        _ => Err("expected `tab`, or one ASCII character other than a quote or a line end"),
+    }
+}
+
+fn column(text: &str) -> Result<String, &'static str> {
+    match text.parse::<usize>() {
+        Ok(0) => Err("columns are numbered from 1"),
+        _ => Ok(text.to_owned()),
+    }
+}
+
+impl ReadOptions {
+    /// Refuses a flag that would have no effect on this format.
+    fn check(&self, format: RowFormat) -> io::Result<()> {
+        let is_table = matches!(format, RowFormat::Tsv | RowFormat::Csv);
+        let has_columns = !matches!(format, RowFormat::Lines | RowFormat::Commands);
+        let is_commands = format == RowFormat::Commands;
+        let flags = [
+            ("--separator", self.separator.is_some() && !is_table),
+            ("--header", self.header && !is_table),
+            ("--literal", self.literal && !is_table),
+            ("--key-column", self.key_column.is_some() && !has_columns),
+            (
+                "--value-column",
+                self.value_column.is_some() && !has_columns,
+            ),
+            ("--database", self.database.is_some() && !is_commands),
+        ];
+        let format = format!("{format:?}").to_lowercase();
+        match flags.iter().find(|(_, is_misplaced)| *is_misplaced) {
+            Some((flag, _)) => Err(invalid(format!(
+                "{flag} does not apply to the format {format}"
+            ))),
+            None => Ok(()),
         }
     }
 }
 
-/// The words of a command.
+/// The name and the arguments of a command.
 pub(super) type Words = Vec<Vec<u8>>;
 
-/// A row, or what was found in its place.
-#[derive(Debug, PartialEq, Eq)]
+/// One result of reading.
+#[derive(Debug)]
 pub(super) struct Row {
-    /// The number of its first line, from 1; of a command its own.
+    /// The number of the row's first line, from 1. RESP input counts commands instead of lines.
     pub(super) line: u64,
-    /// Bytes of the file up to and with this row.
-    pub(super) end: u64,
-    /// The command that writes it, or why it is bad.
-    pub(super) content: Result<Words, String>,
+    pub(super) content: Content,
 }
 
-/// The command that writes a value.
-fn set((key, value): (Vec<u8>, Vec<u8>)) -> Words {
-    vec![b"SET".to_vec(), key, value]
+/// What the reader found.
+#[derive(Debug)]
+pub(super) enum Content {
+    /// A command to send.
+    Command(Words),
+    /// A command with which a dump creates a counter. The key is its first argument.
+    Counter(Words),
+    /// A row that cannot be loaded, and the reason.
+    Bad(String),
+    /// A decision of the reader that the user should know about.
+    Note(String),
 }
 
-/// A line without its line end, or `Err` with the number of bytes that were kept of one that is too
-/// long.
-struct Line {
-    number: u64,
-    end: u64,
-    text: Result<Vec<u8>, usize>,
-}
-
-/// Reads rows. Blank lines are passed over and counted as lines.
-pub(super) struct Rows<R> {
-    input: R,
-    format: RowFormat,
-    max_line_bytes: usize,
-    lines: u64,
-    bytes: u64,
-    /// Lines that were read ahead for a quoted field that did not end.
-    again: VecDeque<Line>,
-}
-
-impl<R: BufRead> Rows<R> {
-    /// The rows of `input`. A row of more than `max_line_bytes` is bad.
-    pub(super) fn new(input: R, format: RowFormat, max_line_bytes: usize) -> Self {
-        Self {
-            input,
-            format,
-            max_line_bytes,
-            lines: 0,
-            bytes: 0,
-            again: VecDeque::new(),
+impl Content {
+    fn set(pair: Result<(Vec<u8>, Vec<u8>), String>) -> Self {
+        match pair {
+            Ok((key, value)) => Self::Command(vec![b"SET".to_vec(), key, value]),
+            Err(reason) => Self::Bad(reason),
         }
     }
+}
 
-    /// The next row; `None` at the end of the input.
+/// Counts the keys and values that `--literal` would have read differently.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Decoded {
+    pub(super) quoted: u64,
+    pub(super) base64: u64,
+}
+
+/// Receives each line number and its content. An error stops the reader.
+type Sink<'a> = &'a mut dyn FnMut(u64, Content) -> io::Result<()>;
+
+/// An input whose format is known.
+pub(super) struct Rows {
+    source: Source,
+    format: RowFormat,
+    options: ReadOptions,
+}
+
+impl Rows {
+    /// Reads the start of `input` to find its compression, encoding and format.
     ///
     /// # Errors
-    ///
-    /// If the input cannot be read.
-    pub(super) fn next(&mut self) -> io::Result<Option<Row>> {
-        if self.format == RowFormat::Commands {
-            return self.command();
-        }
-        while let Some(line) = self.line()? {
-            let Line { number, end, text } = line;
-            let content = match text {
-                Err(limit) => Err(format!(
-                    "the line exceeds the limit of {limit} bytes (--max-line-bytes)"
-                )),
-                Ok(text) if text.is_empty() || text == b"\r" => continue,
-                Ok(text) => match self.format {
-                    RowFormat::Jsonl => json_row(&text).map(set),
-                    RowFormat::Tsv => return self.tsv_row(number, end, &text).map(Some),
-                    _ => Ok(set((text, number.to_string().into_bytes()))),
-                },
-            };
-            return Ok(Some(Row {
-                line: number,
-                end,
-                content,
-            }));
-        }
-        Ok(None)
-    }
-
-    /// Parses a row that starts with this line and may go on in the next ones. If a quote is never
-    /// closed only the first line is bad, and the others are rows of their own.
-    fn tsv_row(&mut self, number: u64, end: u64, first: &[u8]) -> io::Result<Row> {
-        let mut parser = tsv::Parser::default();
-        let mut parsed = parser.line(first);
-        let mut size = first.len();
-        let mut taken: VecDeque<Line> = VecDeque::new();
-        let reason = loop {
-            match parsed {
-                tsv::Parsed::Row(key, value) => {
-                    let end = taken.back().map_or(end, |line| line.end);
-                    return Ok(Row {
-                        line: number,
-                        end,
-                        content: Ok(set((key, value))),
-                    });
-                }
-                tsv::Parsed::Bad(reason) => break reason,
-                tsv::Parsed::Open => {}
-            }
-            let unclosed = "a field starts with a quote that is not closed";
-            let Some(line) = self.line()? else {
-                break unclosed.into();
-            };
-            size += line.text.as_ref().map_or(self.max_line_bytes, Vec::len) + 1;
-            if size > self.max_line_bytes {
-                taken.push_back(line);
-                break format!("{unclosed} within {} bytes", self.max_line_bytes);
-            }
-            parsed = parser.line(line.text.as_deref().unwrap_or_default());
-            taken.push_back(line);
+    /// If the input cannot be read, or if its encoding or format is ambiguous or unsupported.
+    pub(super) fn open(
+        input: impl Read + Send + 'static,
+        path: &Path,
+        options: &ReadOptions,
+    ) -> io::Result<Self> {
+        // A slow pipe must not delay rows, unless the reader has to infer something from them.
+        let needs_sample = matches!(
+            options.format,
+            None | Some(RowFormat::Csv | RowFormat::Json)
+        );
+        let mut source = Source::open(input, options.encoding, needs_sample)?;
+        let format = match (options.format, options.separator) {
+            (Some(format), _) => format,
+            (None, Some(_)) => RowFormat::Csv,
+            (None, None) => detect::format(path, &source.sample)?,
         };
-        taken.append(&mut self.again);
-        self.again = taken;
-        Ok(Row {
-            line: number,
-            end,
-            content: Err(reason),
+        options.check(format)?;
+        if format != RowFormat::Commands || !detect::has_resp(&source.sample) {
+            source = source.into_text();
+        }
+        Ok(Self {
+            source,
+            format,
+            options: options.clone(),
         })
     }
 
-    /// The next command. What is none is an error, as there is no telling where the one after it begins.
-    fn command(&mut self) -> io::Result<Option<Row>> {
-        if self.input.fill_buf()?.is_empty() {
-            return Ok(None);
+    /// Passes every row to `sink`.
+    ///
+    /// # Errors
+    /// If the input cannot be read, is ambiguous or is incomplete, or if `sink` fails.
+    pub(super) fn read(self, mut sink: impl FnMut(Row) -> io::Result<()>) -> io::Result<Decoded> {
+        let sink: Sink<'_> = &mut |line, content| sink(Row { line, content });
+        let (Source { input, sample, .. }, options) = (self.source, &self.options);
+        if sample.is_empty() {
+            sink(1, Content::Note("the input is empty".into()))?;
+            return Ok(Decoded::default());
         }
-        self.lines += 1;
-        let (count, mut words, mut size) = (self.length(b'*')?, Vec::new(), 0_usize);
-        if count == 0 {
-            // Servers answer nothing to it.
-            return Err(self.no_command("the command is an empty array"));
-        }
-        for _ in 0..count {
-            let length = self.length(b'$')?;
-            size = length.saturating_add(size);
-            if size > self.max_line_bytes {
-                let limit = self.max_line_bytes;
-                return Err(self.no_command(&format!(
-                    "the command exceeds the limit of {limit} bytes (--max-line-bytes)"
-                )));
+        let lines = |input| Lines::new(input, options.max_line_bytes);
+        match self.format {
+            RowFormat::Tsv | RowFormat::Csv => {
+                return table::read(lines(input), self.format, &sample, options, sink);
             }
-            let mut word = vec![0; length + 2];
-            self.input.read_exact(&mut word)?;
-            self.bytes += word.len() as u64;
-            if word.split_off(length) != b"\r\n" {
-                return Err(
-                    self.no_command("an argument does not end with CRLF at its declared length")
-                );
-            }
-            words.push(word);
+            RowFormat::Jsonl => json::read_lines(lines(input), options, sink)?,
+            RowFormat::Json => json::read_document(input, &sample, options, sink)?,
+            RowFormat::Lines => read_keys(lines(input), sink)?,
+            RowFormat::Commands => commands::read(lines(input), options, sink)?,
         }
-        Ok(Some(Row {
-            line: self.lines,
-            end: self.bytes,
-            content: Ok(words),
-        }))
-    }
-
-    /// The length of what follows, behind the sign for what that is.
-    fn length(&mut self, sign: u8) -> io::Result<usize> {
-        let mut line = Vec::new();
-        let mut start = self.input.by_ref().take(LENGTH_BYTES);
-        self.bytes += start.read_until(b'\n', &mut line)? as u64;
-        let digits = line.strip_prefix(&[sign]);
-        let digits = digits.and_then(|rest| rest.strip_suffix(b"\r\n"));
-        let length = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
-        length.ok_or_else(|| self.no_command("expected a RESP array of bulk strings"))
-    }
-
-    fn no_command(&self, reason: &str) -> io::Error {
-        let text = format!("command {}: {reason}", self.lines);
-        io::Error::new(io::ErrorKind::InvalidData, text)
-    }
-
-    /// The next line. A line that is too long is read to its end and not kept. The carriage return of
-    /// a TSV line is kept, as it may be part of a quoted field.
-    fn line(&mut self) -> io::Result<Option<Line>> {
-        if let Some(line) = self.again.pop_front() {
-            return Ok(Some(line));
-        }
-        let mut text = Vec::new();
-        let mut too_long = false;
-        let mut started = false;
-        loop {
-            let chunk = self.input.fill_buf()?;
-            if chunk.is_empty() {
-                break;
-            }
-            started = true;
-            let found = chunk.iter().position(|&byte| byte == b'\n');
-            let content = &chunk[..found.unwrap_or(chunk.len())];
-            too_long |= text.len() + content.len() > self.max_line_bytes;
-            if !too_long {
-                text.extend_from_slice(content);
-            }
-            let used = found.map_or(chunk.len(), |end| end + 1);
-            self.input.consume(used);
-            self.bytes += used as u64;
-            if found.is_some() {
-                break;
-            }
-        }
-        if !started {
-            return Ok(None);
-        }
-        self.lines += 1;
-        if self.lines == 1 && text.starts_with(BYTE_ORDER_MARK) {
-            text.drain(..BYTE_ORDER_MARK.len());
-        }
-        if self.format != RowFormat::Tsv && text.last() == Some(&b'\r') {
-            text.pop();
-        }
-        let text = if too_long {
-            Err(self.max_line_bytes)
-        } else {
-            Ok(text)
-        };
-        Ok(Some(Line {
-            number: self.lines,
-            end: self.bytes,
-            text,
-        }))
+        Ok(Decoded::default())
     }
 }
 
-/// Most bytes of a line with a length.
-const LENGTH_BYTES: u64 = 32;
-
-/// Some programs start a UTF-8 file with it; it is no part of the first key.
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
-
-#[derive(Deserialize)]
-struct JsonRow<'a> {
-    #[serde(borrow)]
-    key: Option<Cow<'a, str>>,
-    #[serde(borrow)]
-    value: Option<Cow<'a, str>>,
-    #[serde(borrow)]
-    key_base64: Option<Cow<'a, str>>,
-    #[serde(borrow)]
-    value_base64: Option<Cow<'a, str>>,
+fn read_keys(mut lines: Lines<impl io::BufRead>, sink: Sink<'_>) -> io::Result<()> {
+    while let Some(line) = lines.next_filled()? {
+        let value = line.number.to_string().into_bytes();
+        sink(line.number, Content::set(line.text.map(|key| (key, value))))?;
+    }
+    Ok(())
 }
 
-fn json_row(text: &[u8]) -> Result<(Vec<u8>, Vec<u8>), String> {
-    if !text.trim_ascii_start().starts_with(b"{") {
-        return Err("the line is not a JSON object".into());
-    }
-    let row: JsonRow<'_> = serde_json::from_slice(text).map_err(|error| {
-        // The library counts lines too, but sees only this one.
-        let message = error.to_string();
-        let message = message
-            .rsplit_once(" at line ")
-            .map_or(&*message, |(reason, _)| reason);
-        format!("{message} at column {}", error.column())
-    })?;
-    Ok((
-        json_field("key", row.key, row.key_base64)?,
-        json_field("value", row.value, row.value_base64)?,
-    ))
+/// Creates the error for an input that cannot be loaded as it is.
+fn invalid(reason: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
 
-fn json_field(
-    name: &str,
-    text: Option<Cow<'_, str>>,
-    base64: Option<Cow<'_, str>>,
-) -> Result<Vec<u8>, String> {
-    match (text, base64) {
-        (Some(text), None) => Ok(text.into_owned().into_bytes()),
-        (None, Some(encoded)) => STANDARD
-            .decode(encoded.as_bytes())
-            .map_err(|error| format!("field `{name}_base64` is not base64: {error}")),
-        (None, None) => Err(format!("missing field `{name}` (or `{name}_base64`)")),
-        (Some(_), Some(_)) => Err(format!(
-            "only one of `{name}` and `{name}_base64` is allowed"
-        )),
-    }
+/// Words the reason for a `part` of the input that is larger than `--max-line-bytes`.
+fn too_large(part: &str, limit: usize) -> String {
+    format!("the {part} exceeds the limit of {limit} bytes (--max-line-bytes)")
 }
 
 #[cfg(test)]

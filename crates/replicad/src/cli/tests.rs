@@ -10,16 +10,18 @@ use clap::CommandFactory;
 use crdt::Timestamp;
 use dump::LeftOut;
 use keys::Keys;
-use load::{Report, Summary, load_rows};
+use load::{LoadOptions, Summary};
 use proptest::prelude::*;
 use replica::{NodeId, RequestError};
-use rows::{RowFormat, Rows};
 use status::HEAD;
 use std::collections::BTreeMap;
 use std::io::Cursor;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+
+#[path = "load_tests.rs"]
+mod loading;
 
 struct Served {
     fake: Arc<Fake>,
@@ -55,10 +57,20 @@ impl Served {
             .expect("the server listens")
     }
 
-    async fn load(&self, format: RowFormat, text: Vec<u8>) -> Summary {
-        let rows = Rows::new(Cursor::new(text), format, 1 << 20);
-        let client = self.client().await;
-        let (summary, result) = load_rows(client, rows, Some(7), Report::hidden()).await;
+    /// Parses the arguments of a `load` into this server.
+    fn load_options(&self, arguments: &[&str]) -> LoadOptions {
+        let port = self.port.to_string();
+        let line = [&["replicad", "load", "--port", &port], arguments].concat();
+        match Cli::try_parse_from(line).expect("valid").command {
+            Some(Command::Load(options)) => options,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    async fn load(&self, format: &str, text: Vec<u8>) -> Summary {
+        let options = self.load_options(&["-", "--format", format, "--timestamp", "7"]);
+        let outcome = load::load_stream(Cursor::new(text), &options).await;
+        let (summary, result) = outcome.expect("the load begins");
         result.expect("the connection holds");
         summary
     }
@@ -116,9 +128,9 @@ fn awkward() -> BTreeMap<Bytes, Bytes> {
 #[tokio::test]
 async fn what_is_dumped_can_be_loaded() {
     for (dumped, loaded) in [
-        (Format::Tsv, RowFormat::Tsv),
-        (Format::Jsonl, RowFormat::Jsonl),
-        (Format::Commands, RowFormat::Commands),
+        (Format::Tsv, "tsv"),
+        (Format::Jsonl, "jsonl"),
+        (Format::Commands, "commands"),
     ] {
         let from = Served::new(Limits::default()).await;
         let to = Served::new(Limits::default()).await;
@@ -144,9 +156,9 @@ proptest! {
         tsv in any::<bool>(),
     ) {
         let (dumped, loaded) = if tsv {
-            (Format::Tsv, RowFormat::Tsv)
+            (Format::Tsv, "tsv")
         } else {
-            (Format::Jsonl, RowFormat::Jsonl)
+            (Format::Jsonl, "jsonl")
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let copy = runtime.block_on(async {
@@ -179,7 +191,7 @@ async fn a_byte_order_mark_at_the_start_of_a_dump_is_kept() {
         .insert("\u{feff}a".into(), "1".into());
     let dumped = served.dump(Format::Tsv).await;
     let other = Served::new(Limits::default()).await;
-    other.load(RowFormat::Tsv, dumped).await;
+    other.load("tsv", dumped).await;
     assert_eq!(other.fake.state().values, served.fake.state().values);
 }
 
@@ -224,7 +236,7 @@ async fn rows_leave_out_what_commands_carry_and_a_dump_says_so() {
     let to = Served::new(Limits::default()).await;
     to.fake.state().conflict = ConflictPolicy::Caller;
     let commands = from.dump(Format::Commands).await;
-    let summary = to.load(RowFormat::Commands, commands).await;
+    let summary = to.load("commands", commands).await;
     assert_eq!((summary.loaded, summary.refused), (6, 0));
     let (from, to) = (from.fake.state(), to.fake.state());
     assert_eq!(
@@ -241,7 +253,7 @@ async fn what_is_loaded_fits_the_conflict_policy_of_its_store() {
         let to = Served::new(Limits::default()).await;
         to.fake.state().conflict = after;
         let commands = from.dump(Format::Commands).await;
-        let summary = to.load(RowFormat::Commands, commands).await;
+        let summary = to.load("commands", commands).await;
         assert_eq!(summary.refused, 0, "{after:?}");
         let (from, to) = (from.fake.state(), to.fake.state());
         assert_eq!(from.values, to.values);
@@ -271,14 +283,15 @@ async fn bad_and_refused_rows_are_counted_and_the_rest_is_loaded() {
     let error = RequestError::NodeFailed(NodeId(1));
     served.fake.state().failures.insert(b'x', error);
     let text = "a\t1\nbad\nb\tover ten bytes\nx\t1\nc\t22\n";
-    let summary = served.load(RowFormat::Tsv, text.into()).await;
+    let summary = served.load("tsv", text.into()).await;
     assert_eq!(
         summary,
         Summary {
             loaded: 2,
             bad: 1,
             refused: 2,
-            bytes: 5
+            bytes: 5,
+            ..Summary::default()
         }
     );
     let keys: Vec<_> = served.fake.state().values.keys().cloned().collect();
@@ -291,7 +304,7 @@ async fn many_rows_are_loaded_through_the_window() {
     let text: String = (0..20_000)
         .map(|number| format!("word{number}\n"))
         .collect();
-    let summary = served.load(RowFormat::Lines, text.into()).await;
+    let summary = served.load("lines", text.into()).await;
     assert_eq!(summary.loaded, 20_000);
     assert_eq!(served.fake.state().values[&b"word41"[..]], "42");
 }
@@ -380,6 +393,10 @@ fn the_command_line_is_consistent() {
         "replicad --max-value-bytes 99999999999",
         "replicad --port 1 status",
         "replicad load",
+        "replicad load - --header --no-header",
+        "replicad load - --key-column 0",
+        "replicad load - --separator ab",
+        "replicad load - --encoding unknown",
         "replicad node fail x",
         "replicad dump --format lines",
     ] {

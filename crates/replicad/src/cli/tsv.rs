@@ -1,215 +1,176 @@
-//! Rows of two columns separated by a tab.
+//! The syntax of TSV and CSV rows.
 //!
-//! A field that starts with a quote is quoted as in CSV: it may hold tabs, line ends and doubled
-//! quotes, and ends at a quote that is followed by a tab or the end of the line. Any other quote is an
-//! ordinary character. A row whose quotes could be read in two ways is bad instead of guessed at,
-//! which is why the reading is not left to the `csv` crate; it does the writing.
+//! A field that starts with a quote may hold separators, line ends and doubled quotes. It ends at a
+//! quote that is followed by a separator or the end of the line. Any other quote is an ordinary
+//! character. The `csv` crate only writes: its reader never reports a misplaced quote, and would
+//! read `"Heat" (1995)` as `Heat (1995)`.
 //!
-//! `base64:` before a field says that its bytes follow in base64. It is written where a field is not
-//! UTF-8, itself starts with that word, or starts with a byte order mark, which would be lost at the
-//! start of a file.
+//! In TSV, `base64:` before a field says that its bytes follow in base64. The writer uses it for
+//! every field that would otherwise not be read back as it is.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use std::borrow::Cow;
 use std::io;
 
-const MARKER: &str = "base64:";
+const BASE64_PREFIX: &str = "base64:";
 
-/// A key and its value.
-type Pair = (Vec<u8>, Vec<u8>);
+/// Bounds the memory of a row that consists of separators. A spreadsheet has no more columns.
+const MAX_COLUMNS: usize = 16_384;
 
-/// What a line, with those before it, turned out to be.
+/// How the fields of a row are separated.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Dialect {
+    pub(super) separator: u8,
+    /// Whether a quote is always an ordinary character.
+    pub(super) is_literal: bool,
+}
+
+/// One field, without its quotes.
+#[derive(Debug)]
+pub(super) struct Field {
+    pub(super) bytes: Vec<u8>,
+    pub(super) is_quoted: bool,
+}
+
+/// The state of a row after one of its lines.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Parsed {
-    /// The end of a row: its key and value.
-    Row(Vec<u8>, Vec<u8>),
-    /// A quoted field goes on in the next line.
+    Complete,
+    /// A quoted field continues in the next line.
     Open,
-    /// Not a row, and why.
+    /// The rest of the row cannot be read, for this reason.
     Bad(String),
 }
 
-/// Parses one row, line by line. Each line is looked at once.
-#[derive(Debug, Default)]
+/// Parses one row, line by line.
+#[derive(Debug)]
 pub(super) struct Parser {
-    key: Option<Vec<u8>>,
-    /// What there is so far of a quoted field that goes on in the next line.
+    dialect: Dialect,
+    /// The fields that have ended.
+    pub(super) fields: Vec<Field>,
+    /// The start of a quoted field that continues in the next line.
     open: Option<Vec<u8>>,
 }
 
 impl Parser {
-    /// Takes the next line of the row, without its line feed. Only after [`Parsed::Open`] there is
-    /// another.
-    pub(super) fn line(&mut self, line: &[u8]) -> Parsed {
-        match self.fields(line) {
-            Ok(Some((key, value))) => Parsed::Row(key, value),
-            Ok(None) => Parsed::Open,
-            Err(reason) => Parsed::Bad(reason),
+    pub(super) fn new(dialect: Dialect) -> Self {
+        Self {
+            dialect,
+            fields: Vec::new(),
+            open: None,
         }
     }
 
-    fn fields(&mut self, line: &[u8]) -> Result<Option<Pair>, String> {
-        let mut rest = line;
-        loop {
-            let what = if self.key.is_none() { "key" } else { "value" };
-            let field = match (self.open.take(), rest.strip_prefix(b"\"")) {
-                (Some(mut content), _) => {
-                    content.push(b'\n');
-                    quoted(content, rest, what)?
+    /// Parses the next line of the row. `end` is its line end, which a quoted field keeps.
+    pub(super) fn line(&mut self, mut text: &[u8], end: &[u8]) -> Parsed {
+        let separator = self.dialect.separator;
+        while self.fields.len() < MAX_COLUMNS {
+            if self.open.is_none()
+                && !self.dialect.is_literal
+                && let [b'"', rest @ ..] = text
+            {
+                (self.open, text) = (Some(Vec::new()), rest);
+            }
+            let is_quoted = self.open.is_some();
+            let (bytes, rest) = match self.open.take() {
+                Some(mut bytes) => match unquote(text, &mut bytes) {
+                    Some(rest) => (bytes, rest),
+                    None => {
+                        bytes.extend_from_slice(end);
+                        self.open = Some(bytes);
+                        return Parsed::Open;
+                    }
+                },
+                None => {
+                    let length = text.iter().position(|&byte| byte == separator);
+                    let (bytes, rest) = text.split_at(length.unwrap_or(text.len()));
+                    (bytes.to_vec(), rest)
                 }
-                (None, Some(text)) => quoted(Vec::new(), text, what)?,
-                (None, None) => plain(rest),
             };
-            match (field, self.key.take()) {
-                (Field::Open(content), key) => {
-                    self.key = key;
-                    self.open = Some(content);
-                    return Ok(None);
-                }
-                (Field::Ended(value, _), Some(key)) => {
-                    return Ok(Some((decode(key, "key")?, decode(value, "value")?)));
-                }
-                (Field::Ended(key, Some(after)), None) => {
-                    self.key = Some(key);
-                    rest = after;
-                }
-                (Field::Ended(_, None), None) => {
-                    return Err("the row has no tab between key and value".into());
-                }
+            if rest.first().is_some_and(|&byte| byte != separator) {
+                return Parsed::Bad(bad_quote("has text after its closing quote"));
+            }
+            self.fields.push(Field { bytes, is_quoted });
+            match rest {
+                [] => return Parsed::Complete,
+                [_, rest @ ..] => text = rest,
             }
         }
+        Parsed::Bad(format!("the row has more than {MAX_COLUMNS} columns"))
     }
 }
 
-enum Field<'a> {
-    /// Its content, and what follows its tab; `None` at the end of the line.
-    Ended(Vec<u8>, Option<&'a [u8]>),
-    /// Its content so far.
-    Open(Vec<u8>),
+/// Words the reason for a row whose quoted field has this `flaw`.
+pub(super) fn bad_quote(flaw: &str) -> String {
+    format!("a quoted field {flaw}; pass --literal if the quotes are part of the data")
 }
 
-/// A field that does not start with a quote.
-fn plain(text: &[u8]) -> Field<'_> {
-    match text.iter().position(|&byte| byte == b'\t') {
-        Some(end) => Field::Ended(text[..end].to_vec(), Some(&text[end + 1..])),
-        None => Field::Ended(text.strip_suffix(b"\r").unwrap_or(text).to_vec(), None),
-    }
-}
-
-/// The rest of a quoted field that holds `content` so far.
-fn quoted<'a>(mut content: Vec<u8>, mut text: &'a [u8], what: &str) -> Result<Field<'a>, String> {
-    loop {
-        let Some(quote) = text.iter().position(|&byte| byte == b'"') else {
-            content.extend_from_slice(text);
-            return Ok(Field::Open(content));
-        };
-        content.extend_from_slice(&text[..quote]);
+/// Appends the content of a quoted field to `bytes`. Returns the text after the closing quote, or
+/// `None` if the line has no closing quote.
+fn unquote<'a>(mut text: &'a [u8], bytes: &mut Vec<u8>) -> Option<&'a [u8]> {
+    while let Some(quote) = text.iter().position(|&byte| byte == b'"') {
+        bytes.extend_from_slice(&text[..quote]);
         match &text[quote + 1..] {
-            [] | [b'\r'] => return Ok(Field::Ended(content, None)),
-            [b'\t', rest @ ..] => return Ok(Field::Ended(content, Some(rest))),
-            [b'"', rest @ ..] => {
-                content.push(b'"');
-                text = rest;
-            }
-            _ => {
-                return Err(format!(
-                    "the quoted {what} has text after its closing quote"
-                ));
-            }
+            [b'"', rest @ ..] => text = rest,
+            rest => return Some(rest),
+        }
+        bytes.push(b'"');
+    }
+    bytes.extend_from_slice(text);
+    None
+}
+
+/// Decodes a field that has the base64 prefix. Returns `None` for any other field.
+pub(super) fn decode(field: &[u8]) -> Option<Result<Vec<u8>, base64::DecodeError>> {
+    let encoded = field.strip_prefix(BASE64_PREFIX.as_bytes())?;
+    Some(STANDARD.decode(encoded))
+}
+
+/// Checks whether a field of a header is this column name.
+pub(super) fn is_name(field: &[u8], name: &str) -> bool {
+    field.trim_ascii().eq_ignore_ascii_case(name.as_bytes())
+}
+
+/// Writes TSV rows that `load` reads back without any flag.
+pub(super) struct Writer<W: io::Write> {
+    output: csv::Writer<W>,
+    /// Whether all rows so far could be titles above a header.
+    is_at_top: bool,
+}
+
+impl<W: io::Write> Writer<W> {
+    pub(super) fn new(output: W) -> Self {
+        let mut builder = csv::WriterBuilder::new();
+        builder.delimiter(b'\t').has_headers(false);
+        Self {
+            output: builder.from_writer(output),
+            is_at_top: true,
         }
     }
-}
 
-fn decode(field: Vec<u8>, what: &str) -> Result<Vec<u8>, String> {
-    match field.strip_prefix(MARKER.as_bytes()) {
-        None => Ok(field),
-        Some(encoded) => STANDARD.decode(encoded).map_err(|error| {
-            format!("the {what} has the prefix base64: but is not valid base64: {error}")
-        }),
+    pub(super) fn row(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
+        let has = |name| is_name(key, name) || is_name(value, name);
+        // `load` skips a header, an empty row and a line that declares the separator.
+        let would_be_skipped = (self.is_at_top && has("key") && has("value"))
+            || matches!((key, value), (b"" | b"sep=", b""));
+        self.is_at_top &= value.trim_ascii().is_empty();
+        let fields = [encode(key, would_be_skipped), encode(value, false)];
+        let written = self.output.write_record(fields);
+        written.map_err(|error| match error.into_kind() {
+            csv::ErrorKind::Io(cause) => cause,
+            other => io::Error::other(format!("{other:?}")),
+        })
+    }
+
+    pub(super) fn flush(&mut self) -> io::Result<()> {
+        self.output.flush()
     }
 }
 
-/// Writes rows that [`Parser`] reads back.
-pub(super) fn writer<W: io::Write>(output: W) -> csv::Writer<W> {
-    csv::WriterBuilder::new()
-        .delimiter(b'\t')
-        .has_headers(false)
-        .from_writer(output)
-}
-
-/// How a field is written.
-pub(super) fn encode(field: &[u8]) -> Cow<'_, [u8]> {
-    match std::str::from_utf8(field) {
-        Ok(text) if !text.starts_with(MARKER) && !text.starts_with('\u{feff}') => {
-            Cow::Borrowed(field)
-        }
-        _ => Cow::Owned(format!("{MARKER}{}", STANDARD.encode(field)).into_bytes()),
+fn encode(field: &[u8], force_base64: bool) -> Cow<'_, [u8]> {
+    let is_plain = |text: &str| !text.starts_with(BASE64_PREFIX) && !text.starts_with('\u{feff}');
+    if !force_base64 && str::from_utf8(field).is_ok_and(is_plain) {
+        return Cow::Borrowed(field);
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn parse(row: &[u8]) -> Parsed {
-        let mut parser = Parser::default();
-        let mut parsed = Parsed::Open;
-        for line in row.split(|&byte| byte == b'\n') {
-            assert_eq!(parsed, Parsed::Open, "a row ends with its last line");
-            parsed = parser.line(line);
-        }
-        parsed
-    }
-
-    fn row(key: &str, value: &str) -> Parsed {
-        Parsed::Row(key.into(), value.into())
-    }
-
-    #[test]
-    fn the_first_two_columns_are_the_row() {
-        assert_eq!(parse(b"a\tb"), row("a", "b"));
-        assert_eq!(parse(b"a\tb\tc\t\"d"), row("a", "b"));
-        assert_eq!(parse(b"a\t"), row("a", ""));
-        assert_eq!(parse(b"\tb"), row("", "b"));
-    }
-
-    #[test]
-    fn quotes_inside_a_field_are_characters() {
-        assert_eq!(
-            parse(b"5\" disk\tsaid \"no\""),
-            row("5\" disk", "said \"no\"")
-        );
-    }
-
-    #[test]
-    fn quoted_fields_hold_tabs_quotes_and_line_ends() {
-        assert_eq!(parse(b"\"a\tb\"\t\"c\"\"d\""), row("a\tb", "c\"d"));
-        assert_eq!(parse(b"\"a\r\nb\"\tc\r"), row("a\r\nb", "c"));
-        assert_eq!(parse(b"\"\n\n\"\t\"\"\"\n\"\"\"\r"), row("\n\n", "\"\n\""));
-        assert_eq!(parse(b"\"\"\t\"\"\tmore"), row("", ""));
-    }
-
-    #[test]
-    fn ambiguous_rows_are_bad() {
-        assert_eq!(parse(b"a\t\"b"), Parsed::Open);
-        assert_eq!(
-            parse(b"a\t\"b\"c"),
-            Parsed::Bad("the quoted value has text after its closing quote".into())
-        );
-        assert_eq!(
-            parse(b"a"),
-            Parsed::Bad("the row has no tab between key and value".into())
-        );
-    }
-
-    #[test]
-    fn marked_fields_are_decoded() {
-        assert_eq!(
-            parse(b"base64:AAE=\tb"),
-            Parsed::Row(vec![0, 1], b"b".to_vec())
-        );
-        assert!(matches!(parse(b"base64:!\tb"), Parsed::Bad(_)));
-        assert_eq!(encode(b"base64"), Cow::Borrowed(b"base64"));
-        assert_eq!(encode(b"base64:"), Cow::Borrowed(b"base64:YmFzZTY0Og=="));
-    }
+    Cow::Owned(format!("{BASE64_PREFIX}{}", STANDARD.encode(field)).into_bytes())
 }

@@ -1,6 +1,6 @@
 //! What a cluster holds on its way into another.
 
-use crate::common::{complaint, run};
+use crate::common::{Process, complaint, replicad, run};
 use crate::nodes::{Cluster, text};
 use crate::utf8;
 use replicad::client::Value;
@@ -57,6 +57,13 @@ fn all_that_nodes_hold_together_gets_into_a_new_cluster() {
     let to = Cluster::of(3, store).begin();
     let loaded = on(&to, 0, &["load", &dump]);
     assert!(loaded.status.success(), "{}", complaint(&loaded));
+    let twice = on(&to, 1, &["load", &dump]);
+    assert_eq!(twice.status.code(), Some(1));
+    assert!(
+        complaint(&twice).contains("--add-to-counters"),
+        "{}",
+        complaint(&twice)
+    );
     let again = on(&to, 2, &["dump", "--format", "commands"]);
     assert!(again.status.success(), "{}", complaint(&again));
     assert!(again.stdout == all.stdout, "it holds something else");
@@ -71,5 +78,47 @@ fn all_that_nodes_hold_together_gets_into_a_new_cluster() {
         complaint(&refused).contains("too few nodes"),
         "{}",
         complaint(&refused)
+    );
+}
+
+#[test]
+fn load_from_standard_input_reports_its_decisions_and_fails_on_an_incomplete_dump() {
+    let directory = crate::temporary();
+    let process = Process::start(&directory.path().join("data"));
+    let port = process.port.to_string();
+    let load = |input: &[u8], format: &str| {
+        let path = directory.path().join("input");
+        fs::write(&path, input).expect("written");
+        let mut command = replicad(&["load", "-", "--format", format, "--port", &port]);
+        command.stdin(fs::File::open(&path).expect("opened"));
+        command.output().expect("the program runs")
+    };
+
+    let loaded = load(b"Key\tValue\r\na\tbase64:SGk=\r\n", "tsv");
+    assert!(loaded.status.success(), "{}", complaint(&loaded));
+    assert!(complaint(&loaded).starts_with("-:1: note: skipped the header"));
+    let summary = String::from_utf8_lossy(&loaded.stdout);
+    assert!(
+        summary.starts_with("1 rows loaded, 0 bad, 0 refused;"),
+        "{summary}"
+    );
+    assert!(
+        summary.contains("1 fields decoded from base64"),
+        "{summary}"
+    );
+    assert_eq!(process.ask(2, &[b"GET", b"a"]), text("Hi"));
+
+    let dump = run(&["dump", "--format", "commands", "--port", &port]).stdout;
+    assert!(load(&dump, "commands").status.success());
+    let last_command = dump
+        .iter()
+        .rposition(|byte| *byte == b'*')
+        .expect("a command");
+    let cut = load(&dump[..last_command], "commands");
+    assert_eq!(cut.status.code(), Some(1));
+    assert!(
+        complaint(&cut).contains("the dump is incomplete"),
+        "{}",
+        complaint(&cut)
     );
 }

@@ -1,0 +1,135 @@
+//! Splits TSV and CSV text into records, and infers the separator.
+
+use std::io::{self, BufRead};
+
+use super::lines::Lines;
+use super::source::{is_line_end, whole_lines};
+use super::{ReadOptions, invalid};
+use crate::cli::tsv::{Dialect, Field, Parsed, Parser, bad_quote, is_name};
+
+/// The number of records from which the separator is inferred.
+const SAMPLE_RECORDS: usize = 100;
+
+/// The fields of one row.
+pub(super) struct Record {
+    pub(super) line: u64,
+    pub(super) last_line: u64,
+    pub(super) fields: Vec<Field>,
+    /// The reason why the rest of the row, after `fields`, cannot be read.
+    pub(super) flaw: Option<String>,
+}
+
+impl Record {
+    /// Returns the index of the column with this name, if the record is a header.
+    pub(super) fn column(&self, name: &str) -> Option<usize> {
+        self.fields
+            .iter()
+            .position(|field| is_name(&field.bytes, name))
+    }
+
+    /// Checks whether the record has the column names `key` and `value`.
+    pub(super) fn is_obvious_header(&self) -> bool {
+        self.column("key").is_some() && self.column("value").is_some()
+    }
+
+    /// Checks whether all fields from this index on are blank.
+    pub(super) fn is_blank_from(&self, index: usize) -> bool {
+        let mut fields = self.fields.iter().skip(index);
+        fields.all(|field| field.bytes.trim_ascii().is_empty())
+    }
+}
+
+/// Reads the next record. A misplaced quote affects only the line that opens the quote: the lines
+/// after it are read again as records of their own.
+pub(super) fn next(
+    lines: &mut Lines<impl BufRead>,
+    dialect: Dialect,
+) -> io::Result<Option<Record>> {
+    let Some(first) = lines.next_filled()? else {
+        return Ok(None);
+    };
+    let mut parser = Parser::new(dialect);
+    let (mut parsed, mut size) = match &first.text {
+        Ok(text) => (parser.line(text, first.end), text.len()),
+        Err(reason) => (Parsed::Bad(reason.clone()), 0),
+    };
+    let (fields_in_first, limit) = (parser.fields.len(), lines.max_bytes);
+    let mut taken = Vec::new();
+    let flaw = loop {
+        match parsed {
+            Parsed::Complete => break None,
+            Parsed::Bad(reason) => break Some(reason),
+            Parsed::Open => {}
+        }
+        let Some(line) = lines.next()? else {
+            break Some(bad_quote("is not closed"));
+        };
+        size += line.text.as_ref().map_or(0, Vec::len) + 1;
+        parsed = match &line.text {
+            Ok(text) if size <= limit => parser.line(text, line.end),
+            _ => Parsed::Bad(bad_quote(&format!(
+                "is not closed within {limit} bytes (--max-line-bytes)"
+            ))),
+        };
+        taken.push(line);
+    };
+    if flaw.is_some() {
+        parser.fields.truncate(fields_in_first);
+        lines.put_back(std::mem::take(&mut taken));
+    }
+    Ok(Some(Record {
+        line: first.number,
+        last_line: taken.last().map_or(first.number, |line| line.number),
+        fields: parser.fields,
+        flaw,
+    }))
+}
+
+/// Returns the separator that a first line such as `sep=;` declares for Excel.
+pub(super) fn declared_separator(sample: &[u8]) -> Option<u8> {
+    match sample.split(is_line_end).next()? {
+        [b's', b'e', b'p', b'=', separator] | [b'"', b's', b'e', b'p', b'=', separator, b'"'] => {
+            Some(*separator)
+        }
+        _ => None,
+    }
+}
+
+/// Infers the separator of CSV: the one that yields a header, or else clearly the most rows.
+pub(super) fn infer_separator(sample: &[u8], options: &ReadOptions) -> io::Result<u8> {
+    let mut counts = Vec::new();
+    for separator in *b",;\t" {
+        let dialect = Dialect {
+            separator,
+            is_literal: options.literal,
+        };
+        let (mut lines, mut rows) = (Lines::new(whole_lines(sample), usize::MAX), 0_usize);
+        for _ in 0..SAMPLE_RECORDS {
+            match next(&mut lines, dialect)? {
+                Some(record) if record.is_obvious_header() => return Ok(separator),
+                Some(record) => {
+                    // A quoted value that the sample cuts off still shows its separator.
+                    let fields = record.fields.len() + usize::from(record.flaw.is_some());
+                    rows += usize::from(fields > 1);
+                }
+                None => break,
+            }
+        }
+        counts.push((rows, separator));
+    }
+    counts.sort_by_key(|(rows, _)| std::cmp::Reverse(*rows));
+    let ((most, best), (second_most, second)) = (counts[0], counts[1]);
+    match most {
+        0 if sample.trim_ascii().is_empty() => Ok(best),
+        0 => Err(invalid(
+            "the rows have no comma, semicolon or tab; pass --separator, or --format lines to make \
+             each line a key",
+        )),
+        _ if 10 * second_most >= 9 * most => Err(invalid(format!(
+            "the separator could be {:?} or {:?}; pass --separator",
+            char::from(best),
+            char::from(second)
+        ))),
+        _ => Ok(best),
+    }
+}
