@@ -21,8 +21,10 @@ pub struct DotRange {
     /// The replica that generated the events.
     pub replica: ReplicaId,
     /// The counter of the first event.
+    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
     pub first: u64,
     /// The counter of the last event.
+    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
     pub last: u64,
 }
 
@@ -426,12 +428,11 @@ impl fmt::Debug for CausalContext {
 mod wire {
     use super::CausalContext;
     use crate::ranges::{Ranges, text::Readable};
+    use crate::wire::{MaybeCompact, Number, compact};
     use crate::{InvalidBytes, ReplicaId};
     use alloc::vec::Vec;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    type Replica = (ReplicaId, Ranges);
 
     impl Serialize for CausalContext {
         /// Serialises the context as a list of (replica, ranges) pairs.
@@ -446,24 +447,16 @@ mod wire {
             let mut before = 0;
             serializer.collect_seq(replicas.map(|(id, ranges)| {
                 let gap = id.0 - core::mem::replace(&mut before, id.0);
-                (gap, ranges.to_wire())
+                compact(gap, ranges.to_wire())
             }))
         }
     }
 
     impl<'de> Deserialize<'de> for CausalContext {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            let context = if deserializer.is_human_readable() {
-                let list: Vec<(ReplicaId, Vec<Readable>)> = Deserialize::deserialize(deserializer)?;
-                let list = list.into_iter();
-                checked(list.map(|(id, ranges)| Ok((id, Ranges::from_readable(&ranges)?))))
-            } else {
-                let list: Vec<(u64, Vec<(u64, u64)>)> = Deserialize::deserialize(deserializer)?;
-                let mut before = 0_u64;
-                checked(list.into_iter().map(|(gap, pairs)| {
-                    before = before.checked_add(gap).ok_or(UNSORTED)?;
-                    Ok((ReplicaId(before), Ranges::from_wire(&pairs)?))
-                }))
+            let context = match deserializer.is_human_readable() {
+                true => checked::<Readable>(Vec::deserialize(deserializer)?, Ranges::from_readable),
+                false => checked(Vec::deserialize(deserializer)?, Ranges::from_wire),
             };
             context.map_err(D::Error::custom)
         }
@@ -471,19 +464,23 @@ mod wire {
 
     const UNSORTED: InvalidBytes = InvalidBytes::Unsorted("replicas of a context");
 
-    fn checked(
-        replicas: impl Iterator<Item = Result<Replica, InvalidBytes>>,
+    fn checked<R>(
+        replicas: Vec<MaybeCompact<Number, Vec<R>>>,
+        to_ranges: fn(&[R]) -> Result<Ranges, InvalidBytes>,
     ) -> Result<CausalContext, InvalidBytes> {
         let mut context = CausalContext::default();
-        for replica in replicas {
-            let (id, ranges) = replica?;
-            if context.replicas.last().is_some_and(|last| last.0 >= id) {
+        let mut previous = None;
+        for MaybeCompact { pair, is_compact } in replicas {
+            let base = previous.filter(|_| is_compact).unwrap_or(0_u64);
+            let id = base.checked_add(pair.0.0).ok_or(UNSORTED)?;
+            let ranges = to_ranges(&pair.1)?;
+            if previous.replace(id).is_some_and(|previous| previous >= id) {
                 return Err(UNSORTED);
             }
             if ranges.is_empty() {
                 return Err(InvalidBytes::Empty("a replica's events"));
             }
-            context.replicas.push((id, ranges));
+            context.replicas.push((ReplicaId(id), ranges));
         }
         Ok(context)
     }

@@ -14,7 +14,7 @@ use core::fmt;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
-pub struct ReplicaId(pub u64);
+pub struct ReplicaId(#[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))] pub u64);
 
 /// The unique ID of an event: the replica that generated it and a per-replica counter that starts
 /// at 1.
@@ -28,6 +28,7 @@ pub struct Dot {
     /// The replica that generated the event.
     pub replica: ReplicaId,
     /// The sequence number of the event at that replica, starting at 1.
+    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
     pub counter: u64,
 }
 

@@ -119,6 +119,21 @@
 //! The `proptest`, `quickcheck` and `arbitrary` features need `std`. [`SharedHybridClock`] is
 //! available only on targets with 64-bit atomics.
 //!
+//! ## Serde formats
+//!
+//! Every data type round-trips in JSON, CBOR (`ciborium`), MessagePack (`rmp-serde`), bincode and
+//! postcard. In the first three, this includes use under `#[serde(tag)]`, `#[serde(untagged)]` and
+//! `#[serde(flatten)]`.
+//!
+//! - Readable formats get a string for each ID, counter or timestamp above 2^53, because JavaScript
+//!   rounds such numbers. Both forms are read. Your own keys and values are written unchanged.
+//! - CBOR or MessagePack that version 0.1.0 wrote *under one of those three attributes* looks like
+//!   the readable form, and can decode with wrong replica IDs and counters. To recover it, decode
+//!   it into a plain struct without the attribute and encode it again.
+//! - Binary formats with a single `null` decode `Some` of an empty [`LwwRegister`] as `None`.
+//! - Only `decode` limits how deeply recursive types may nest. With another decoder, use that
+//!   decoder's limit for untrusted input; plain postcard and bincode have none.
+//!
 //! ## Types that cannot be serialised
 //!
 //! - [`CausalReplica`], [`MapReplica`] and [`DeltaBuffer`] are handles. A copy would write under

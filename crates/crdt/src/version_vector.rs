@@ -323,6 +323,7 @@ impl fmt::Debug for VersionVector {
 #[cfg(feature = "serde")]
 mod wire {
     use super::VersionVector;
+    use crate::wire::{MaybeCompact, Number, compact};
     use crate::{InvalidBytes, ReplicaId};
     use alloc::vec::Vec;
     use serde::de::Error as _;
@@ -330,26 +331,29 @@ mod wire {
 
     impl Serialize for VersionVector {
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            let plain = serializer.is_human_readable();
+            if serializer.is_human_readable() {
+                return serializer.collect_seq(self.iter().map(|(id, n)| (id, Number(n))));
+            }
             let mut previous = 0;
             serializer.collect_seq(self.iter().map(|(ReplicaId(replica), counter)| {
-                let gap = replica - previous;
-                previous = replica;
-                (if plain { replica } else { gap }, counter)
+                compact(
+                    replica - core::mem::replace(&mut previous, replica),
+                    counter,
+                )
             }))
         }
     }
 
     impl<'de> Deserialize<'de> for VersionVector {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            let plain = deserializer.is_human_readable();
             // Not into a `SmallVec`, which reserves whatever length the input announces.
-            let list: Vec<(u64, u64)> = Deserialize::deserialize(deserializer)?;
+            let list: Vec<MaybeCompact<Number, Number>> = Deserialize::deserialize(deserializer)?;
             let mut entries: Vec<(ReplicaId, u64)> = Vec::with_capacity(list.len());
-            for (replica, counter) in list {
+            for MaybeCompact { pair, is_compact } in list {
+                let (Number(replica), Number(counter)) = pair;
                 let previous = entries.last().map(|e| e.0.0);
                 let replica = match previous {
-                    Some(previous) if !plain => previous.checked_add(replica),
+                    Some(previous) if is_compact => previous.checked_add(replica),
                     _ => Some(replica),
                 };
                 let Some(replica) = replica.filter(|id| previous.is_none_or(|p| p < *id)) else {

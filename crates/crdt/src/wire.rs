@@ -1,5 +1,11 @@
 //! Parts of wire forms that several types share.
 
+mod marked;
+pub(crate) mod number;
+
+pub(crate) use marked::{MaybeCompact, Null, compact};
+pub(crate) use number::Number;
+
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::fmt;
@@ -121,6 +127,7 @@ where
 /// An option that every format tells from its content: in JSON `None` and `Some(())` are both `null`.
 /// The bytes of compact formats are those of `Option`.
 pub(crate) mod option {
+    use super::{Null, from_null};
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     #[derive(Serialize, Deserialize)]
@@ -149,34 +156,25 @@ pub(crate) mod option {
     {
         Ok(match Tagged::deserialize(deserializer)? {
             Tagged::None => None,
-            Tagged::Some(value) => Some(value),
+            Tagged::Some(Content(value)) => Some(value),
         })
+    }
+
+    /// Decodes a `T`, and a `()` as [`Null`] does: [`LwwSet`](crate::LwwSet) stores `()` values.
+    struct Content<T>(T);
+
+    impl<'de, T: Deserialize<'de>> Deserialize<'de> for Content<T> {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            let may_be_unit = size_of::<T>() == 0 && deserializer.is_human_readable();
+            match may_be_unit.then(from_null::<T, D::Error>).flatten() {
+                Some(unit) => Null::deserialize(deserializer).map(|Null| Self(unit)),
+                None => T::deserialize(deserializer).map(Self),
+            }
+        }
     }
 }
 
-/// A value of text that is there. Where it is `null` and no `T` can be, it is `None`, as in what earlier versions wrote.
-pub(crate) fn present<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
-where
-    D: Deserializer<'de>,
-    T: Deserialize<'de>,
-{
-    struct Present<T>(PhantomData<T>);
-
-    impl<'de, T: Deserialize<'de>> Visitor<'de> for Present<T> {
-        type Value = Option<T>;
-
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a value")
-        }
-
-        fn visit_none<E: serde::de::Error>(self) -> Result<Self::Value, E> {
-            Ok(T::deserialize(UnitDeserializer::<E>::new()).ok())
-        }
-
-        fn visit_some<D: Deserializer<'de>>(self, value: D) -> Result<Self::Value, D::Error> {
-            T::deserialize(value).map(Some)
-        }
-    }
-
-    deserializer.deserialize_option(Present(PhantomData))
+/// Returns the `T` that is written as `null`, if there is one.
+pub(crate) fn from_null<'de, T: Deserialize<'de>, E: serde::de::Error>() -> Option<T> {
+    T::deserialize(UnitDeserializer::<E>::new()).ok()
 }

@@ -275,7 +275,6 @@ impl<V: fmt::Display> fmt::Display for DotFun<V> {
 #[cfg(feature = "serde")]
 mod wire {
     use super::DotFun;
-    use crate::Dot;
     use crate::causal::dot_list::{DeltaDots, decode_dots};
     use alloc::vec::Vec;
     use serde::de::Error as _;
@@ -302,12 +301,8 @@ mod wire {
     impl<'de, V: Deserialize<'de>> Deserialize<'de> for DotFun<V> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             // Not into a `SmallVec`, which reserves whatever length the input announces.
-            let events: Vec<(Dot, V)> = if deserializer.is_human_readable() {
-                Deserialize::deserialize(deserializer)?
-            } else {
-                let coded: Vec<((u64, u64), V)> = Deserialize::deserialize(deserializer)?;
-                decode_dots(coded).map_err(D::Error::custom)?
-            };
+            let listed = Vec::deserialize(deserializer)?;
+            let events = decode_dots(listed).map_err(D::Error::custom)?;
             let store = Self::from_decoded(events);
             store.validate().map_err(D::Error::custom)?;
             Ok(store)
@@ -317,7 +312,7 @@ mod wire {
     #[cfg(test)]
     mod tests {
         use super::*;
-        use crate::{InvalidBytes, ReplicaId};
+        use crate::{Dot, InvalidBytes, ReplicaId};
 
         #[test]
         fn dots_that_are_not_ascending_are_refused() {

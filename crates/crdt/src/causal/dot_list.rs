@@ -1,10 +1,13 @@
-//! Sorted dots as small numbers: the gap of the replica to the one before, and the gap of the
-//! counter.
+//! Lists of sorted dots. Compact formats store small numbers: the gap from the previous replica,
+//! and the gap from the previous counter of the same replica.
 
 use alloc::vec::Vec;
-use serde::de::Error as _;
+use core::fmt;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{Error as _, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serializer};
 
+use crate::wire::{MaybeCompact, Number, compact};
 use crate::{Dot, InvalidBytes, ReplicaId};
 
 /// The state of coding a sorted list of dots.
@@ -14,20 +17,31 @@ pub(crate) struct DeltaDots {
     counter: u64,
 }
 
+/// A dot as it was read from a list.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ListedDot {
+    Whole(Dot),
+    Gaps(u64, u64),
+}
+
 impl DeltaDots {
-    /// The code of the next dot, which is behind the one before.
-    pub(crate) fn encode(&mut self, dot: Dot) -> (u64, u64) {
+    /// Returns the compact form of the next dot, which is greater than the previous one.
+    pub(crate) fn encode(&mut self, dot: Dot) -> (u64, u64, ()) {
         let replica = dot.replica.0.wrapping_sub(self.replica);
         let before = if replica == 0 { self.counter } else { 0 };
         *self = Self {
             replica: dot.replica.0,
             counter: dot.counter,
         };
-        (replica, dot.counter.wrapping_sub(before))
+        compact(replica, dot.counter.wrapping_sub(before))
     }
 
-    /// The next dot of a list.
-    pub(crate) fn decode(&mut self, (replica, counter): (u64, u64)) -> Result<Dot, InvalidBytes> {
+    /// Returns the next dot of a list.
+    pub(crate) fn decode(&mut self, listed: ListedDot) -> Result<Dot, InvalidBytes> {
+        let (replica, counter) = match listed {
+            ListedDot::Whole(dot) => return Ok(dot),
+            ListedDot::Gaps(replica, counter) => (replica, counter),
+        };
         let before = if replica == 0 { self.counter } else { 0 };
         let unsorted = InvalidBytes::Unsorted("replicas of dots");
         let replica = self.replica.checked_add(replica).ok_or(unsorted)?;
@@ -38,12 +52,48 @@ impl DeltaDots {
     }
 }
 
-/// Decodes a list of coded dots with what belongs to each.
-pub(crate) fn decode_dots<V>(coded: Vec<((u64, u64), V)>) -> Result<Vec<(Dot, V)>, InvalidBytes> {
+impl<'de> Deserialize<'de> for ListedDot {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let is_readable = deserializer.is_human_readable();
+        let visitor = EitherForm { is_readable };
+        match is_readable {
+            true => deserializer.deserialize_struct("Dot", &["replica", "counter"], visitor),
+            false => deserializer.deserialize_tuple(3, visitor),
+        }
+    }
+}
+
+struct EitherForm {
+    is_readable: bool,
+}
+
+impl<'de> Visitor<'de> for EitherForm {
+    type Value = ListedDot;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a dot")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<ListedDot, A::Error> {
+        Dot::deserialize(MapAccessDeserializer::new(fields)).map(ListedDot::Whole)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<ListedDot, A::Error> {
+        let read = MaybeCompact::from_seq(items, self.is_readable)?;
+        let (Number(replica), Number(counter)) = read.pair;
+        Ok(match read.is_compact {
+            true => ListedDot::Gaps(replica, counter),
+            false => ListedDot::Whole(Dot::new(ReplicaId(replica), counter)),
+        })
+    }
+}
+
+/// Decodes a list of dots with what belongs to each.
+pub(crate) fn decode_dots<V>(listed: Vec<(ListedDot, V)>) -> Result<Vec<(Dot, V)>, InvalidBytes> {
     let mut code = DeltaDots::default();
-    let decoded = coded.into_iter();
-    decoded
-        .map(|(pair, value)| Ok((code.decode(pair)?, value)))
+    let listed = listed.into_iter();
+    listed
+        .map(|(dot, value)| Ok((code.decode(dot)?, value)))
         .collect()
 }
 
@@ -60,12 +110,9 @@ pub(crate) fn serialize<S: Serializer>(dots: &[Dot], serializer: S) -> Result<S:
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<Dot>, D::Error> {
-    if deserializer.is_human_readable() {
-        return Deserialize::deserialize(deserializer);
-    }
-    let coded: Vec<(u64, u64)> = Deserialize::deserialize(deserializer)?;
+    let listed: Vec<ListedDot> = Deserialize::deserialize(deserializer)?;
     let mut code = DeltaDots::default();
-    let dots = coded.into_iter().map(|pair| code.decode(pair));
+    let dots = listed.into_iter().map(|dot| code.decode(dot));
     dots.collect::<Result<_, _>>().map_err(D::Error::custom)
 }
 
@@ -79,14 +126,20 @@ mod tests {
         let dots = dots.map(|(r, c)| Dot::new(ReplicaId(r), c));
         let mut code = DeltaDots::default();
         let coded = dots.map(|d| code.encode(d));
-        assert_eq!(coded[..3], [(5, 100), (0, 1), (2, 3)]);
-        let decoded = decode_dots(coded.map(|c| (c, ())).to_vec());
-        assert_eq!(decoded, Ok(dots.map(|d| (d, ())).to_vec()));
+        assert_eq!(coded[..3], [(5, 100, ()), (0, 1, ()), (2, 3, ())]);
+        let listed = coded.map(|(r, c, ())| (ListedDot::Gaps(r, c), ()));
+        assert_eq!(
+            decode_dots(listed.to_vec()),
+            Ok(dots.map(|d| (d, ())).to_vec())
+        );
     }
 
     #[test]
     fn numbers_beyond_the_largest_are_refused() {
-        let coded = vec![((1, u64::MAX), ()), ((0, 1), ())];
-        assert_eq!(decode_dots(coded), Err(InvalidBytes::CounterOverflow));
+        let listed = [(1, u64::MAX), (0, 1)].map(|(r, c)| (ListedDot::Gaps(r, c), ()));
+        assert_eq!(
+            decode_dots(listed.to_vec()),
+            Err(InvalidBytes::CounterOverflow)
+        );
     }
 }

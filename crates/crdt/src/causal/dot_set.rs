@@ -155,8 +155,8 @@ impl fmt::Display for DotSet {
 #[cfg(feature = "serde")]
 mod wire {
     use super::DotSet;
-    use crate::causal::dot_list::{DeltaDots, decode_dots};
-    use crate::{Cell as _, Dot, DotStore as _};
+    use crate::causal::dot_list::{self, DeltaDots};
+    use crate::{Cell as _, DotStore as _};
     use alloc::vec::Vec;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -168,21 +168,15 @@ mod wire {
                 return serializer.collect_seq(self.dots());
             }
             let mut code = DeltaDots::default();
-            let coded: Vec<(u64, u64)> = self.dots().map(|dot| code.encode(dot)).collect();
+            let coded: Vec<_> = self.dots().map(|dot| code.encode(dot)).collect();
             coded.serialize(serializer)
         }
     }
 
     impl<'de> Deserialize<'de> for DotSet {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            let dots: Vec<(Dot, ())> = if deserializer.is_human_readable() {
-                let dots: Vec<Dot> = Deserialize::deserialize(deserializer)?;
-                dots.into_iter().map(|dot| (dot, ())).collect()
-            } else {
-                let coded: Vec<(u64, u64)> = Deserialize::deserialize(deserializer)?;
-                let coded = coded.into_iter().map(|code| (code, ())).collect();
-                decode_dots(coded).map_err(D::Error::custom)?
-            };
+            let dots = dot_list::deserialize(deserializer)?;
+            let dots = dots.into_iter().map(|dot| (dot, ())).collect();
             let set = Self {
                 dots: crate::DotFun::from_decoded(dots),
             };

@@ -1,5 +1,8 @@
 //! Last writer wins, where every write is an event with a dot.
 
+#[cfg(feature = "serde")]
+mod wire;
+
 use core::cmp::Ordering;
 
 use crate::cell::Cell;
@@ -256,86 +259,6 @@ impl<V: Clone + Ord + core::fmt::Debug + core::hash::Hash> Cell for LwwCell<V> {
         match &self.live {
             Some(e) if e.dot.counter == 0 => Err(InvalidBytes::ZeroCounter),
             _ => Ok(()),
-        }
-    }
-}
-
-#[cfg(feature = "serde")]
-mod wire {
-    use super::{LwwCell, LwwEntry};
-    use crate::{Dot, InvalidBytes, Timestamp};
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    /// The fields of an entry. `V` is a reference where one is written.
-    #[derive(Serialize, Deserialize)]
-    #[serde(rename = "LwwEntry")]
-    struct Compact<V> {
-        dot: Dot,
-        timestamp: Timestamp,
-        value: Option<V>,
-    }
-
-    /// The same as text, where a tombstone has no value.
-    #[derive(Serialize, Deserialize)]
-    #[serde(rename = "LwwEntry")]
-    #[serde(bound(deserialize = "V: Deserialize<'de>"))]
-    struct Text<V> {
-        dot: Dot,
-        timestamp: Timestamp,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        #[serde(deserialize_with = "crate::wire::present")]
-        value: Option<V>,
-    }
-
-    impl<V: Serialize> Serialize for LwwEntry<V> {
-        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            let (dot, timestamp, value) = (self.dot, self.timestamp, self.value.as_ref());
-            match serializer.is_human_readable() {
-                true => Text {
-                    dot,
-                    timestamp,
-                    value,
-                }
-                .serialize(serializer),
-                false => Compact {
-                    dot,
-                    timestamp,
-                    value,
-                }
-                .serialize(serializer),
-            }
-        }
-    }
-
-    impl<'de, V: Deserialize<'de>> Deserialize<'de> for LwwEntry<V> {
-        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            let (dot, timestamp, value) = match deserializer.is_human_readable() {
-                true => {
-                    let text = Text::deserialize(deserializer)?;
-                    (text.dot, text.timestamp, text.value)
-                }
-                false => {
-                    let compact = Compact::deserialize(deserializer)?;
-                    (compact.dot, compact.timestamp, compact.value)
-                }
-            };
-            Ok(Self {
-                dot,
-                timestamp,
-                value,
-            })
-        }
-    }
-
-    impl<'de, V: Deserialize<'de>> Deserialize<'de> for LwwCell<V> {
-        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            let live: Option<LwwEntry<V>> = Deserialize::deserialize(deserializer)?;
-            match &live {
-                Some(entry) if entry.dot.counter == 0 => {
-                    Err(serde::de::Error::custom(InvalidBytes::ZeroCounter))
-                }
-                _ => Ok(Self { live }),
-            }
         }
     }
 }

@@ -247,15 +247,11 @@ mod wire {
 
     impl<'de> Deserialize<'de> for ResettableCounter {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            let readable = deserializer.is_human_readable();
             // Not into a `SmallVec`, which reserves whatever length the input announces.
             let coded: Vec<Run> = Deserialize::deserialize(deserializer)?;
             let mut runs = SmallVec::new();
             for run in coded {
-                let run = match readable {
-                    true => run,
-                    false => run.decoded(runs.last()).map_err(D::Error::custom)?,
-                };
+                let run = run.decoded(runs.last()).map_err(D::Error::custom)?;
                 runs.push(run);
             }
             let counter = Self { runs };

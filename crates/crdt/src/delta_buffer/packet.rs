@@ -22,7 +22,9 @@ use core::fmt;
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[must_use = "the packet must reach the peer it was made for"]
 pub struct Packet<L> {
+    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
     first: u64,
+    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
     last: u64,
     payload: L,
 }
@@ -70,7 +72,9 @@ mod wire {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             #[derive(Deserialize)]
             struct Wire<L> {
+                #[serde(with = "crate::wire::number")]
                 first: u64,
+                #[serde(with = "crate::wire::number")]
                 last: u64,
                 payload: L,
             }

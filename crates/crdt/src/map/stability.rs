@@ -149,6 +149,7 @@ pub struct Promise {
     /// The exclusive lower bound on the timestamps of the incarnation's later events.
     pub time: Timestamp,
     /// The number of events that the incarnation had generated when it made the promise.
+    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
     pub counter: u64,
 }
 
@@ -304,6 +305,7 @@ pub enum HeldBack {
     #[error("some of the replica's first {promised} writes have not arrived at this node")]
     EventsMissing {
         /// The number of events that the incarnation had generated when it made the promise.
+        #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
         promised: u64,
     },
     /// The incarnation's promise is below the tombstone's timestamp, so it may still issue an older
@@ -369,6 +371,7 @@ impl Horizon {
 #[cfg(feature = "serde")]
 mod wire {
     use super::{OwnerView, Promise, Promises};
+    use crate::wire::Number;
     use crate::{InvalidBytes, ReplicaId};
     use alloc::collections::{BTreeMap, BTreeSet};
     use serde::{Deserialize, Deserializer};
@@ -393,19 +396,20 @@ mod wire {
             #[serde(rename = "OwnerView")]
             struct Wire {
                 #[serde(deserialize_with = "positions")]
-                positions: BTreeMap<u32, Incarnations>,
+                positions: BTreeMap<Number<u32>, Incarnations>,
             }
             let Wire { positions } = Wire::deserialize(deserializer)?;
-            let positions = positions.into_iter().map(|(p, all)| (p, all.0));
+            let positions = positions.into_iter().map(|(p, all)| (p.0, all.0));
             Ok(Self {
                 positions: positions.collect(),
             })
         }
     }
 
+    /// JSON keys are strings, and serde does not convert buffered keys back to integers.
     fn positions<'de, D: Deserializer<'de>>(
         deserializer: D,
-    ) -> Result<BTreeMap<u32, Incarnations>, D::Error> {
+    ) -> Result<BTreeMap<Number<u32>, Incarnations>, D::Error> {
         crate::wire::ascending_map(deserializer, "positions of an owner view")
     }
 

@@ -1,4 +1,4 @@
-//! Ranges as people read them: `"1-17"`, and a lone counter as its number.
+//! Ranges as people read them: `"1-17"`, and a lone counter up to 2^53 as its number.
 
 use core::fmt;
 
@@ -7,10 +7,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Range, Ranges};
 use crate::InvalidBytes;
+use crate::wire::number::MAX_EXACT;
 
 impl Serialize for Range {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.first == self.last {
+        match self.first == self.last && self.first <= MAX_EXACT {
             true => serializer.serialize_u64(self.first),
             false => serializer.collect_str(&format_args!("{}-{}", self.first, self.last)),
         }

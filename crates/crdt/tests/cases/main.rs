@@ -3,6 +3,7 @@
 mod auto_traits;
 mod collections;
 mod delta_buffer;
+mod formats;
 mod golden;
 mod hostile_views;
 mod identities;

@@ -2,6 +2,7 @@
 //! gaps to the ones before, and a run of consecutive counters is one entry: (0, values).
 
 use super::DotBlocks;
+use crate::wire::{MaybeCompact, Number, compact};
 use crate::{Dot, InvalidBytes, ReplicaId};
 use alloc::vec::Vec;
 use core::fmt;
@@ -26,7 +27,7 @@ impl<V: Serialize> Serialize for Entry<V> {
         let mut pair = serializer.serialize_tuple(2)?;
         match self {
             Self::One(gap, value) => {
-                pair.serialize_element(gap)?;
+                pair.serialize_element(&Number(*gap))?;
                 pair.serialize_element(value)?;
             }
             Self::Run(values) => {
@@ -54,11 +55,18 @@ impl<'de, V: Deserialize<'de>> Deserialize<'de> for Entry<V> {
 
             fn visit_seq<A: SeqAccess<'de>>(self, mut pair: A) -> Result<Entry<V>, A::Error> {
                 let lacks = |at| A::Error::invalid_length(at, &"a counter and a value");
-                match pair.next_element()?.ok_or_else(|| lacks(0))? {
-                    0_u64 if self.readable => Err(A::Error::custom(InvalidBytes::ZeroCounter)),
+                let Number(gap): Number = pair.next_element()?.ok_or_else(|| lacks(0))?;
+                match gap {
                     // Values that take no bytes could be announced without end.
                     0 if size_of::<V>() == 0 => Err(A::Error::custom(InvalidBytes::ZeroCounter)),
-                    0 => Ok(Entry::Run(pair.next_element()?.ok_or_else(|| lacks(1))?)),
+                    0 => match pair.next_element() {
+                        // A buffered run also claims to be readable; its marker comes later.
+                        Err(cause) if self.readable => Err(A::Error::custom(format_args!(
+                            "{}, and no valid run of values follows: {cause}",
+                            InvalidBytes::ZeroCounter
+                        ))),
+                        run => Ok(Entry::Run(run?.ok_or_else(|| lacks(1))?)),
+                    },
                     gap => Ok(Entry::One(
                         gap,
                         pair.next_element()?.ok_or_else(|| lacks(1))?,
@@ -128,27 +136,29 @@ impl<V: Serialize> Serialize for DotBlocks<V> {
             writers.push((replica.0 - before, of_writer.entries));
             before = if readable { 0 } else { replica.0 };
         }
-        writers.serialize(serializer)
+        let writers = writers.iter();
+        match readable {
+            true => serializer.collect_seq(writers.map(|(id, entries)| (Number(*id), entries))),
+            false => serializer.collect_seq(writers.map(|(gap, entries)| compact(gap, entries))),
+        }
     }
 }
 
 impl<'de, V: Deserialize<'de>> Deserialize<'de> for DotBlocks<V> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let readable = deserializer.is_human_readable();
-        let writers: Vec<(u64, Vec<Entry<V>>)> = Deserialize::deserialize(deserializer)?;
-        decode(readable, writers).map_err(D::Error::custom)
+        decode(Vec::deserialize(deserializer)?).map_err(D::Error::custom)
     }
 }
 
 fn decode<V>(
-    readable: bool,
-    writers: Vec<(u64, Vec<Entry<V>>)>,
+    writers: Vec<MaybeCompact<Number, Vec<Entry<V>>>>,
 ) -> Result<DotBlocks<V>, InvalidBytes> {
     let unsorted = InvalidBytes::Unsorted("dots of a store");
     let mut blocks = DotBlocks::default();
     let mut last_replica = None;
-    for (replica, entries) in writers {
-        let base = last_replica.filter(|_| !readable).unwrap_or(0_u64);
+    for MaybeCompact { pair, is_compact } in writers {
+        let (Number(replica), entries) = pair;
+        let base = last_replica.filter(|_| is_compact).unwrap_or(0_u64);
         let replica = base.checked_add(replica).ok_or(unsorted.clone())?;
         if last_replica.is_some_and(|last| last >= replica) {
             return Err(unsorted);
@@ -159,7 +169,7 @@ fn decode<V>(
         last_replica = Some(replica);
         let mut last = 0_u64;
         let mut insert = |counter: u64, value| {
-            let base = if readable { 0 } else { last };
+            let base = if is_compact { last } else { 0 };
             let counter = base.checked_add(counter);
             let counter = counter.ok_or(InvalidBytes::CounterOverflow)?;
             if counter <= last {
@@ -172,6 +182,7 @@ fn decode<V>(
         for entry in entries {
             match entry {
                 Entry::One(counter, value) => insert(counter, value)?,
+                Entry::Run(_) if !is_compact => return Err(InvalidBytes::ZeroCounter),
                 Entry::Run(values) if values.is_empty() => {
                     return Err(InvalidBytes::Empty("a run of events"));
                 }

@@ -9,9 +9,12 @@ use alloc::vec::Vec;
 pub(super) struct Run {
     pub(super) replica: ReplicaId,
     /// Counter of the first increment.
+    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
     first: u64,
     /// Counter of the last increment.
+    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
     pub(super) last: u64,
+    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
     amount: i64,
 }
 

@@ -22,8 +22,10 @@ use crate::{CausalContext, Cell, Dot, DotRange, Lattice};
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Budget {
     /// The limit on the number of events in a delta, or on the number of keys in a key range.
+    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
     pub events: usize,
     /// The limit on the total size of the entries, as measured by the caller's `weigh` function.
+    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
     pub bytes: usize,
 }
 
@@ -52,11 +54,22 @@ pub struct Delta<K, C> {
 ///
 /// The peer needs a full state transfer; see [`MapReplica::transfer_chunk`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[error(
     "the peer lacks events that are no longer in the event log; it needs a full state transfer"
 )]
 pub struct Truncated;
+
+#[cfg(feature = "serde")]
+impl<'de> serde::Deserialize<'de> for Truncated {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        match deserializer.is_human_readable() {
+            true => deserializer.deserialize_any(crate::wire::Null)?,
+            false => deserializer.deserialize_unit_struct("Truncated", crate::wire::Null)?,
+        };
+        Ok(Self)
+    }
+}
 
 /// One chunk of a full state transfer.
 #[doc(alias = "state transfer")]
