@@ -1,10 +1,13 @@
 //! Bytes that say what they are: for files, and for peers of another version.
 
+mod depth;
 mod shape;
 
 use alloc::vec::Vec;
+pub use depth::MAX_ENVELOPE_DEPTH;
 pub use shape::{Shape, shape_of};
 
+use core::fmt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -23,13 +26,19 @@ use crate::{
 const MAGIC: [u8; 4] = *b"CRDT";
 
 /// The version that [`encode`] writes. [`decode`] reads this one and all before it.
-const VERSION: u8 = 2;
+const VERSION: u8 = 3;
 
 /// The version without a shape: what is inside a value was a matter between writer and reader.
 const WITHOUT_SHAPE: u8 = 1;
 
+/// The version with a shape but without a checksum.
+const WITHOUT_CHECKSUM: u8 = 2;
+
 /// Magic, version and kind.
 const HEADER: usize = MAGIC.len() + 1 + 2;
+
+/// The size of the checksum in bytes.
+const CHECKSUM: usize = 4;
 
 /// A type that can be stored in an *envelope*, the versioned binary format of [`encode`] and
 /// [`decode`].
@@ -68,8 +77,18 @@ pub enum EnvelopeError {
         /// The format version in the envelope.
         version: u8,
     },
+    /// The checksum does not match the contents. The bytes were damaged in storage or in transit.
+    #[error(
+        "the envelope is corrupt or truncated: its checksum does not match; use another copy of \
+         the data"
+    )]
+    Corrupt,
     /// The envelope contains a different type from the requested one.
-    #[error("the envelope contains a different type: found kind {found}, expected kind {expected}")]
+    #[error(
+        "the envelope contains a different type: found {}, expected {}",
+        KindName(*.found),
+        KindName(*.expected)
+    )]
     WrongKind {
         /// The kind of the requested type.
         expected: u16,
@@ -95,6 +114,12 @@ pub enum EnvelopeError {
         #[source]
         cause: postcard::Error,
     },
+    /// The value is nested more deeply than [`MAX_ENVELOPE_DEPTH`] allows.
+    #[error("the value has more than {limit} levels of nested maps, lists, options and enums")]
+    TooDeep {
+        /// The maximum number of levels.
+        limit: usize,
+    },
     /// The input has extra bytes after the payload.
     #[error("the envelope has {count} unexpected bytes after its payload")]
     TrailingBytes {
@@ -113,12 +138,15 @@ pub enum EnvelopeError {
 /// Serialises `value` into an envelope: a versioned binary format that identifies the value's type.
 ///
 /// Equal values produce equal bytes. An envelope consists of the magic bytes `CRDT`, a one-byte
-/// format version, the two-byte kind, the four-byte shape, and the value in
-/// [postcard](https://docs.rs/postcard) format. The kind and the shape are little-endian.
+/// format version, the two-byte kind, the four-byte shape, the value in
+/// [postcard](https://docs.rs/postcard) format, and a four-byte checksum. The checksum is the CRC-32
+/// (as in zlib) of everything after the version. It detects accidental damage, not forgery. The
+/// kind, the shape and the checksum are little-endian.
 ///
 /// # Errors
-/// [`EnvelopeError::Unencodable`] if the `Serialize` implementation of one of the caller's types
-/// fails.
+/// - [`EnvelopeError::TooDeep`] if the value has more than [`MAX_ENVELOPE_DEPTH`] levels.
+/// - [`EnvelopeError::Unencodable`] if the `Serialize` implementation of one of the caller's types
+///   fails.
 ///
 /// ```
 /// use crdt::{EnvelopeError, ReplicaId, VersionVector, decode, encode};
@@ -136,21 +164,29 @@ pub fn encode<T: Enveloped + Serialize>(value: &T) -> Result<Vec<u8>, EnvelopeEr
     bytes.push(VERSION);
     bytes.extend(T::KIND.to_le_bytes());
     bytes.extend(T::SHAPE.to_le_bytes());
-    postcard::to_extend(value, bytes).map_err(|cause| EnvelopeError::Unencodable { cause })
+    let limit = depth::Limit::default();
+    let encoded = postcard::to_extend(&limit.apply(value), bytes);
+    check_depth(&limit)?;
+    let mut bytes = encoded.map_err(|cause| EnvelopeError::Unencodable { cause })?;
+    bytes.extend(checksum(&bytes));
+    Ok(bytes)
 }
 
 /// Deserialises a value from an envelope and validates the invariants of its type.
 ///
 /// Input longer than `limit` bytes is rejected. Length prefixes in the input are not trusted, so
-/// memory use grows only with the data that is actually present.
+/// memory use grows only with the data that is actually present. Nesting is limited to
+/// [`MAX_ENVELOPE_DEPTH`] levels, so recursive types cannot overflow the stack, and decoding time
+/// is proportional to the size of the input.
 ///
-/// Envelopes of format version 1 have no shape. For these, the function assumes that the contents
-/// have the requested types, and fails only if they cannot be decoded as such. To read a format
-/// that lacks a field of the current type, use the types in [`legacy`](crate::legacy).
+/// Envelopes of format versions 1 and 2 have no checksum, and those of version 1 have no shape. For
+/// version 1, the function assumes that the contents have the requested types, and fails only if
+/// they cannot be decoded as such. To read a format that lacks a field of the current type, use the
+/// types in [`legacy`](crate::legacy).
 ///
 /// # Errors
-/// [`EnvelopeError`] if the input is too large, is malformed, has an unsupported version or
-/// contains another type.
+/// [`EnvelopeError`] if the input is too large or too deeply nested, is corrupt or malformed, has
+/// an unsupported version or contains another type.
 #[doc(alias = "deserialize")]
 pub fn decode<T: Enveloped + DeserializeOwned>(
     bytes: &[u8],
@@ -160,7 +196,7 @@ pub fn decode<T: Enveloped + DeserializeOwned>(
     if size > limit {
         return Err(EnvelopeError::TooLarge { size, limit });
     }
-    let (header, payload) = bytes
+    let (header, rest) = bytes
         .split_first_chunk::<HEADER>()
         .ok_or(EnvelopeError::NotAnEnvelope)?;
     let [m0, m1, m2, m3, version, low, high] = *header;
@@ -170,20 +206,68 @@ pub fn decode<T: Enveloped + DeserializeOwned>(
     if version > VERSION {
         return Err(EnvelopeError::UnknownVersion { version });
     }
-    let (expected, found) = (T::KIND, u16::from_le_bytes([low, high]));
+    // One flipped bit turns version 3 into version 1, where the shape would be read as payload.
+    // If it turns into version 2, the checksum is left over as trailing bytes.
+    if version == WITHOUT_SHAPE && check_shape(T::SHAPE, rest).is_ok() && is_intact(bytes) {
+        return Err(EnvelopeError::Corrupt);
+    }
+    let opened = open(version, u16::from_le_bytes([low, high]), rest);
+    let trailer = match version {
+        WITHOUT_SHAPE | WITHOUT_CHECKSUM => 0,
+        _ => CHECKSUM,
+    };
+    // Only a decoded payload reveals where the checksum is, if other bytes follow the envelope.
+    let count = (opened.as_ref()).map_or(Some(0), |(_, unread)| unread.checked_sub(trailer));
+    let count = count.ok_or(EnvelopeError::Corrupt)?;
+    if trailer > 0 && !is_intact(&bytes[..size - count]) {
+        return Err(EnvelopeError::Corrupt);
+    }
+    match count {
+        0 => opened.map(|(value, _)| value),
+        count => Err(EnvelopeError::TrailingBytes { count }),
+    }
+}
+
+/// Decodes the bytes after the header. Returns the value and the number of bytes that follow it.
+fn open<T: Enveloped + DeserializeOwned>(
+    version: u8,
+    kind: u16,
+    bytes: &[u8],
+) -> Result<(T, usize), EnvelopeError> {
+    let (expected, found) = (T::KIND, kind);
     if found != expected {
         return Err(EnvelopeError::WrongKind { expected, found });
     }
     let payload = match version {
-        WITHOUT_SHAPE => payload,
-        _ => check_shape(T::SHAPE, payload)?,
+        WITHOUT_SHAPE => bytes,
+        _ => check_shape(T::SHAPE, bytes)?,
     };
-    let (value, rest) =
-        postcard::take_from_bytes(payload).map_err(|cause| EnvelopeError::Invalid { cause })?;
-    match rest.len() {
-        0 => Ok(value),
-        count => Err(EnvelopeError::TrailingBytes { count }),
+    let limit = depth::Limit::default();
+    let mut deserializer = postcard::Deserializer::from_bytes(payload);
+    let decoded = T::deserialize(limit.apply(&mut deserializer));
+    check_depth(&limit)?;
+    let decoded = decoded.and_then(|value| Ok((value, deserializer.finalize()?.len())));
+    decoded.map_err(|cause| EnvelopeError::Invalid { cause })
+}
+
+fn check_depth(limit: &depth::Limit) -> Result<(), EnvelopeError> {
+    match limit.is_exceeded() {
+        true => Err(EnvelopeError::TooDeep {
+            limit: MAX_ENVELOPE_DEPTH,
+        }),
+        false => Ok(()),
     }
+}
+
+fn checksum(envelope: &[u8]) -> [u8; CHECKSUM] {
+    let after_version = envelope.get(MAGIC.len() + 1..).unwrap_or_default();
+    crc32fast::hash(after_version).to_le_bytes()
+}
+
+/// Returns `true` if `envelope` ends with the checksum of the bytes before it.
+fn is_intact(envelope: &[u8]) -> bool {
+    let parts = envelope.split_last_chunk();
+    parts.is_some_and(|(contents, stored)| checksum(contents) == *stored)
 }
 
 fn check_shape(expected: u32, bytes: &[u8]) -> Result<&[u8], EnvelopeError> {
@@ -227,8 +311,11 @@ macro_rules! kinds {
             const SHAPE: u32 = shape_of("crdt", &[$kind $($(, $parameter::SHAPE)+)?]);
         })*
 
-        #[cfg(test)]
-        const KINDS: &[(u16, &str)] = &[$(($kind, stringify!($name))),*];
+        const KINDS: &[(u16, &str)] = &[
+            $(($kind, stringify!($name)),)*
+            (OPTION, "Option"),
+            (PAIR_OF_STORES, "(A, B)"),
+        ];
     };
 }
 
@@ -290,6 +377,25 @@ impl<A: Shape, B: Shape> Enveloped for (A, B) {
     const KIND: u16 = PAIR_OF_STORES;
 }
 
+/// Formats a kind as the name of its type and its number, such as `Causal<DotMap> (kind 0x0142)`.
+struct KindName(u16);
+
+impl fmt::Display for KindName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = self.0;
+        let (packets, causal) = (usize::from(kind >> 12), usize::from(kind >> 8 & 0xf));
+        match KINDS.iter().find(|known| known.0 == kind & 0xff) {
+            _ if kind >= 0x8000 => f.write_str("an application-defined type")?,
+            Some((_, name)) if causal <= 1 => {
+                let open = "Packet<".repeat(packets) + &"Causal<".repeat(causal);
+                write!(f, "{open}{name}{}", ">".repeat(packets + causal))?;
+            }
+            _ => f.write_str("an unknown type")?,
+        }
+        write!(f, " (kind {kind:#06x})")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -307,10 +413,9 @@ mod tests {
 
     #[test]
     fn no_two_types_have_one_kind() {
-        let kinds = [KINDS, &[(OPTION, "Option"), (PAIR_OF_STORES, "(A, B)")]].concat();
-        for (i, (kind, name)) in kinds.iter().enumerate() {
+        for (i, (kind, name)) in KINDS.iter().enumerate() {
             assert!((1..0x100).contains(kind), "{name}");
-            let others = &kinds[i + 1..];
+            let others = &KINDS[i + 1..];
             assert!(others.iter().all(|other| other.0 != *kind), "{name}");
         }
         assert_eq!(Packet::<Causal<DotSet>>::KIND, 0x1140);
@@ -319,19 +424,21 @@ mod tests {
     #[test]
     fn what_is_no_envelope_of_the_type_is_refused() {
         let bytes = encode(&vector()).expect("vectors encode");
-        assert_eq!(bytes[..7], *b"CRDT\x02\x01\x00");
+        assert_eq!(bytes[..7], *b"CRDT\x03\x01\x00");
         assert_eq!(bytes[7..11], VersionVector::SHAPE.to_le_bytes());
-        assert_eq!(bytes[11..], [1, 1, 3]);
+        assert_eq!(bytes[11..14], [1, 1, 3]);
         assert_eq!(decode::<VersionVector>(&bytes, bytes.len()), Ok(vector()));
         let (size, limit) = (bytes.len(), bytes.len() - 1);
         let too_large = EnvelopeError::TooLarge { size, limit };
         assert_eq!(decode::<VersionVector>(&bytes, limit), Err(too_large));
-        for short in 0..HEADER + 4 {
+        for short in 0..HEADER {
             assert_eq!(refused(&bytes[..short]), EnvelopeError::NotAnEnvelope);
         }
         let with = |at: usize, byte| {
             let mut bytes = bytes.clone();
             bytes[at] = byte;
+            bytes.truncate(size - CHECKSUM);
+            bytes.extend(checksum(&bytes));
             refused(&bytes)
         };
         assert_eq!(with(0, b'X'), EnvelopeError::NotAnEnvelope);
@@ -344,12 +451,52 @@ mod tests {
         let found = expected ^ 0xff;
         let other = EnvelopeError::WrongShape { expected, found };
         assert_eq!(with(7, bytes[7] ^ 0xff), other);
-        let zero = with(size - 1, 0);
+        let zero = with(size - CHECKSUM - 1, 0);
         assert!(matches!(zero, EnvelopeError::Invalid { .. }), "{zero:?}");
-        let cut = refused(&bytes[..limit]);
-        assert!(matches!(cut, EnvelopeError::Invalid { .. }), "{cut:?}");
+        for short in HEADER..size {
+            assert_eq!(refused(&bytes[..short]), EnvelopeError::Corrupt);
+        }
         let longer = [bytes.as_slice(), &[0, 0]].concat();
         assert_eq!(refused(&longer), EnvelopeError::TrailingBytes { count: 2 });
+    }
+
+    #[test]
+    fn wrong_kind_error_names_both_types() {
+        let text = |found| {
+            let expected = GCounter::KIND;
+            EnvelopeError::WrongKind { expected, found }.to_string()
+        };
+        assert_eq!(
+            text(<Causal<DotMap<u8, DotSet>>>::KIND),
+            "the envelope contains a different type: found Causal<DotMap> (kind 0x0142), \
+             expected GCounter (kind 0x0022)"
+        );
+        for (kind, name) in [
+            (<Packet<Causal<DotSet>>>::KIND, "Packet<Causal<DotSet>>"),
+            (OPTION, "Option"),
+            (0x8001, "an application-defined type"),
+            (0x00ff, "an unknown type"),
+        ] {
+            assert!(text(kind).contains(&format!("found {name} (")), "{name}");
+        }
+    }
+
+    /// The shape of this type starts with the length of a list that covers the rest.
+    #[test]
+    fn envelope_with_version_flipped_to_one_is_corrupt_even_if_it_would_decode() {
+        #[derive(Debug, serde::Serialize, serde::Deserialize)]
+        struct Bytes(Vec<u8>);
+        impl Shape for Bytes {
+            const SHAPE: u32 = 8;
+        }
+        impl Enveloped for Bytes {
+            const KIND: u16 = 0x8000;
+        }
+        let mut bytes = encode(&Bytes(Vec::new())).expect("bytes encode");
+        bytes[MAGIC.len()] = WITHOUT_SHAPE;
+        assert!(open::<Bytes>(WITHOUT_SHAPE, 0x8000, &bytes[HEADER..]).is_ok_and(|o| o.1 == 0));
+        let decoded = decode::<Bytes>(&bytes, LIMIT);
+        assert_eq!(decoded.err(), Some(EnvelopeError::Corrupt));
     }
 
     #[test]

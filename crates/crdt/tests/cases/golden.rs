@@ -6,11 +6,12 @@
 use crdt::legacy::{ReportWithoutObject, StabilityWithoutObject};
 use crdt::{
     AddWinsSet, Causal, CausalContext, CausalMap, CausalReplica, Closed, DeltaBuffer, Digest,
-    DisableWinsFlag, Dot, DotFun, DotSet, Edit, EnableWinsFlag, Enveloped, Frontier, GCounter,
-    GSet, Gap, HybridClock, Knowledge, LamportClock, LexicographicPair, Listing, LwwCell, LwwEntry,
-    LwwMap, LwwRegister, LwwSet, MapOf, MapReplica, Max, Min, MvCell, MvRegister, ObjectId, OrMap,
-    OwnerView, Packet, Pair, PnCounter, Promise, Promises, ReadContext, RemoveWinsSet, ReplicaId,
-    Report, ResettableCounter, Stability, Timestamp, TwoPhaseSet, VersionVector, decode, encode,
+    DisableWinsFlag, Dot, DotFun, DotSet, Edit, EnableWinsFlag, EnvelopeError, Enveloped, Frontier,
+    GCounter, GSet, Gap, HybridClock, Knowledge, LamportClock, LexicographicPair, Listing, LwwCell,
+    LwwEntry, LwwMap, LwwRegister, LwwSet, MapOf, MapReplica, Max, Min, MvCell, MvRegister,
+    ObjectId, OrMap, OwnerView, Packet, Pair, PnCounter, Promise, Promises, ReadContext,
+    RemoveWinsSet, ReplicaId, Report, ResettableCounter, Stability, Timestamp, TwoPhaseSet,
+    VersionVector, decode, encode,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -21,11 +22,13 @@ use std::path::{Path, PathBuf};
 
 /// The folders of the versions whose files are written now, the newest first: what a version did not change is
 /// in the folder of an earlier one.
-const CURRENT: [&str; 2] = ["v3", "v2"];
+const CURRENT: [&str; 3] = ["v4", "v3", "v2"];
 /// No golden file is larger.
 const LIMIT: usize = 4_096;
 /// Bytes of an envelope before its payload: magic, version, kind and shape.
 const HEADER: usize = 11;
+/// Bytes of an envelope after its payload.
+const CHECKSUM: usize = 4;
 
 const A: ReplicaId = ReplicaId(1);
 const B: ReplicaId = ReplicaId(300);
@@ -38,6 +41,7 @@ struct Row {
     binary: Vec<u8>,
     json: String,
     decodes: Box<Decodes>,
+    error: fn(&[u8]) -> Option<EnvelopeError>,
 }
 
 fn row<T>(name: &'static str, value: T) -> Row
@@ -51,6 +55,7 @@ where
         binary: encode(&value).expect("values encode"),
         json,
         decodes: decodes_as(value, |decoded: T| decoded),
+        error: |bytes| decode::<T>(bytes, LIMIT).err(),
     }
 }
 
@@ -144,11 +149,19 @@ fn table() -> Vec<Row> {
         row("map_of", map_of_counters()),
         row("option", Some(g_counter(3))),
         row("gap", gap()),
+        row("large_numbers", large_numbers()),
     ]
 }
 
 fn vector() -> VersionVector {
     [(A, 3), (B, 1_000)].into_iter().collect()
+}
+
+/// JSON holds the numbers above 2^53 as strings.
+fn large_numbers() -> VersionVector {
+    [(A, u64::MAX), (ReplicaId(u64::MAX), 1 << 53)]
+        .into_iter()
+        .collect()
 }
 
 fn context() -> CausalContext {
@@ -484,6 +497,38 @@ fn write_missing_golden_files() {
     }
 }
 
+/// Converts an envelope to format version 2.
+fn without_checksum(envelope: &[u8]) -> Vec<u8> {
+    let contents = &envelope[5..envelope.len() - CHECKSUM];
+    [b"CRDT\x02", contents].concat()
+}
+
+#[test]
+fn envelopes_differ_from_version_two_only_by_the_checksum() {
+    for row in table().iter().filter(|row| row.name != "large_numbers") {
+        let name = format!("{}.bin", row.name);
+        let mut files = ["v3", "v2"].into_iter().map(|v| folder(v).join(&name));
+        let released = files.find_map(|path| fs::read(path).ok());
+        assert_eq!(released, Some(without_checksum(&row.binary)), "{name}");
+    }
+}
+
+#[test]
+fn every_flipped_bit_of_an_envelope_is_detected() {
+    for row in table() {
+        for bit in 0..8 * row.binary.len() {
+            let mut bytes = row.binary.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            let error = (row.error)(&bytes);
+            let is_after_version = bit / 8 > 4;
+            match is_after_version {
+                true => assert_eq!(error, Some(EnvelopeError::Corrupt), "{}", row.name),
+                false => assert!(error.is_some(), "{}, bit {bit}", row.name),
+            }
+        }
+    }
+}
+
 /// Decodes every prefix of every golden file, and each with a huge length in place of each byte: an
 /// error or a value, never a panic, and no memory for what is not there.
 #[test]
@@ -495,9 +540,10 @@ fn damaged_envelopes_never_panic() {
     type Map = CausalMap<String, MvCell<String>>;
     type Object = Causal<OrMap<String, AddWinsSet<String>>>;
     for row in table() {
-        for at in HEADER..row.binary.len() {
-            let prefix = &row.binary[..at];
-            let boasting = [prefix, &huge, &row.binary[at + 1..]].concat();
+        let binary = without_checksum(&row.binary);
+        for at in HEADER..binary.len() {
+            let prefix = &binary[..at];
+            let boasting = [prefix, &huge, &binary[at + 1..]].concat();
             for bytes in [prefix, &boasting] {
                 // Each refuses the kinds of the others.
                 let results = [

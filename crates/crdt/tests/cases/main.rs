@@ -3,6 +3,7 @@
 mod auto_traits;
 mod collections;
 mod delta_buffer;
+mod depth;
 mod formats;
 mod golden;
 mod hostile_views;

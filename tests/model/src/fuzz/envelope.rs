@@ -24,6 +24,8 @@ const DELTAS: usize = 3;
 const VERSION: usize = 4;
 /// Bytes of the shape, which the first version of envelopes did not have.
 const SHAPE: usize = 4;
+/// Bytes of the checksum, which the first two versions did not have.
+const CHECKSUM: usize = 4;
 
 type Set = AddWinsSet<u8>;
 
@@ -31,7 +33,7 @@ type Set = AddWinsSet<u8>;
 ///
 /// The first byte chooses the kind, or packets. What follows is an envelope as it is, or its payload.
 /// Nothing may panic; what decodes encodes to bytes that decode to the same, are no more than came,
-/// and encode to the same bytes again; and no longer or shorter bytes are taken for it.
+/// and encode to the same bytes again; and no longer, shorter or damaged bytes are taken for it.
 ///
 /// # Panics
 /// If one of these fails.
@@ -110,8 +112,17 @@ where
     .concat();
     open_as_it_is::<T>(bytes);
     let opened = open_as_it_is::<T>(&first);
-    if let (Some(old), Some(new)) = (opened, open_as_it_is::<T>(&second)) {
+    let unchecked = open_as_it_is::<T>(&second);
+    if let (Some(old), Some(new)) = (&opened, &unchecked) {
         assert!(old == new, "two versions, two values: {old:?} {new:?}");
+    }
+    // A fuzzer cannot guess a checksum, so the payload gets the right one.
+    let mut third = second;
+    third[VERSION] = 3;
+    third.extend(crc32fast::hash(&third[VERSION + 1..]).to_le_bytes());
+    if third.len() <= LIMIT {
+        let checked = open_as_it_is::<T>(&third);
+        assert!(checked == unchecked, "{checked:?}, not {unchecked:?}");
     }
 }
 
@@ -129,8 +140,11 @@ where
     };
     let canonical = encode(&value).expect("what was decoded can be encoded");
     let (len, size) = (bytes.len(), canonical.len());
-    let is_first = bytes[VERSION] == 1;
-    let grows = if is_first { SHAPE } else { 0 };
+    let grows = match bytes[VERSION] {
+        1 => SHAPE + CHECKSUM,
+        2 => CHECKSUM,
+        _ => 0,
+    };
     assert!(size <= len + grows, "{size} bytes from {len}: {value:?}");
     let again: T = decode(&canonical, size)
         .unwrap_or_else(|e| panic!("{e}: an encoded value is refused: {value:?}"));
@@ -143,6 +157,10 @@ where
     let longer = [canonical.as_slice(), &[0]].concat();
     let trailing = EnvelopeError::TrailingBytes { count: 1 };
     assert_eq!(decode::<T>(&longer, longer.len()), Err(trailing));
+    let bit = crc32fast::hash(bytes) as usize % (8 * size);
+    let mut damaged = canonical;
+    damaged[bit / 8] ^= 1 << (bit % 8);
+    assert!(decode::<T>(&damaged, size).is_err(), "bit {bit} flipped");
     Some(value)
 }
 

@@ -1,0 +1,64 @@
+//! A limit on how deeply a payload may nest, so that a recursive type cannot overflow the stack.
+//!
+//! [`Limited`] wraps each object that serde passes between a value and the format. A finite value
+//! can contain its own type only through a list, a map, an option or an enum, so only those count.
+
+mod decoding;
+mod encoding;
+
+use core::cell::Cell;
+
+/// The maximum nesting depth of a value in an [envelope](crate::encode).
+///
+/// Each list, map, option and enum with contents counts as one level. Structs and tuples do not
+/// count. A nested [`OrMap`](crate::OrMap) takes one level per map, or two if an enum holds it.
+///
+/// A recursive store should forward [`DotStore::live_digest`](crate::DotStore::live_digest) to its
+/// map. Otherwise each level visits all events below it while the store is decoded.
+pub const MAX_ENVELOPE_DEPTH: usize = 128;
+
+/// Records whether the limit was reached, because postcard discards the text of custom errors.
+#[derive(Default)]
+pub(super) struct Limit {
+    is_exceeded: Cell<bool>,
+}
+
+impl Limit {
+    /// Wraps an outermost value or a deserialiser.
+    pub(super) fn apply<T>(&self, inner: T) -> Limited<'_, T> {
+        let (limit, levels) = (self, 0);
+        Depth { limit, levels }.wrap(inner)
+    }
+
+    pub(super) fn is_exceeded(&self) -> bool {
+        self.is_exceeded.get()
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Depth<'a> {
+    limit: &'a Limit,
+    levels: usize,
+}
+
+impl<'a> Depth<'a> {
+    fn wrap<T>(self, inner: T) -> Limited<'a, T> {
+        Limited { inner, depth: self }
+    }
+
+    /// Returns the depth inside one more container.
+    fn deeper<E>(self, error: fn(&'static str) -> E) -> Result<Self, E> {
+        if self.levels == MAX_ENVELOPE_DEPTH {
+            self.limit.is_exceeded.set(true);
+            return Err(error("the value is nested too deeply"));
+        }
+        let levels = self.levels + 1;
+        Ok(Self { levels, ..self })
+    }
+}
+
+/// Forwards every call to `inner`, and wraps the objects that the call passes on.
+pub(super) struct Limited<'a, T> {
+    inner: T,
+    depth: Depth<'a>,
+}
