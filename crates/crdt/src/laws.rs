@@ -1,6 +1,7 @@
 //! Property checks for the CRDT laws, and a test harness for this crate's types and your own.
 //!
-//! A failed check returns a [`LawViolation`] with the violated law and the states that violate it.
+//! A failed check returns a [`LawViolation`] with the violated law as a formula, its inputs, and
+//! the results of both sides.
 //!
 //! | input | function | what it checks |
 //! |---|---|---|
@@ -178,65 +179,24 @@ mod run;
 mod script;
 mod small_scope;
 mod subject;
+mod violation;
 
-use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
 pub use history::{Event, History};
 pub use run::{check_script, reached_states};
 pub use script::{Script, Step};
 pub use small_scope::{SmallScope, check_small_scope};
 pub use subject::{Choice, Subject};
+pub use violation::LawViolation;
+use violation::{Inputs, check_below, check_equal, violated};
 
 use core::cmp::Ordering;
-use core::fmt::{self, Debug};
+use core::fmt::Debug;
 
 use crate::{Difference, Lattice};
 
-/// A failed law check, with a counterexample.
-#[doc(alias = "counterexample")]
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LawViolation {
-    /// The name of the violated law.
-    pub law: &'static str,
-    /// The states that violate the law, formatted for debugging.
-    pub states: String,
-    /// The script that reproduces the violation, up to the failing step. `None` if the check ran no
-    /// script.
-    pub script: Option<Script>,
-}
-
-impl LawViolation {
-    /// The same violation, found behind the first `steps` steps of a script.
-    fn in_script(mut self, script: &Script, steps: usize) -> Self {
-        let steps = script.steps.iter().take(steps).copied();
-        self.script = Some(Script::new(script.replicas, steps));
-        self
-    }
-}
-
-impl fmt::Display for LawViolation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} does not hold: {}", self.law, self.states)?;
-        match &self.script {
-            Some(script) => write!(f, "\nin {script}"),
-            None => Ok(()),
-        }
-    }
-}
-
-impl core::error::Error for LawViolation {}
-
-fn check(holds: bool, law: &'static str, states: &[&dyn Debug]) -> Result<(), LawViolation> {
-    if holds {
-        return Ok(());
-    }
-    Err(LawViolation {
-        law,
-        states: format!("{states:#?}"),
-        script: None,
-    })
-}
+/// The label of the difference in formulas.
+const DIFFERENCE: &str = "a.difference(b)";
 
 fn join<L: Lattice>(a: &L, b: &L) -> L {
     a.clone().joined(b)
@@ -262,26 +222,48 @@ fn join<L: Lattice>(a: &L, b: &L) -> L {
 pub fn check_lattice<L: Lattice>(a: &L, b: &L, c: &L) -> Result<(), LawViolation> {
     let mut ab = a.clone();
     let grew = ab.join(b);
-    check(join(a, a) == *a, "idempotence", &[a])?;
-    check(ab == join(b, a), "commutativity", &[a, b])?;
-    check(
-        join(&ab, c) == join(a, &join(b, c)),
+    let both: &Inputs<'_> = &[("a", a), ("b", b)];
+    check_equal("idempotence", &[], ("join(a, a)", &join(a, a)), ("a", a))?;
+    let ba = join(b, a);
+    check_equal(
+        "commutativity",
+        both,
+        ("join(a, b)", &ab),
+        ("join(b, a)", &ba),
+    )?;
+    check_equal(
         "associativity",
-        &[a, b, c],
+        &[("a", a), ("b", b), ("c", c)],
+        ("join(join(a, b), c)", &join(&ab, c)),
+        ("join(a, join(b, c))", &join(a, &join(b, c))),
     )?;
-    check(grew == (ab != *a), "join says whether it grew", &[a, b])?;
-    check(*a <= ab && *b <= ab, "join is an upper bound", &[a, b, &ab])?;
-    check((a <= b) == (ab == *b), "order agrees with join", &[a, b])?;
-    check(
-        (a == b) == (a.partial_cmp(b) == Some(Ordering::Equal)),
+    let joined: &[(&str, &dyn Debug)] = &[("a", a), ("b", b), ("join(a, b)", &ab)];
+    check_equal(
+        "join says whether it grew",
+        joined,
+        ("a.join(b)", &grew),
+        ("(join(a, b) != a)", &(ab != *a)),
+    )?;
+    let law = "join is an upper bound";
+    check_below(law, &[("b", b)], ("a", a), ("join(a, b)", &ab))?;
+    check_below(law, &[("a", a)], ("b", b), ("join(a, b)", &ab))?;
+    check_equal(
+        "order agrees with join",
+        joined,
+        ("(a <= b)", &(a <= b)),
+        ("(join(a, b) == b)", &(ab == *b)),
+    )?;
+    let is_same_rank = a.partial_cmp(b) == Some(Ordering::Equal);
+    check_equal(
         "order agrees with equality",
-        &[a, b],
+        both,
+        ("(a == b)", &(a == b)),
+        ("(a.partial_cmp(b) == Some(Equal))", &is_same_rank),
     )?;
-    check(
-        L::default() <= *a && join(&L::default(), a) == *a,
-        "default is bottom",
-        &[a],
-    )
+    let (law, bottom) = ("default is bottom", L::default());
+    check_below(law, &[], ("default()", &bottom), ("a", a))?;
+    let joined = ("join(default(), a)", &join(&bottom, a));
+    check_equal(law, &[("default()", &bottom)], joined, ("a", a))
 }
 
 /// Checks a mutation that changed `before` into `after` and returned `delta`.
@@ -292,11 +274,13 @@ pub fn check_lattice<L: Lattice>(a: &L, b: &L, c: &L) -> Result<(), LawViolation
 /// # Errors
 /// The first violated law.
 pub fn check_delta<L: Lattice>(before: &L, after: &L, delta: &L) -> Result<(), LawViolation> {
-    check(before <= after, "mutators inflate", &[before, after])?;
-    check(
-        before.clone().joined(delta) == *after,
+    let law = "mutators inflate";
+    check_below(law, &[], ("before", before), ("after", after))?;
+    check_equal(
         "delta equals full state",
-        &[before, delta, after],
+        &[("before", before), ("delta", delta)],
+        ("join(before, delta)", &join(before, delta)),
+        ("after", after),
     )
 }
 
@@ -327,27 +311,32 @@ pub fn check_difference<L: Difference>(a: &L, b: &L) -> Result<(), LawViolation>
     let delta = a.difference(b);
     let mut joined = b.clone();
     let news = joined.join_news(a);
-    check(
-        b.clone().joined(&delta) == b.clone().joined(a),
+    let (both, sum): (&Inputs<'_>, _) = (&[("a", a), ("b", b)], join(b, a));
+    let with_delta: &Inputs<'_> = &[("a", a), ("b", b), (DIFFERENCE, &delta)];
+    check_equal(
         "the difference brings what was missing",
-        &[a, b, &delta],
+        with_delta,
+        ("join(b, a.difference(b))", &join(b, &delta)),
+        ("join(b, a)", &sum),
     )?;
-    check(delta <= *a, "the difference is a part", &[a, b, &delta])?;
-    check(
-        (delta == L::default()) == (a <= b),
+    let law = "the difference is a part";
+    check_below(law, &[("b", b)], (DIFFERENCE, &delta), ("a", a))?;
+    check_equal(
         "nothing missing, nothing sent",
-        &[a, b, &delta],
+        with_delta,
+        ("(a.difference(b) == default())", &(delta == L::default())),
+        ("(a <= b)", &(a <= b)),
     )?;
-    check(
-        delta.difference(b) == delta,
+    check_equal(
         "the difference is minimal",
-        &[a, b, &delta],
+        both,
+        ("a.difference(b).difference(b)", &delta.difference(b)),
+        (DIFFERENCE, &delta),
     )?;
-    check(
-        news == delta && joined == b.clone().joined(a),
-        "joining returns the news",
-        &[a, b, &news],
-    )
+    let law = "joining returns the news";
+    check_equal(law, both, ("b.join_news(a)", &news), (DIFFERENCE, &delta))?;
+    let after = ("b after b.join_news(a)", &joined);
+    check_equal(law, both, after, ("join(b, a)", &sum))
 }
 
 /// Checks the laws of [`check_difference`], and that the difference contains nothing that `b`
@@ -366,10 +355,11 @@ pub fn check_difference<L: Difference>(a: &L, b: &L) -> Result<(), LawViolation>
 pub fn check_least_difference<L: Difference>(a: &L, b: &L) -> Result<(), LawViolation> {
     check_difference(a, b)?;
     let (delta, of_both) = (a.difference(b), join(a, b).difference(b));
-    check(
-        of_both == delta,
+    check_equal(
         "the difference has nothing that the other side has",
-        &[a, b, &delta, &of_both],
+        &[("a", a), ("b", b)],
+        ("join(a, b).difference(b)", &of_both),
+        (DIFFERENCE, &delta),
     )
 }
 
@@ -406,14 +396,27 @@ pub fn check_canonical<T: PartialEq + Debug>(
     let bytes = [a, b].map(&encode);
     for (state, bytes) in [a, b].into_iter().zip(&bytes) {
         let decoded = decode(bytes);
-        let law = "a state comes back as it went";
-        check(decoded.as_ref() == Some(state), law, &[state, &decoded])?;
-        let law = "a state that came back has the same bytes";
-        let again = decoded.as_ref().map(&encode);
-        check(again.as_ref() == Some(bytes), law, &[state, &bytes, &again])?;
+        check_equal(
+            "a state comes back as it went",
+            &[("encode(state)", bytes)],
+            ("decode(encode(state))", &decoded.as_ref()),
+            ("Some(state)", &Some(state)),
+        )?;
+        let again = decoded.as_ref().map(&encode).unwrap_or_default();
+        check_equal(
+            "a state that came back has the same bytes",
+            &[("state", state)],
+            ("encode(decode(encode(state)))", &again),
+            ("encode(state)", bytes),
+        )?;
     }
-    let law = "equal states have equal bytes";
-    check((a == b) == (bytes[0] == bytes[1]), law, &[a, b, &bytes])
+    let [of_a, of_b] = &bytes;
+    check_equal(
+        "equal states have equal bytes",
+        &[("a", a), ("b", b), ("encode(a)", of_a), ("encode(b)", of_b)],
+        ("(a == b)", &(a == b)),
+        ("(encode(a) == encode(b))", &(of_a == of_b)),
+    )
 }
 
 /// The order of two states of which it is known whether each includes the other.
@@ -526,6 +529,23 @@ mod tests {
     }
 
     #[test]
+    fn violation_shows_the_formula_the_inputs_and_both_results() {
+        let [a, b] = [[1, 2], [2, 3]].map(|numbers| Numbers::<true>(numbers.into()));
+        let violation = check_least_difference(&a, &b).expect_err("it sends everything");
+        let report = "  required: join(a, b).difference(b) == a.difference(b)
+  a = Numbers({1, 2})
+  b = Numbers({2, 3})
+  join(a, b).difference(b) = Numbers({1, 2, 3})
+  a.difference(b) = Numbers({1, 2})";
+        assert_eq!(violation.states, report);
+        let violation = check_delta(&a, &b, &b).expect_err("an element was lost");
+        let report = "  required: before <= after
+  before = Numbers({1, 2})
+  after = Numbers({2, 3})";
+        assert_eq!(violation.states, report);
+    }
+
+    #[test]
     fn a_small_scope_visits_every_crossing_of_deltas_and_states() {
         let scope = SmallScope::of([(0, 0)]);
         // The start; and one change, by any of three replicas, that has or has not reached each of the others.
@@ -542,6 +562,14 @@ mod tests {
         let violation = check_small_scope::<Seen<true>>(&SmallScope::of([(0, 0)]));
         let violation = violation.expect_err("the second change undoes the first");
         assert_eq!(violation.law, "a replica shows what its history specifies");
+        let report = "the law \"a replica shows what its history specifies\" does not hold
+  required: value(state) == expected(history)
+  state = CausalContext(<1:2>)
+  history = [(Dot(1.1), ()), (Dot(1.2), ())]
+  value(state) = [Dot(1.1), Dot(1.2)]
+  expected(history) = [Dot(1.2)]
+in ";
+        assert!(violation.to_string().starts_with(report), "{violation}");
         let script = violation.script.expect("a script found it");
         let steps = [Step::change(0, 0, 0), Step::change(0, 0, 0)];
         assert_eq!(script, Script::new(3, steps));

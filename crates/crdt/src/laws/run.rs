@@ -1,6 +1,5 @@
 //! Plays a script on the replicas of a subject, and checks every law on what it reaches.
 
-use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::hash::{BuildHasher as _, Hash, Hasher as _};
@@ -8,8 +7,8 @@ use foldhash::quality::FixedState;
 
 use crate::laws::history::{EventSet, MAX_CHANGES};
 use crate::laws::{
-    Choice, Event, History, LawViolation, Script, Step, Subject, check, check_delta,
-    check_difference, check_lattice, check_least_difference,
+    Choice, DIFFERENCE, Event, History, Inputs, LawViolation, Script, Step, Subject, check_delta,
+    check_difference, check_equal, check_lattice, check_least_difference, violated,
 };
 use crate::{Difference, Dot, Lattice, ReplicaId, Timestamp};
 
@@ -183,13 +182,13 @@ impl<S: Subject> Run<S> {
         }
         let events: Vec<_> = history.events().map(|e| (e.dot, &e.op)).collect();
         let state = site.replica.state();
-        Err(LawViolation {
-            law: "a replica shows what its history specifies",
-            states: format!(
-                "{state:?} shows {shown:?}, not {expected:?}; its history is {events:#?}"
-            ),
-            script: None,
-        })
+        Err(violated(
+            "a replica shows what its history specifies",
+            &[("state", state), ("history", &events)],
+            ("value(state)", &shown),
+            "==",
+            ("expected(history)", &expected),
+        ))
     }
 
     /// Any deltas, in any order, any number of times, add up to one state; and what a replica holds is
@@ -200,10 +199,12 @@ impl<S: Subject> Run<S> {
         };
         for site in &self.sites {
             let arrived = sum(&mut site.visible.iter());
-            check(
-                arrived == *site.replica.state(),
+            let received: Vec<_> = site.visible.iter().map(|i| &self.deltas[i]).collect();
+            check_equal(
                 "a state is the sum of the deltas seen",
-                &[&arrived, site.replica.state()],
+                &[("received deltas", &received)],
+                ("join(received deltas)", &arrived),
+                ("state", site.replica.state()),
             )?;
         }
         let all: Vec<usize> = (0..self.deltas.len()).collect();
@@ -216,8 +217,13 @@ impl<S: Subject> Run<S> {
             let even = subset.iter().step_by(2);
             let mixed = sum(&mut odd.chain(even).chain(&subset).copied());
             let law = "deltas converge in any order";
-            check(forwards == backwards, law, &[&forwards, &backwards])?;
-            check(forwards == mixed, law, &[&forwards, &mixed])?;
+            let deltas: Vec<_> = subset.iter().map(|i| &self.deltas[*i]).collect();
+            let inputs: &Inputs<'_> = &[("deltas", &deltas)];
+            let forwards = ("join(deltas)", &forwards);
+            let backwards = ("join(deltas reversed, each twice)", &backwards);
+            check_equal(law, inputs, forwards, backwards)?;
+            let mixed = ("join(odd deltas, even deltas, all deltas)", &mixed);
+            check_equal(law, inputs, forwards, mixed)?;
         }
         Ok(())
     }
@@ -236,11 +242,19 @@ impl<S: Subject> Run<S> {
         }
         let finals = self.states();
         for state in &finals {
-            let law = "replicas that have seen the same are equal";
-            check(*state == finals[0], law, &[state, &finals[0]])?;
-            let hashes = [state, &finals[0]].map(hash_of);
-            let law = "equal states have equal hashes";
-            check(hashes[0] == hashes[1], law, &[state, &finals[0]])?;
+            let first = &finals[0];
+            check_equal(
+                "replicas that have seen the same are equal",
+                &[("states before the exchange", &states)],
+                ("first replica after the exchange", first),
+                ("other replica after the exchange", state),
+            )?;
+            check_equal(
+                "equal states have equal hashes",
+                &[("a", first), ("b", state)],
+                ("hash(a)", &hash_of(first)),
+                ("hash(b)", &hash_of(state)),
+            )?;
         }
         Ok(finals)
     }
@@ -316,10 +330,18 @@ impl<S: Subject> Site<S> {
         let grew = self.replica.join(state);
         let after = self.replica.state();
         let want = before.clone().joined(state);
-        let law = "a replica joins as its state does";
-        check(*after == want, law, &[&before, state, after])?;
-        let law = "join says whether it grew";
-        check(grew == (*after != before), law, &[&before, state, after])?;
+        check_equal(
+            "a replica joins as its state does",
+            &[("before", &before), ("received", state)],
+            ("state after replica.join(received)", after),
+            ("join(before, received)", &want),
+        )?;
+        check_equal(
+            "join says whether it grew",
+            &[("before", &before), ("received", state), ("after", after)],
+            ("replica.join(received)", &grew),
+            ("(after != before)", &(*after != before)),
+        )?;
         self.visible = self.visible.union(events);
         self.clock = self.clock.max(clock);
         Ok(())
@@ -350,11 +372,21 @@ pub(crate) fn check_least<L: Difference>(a: &L, b: &L, others: &[L]) -> Result<(
     let both = b.clone().joined(a);
     let smaller = others.iter().filter(|other| **other < difference);
     for other in smaller {
-        check(
-            b.clone().joined(other) != both,
-            "nothing smaller than the difference will do",
-            &[a, b, &difference, other],
-        )?;
+        let joined = b.clone().joined(other);
+        if joined == both {
+            return Err(violated(
+                "nothing smaller than the difference will do",
+                &[
+                    ("a", a),
+                    ("b", b),
+                    (DIFFERENCE, &difference),
+                    ("smaller", other),
+                ],
+                ("join(b, smaller)", &joined),
+                "!=",
+                ("join(b, a)", &both),
+            ));
+        }
     }
     Ok(())
 }

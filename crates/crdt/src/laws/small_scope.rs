@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use crate::Lattice;
 use crate::laws::run::{Run, check_least, hash_of};
 use crate::laws::{
-    LawViolation, Script, Step, Subject, check, check_difference, check_lattice,
+    LawViolation, Script, Step, Subject, check_difference, check_equal, check_lattice,
     check_least_difference, join,
 };
 
@@ -145,8 +145,16 @@ impl Explored {
 /// All ways to bracket three states; their orders follow from the laws of pairs.
 fn check_associative<L: Lattice>(a: &L, b: &L, c: &L) -> Result<(), LawViolation> {
     let left = join(a, b).joined(c);
-    for other in [a.clone().joined(&join(b, c)), join(a, c).joined(b)] {
-        check(left == other, "associativity", &[a, b, c])?;
+    for (label, right) in [
+        ("join(a, join(b, c))", join(a, &join(b, c))),
+        ("join(join(a, c), b)", join(a, c).joined(b)),
+    ] {
+        check_equal(
+            "associativity",
+            &[("a", a), ("b", b), ("c", c)],
+            ("join(join(a, b), c)", &left),
+            (label, &right),
+        )?;
     }
     Ok(())
 }
