@@ -1,5 +1,7 @@
 //! A local change in progress.
 
+use alloc::format;
+use alloc::string::String;
 use core::ops::Deref;
 use smallvec::SmallVec;
 
@@ -16,6 +18,14 @@ pub(crate) const fn minted_before(
     match last_counter {
         0..=0x8000_0000_0000_0000 => Ok(last_counter),
         _ => Err(CounterOverflow { replica }),
+    }
+}
+
+/// Describes the dots that a change generated. Without any, `minted` ends before it starts.
+pub(crate) fn describe_minted(minted: DotRange) -> String {
+    match minted.last < minted.first {
+        true => "none".into(),
+        false => format!("only {minted}"),
     }
 }
 
@@ -165,8 +175,9 @@ impl Events {
         let minted = self.minted();
         let strange = delta.dot_ranges().find(|run| !run.is_within(&minted));
         if let Some(run) = strange {
+            let generated = describe_minted(minted);
             panic!(
-                "I1: a change stored the dots {run} but generated only {minted}; \
+                "I1: a change stored the dots {run} but generated {generated}; \
                  get the dot of each new event from `Events::mint`"
             );
         }
@@ -235,5 +246,18 @@ impl<S> Deref for Edit<'_, S> {
 
     fn deref(&self) -> &S {
         self.store
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::DotSet;
+
+    #[test]
+    #[should_panic(expected = "stored the dots 2.7 but generated none;")]
+    fn change_that_stores_a_dot_without_generating_any_says_so() {
+        let stored = DotSet::from_iter([Dot::new(ReplicaId(2), 7)]);
+        Events::new(ReplicaId(1), 4, None).check_minted(&stored);
     }
 }

@@ -6,7 +6,7 @@ use core::fmt::Debug;
 use core::hash::Hash;
 use smallvec::SmallVec;
 
-use crate::causal::{IdentityReused, JoinError};
+use crate::causal::{IdentityReused, JoinError, describe_minted};
 use crate::map::causal_map::dot_under_two_keys;
 use crate::map::change::Joined;
 use crate::map::listing::{Claim, Listing};
@@ -55,7 +55,8 @@ impl LiveBefore {
         allowed.insert_range(minted);
         let strange = cell.dot_ranges().find(|run| !allowed.contains_range(*run));
         if let Some(run) = strange {
-            panic!("I1: a change added the dots {run}, but it generated only {minted}");
+            let generated = describe_minted(minted);
+            panic!("I1: a change added the dots {run}, but it generated {generated}");
         }
     }
 }
