@@ -3,16 +3,13 @@
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt;
-use smallvec::SmallVec;
 
-use crate::ranges::{Range, Ranges, count_before};
+use crate::ranges::{Range, Ranges};
+use crate::small_map::SmallMap;
 use crate::{Difference, Dot, Knows, Lattice, ReplicaId, VersionVector};
 
 /// Replicas kept inline, without a heap allocation.
 const INLINE: usize = 3;
-
-/// Up to this number of replicas, looking at each is faster than a binary search.
-const FEW: usize = 8;
 
 /// An inclusive range of consecutive events of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -74,8 +71,8 @@ impl fmt::Display for DotRange {
 /// compare equal and have the same encoding.
 ///
 /// **Cost.** Union, difference and the inclusion test are linear in the number of ranges. A context
-/// without gaps has one range per replica. Inserting the next event of a replica takes constant
-/// time. A context of up to three replicas without gaps does not allocate.
+/// without gaps has one range per replica. Inserting the next event of a replica takes O(log r)
+/// time for r replicas. A context of up to three replicas without gaps does not allocate.
 ///
 /// ```
 /// use crdt::{CausalContext, Dot, ReplicaId};
@@ -95,7 +92,7 @@ impl fmt::Display for DotRange {
 #[doc(alias("dot context", "dot cloud", "causal history"))]
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct CausalContext {
-    replicas: SmallVec<[(ReplicaId, Ranges); INLINE]>,
+    replicas: SmallMap<ReplicaId, Ranges, INLINE>,
 }
 
 impl CausalContext {
@@ -131,10 +128,10 @@ impl CausalContext {
     /// Returns `true` if this context contains every event of `other`.
     #[doc(alias = "is_superset")]
     pub fn includes(&self, other: &Self) -> bool {
-        let mut mine = Ascending::of(self);
+        let mut cursor = 0;
         other.replicas.iter().all(|(replica, theirs)| {
-            mine.find(*replica)
-                .is_some_and(|ranges| ranges.includes(theirs))
+            let mine = self.replicas.seek(&mut cursor, *replica);
+            mine.is_some_and(|ranges| ranges.includes(theirs))
         })
     }
 
@@ -197,15 +194,12 @@ impl CausalContext {
         if range.last < first {
             return false;
         }
-        let i = match self.position(range.replica) {
-            Ok(i) => i,
-            Err(i) => {
-                let ranges = Ranges::of(Range::new(first, range.last));
-                self.replicas.insert(i, (range.replica, ranges));
-                return true;
-            }
-        };
-        self.replicas[i].1.insert(Range::new(first, range.last))
+        let new = Range::new(first, range.last);
+        if let Some(ranges) = self.replicas.get_mut(range.replica) {
+            return ranges.insert(new);
+        }
+        self.replicas.insert(range.replica, Ranges::of(new));
+        true
     }
 
     /// Returns the events that are in `self` but not in `other`.
@@ -220,7 +214,8 @@ impl CausalContext {
     /// Returns the events that are in both contexts.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
-        self.combine(other, |mine, theirs| match theirs {
+        let (fewer, more) = self.by_replica_count(other);
+        fewer.combine(more, |mine, theirs| match theirs {
             Some(theirs) => mine.intersection(theirs),
             None => Ranges::default(),
         })
@@ -228,11 +223,11 @@ impl CausalContext {
 
     /// Returns `true` if the two contexts have at least one event in common.
     pub fn intersects(&self, other: &Self) -> bool {
-        let mut others = Ascending::of(other);
-        self.replicas.iter().any(|(replica, mine)| {
-            others
-                .find(*replica)
-                .is_some_and(|theirs| mine.intersects(theirs))
+        let (fewer, more) = self.by_replica_count(other);
+        let mut cursor = 0;
+        fewer.replicas.iter().any(|(replica, mine)| {
+            let theirs = more.replicas.seek(&mut cursor, *replica);
+            theirs.is_some_and(|theirs| mine.intersects(theirs))
         })
     }
 
@@ -246,47 +241,35 @@ impl CausalContext {
     }
 
     fn combine(&self, other: &Self, f: impl Fn(&Ranges, Option<&Ranges>) -> Ranges) -> Self {
-        let mut others = Ascending::of(other);
+        let mut cursor = 0;
         let replicas = self.replicas.iter().filter_map(|(replica, mine)| {
-            let ranges = f(mine, others.find(*replica));
+            let ranges = f(mine, other.replicas.seek(&mut cursor, *replica));
             (!ranges.is_empty()).then_some((*replica, ranges))
         });
         Self {
-            replicas: replicas.collect(),
+            replicas: SmallMap::from_ascending(replicas.collect()),
         }
     }
 
     pub(crate) fn of(&self, replica: ReplicaId) -> Option<&Ranges> {
-        self.position(replica).ok().map(|i| &self.replicas[i].1)
+        self.replicas.get(replica)
     }
 
-    #[inline]
-    fn position(&self, replica: ReplicaId) -> Result<usize, usize> {
-        let replicas = self.replicas.as_slice();
-        if replicas.len() > FEW {
-            return replicas.binary_search_by_key(&replica, |e| e.0);
+    pub(crate) fn replica_count(&self) -> usize {
+        self.replicas.len()
+    }
+
+    /// Iterates over the replicas that have events, in ascending order.
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = ReplicaId> + '_ {
+        self.replicas.iter().map(|(replica, _)| *replica)
+    }
+
+    /// Returns both contexts, the one with fewer replicas first.
+    fn by_replica_count<'a>(&'a self, other: &'a Self) -> (&'a Self, &'a Self) {
+        match self.replica_count() <= other.replica_count() {
+            true => (self, other),
+            false => (other, self),
         }
-        let behind = replicas.iter().position(|e| e.0 >= replica);
-        let i = behind.unwrap_or(replicas.len());
-        match replicas.get(i) {
-            Some(found) if found.0 == replica => Ok(i),
-            _ => Err(i),
-        }
-    }
-}
-
-/// Looks up replicas in ascending order.
-struct Ascending<'a>(&'a [(ReplicaId, Ranges)]);
-
-impl<'a> Ascending<'a> {
-    fn of(context: &'a CausalContext) -> Self {
-        Self(&context.replicas)
-    }
-
-    fn find(&mut self, replica: ReplicaId) -> Option<&'a Ranges> {
-        self.0 = &self.0[count_before(self.0, |e| e.0 < replica)..];
-        let (found, ranges) = self.0.first()?;
-        (*found == replica).then_some(ranges)
     }
 }
 
@@ -313,13 +296,12 @@ impl Knows for CausalContext {
 
 impl Lattice for CausalContext {
     fn join(&mut self, other: &Self) -> bool {
-        let (mut grew, mut at) = (false, 0);
-        for (replica, theirs) in &other.replicas {
-            at += count_before(&self.replicas[at..], |e| e.0 < *replica);
-            match self.replicas.get_mut(at) {
-                Some((found, mine)) if found == replica => grew |= mine.union(theirs),
-                _ => {
-                    self.replicas.insert(at, (*replica, theirs.clone()));
+        let (mut grew, mut cursor) = (false, 0);
+        for (replica, theirs) in other.replicas.iter() {
+            match self.replicas.seek_mut(&mut cursor, *replica) {
+                Some(mine) => grew |= mine.union(theirs),
+                None => {
+                    self.replicas.insert(*replica, theirs.clone());
                     grew = true;
                 }
             }
@@ -480,7 +462,7 @@ mod wire {
             if ranges.is_empty() {
                 return Err(InvalidBytes::Empty("a replica's events"));
             }
-            context.replicas.push((ReplicaId(id), ranges));
+            context.replicas.insert(ReplicaId(id), ranges);
         }
         Ok(context)
     }

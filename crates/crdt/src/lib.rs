@@ -188,6 +188,7 @@ mod register;
 mod set;
 #[cfg(target_has_atomic = "64")]
 mod shared_hybrid_clock;
+mod small_map;
 mod sorted_map;
 #[cfg(any(feature = "arbitrary", feature = "proptest", feature = "quickcheck"))]
 mod strategies;

@@ -1,7 +1,10 @@
 //! Version vectors: how many events of each replica have been seen.
 
+use alloc::collections::BTreeMap;
 use core::cmp::Ordering;
 use core::fmt;
+use core::hash::{Hash, Hasher};
+use either::Either;
 use smallvec::SmallVec;
 
 use crate::{CounterOverflow, Difference, Dot, Lattice, ReplicaId};
@@ -13,6 +16,9 @@ type Entry = (ReplicaId, u64);
 
 /// Up to this number of replicas, comparing two lists of them in place is faster than a call.
 const SHORT: usize = 8;
+
+/// The most replicas that are stored as a list, which bounds the numbers that a new replica moves.
+const MAX_LIST: usize = 512;
 
 /// A version vector: for each replica, the number of its events in a causal history that has no
 /// gaps.
@@ -28,9 +34,9 @@ const SHORT: usize = 8;
 /// Equal vectors therefore have the same encoding.
 ///
 /// **Cost.** Comparison, join and the dominance test are linear in the number of replicas. They
-/// need no search if both vectors list the same replicas. A vector of up to four replicas does not
-/// allocate. Binary formats store each replica ID as the difference from the previous ID; text
-/// formats store the ID itself.
+/// need no search if both vectors list the same replicas. Joining a delta of one replica takes
+/// logarithmic time. A vector of up to four replicas does not allocate. Binary formats store each
+/// replica ID as the difference from the previous ID; text formats store the ID itself.
 ///
 /// ```
 /// use crdt::{ReplicaId, VersionVector};
@@ -51,17 +57,33 @@ const SHORT: usize = 8;
 ///
 /// [`CausalContext`]: crate::CausalContext
 #[doc(alias("vector clock", "VectorClock", "VClock"))]
-#[derive(Clone, PartialEq, Eq, Hash, Default)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct VersionVector {
-    /// The replicas, ascending, and behind them their counters in the same order, so that either half
-    /// is gone over by itself.
-    numbers: SmallVec<[u64; 2 * INLINE]>,
+    counters: Counters,
+}
+
+/// The number of replicas determines the variant, so equal vectors have the same one.
+#[derive(Clone, PartialEq, Eq)]
+enum Counters {
+    /// The replicas, ascending, and behind them their counters in the same order, so that either
+    /// half is gone over by itself.
+    List(SmallVec<[u64; 2 * INLINE]>),
+    /// More than [`MAX_LIST`] replicas.
+    Tree(BTreeMap<ReplicaId, u64>),
 }
 
 impl VersionVector {
     /// Returns the counter of `replica`, or 0 if the vector has no entry for it.
     pub fn counter(&self, replica: ReplicaId) -> u64 {
-        self.position(replica).map_or(0, |i| self.halves().1[i])
+        match &self.counters {
+            Counters::List(numbers) => {
+                let (replicas, counters) = halves(numbers);
+                replicas
+                    .binary_search(&replica.0)
+                    .map_or(0, |i| counters[i])
+            }
+            Counters::Tree(tree) => tree.get(&replica).copied().unwrap_or(0),
+        }
     }
 
     /// Returns `true` if the vector covers the event `dot`.
@@ -71,19 +93,27 @@ impl VersionVector {
 
     /// Returns `true` if the vector covers no events.
     pub fn is_empty(&self) -> bool {
-        self.numbers.is_empty()
+        self.replica_count() == 0
     }
 
     /// Returns the number of replicas with at least one event.
     pub fn replica_count(&self) -> usize {
-        self.numbers.len() / 2
+        match &self.counters {
+            Counters::List(numbers) => numbers.len() / 2,
+            Counters::Tree(tree) => tree.len(),
+        }
     }
 
     /// Iterates over the replicas and their counters, in order of replica ID.
     pub fn iter(&self) -> impl Iterator<Item = (ReplicaId, u64)> + '_ {
-        let (replicas, counters) = self.halves();
-        let replicas = replicas.iter().map(|replica| ReplicaId(*replica));
-        replicas.zip(counters.iter().copied())
+        match &self.counters {
+            Counters::List(numbers) => {
+                let (replicas, counters) = halves(numbers);
+                let replicas = replicas.iter().map(|replica| ReplicaId(*replica));
+                Either::Left(replicas.zip(counters.iter().copied()))
+            }
+            Counters::Tree(tree) => Either::Right(tree.iter().map(|(id, n)| (*id, *n))),
+        }
     }
 
     /// Returns `true` if each vector covers an event that the other does not.
@@ -97,16 +127,14 @@ impl VersionVector {
     #[doc(alias = "descends")]
     #[inline]
     pub fn dominates(&self, other: &Self) -> bool {
-        let (mine, theirs) = (self.halves(), other.halves());
-        if same(mine.0, theirs.0) {
-            let counters = mine.1.iter().zip(theirs.1);
+        if let Some((mine, theirs)) = self.aligned_with(other) {
+            let counters = mine.iter().zip(theirs);
             return counters.fold(true, |all, (mine, theirs)| all & (mine >= theirs));
         }
-        let mut mine = self.iter();
-        other.iter().all(|(replica, counter)| {
-            let held = mine.find(|e| e.0 >= replica);
-            held.is_some_and(|e| e.0 == replica && e.1 >= counter)
-        })
+        other.replica_count() <= self.replica_count()
+            && other
+                .iter()
+                .all(|(id, counter)| self.counter(id) >= counter)
     }
 
     /// Increments the counter of `replica` and returns the dot of the new event.
@@ -154,80 +182,68 @@ impl VersionVector {
     ///
     /// The delta of this change is a vector that contains only `dot`.
     pub fn raise(&mut self, dot: Dot) {
-        match self.position(dot.replica) {
-            Ok(i) => {
-                let held = &mut self.halves_mut().1[i];
-                *held = dot.counter.max(*held);
-            }
-            Err(_) if dot.counter == 0 => {}
-            Err(i) => {
-                let counters = self.replica_count();
-                self.numbers.insert(counters + i, dot.counter);
-                self.numbers.insert(i, dot.replica.0);
-            }
+        self.raise_entry((dot.replica, dot.counter));
+    }
+
+    /// Returns `true` if the counter grew.
+    fn raise_entry(&mut self, (replica, counter): Entry) -> bool {
+        if counter == 0 {
+            return false;
         }
+        let held = match &mut self.counters {
+            Counters::Tree(tree) => tree.entry(replica).or_insert(0),
+            Counters::List(numbers) => {
+                let half = numbers.len() / 2;
+                match numbers[..half].binary_search(&replica.0) {
+                    Ok(i) => &mut numbers[half + i],
+                    Err(i) => {
+                        numbers.insert(half + i, counter);
+                        numbers.insert(i, replica.0);
+                        if half == MAX_LIST {
+                            self.counters = Counters::Tree(self.iter().collect());
+                        }
+                        return true;
+                    }
+                }
+            }
+        };
+        let grows = *held < counter;
+        *held = counter.max(*held);
+        grows
     }
 
     fn of_ascending(entries: &[Entry]) -> Self {
+        if entries.len() > MAX_LIST {
+            let counters = Counters::Tree(entries.iter().copied().collect());
+            return Self { counters };
+        }
         let replicas = entries.iter().map(|entry| entry.0.0);
-        Self {
-            numbers: replicas
-                .chain(entries.iter().map(|entry| entry.1))
-                .collect(),
-        }
+        let counters = entries.iter().map(|entry| entry.1);
+        let counters = Counters::List(replicas.chain(counters).collect());
+        Self { counters }
     }
 
-    fn halves(&self) -> (&[u64], &[u64]) {
-        self.numbers.split_at(self.numbers.len() / 2)
-    }
-
-    fn halves_mut(&mut self) -> (&mut [u64], &mut [u64]) {
-        let half = self.numbers.len() / 2;
-        self.numbers.split_at_mut(half)
-    }
-
-    fn lacks_replica_of(&self, other: &Self) -> bool {
-        let mut mine = self.halves().0.iter();
-        let mut theirs = other.halves().0.iter();
-        !theirs.all(|replica| mine.find(|r| *r >= replica) == Some(replica))
-    }
-
-    fn join_known_replicas(&mut self, other: &Self) -> bool {
-        let mut grew = false;
-        let (replicas, counters) = self.halves_mut();
-        let mut mine = replicas.iter().zip(counters);
-        for (ReplicaId(replica), counter) in other.iter() {
-            let (_, held) = mine.find(|e| *e.0 == replica).expect("a known replica");
-            grew |= *held < counter;
-            *held = counter.max(*held);
-        }
-        grew
-    }
-
-    /// Always grows.
-    fn join_new_replicas(&mut self, other: &Self) -> bool {
-        let mut mine = self.iter().peekable();
-        let mut joined: SmallVec<[Entry; INLINE]> = SmallVec::with_capacity(other.replica_count());
-        for (replica, counter) in other.iter() {
-            while let Some(before) = mine.next_if(|e| e.0 < replica) {
-                joined.push(before);
-            }
-            let held = mine.next_if(|e| e.0 == replica).map_or(0, |e| e.1);
-            joined.push((replica, counter.max(held)));
-        }
-        joined.extend(mine);
-        *self = Self::of_ascending(&joined);
-        true
+    /// Returns the counters of both vectors, if they are lists of the same replicas.
+    #[inline]
+    fn aligned_with<'a>(&'a self, other: &'a Self) -> Option<(&'a [u64], &'a [u64])> {
+        let (Counters::List(mine), Counters::List(theirs)) = (&self.counters, &other.counters)
+        else {
+            return None;
+        };
+        let (mine, theirs) = (halves(mine), halves(theirs));
+        same(mine.0, theirs.0).then_some((mine.1, theirs.1))
     }
 
     /// An arbitrary total order, for sorted containers. It says nothing about causality.
     pub(crate) fn canonical_order(&self, other: &Self) -> Ordering {
         self.iter().cmp(other.iter())
     }
+}
 
-    fn position(&self, replica: ReplicaId) -> Result<usize, usize> {
-        self.halves().0.binary_search(&replica.0)
-    }
+/// Splits a list into its replicas and their counters.
+#[inline]
+fn halves(numbers: &[u64]) -> (&[u64], &[u64]) {
+    numbers.split_at(numbers.len() / 2)
 }
 
 /// Whether two lists are equal.
@@ -244,43 +260,54 @@ impl Lattice for VersionVector {
     fn join(&mut self, other: &Self) -> bool {
         // The common case is that both count the same replicas. Then no step depends on what the steps
         // before have found, so that none waits for another.
-        let (mine, theirs) = (self.halves_mut(), other.halves());
-        if same(mine.0, theirs.0) {
-            let mut grows = false;
-            for (mine, theirs) in mine.1.iter_mut().zip(theirs.1) {
-                grows |= *mine < *theirs;
-                *mine = (*mine).max(*theirs);
+        if let (Counters::List(mine), Counters::List(theirs)) =
+            (&mut self.counters, &other.counters)
+        {
+            let half = mine.len() / 2;
+            let (mine, theirs) = (mine.split_at_mut(half), halves(theirs));
+            if same(mine.0, theirs.0) {
+                let mut grows = false;
+                for (mine, theirs) in mine.1.iter_mut().zip(theirs.1) {
+                    grows |= *mine < *theirs;
+                    *mine = (*mine).max(*theirs);
+                }
+                return grows;
             }
-            return grows;
         }
-        match self.lacks_replica_of(other) {
-            true => self.join_new_replicas(other),
-            false => self.join_known_replicas(other),
-        }
+        (other.iter()).fold(false, |grew, entry| self.raise_entry(entry) | grew)
     }
 }
 
 impl Difference for VersionVector {
     fn difference(&self, other: &Self) -> Self {
-        let mut theirs = other.iter().peekable();
-        let lacks = |&(replica, counter): &Entry| {
-            while theirs.next_if(|t| t.0 < replica).is_some() {}
-            theirs
-                .peek()
-                .is_none_or(|t| t.0 != replica || t.1 < counter)
-        };
+        let lacks = |&(replica, counter): &Entry| other.counter(replica) < counter;
         let lacked: SmallVec<[Entry; INLINE]> = self.iter().filter(lacks).collect();
         Self::of_ascending(&lacked)
+    }
+}
+
+impl Default for VersionVector {
+    fn default() -> Self {
+        let counters = Counters::List(SmallVec::new());
+        Self { counters }
+    }
+}
+
+impl Hash for VersionVector {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match &self.counters {
+            Counters::List(numbers) => numbers.hash(state),
+            Counters::Tree(tree) => tree.hash(state),
+        }
     }
 }
 
 impl PartialOrd for VersionVector {
     #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        let (mine, theirs) = (self.halves(), other.halves());
-        if same(mine.0, theirs.0) {
+        if let Some((mine, theirs)) = self.aligned_with(other) {
             let (mut below, mut above) = (true, true);
-            for (mine, theirs) in mine.1.iter().zip(theirs.1) {
+            for (mine, theirs) in mine.iter().zip(theirs) {
                 below &= mine <= theirs;
                 above &= mine >= theirs;
             }
@@ -422,6 +449,24 @@ mod tests {
         assert!(a.join(&vector(&[(0, 1), (1, 2), (2, 2), (4, 9)])));
         assert_eq!(a.to_string(), "<0:1, 1:5, 2:2, 3:1, 4:9>");
         assert!(!a.join(&vector(&[(4, 9)])));
+    }
+
+    #[test]
+    fn vector_that_outgrows_its_list_keeps_its_order_and_equality() {
+        let mut grown = VersionVector::default();
+        let mut entries = Vec::new();
+        for id in (0..MAX_LIST as u64 + 3).rev() {
+            let (before, delta) = (grown.clone(), vector(&[(id, 2)]));
+            assert!(grown.join(&delta) && !grown.join(&delta));
+            entries.insert(0, (id, 2));
+            if entries.len() + 2 > MAX_LIST {
+                assert_eq!(grown, vector(&entries));
+                assert!(before < grown && delta < grown);
+                assert_eq!(grown.difference(&before), delta);
+            }
+        }
+        assert!(matches!(grown.counters, Counters::Tree(_)));
+        assert_eq!(grown.increment(ReplicaId(7)), Dot::new(ReplicaId(7), 3));
     }
 
     /// The shortcut for equal lists of replicas, and the way without, against counter by counter.

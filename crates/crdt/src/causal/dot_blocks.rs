@@ -9,6 +9,7 @@ use core::slice;
 use smallvec::SmallVec;
 
 use crate::memory_use::spilled_bytes;
+use crate::small_map::{self, SmallMap};
 use crate::{Dot, Knows, ReplicaId};
 
 /// Counters in a block: one bit of a mask for each.
@@ -26,7 +27,7 @@ const FEW: usize = 8;
 pub(crate) struct DotBlocks<V> {
     writers: SmallVec<[Writer<V>; 1]>,
     /// Positions of the writers, ascending by replica.
-    sorted: SmallVec<[u32; 2]>,
+    sorted: SmallMap<ReplicaId, usize, 1>,
     len: usize,
 }
 
@@ -65,7 +66,7 @@ pub(crate) enum DotChange<V> {
 pub(crate) struct Iter<'a, V> {
     writers: &'a [Writer<V>],
     /// Positions of the writers that follow.
-    positions: slice::Iter<'a, u32>,
+    positions: small_map::Iter<'a, ReplicaId, usize>,
     replica: ReplicaId,
     /// The blocks of the writer that follow.
     blocks: slice::Iter<'a, Block<V>>,
@@ -90,7 +91,7 @@ impl<'a, V> Iterator for Iter<'a, V> {
                 self.values = block.values.iter();
                 continue;
             }
-            let writer = &self.writers[*self.positions.next()? as usize];
+            let writer = &self.writers[*self.positions.next()?.1];
             self.replica = writer.replica;
             self.blocks = writer.blocks.iter();
         }
@@ -254,13 +255,18 @@ impl<V> DotBlocks<V> {
         self.len
     }
 
+    /// Returns the number of writers, including those without a live dot.
+    pub(crate) fn writer_count(&self) -> usize {
+        self.writers.len()
+    }
+
     /// How many bytes it holds on the heap, without what the values hold there. Linear in the blocks.
     pub(crate) fn heap_bytes(&self) -> usize {
         let writers = self.writers.iter();
         let blocks = writers.clone().flat_map(|writer| &writer.blocks);
         let of_blocks: usize = writers.map(|w| spilled_bytes(&w.blocks)).sum();
         let of_values: usize = blocks.map(|block| spilled_bytes(&block.values)).sum();
-        spilled_bytes(&self.writers) + spilled_bytes(&self.sorted) + of_blocks + of_values
+        spilled_bytes(&self.writers) + self.sorted.heap_bytes() + of_blocks + of_values
     }
 
     #[inline]
@@ -268,8 +274,7 @@ impl<V> DotBlocks<V> {
         if self.writers.len() <= FEW {
             return self.writers.iter().position(|w| w.replica == replica);
         }
-        let found = self.search(replica).ok()?;
-        Some(self.sorted[found] as usize)
+        self.sorted.get(replica).copied()
     }
 
     /// The dot at a place.
@@ -303,7 +308,7 @@ impl<V> DotBlocks<V> {
         };
         Self {
             writers: SmallVec::from_buf([writer]),
-            sorted: core::iter::once(0).collect(),
+            sorted: SmallMap::from_ascending(SmallVec::from_buf([(dot.replica, 0)])),
             len: 1,
         }
     }
@@ -376,7 +381,7 @@ impl<V> DotBlocks<V> {
         V: Clone,
     {
         let mut unknown = Self::default();
-        for writer in self.sorted.iter().map(|p| &self.writers[*p as usize]) {
+        for writer in self.sorted.iter().map(|(_, p)| &self.writers[*p]) {
             for block in &writer.blocks {
                 let first = block.number * BLOCK;
                 for bit in bits(block.live & !known.mask(writer.replica, first)) {
@@ -388,11 +393,6 @@ impl<V> DotBlocks<V> {
         unknown
     }
 
-    fn search(&self, replica: ReplicaId) -> Result<usize, usize> {
-        let replica_at = |p: &u32| self.writers[*p as usize].replica;
-        self.sorted.binary_search_by_key(&replica, replica_at)
-    }
-
     #[inline]
     fn position_or_insert(&mut self, replica: ReplicaId) -> usize {
         match self.position(replica) {
@@ -402,14 +402,14 @@ impl<V> DotBlocks<V> {
     }
 
     fn push_writer(&mut self, replica: ReplicaId) -> usize {
-        let place = self.search(replica).unwrap_or_else(|place| place);
         let position = self.writers.len();
         self.writers.push(Writer {
             replica,
             blocks: SmallVec::new(),
         });
-        let narrow = u32::try_from(position).expect("a table has 2^32 writers");
-        self.sorted.insert(place, narrow);
+        // The index of values stores positions in 32 bits.
+        assert!(u32::try_from(position).is_ok(), "a table has 2^32 writers");
+        self.sorted.insert(replica, position);
         position
     }
 }
@@ -418,7 +418,7 @@ impl<V> Default for DotBlocks<V> {
     fn default() -> Self {
         Self {
             writers: SmallVec::new(),
-            sorted: SmallVec::new(),
+            sorted: SmallMap::default(),
             len: 0,
         }
     }

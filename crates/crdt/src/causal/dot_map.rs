@@ -433,6 +433,11 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotStore for DotMap<K, S> {
     }
 
     fn live_of(&self, events: &CausalContext) -> CausalContext {
+        if self.len() < INDEX_FROM {
+            // A value may be large, and able to look the events up.
+            let parts = self.values().map(|value| value.live_of(events));
+            return parts.fold(CausalContext::default(), |live, part| live.joined(&part));
+        }
         let index = self.keys_by_dot.as_ref();
         let Some(index) = index.filter(|_| self.is_small(events)) else {
             return look_for(events, self);

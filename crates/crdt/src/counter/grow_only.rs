@@ -28,8 +28,8 @@ pub struct CounterOverflow {
 /// **Invariants.** A replica increments only its own count. No two writers share a [`ReplicaId`].
 ///
 /// **Cost.** Let r be the number of replicas that have ever incremented the counter. An increment
-/// takes O(log r) time; reading and joining take O(r). Each of these replicas permanently takes 16
-/// bytes. The counter does not allocate for up to four replicas.
+/// and the join of its delta take O(log r) time; reading takes O(r). Each of these replicas
+/// permanently takes 16 to 32 bytes. The counter does not allocate for up to four replicas.
 ///
 /// ```
 /// use crdt::{GCounter, Lattice, ReplicaId};

@@ -6,9 +6,11 @@ use alloc::vec::Vec;
 use core::fmt;
 use smallvec::SmallVec;
 
-use crate::memory_use::spilled_bytes;
-use crate::{CausalContext, Cell, Dot, DotRange, DotStore, Edit, InvalidBytes, Knows, Timestamp};
-use run::{Run, overlaps};
+use crate::{
+    CausalContext, Cell, Dot, DotRange, DotStore, Edit, InvalidBytes, Knows, Lattice as _,
+    Timestamp,
+};
+use run::{Run, Runs, overlaps};
 
 /// An observed-reset counter, which can be incremented, decremented, reset, and used as a value in
 /// an [`OrMap`](crate::OrMap).
@@ -35,7 +37,8 @@ use run::{Run, overlaps};
 /// **Cost.** Time and memory are linear in the number of runs, not in the number of increments. A
 /// replica that always adds 1 needs a single run between two resets, however high it counts. A
 /// replica starts a new run when it adds a different amount, or after it has changed another part
-/// of the object, such as another key of the enclosing map.
+/// of the object, such as another key of the enclosing map. Joining a delta visits only the runs of
+/// the replicas that the delta names, unless the counter is a value in a map.
 ///
 /// ```
 /// use crdt::{CausalReplica, ObjectId, ReplicaId, ResettableCounter};
@@ -63,8 +66,11 @@ use run::{Run, overlaps};
 #[doc(alias = "embedded counter")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ResettableCounter {
-    runs: SmallVec<[Run; 1]>,
+    runs: Runs,
 }
+
+/// Sorted runs.
+type List = SmallVec<[Run; 1]>;
 
 impl ResettableCounter {
     /// Returns the sum of the increments that have not been reset.
@@ -72,7 +78,7 @@ impl ResettableCounter {
     /// The sum cannot overflow with fewer than 2^63 increments. Only a forged state can exceed the
     /// range of `i128`, in which case the result saturates.
     pub fn value(&self) -> i128 {
-        let totals = self.runs.iter().map(Run::total);
+        let totals = self.runs.iter().map(|run| run.total());
         totals.fold(0, i128::saturating_add)
     }
 
@@ -80,35 +86,70 @@ impl ResettableCounter {
         self.dot_ranges().collect()
     }
 
-    /// The increments of `events`.
-    fn restricted_to(&self, events: &CausalContext) -> impl Iterator<Item = Run> {
-        let events: Vec<Run> = events.ranges().map(|range| Run::new(range, 0)).collect();
-        let parts = overlaps(&self.runs, &events).into_iter();
-        parts.map(|(range, amount, _)| Run::new(range, amount))
-    }
-
-    /// Takes runs of different events, in any order.
-    fn from_parts(mut parts: Vec<Run>) -> Self {
-        parts.sort_unstable_by_key(Run::first);
-        let mut runs: SmallVec<[Run; 1]> = SmallVec::new();
-        for part in parts {
-            match runs.last_mut() {
-                Some(run) if run.is_extended_by(&part) => run.last = part.last,
-                _ => runs.push(part),
-            }
-        }
-        Self { runs }
+    fn list(&self) -> List {
+        self.runs.iter().collect()
     }
 
     /// Adds an increment that is new.
     fn insert(&mut self, dot: Dot, amount: i64) {
         let new = Run::new(dot.into(), amount);
-        let i = self.runs.partition_point(|run| run.first() < dot);
-        match i.checked_sub(1).map(|i| &mut self.runs[i]) {
-            Some(run) if run.is_extended_by(&new) => run.last = new.last,
-            _ => self.runs.insert(i, new),
+        match self.runs.up_to(dot) {
+            Some(mut run) if run.is_extended_by(&new) => {
+                run.last = new.last;
+                self.runs.insert(run);
+            }
+            _ => self.runs.insert(new),
         }
     }
+
+    /// Returns the runs that a join with `other` can change: those of the replicas that it names.
+    fn affected_by(&self, other: &Self, theirs: &impl Knows) -> List {
+        let is_small = |seen: &&CausalContext| seen.replica_count() < self.runs.len() / 4;
+        let Some(seen) = theirs.as_context().filter(is_small) else {
+            return self.list();
+        };
+        let named = other.live().joined(seen);
+        let dots = named
+            .replicas()
+            .map(|id| Dot::new(id, 0)..=Dot::new(id, u64::MAX));
+        dots.flat_map(|dots| self.runs.starting_in(dots)).collect()
+    }
+}
+
+fn events_of(runs: &[Run]) -> CausalContext {
+    runs.iter().map(Run::range).collect()
+}
+
+/// Returns the parts of `runs` that are in `events`.
+fn restricted_to(runs: &[Run], events: &CausalContext) -> impl Iterator<Item = Run> + use<> {
+    let events: Vec<Run> = events.ranges().map(|range| Run::new(range, 0)).collect();
+    let parts = overlaps(runs, &events).into_iter();
+    parts.map(|(range, amount, _)| Run::new(range, amount))
+}
+
+/// Sorts runs of different events, and unites those that continue each other.
+fn united(mut parts: Vec<Run>) -> List {
+    parts.sort_unstable_by_key(Run::first);
+    let mut runs = List::new();
+    for part in parts {
+        match runs.last_mut() {
+            Some(run) if run.is_extended_by(&part) => run.last = part.last,
+            _ => runs.push(part),
+        }
+    }
+    runs
+}
+
+fn validate(runs: &[Run]) -> Result<(), InvalidBytes> {
+    runs.iter().try_for_each(Run::validate)?;
+    let pairs = runs.windows(2);
+    if pairs.clone().any(|w| w[0].last_dot() >= w[1].first()) {
+        return Err(InvalidBytes::Unsorted("runs of a counter"));
+    }
+    if pairs.into_iter().any(|w| w[0].is_extended_by(&w[1])) {
+        return Err(InvalidBytes::Unsorted("runs of a counter that touch"));
+    }
+    Ok(())
 }
 
 impl Edit<'_, ResettableCounter> {
@@ -139,54 +180,66 @@ impl Edit<'_, ResettableCounter> {
 
 impl DotStore for ResettableCounter {
     fn is_bottom(&self) -> bool {
-        self.runs.is_empty()
+        self.runs.len() == 0
     }
 
     /// Iterates over one dot per increment, which can be a very large number. Prefer
     /// [`dot_ranges`](Self::dot_ranges).
     fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.runs.iter().flat_map(Run::dots)
+        self.runs.iter().flat_map(|run| run.dots())
     }
 
     fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
-        self.runs.iter().map(Run::range)
+        self.runs.iter().map(|run| run.range())
     }
 
     fn is_live(&self, dot: Dot) -> bool {
-        let i = self.runs.partition_point(|run| run.first() <= dot);
-        let run = i.checked_sub(1).map(|i| self.runs[i]);
-        run.is_some_and(|run| run.replica == dot.replica && dot.counter <= run.last)
+        let run = self.runs.up_to(dot);
+        run.is_some_and(|run| dot.counter <= run.last)
+    }
+
+    fn live_of(&self, events: &CausalContext) -> CausalContext {
+        events.intersection(&events_of(&self.affected_by(&Self::default(), events)))
     }
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        let (here, there) = (self.live(), other.live());
-        let both = overlaps(&self.runs, &other.runs).into_iter();
+        let (held, received) = (self.affected_by(other, theirs), other.list());
+        let (here, there) = (events_of(&held), events_of(&received));
+        let both = overlaps(&held, &received).into_iter();
         let mut parts: Vec<Run> = both
             .map(|(range, a, b)| Run::new(range, a.min(b)))
             .collect();
-        parts.extend(self.restricted_to(&theirs.unknown_of(&here.difference(&there))));
-        parts.extend(other.restricted_to(&mine.unknown_of(&there.difference(&here))));
-        let joined = Self::from_parts(parts);
-        let changed = joined != *self;
-        *self = joined;
-        changed
+        let kept = theirs.unknown_of(&here.difference(&there));
+        parts.extend(restricted_to(&held, &kept));
+        let new = mine.unknown_of(&there.difference(&here));
+        parts.extend(restricted_to(&received, &new));
+        let joined = united(parts);
+        if joined == held {
+            return false;
+        }
+        if held.len() == self.runs.len() {
+            self.runs = Runs::from_ascending(&joined);
+        } else {
+            held.into_iter().for_each(|run| self.runs.remove(run));
+            joined.into_iter().for_each(|run| self.runs.insert(run));
+        }
+        true
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self::from_parts(
-            self.restricted_to(&known.unknown_of(&self.live()))
-                .collect(),
-        )
+        let unknown = restricted_to(&self.list(), &known.unknown_of(&self.live()));
+        let runs = Runs::from_ascending(&united(unknown.collect()));
+        Self { runs }
     }
 
     fn conflict(&self, other: &Self) -> Option<Dot> {
-        let mut both = overlaps(&self.runs, &other.runs).into_iter();
+        let mut both = overlaps(&self.list(), &other.list()).into_iter();
         let (range, ..) = both.find(|(_, a, b)| a != b)?;
         Some(Dot::new(range.replica, range.first))
     }
 
     fn heap_bytes(&self) -> usize {
-        spilled_bytes(&self.runs)
+        self.runs.heap_bytes()
     }
 }
 
@@ -204,15 +257,7 @@ impl Cell for ResettableCounter {
     }
 
     fn validate(&self) -> Result<(), InvalidBytes> {
-        self.runs.iter().try_for_each(Run::validate)?;
-        let pairs = self.runs.windows(2);
-        if pairs.clone().any(|w| w[0].last_dot() >= w[1].first()) {
-            return Err(InvalidBytes::Unsorted("runs of a counter"));
-        }
-        if pairs.into_iter().any(|w| w[0].is_extended_by(&w[1])) {
-            return Err(InvalidBytes::Unsorted("runs of a counter that touch"));
-        }
-        Ok(())
+        validate(&self.list())
     }
 }
 
@@ -225,22 +270,23 @@ impl fmt::Display for ResettableCounter {
 
 #[cfg(feature = "serde")]
 mod wire {
-    use super::{ResettableCounter, Run};
-    use crate::Cell as _;
+    use super::{List, ResettableCounter, Run, Runs, validate};
     use alloc::vec::Vec;
     use serde::de::Error as _;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
-    use smallvec::SmallVec;
 
     impl Serialize for ResettableCounter {
         /// Serialises a list of runs. Binary formats encode each run relative to the previous run
         /// of the same replica.
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
             if serializer.is_human_readable() {
-                return serializer.collect_seq(&self.runs);
+                return serializer.collect_seq(self.runs.iter());
             }
             let mut before = None;
-            let coded = self.runs.iter().map(|run| run.coded(before.replace(run)));
+            let coded = self
+                .runs
+                .iter()
+                .map(|run| run.coded(before.replace(run).as_ref()));
             serializer.collect_seq(coded)
         }
     }
@@ -249,14 +295,14 @@ mod wire {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             // Not into a `SmallVec`, which reserves whatever length the input announces.
             let coded: Vec<Run> = Deserialize::deserialize(deserializer)?;
-            let mut runs = SmallVec::new();
+            let mut runs = List::new();
             for run in coded {
                 let run = run.decoded(runs.last()).map_err(D::Error::custom)?;
                 runs.push(run);
             }
-            let counter = Self { runs };
-            counter.validate().map_err(D::Error::custom)?;
-            Ok(counter)
+            validate(&runs).map_err(D::Error::custom)?;
+            let runs = Runs::from_ascending(&runs);
+            Ok(Self { runs })
         }
     }
 }

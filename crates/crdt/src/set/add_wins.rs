@@ -284,7 +284,8 @@ impl<E: Eq + Clone + Debug + Hash> DotStore for AddWinsSet<E> {
     }
 
     fn live_of(&self, events: &CausalContext) -> CausalContext {
-        match events.event_count() <= self.adds.len() as u64 {
+        let scanned = self.adds.len().max(self.adds.writer_count());
+        match events.event_count() <= scanned as u64 {
             true => events.dots().filter(|dot| self.is_live(*dot)).collect(),
             false => look_for(events, self),
         }

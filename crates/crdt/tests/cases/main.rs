@@ -10,6 +10,7 @@ mod hostile_views;
 mod identities;
 mod known_failures;
 mod lww_difference;
+mod many_writers;
 mod nested;
 mod plain;
 mod schedules;

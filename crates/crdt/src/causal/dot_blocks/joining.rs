@@ -1,5 +1,7 @@
 //! What a join does with two tables, and what it would do.
 
+use core::ops::Range;
+use either::Either;
 use smallvec::SmallVec;
 
 use super::{BLOCK, Block, DotBlocks, DotChange, bits};
@@ -12,7 +14,8 @@ impl<V> DotBlocks<V> {
         other: &'a Self,
         theirs: &'a impl Knows,
     ) -> impl Iterator<Item = &'a V> {
-        self.writers.iter().flat_map(move |writer| {
+        self.positions_in(theirs).flat_map(move |position| {
+            let writer = &self.writers[position];
             let held = other.position(writer.replica).map(|p| &other.writers[p]);
             let spans = theirs.spans(writer.replica);
             let blocks = spans.flat_map(|(first, last)| writer.blocks_within(first, last));
@@ -79,6 +82,21 @@ impl<V> DotBlocks<V> {
         }
     }
 
+    /// Returns the positions of at least those writers that have events in `known`. For a small
+    /// delta, that skips nearly all writers.
+    fn positions_in(
+        &self,
+        known: &impl Knows,
+    ) -> Either<smallvec::IntoIter<[usize; 4]>, Range<usize>> {
+        match known.as_context() {
+            Some(context) if context.replica_count() < self.writers.len() / 4 => {
+                let positions = context.replicas().filter_map(|id| self.position(id));
+                Either::Left(positions.collect::<SmallVec<_>>().into_iter())
+            }
+            _ => Either::Right(0..self.writers.len()),
+        }
+    }
+
     /// Drops the dots that `theirs` knows and `other` does not hold.
     fn drop_obsolete(
         &mut self,
@@ -87,7 +105,7 @@ impl<V> DotBlocks<V> {
         at_once: bool,
         changed: &mut impl FnMut(&Self, DotChange<V>),
     ) {
-        for position in 0..self.writers.len() {
+        for position in self.positions_in(theirs) {
             let replica = self.writers[position].replica;
             let held = other.position(replica).map(|p| &other.writers[p]);
             for (first, last) in theirs.spans(replica) {

@@ -6,7 +6,10 @@ use core::hash::Hash;
 use super::DotMap;
 use crate::causal::dot_store::live_digest;
 use crate::sorted_map::{Fresh, Met, Policy};
-use crate::{DotStore, Knows};
+use crate::{CausalContext, DotStore, Knows};
+
+/// Up to this number of events, looking each up in a large value is faster than scanning the value.
+const FEW_EVENTS: u64 = 16;
 
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
     /// Joins every key of both sides, and tells of each that changes as
@@ -24,6 +27,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         let mut join = Join {
             mine,
             theirs,
+            few_events: (theirs.as_context()).filter(|seen| seen.event_count() <= FEW_EVENTS),
             is_disjoint,
             digest: self.live_digest.wrapping_add(news),
             tell,
@@ -37,6 +41,8 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
 struct Join<'a, M, T, F> {
     mine: &'a M,
     theirs: &'a T,
+    /// The context of the other side, if it is that of a small delta.
+    few_events: Option<&'a CausalContext>,
     /// Neither side has seen any event of the other, so all that is live on either side stays.
     is_disjoint: bool,
     /// The digest of what is live. If the sides are disjoint, that of the other side is in it from the
@@ -65,9 +71,11 @@ where
 
     #[inline]
     fn differs(&self, mine: &S, theirs: Option<&S>) -> bool {
-        match theirs {
-            Some(theirs) => mine != theirs,
-            None => mine.dot_ranges().any(|live| self.theirs.knows_any(live)),
+        match (theirs, self.few_events) {
+            (Some(theirs), _) => mine != theirs,
+            // Only stores that are built to be large keep a digest.
+            (None, Some(few)) if mine.live_digest().is_some() => !mine.live_of(few).is_empty(),
+            (None, _) => mine.dot_ranges().any(|live| self.theirs.knows_any(live)),
         }
     }
 

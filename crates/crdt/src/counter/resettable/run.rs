@@ -1,7 +1,10 @@
 //! Runs of consecutive events with one amount.
 
+use crate::small_map::SmallMap;
 use crate::{Dot, DotRange, InvalidBytes, ReplicaId};
 use alloc::vec::Vec;
+use core::fmt;
+use core::ops::RangeInclusive;
 
 /// Consecutive increments of one replica, all by the same amount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -102,6 +105,66 @@ impl Run {
             return Err(InvalidBytes::Empty("a run of a counter"));
         }
         Ok(())
+    }
+}
+
+/// Runs in the order of their first dots, each with its last counter and its amount.
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
+pub(super) struct Runs(SmallMap<Dot, (u64, i64), 1>);
+
+impl Runs {
+    pub(super) fn from_ascending(runs: &[Run]) -> Self {
+        let entries = runs.iter().map(|run| (run.first(), (run.last, run.amount)));
+        Self(SmallMap::from_ascending(entries.collect()))
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.0.heap_bytes()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = Run> + '_ {
+        self.0.iter().map(Self::run)
+    }
+
+    /// Iterates over the runs that start at one of `dots`.
+    pub(super) fn starting_in(
+        &self,
+        dots: RangeInclusive<Dot>,
+    ) -> impl DoubleEndedIterator<Item = Run> + '_ {
+        self.0.range(dots).map(Self::run)
+    }
+
+    /// Returns the last run of the dot's replica that does not start after `dot`.
+    pub(super) fn up_to(&self, dot: Dot) -> Option<Run> {
+        self.starting_in(Dot::new(dot.replica, 0)..=dot).next_back()
+    }
+
+    /// Inserts a run, or replaces the run that starts at the same dot.
+    pub(super) fn insert(&mut self, run: Run) {
+        self.0.insert(run.first(), (run.last, run.amount));
+    }
+
+    pub(super) fn remove(&mut self, run: Run) {
+        self.0.remove(run.first());
+    }
+
+    fn run((first, &(last, amount)): (&Dot, &(u64, i64))) -> Run {
+        Run {
+            replica: first.replica,
+            first: first.counter,
+            last,
+            amount,
+        }
+    }
+}
+
+impl fmt::Debug for Runs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.iter()).finish()
     }
 }
 

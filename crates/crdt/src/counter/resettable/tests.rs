@@ -88,7 +88,7 @@ fn two_amounts_under_one_dot_are_a_conflict_and_all_keep_the_smaller() {
 
 /// The naive model: every increment by itself.
 fn model(c: &ResettableCounter) -> DotFun<i64> {
-    let each = |run: &Run| {
+    let each = |run: Run| {
         let amount = i64::try_from(run.total() / run.dots().count() as i128).expect("small");
         run.dots().map(move |dot| (dot, amount))
     };
