@@ -66,6 +66,7 @@ for protocol in (2, 3):
             assert "is not supported" in str(error), error
         else:
             raise AssertionError("it is not refused")
+    assert client.get("py:a") == "1", "a rejected command changes nothing"
 
     # What Redis has no words for. All of it on one connection: levels and sessions belong to one.
     one = connect(protocol=protocol, single_connection_client=True)

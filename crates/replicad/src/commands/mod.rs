@@ -19,6 +19,7 @@ mod sets;
 mod strings;
 mod syntax;
 mod table;
+mod transactions;
 
 use bytes::Bytes;
 use replica::Level;
@@ -101,6 +102,8 @@ pub(crate) struct Session {
     protocol: Protocol,
     /// Whether the password is still to be named.
     is_stranger: bool,
+    /// Whether the client has sent MULTI and has not ended the transaction.
+    is_in_transaction: bool,
     /// Where clients of its address wait until their passwords are checked.
     auth_queue: Queue,
     /// How many owners must agree, unless a command says otherwise.
@@ -132,6 +135,7 @@ impl Session {
             name: Bytes::new(),
             protocol: Protocol::default(),
             is_stranger,
+            is_in_transaction: false,
             auth_queue,
             level: Level::default(),
             guarantees: None,
@@ -266,6 +270,9 @@ pub(crate) fn start(session: &mut Session, words: &[Bytes]) -> Started {
     };
     if !spec.accepts(words.len()) {
         return wrong_arity(spec.name).into();
+    }
+    if let Some(rejected) = transactions::rejection(session, spec) {
+        return rejected.into();
     }
     if let Some(refused) = over_limit(session.backend(), spec, words) {
         return refused.into();

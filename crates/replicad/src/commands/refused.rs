@@ -235,9 +235,8 @@ pub(super) static REFUSED: &[Refused] = &[
                  counters and sets",
     },
     Refused {
-        names: &["MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH"],
-        reason: "there are no transactions, because each key is replicated independently; \
-                 commands sent after MULTI are executed immediately",
+        names: &["WATCH", "UNWATCH"],
+        reason: "there are no transactions, because each key is replicated independently",
     },
     Refused {
         names: &[

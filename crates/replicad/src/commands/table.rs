@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::{
     Session, Started, admin, auth, connection, counters, extensions, keys, keyspace, server, sets,
-    strings,
+    strings, transactions,
 };
 
 /// Which words of a command are keys, counted with its name as word 0.
@@ -158,6 +158,7 @@ static GROUPS: &[&[Spec]] = &[
     auth::COMMANDS,
     server::COMMANDS,
     admin::COMMANDS,
+    transactions::COMMANDS,
 ];
 
 /// Every command.

@@ -1,5 +1,6 @@
 mod access;
 mod extensions;
+mod rejections;
 mod types;
 
 use super::*;

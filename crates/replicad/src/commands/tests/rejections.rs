@@ -1,0 +1,24 @@
+//! States of a connection or a node in which commands are rejected.
+
+use super::*;
+
+#[test]
+fn no_command_of_a_transaction_runs_however_the_transaction_ends() {
+    for end in ["EXEC", "DISCARD", "RESET"] {
+        let mut c = Connection::new();
+        c.expect("MULTI", &Reply::OK);
+        for line in ["DECRBY n 10", "SET k v", "GET k", "R.LEVEL ONE", "MULTI"] {
+            let error = c.error(line);
+            assert!(error.starts_with("ERR MULTI is not supported"), "{error}");
+        }
+        match c.run(end) {
+            Reply::Error(error) => assert!(end == "EXEC" && error.starts_with("EXECABORT ")),
+            reply => assert_ne!(end, "EXEC", "{reply:?}"),
+        }
+        assert!(c.fake.state().submitted.is_empty(), "{end}");
+        c.expect("R.LEVEL", &Reply::Simple("QUORUM"));
+        c.expect("SET k v", &Reply::OK);
+        assert_eq!(c.error("EXEC"), "ERR EXEC without MULTI");
+        assert_eq!(c.error("DISCARD"), "ERR DISCARD without MULTI");
+    }
+}
