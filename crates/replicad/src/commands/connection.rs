@@ -76,11 +76,20 @@ fn echo(_: &mut Session, arguments: &[Bytes]) -> Started {
     Reply::Bulk(arguments[0].clone()).into()
 }
 
-fn select(_: &mut Session, arguments: &[Bytes]) -> Started {
-    match number(&arguments[0]) {
-        Some(0) => Reply::OK.into(),
-        _ => Reply::error("only database 0 exists").into(),
+fn select(session: &mut Session, arguments: &[Bytes]) -> Started {
+    session.has_failed_select = number(&arguments[0]) != Some(0);
+    match session.has_failed_select {
+        false => Reply::OK.into(),
+        true => Reply::error("only database 0 exists").into(),
     }
+}
+
+/// Returns the error for a data command on a connection whose latest SELECT failed.
+pub(super) fn no_database() -> Reply {
+    Reply::error(
+        "this connection selected a database that does not exist; configure the client to use \
+         database 0, or send SELECT 0",
+    )
 }
 
 fn client(session: &mut Session, arguments: &[Bytes]) -> Started {

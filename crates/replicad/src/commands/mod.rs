@@ -104,6 +104,8 @@ pub(crate) struct Session {
     is_stranger: bool,
     /// Whether the client has sent MULTI and has not ended the transaction.
     is_in_transaction: bool,
+    /// Whether the latest SELECT failed. The client may believe that it uses another database.
+    has_failed_select: bool,
     /// Where clients of its address wait until their passwords are checked.
     auth_queue: Queue,
     /// How many owners must agree, unless a command says otherwise.
@@ -136,6 +138,7 @@ impl Session {
             protocol: Protocol::default(),
             is_stranger,
             is_in_transaction: false,
+            has_failed_select: false,
             auth_queue,
             level: Level::default(),
             guarantees: None,
@@ -276,6 +279,9 @@ pub(crate) fn start(session: &mut Session, words: &[Bytes]) -> Started {
     }
     if let Some(refused) = over_limit(session.backend(), spec, words) {
         return refused.into();
+    }
+    if session.has_failed_select && spec.is_about_data() {
+        return connection::no_database().into();
     }
     if spec.is_about_data() && !session.backend().has_cluster() {
         return errors::no_cluster(session.backend().info().node).into();

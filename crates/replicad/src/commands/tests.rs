@@ -457,7 +457,6 @@ fn what_is_not_supported_is_refused_with_a_reason() {
             "ERR RENAME is not supported: it changes two keys atomically, but each key is \
              replicated independently",
         ),
-        ("SELECT 1", "ERR only database 0 exists"),
         ("get", "ERR wrong number of arguments for 'get' command"),
         ("GET a b", "ERR wrong number of arguments for 'get' command"),
         (

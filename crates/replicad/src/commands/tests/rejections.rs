@@ -22,3 +22,18 @@ fn no_command_of_a_transaction_runs_however_the_transaction_ends() {
         assert_eq!(c.error("DISCARD"), "ERR DISCARD without MULTI");
     }
 }
+
+#[test]
+fn data_commands_are_rejected_after_a_failed_select_until_database_0_is_selected() {
+    for (select, remedy) in [("SELECT 1", "SELECT 0"), ("SELECT x", "RESET")] {
+        let mut c = Connection::new();
+        assert_eq!(c.error(select), "ERR only database 0 exists");
+        for line in ["SET k v", "GET k", "DEL k", "R.PUT k v", "SCAN 0", "DBSIZE"] {
+            assert!(c.error(line).contains("SELECT 0"), "{line}");
+        }
+        assert!(c.fake.state().submitted.is_empty());
+        c.expect("PING", &Reply::Simple("PONG"));
+        c.run(remedy);
+        c.expect("SET k v", &Reply::OK);
+    }
+}
