@@ -110,6 +110,11 @@ pub trait Backend: Send + Sync + 'static {
     /// What the node says about itself. A failed node answers too.
     fn info(&self) -> NodeInfo;
 
+    /// Returns whether the node has failed, and therefore executes no request.
+    fn has_failed(&self) -> bool {
+        self.info().state == NodeState::Failed
+    }
+
     /// The bounds of this node, the same for its whole life.
     fn limits(&self) -> &Limits;
 

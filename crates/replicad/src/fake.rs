@@ -55,6 +55,8 @@ pub(crate) struct State {
     pub(crate) submitted: Vec<StoreRequest>,
     /// Answers to requests whose key starts with a byte, instead of doing them.
     pub(crate) failures: BTreeMap<u8, RequestError>,
+    /// The position in `submitted` of one request that fails, and its error.
+    pub(crate) failing: Option<(usize, RequestError)>,
     /// Whether answers are held back.
     pub(crate) holding: bool,
     /// Whether it answers reads without a request too, whatever their level is.
@@ -276,8 +278,12 @@ impl Backend for Fake {
         let mut state = self.state();
         let share = std::mem::take(&mut request.share);
         let allowance = std::mem::take(&mut request.allowance);
+        let number = state.submitted.len();
         state.submitted.push(request.clone());
-        let answer = state.apply(request);
+        let answer = match state.failing.take_if(|(failing, _)| *failing == number) {
+            Some((_, error)) => Err(error),
+            None => state.apply(request),
+        };
         if state.holding {
             state.held.push_back((sender, answer, share, allowance));
         } else {
@@ -367,10 +373,11 @@ impl Backend for Fake {
     }
 
     fn info(&self) -> NodeInfo {
+        let state = self.node_status(1).state;
         NodeInfo {
             node: NodeId(1),
             port: 7001,
-            state: NodeState::Up,
+            state,
             keys: self.state().values.len(),
             nodes: 3,
             write_quorum: 2,

@@ -100,3 +100,9 @@ impl Limits {
         self.max_key_bytes.max(self.max_value_bytes)
     }
 }
+
+/// The default timeout of a request, in milliseconds.
+///
+/// redis-py and go-redis resend a command that has no reply after 5 s. A command that reads and
+/// then writes makes two requests, and must still get its reply before that.
+pub(crate) const REQUEST_TIMEOUT_MS: u64 = 2_000;

@@ -22,8 +22,9 @@ use crate::store::ConflictPolicy;
 use crate::transport::TransportOptions;
 
 /// How long a node that comes back waits for a quorum before it takes clients all the same: they would be
-/// refused what could be answered a moment later.
-const QUORUM_PATIENCE: Duration = Duration::from_secs(5);
+/// refused what could be answered a moment later. Together with the request timeout, it stays below the
+/// 5 s after which clients resend a command.
+const QUORUM_PATIENCE: Duration = Duration::from_secs(2);
 
 /// How often that is looked at.
 const QUORUM_INTERVAL: Duration = Duration::from_millis(10);

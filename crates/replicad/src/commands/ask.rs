@@ -133,10 +133,13 @@ impl Asker {
             level: request.level,
             timeout_ms: request.timeout_ms,
         });
+        // A failed node reports its storage error, although it does not start the write.
+        let may_write = !is_read && !self.shared.backend.has_failed();
         request.share = self.share.upgrade();
         request.allowance = self.allowance.clone();
         Asked::Pending {
             answer: self.shared.backend.submit(request),
+            may_write,
             note,
             again,
         }
@@ -200,6 +203,8 @@ pub(super) enum Asked {
     /// Its answer follows.
     Pending {
         answer: PendingAnswer,
+        /// Whether the request can change data.
+        may_write: bool,
         note: Option<Note>,
         /// Of a read.
         again: Option<Again>,
@@ -217,18 +222,19 @@ impl Asked {
     /// Awaits the answer, whatever was asked. It is the connection's turn to send it: if there was no room for it until
     /// now it is asked for again, and that answer waits for nobody.
     pub(super) async fn answer(self) -> Result<StoreAnswer, Reply> {
-        let (answer, note, again) = match self {
+        let (answer, may_write, note, again) = match self {
             Self::Refused(reply) => return Err(reply),
             Self::Pending {
                 answer,
+                may_write,
                 note,
                 again,
-            } => (answer, note, again),
+            } => (answer, may_write, note, again),
         };
-        let mut answer = errors::answer(answer.await)?;
+        let mut answer = errors::answer(answer.await, may_write)?;
         if let (StoreAnswer::Later { seen, .. }, Some(again)) = (&answer, again) {
             // The refusal is held until the new answer is there.
-            answer = errors::answer(again.ask(seen.clone()).await)?;
+            answer = errors::answer(again.ask(seen.clone()).await, false)?;
         }
         if let Some(Note {
             guarantees,
@@ -326,17 +332,4 @@ impl<I: Iterator> Iterator for Ahead<I> {
         self.asked.extend(more);
         first
     }
-}
-
-/// Awaits all writes: how many succeeded, and the first error in order.
-pub(super) async fn all_written(writes: Vec<Asked>) -> (usize, Option<Reply>) {
-    let mut done = 0;
-    let mut first = None;
-    for asked in writes {
-        match asked.written().await {
-            Ok(_) => done += 1,
-            Err(error) => first = first.or(Some(error)),
-        }
-    }
-    (done, first)
 }

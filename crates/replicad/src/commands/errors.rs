@@ -6,23 +6,11 @@ use tokio::sync::oneshot::error::RecvError;
 use crate::resp::reply::Reply;
 use crate::store::StoreAnswer;
 
-/// The error reply to a failed request. Clients act on its first word:
-///
-/// | first word | cause | what to do |
-/// |---|---|---|
-/// | `NOREPLICAS` | no majority can be reached; the text says if a write may still take effect | repeat later |
-/// | `DEADLINE` | the time for the request is over; the text says if a write may still take effect | repeat |
-/// | `NODEFAILED` | the node asked has failed or was stopped | ask another node |
-/// | `LOADING` | the node asked is catching up; clients know this code and repeat | repeat, or ask another node |
-/// | `STORAGEFAILED` | the disk under the node asked failed | ask another node |
-/// | `NOROOM` | the disk under the node asked is nearly full; it still answers reads | ask another node |
-/// | `TRYAGAIN` | too many requests are pending, or the owners reached lack what the session has seen | repeat later |
-/// | `WRONGTYPE` | the key holds something that the command does not work on | use another command, or `DEL` the key |
-/// | `SIBLINGS` | the key holds several concurrent values and the command answers one, or it has no room for another | `R.GET`, then `R.SET` |
-/// | `SESSIONFULL` | what the session has seen takes too much room | `R.SESSION ON` |
-/// | `SESSIONLOST` | the session has seen writes that were lost with the nodes that held them | `R.SESSION ON` |
-/// | `CLOCKAHEAD` | the node's clock is ahead of most others', or behind what the session has seen | ask another node; look at clocks |
-/// | `ERR` | the request itself is at fault, such as a value over its limit | change it |
+/// The code of every error after which data has changed or may still change. No client library
+/// retries it. Every other code means that the command changed nothing.
+const UNCERTAIN: &str = "UNCERTAIN";
+
+/// Returns the error reply to a request that changed nothing. `docs/commands.md` lists the codes.
 pub(super) fn request_error(error: &RequestError) -> Reply {
     let code = match error {
         RequestError::NoMajority { .. } | RequestError::Unreachable { .. } => "NOREPLICAS",
@@ -52,15 +40,23 @@ pub(super) fn no_cluster(node: NodeId) -> Reply {
     ))
 }
 
-/// The answer that arrived, or the error reply.
+/// Returns the node's answer, or the error reply. `may_write` is false if the request cannot have
+/// changed anything.
 pub(super) fn answer(
     arrived: Result<Result<StoreAnswer, RequestError>, RecvError>,
+    may_write: bool,
 ) -> Result<StoreAnswer, Reply> {
+    const STOPPED: &str = "the node stopped before replying";
     match arrived {
-        Ok(result) => result.map_err(|error| request_error(&error)),
-        Err(_) => Err(Reply::Error(
-            "NODEFAILED the node stopped before it replied; a write may still take effect".into(),
-        )),
+        Ok(Ok(answer)) => Ok(answer),
+        Ok(Err(error)) if may_write && error.may_take_effect() => {
+            Err(Reply::Error(format!("{UNCERTAIN} {error}")))
+        }
+        Ok(Err(error)) => Err(request_error(&error)),
+        Err(_) if may_write => Err(Reply::Error(format!(
+            "{UNCERTAIN} {STOPPED}; the write may still take effect"
+        ))),
+        Err(_) => Err(Reply::Error(format!("NODEFAILED {STOPPED}"))),
     }
 }
 
@@ -79,15 +75,43 @@ pub(super) fn siblings(count: usize) -> Reply {
     ))
 }
 
-/// An error reply that says what was done all the same, so that its client does not do it again.
+/// Returns the reply to a command that failed after it had changed data. `done` describes the
+/// change.
 pub(super) fn although(error: Reply, done: &str) -> Reply {
-    match error {
-        Reply::Error(message) => Reply::Error(format!("{message} ({done})")),
-        other => other,
-    }
+    let Reply::Error(message) = &error else {
+        return error;
+    };
+    let cause = message.split_once(' ').map_or("", |(_code, cause)| cause);
+    Reply::Error(format!("{UNCERTAIN} {cause} ({done})"))
 }
 
-/// An error reply that says how far a command with several keys got.
-pub(super) fn partly(error: Reply, verb: &str, done: usize, total: usize) -> Reply {
-    although(error, &format!("{done} of {total} keys {verb}"))
+/// The combined result of the writes of one command.
+#[derive(Debug, Default)]
+pub(super) struct Writes {
+    first_error: Option<Reply>,
+    may_have_changed: bool,
+}
+
+impl Writes {
+    /// Records the result of one write, and returns whether the write succeeded.
+    pub(super) fn record<T>(&mut self, result: Result<T, Reply>) -> bool {
+        let Err(error) = result else {
+            self.may_have_changed = true;
+            return true;
+        };
+        self.may_have_changed |= matches!(&error, Reply::Error(e) if e.starts_with(UNCERTAIN));
+        self.first_error.get_or_insert(error);
+        false
+    }
+
+    /// Returns the first error, if any write failed, with the number of keys that were completed.
+    pub(super) fn error(self, verb: &str, done: usize, total: usize) -> Option<Reply> {
+        let progress = format!("{done} of {total} keys {verb}");
+        Some(match self.first_error? {
+            Reply::Error(error) if !self.may_have_changed => {
+                Reply::Error(format!("{error} ({progress})"))
+            }
+            error => although(error, &progress),
+        })
+    }
 }

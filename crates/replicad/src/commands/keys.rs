@@ -7,8 +7,8 @@ use bytes::Bytes;
 use replica::Floor;
 use std::collections::BTreeSet;
 
-use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME, all_written};
-use super::errors::partly;
+use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
+use super::errors::Writes;
 use super::table::{Keys, READ, Spec, WRITE, command};
 use super::{Session, Started};
 use crate::resp::reply::Reply;
@@ -185,20 +185,19 @@ async fn deleted(
     total: usize,
     count: usize,
 ) -> Reply {
-    let (mut done, mut first) = (0, None);
-    while let Some(key) = deletes.next() {
-        match all_written(key).await {
-            (_, None) => done += 1,
-            (_, error) => {
-                first = first.or(error);
-                deletes.ask_no_more();
-            }
+    let (mut done, mut results) = (0, Writes::default());
+    while let Some(of_key) = deletes.next() {
+        let mut is_deleted = true;
+        for asked in of_key {
+            is_deleted &= results.record(asked.written().await);
+        }
+        match is_deleted {
+            true => done += 1,
+            false => deletes.ask_no_more(),
         }
     }
-    match first {
-        None => Reply::count(count),
-        Some(error) => partly(error, "deleted", done, total),
-    }
+    let error = results.error("deleted", done, total);
+    error.unwrap_or(Reply::count(count))
 }
 
 fn exists(session: &mut Session, arguments: &[Bytes]) -> Started {

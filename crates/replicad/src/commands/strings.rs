@@ -7,7 +7,7 @@ use bytes::Bytes;
 use replica::{Floor, Level, RequestError};
 
 use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
-use super::errors::{although, partly, request_error, siblings, wrong_type};
+use super::errors::{Writes, although, request_error, siblings, wrong_type};
 use super::table::{Keys, READ, Spec, WRITE, command};
 use super::{Session, Started, quoted, refused, wrong_arity};
 use crate::resp::reply::Reply;
@@ -256,20 +256,14 @@ fn mset(session: &mut Session, arguments: &[Bytes]) -> Started {
     // The commands behind it are to see all that it writes.
     let is_awaited = total > KEYS_AT_A_TIME || writes.asked().any(Put::replaces);
     let reply = Started::waiting(async move {
-        let (mut done, mut first) = (0, None);
+        let (mut done, mut results) = (0, Writes::default());
         while let Some(put) = writes.next() {
-            match put.written().await {
-                Ok(_) => done += 1,
-                Err(error) => {
-                    first = first.or(Some(error));
-                    writes.ask_no_more();
-                }
+            match results.record(put.written().await) {
+                true => done += 1,
+                false => writes.ask_no_more(),
             }
         }
-        match first {
-            None => Reply::OK,
-            Some(error) => partly(error, "written", done, total),
-        }
+        results.error("written", done, total).unwrap_or(Reply::OK)
     });
     if is_awaited { reply.awaited() } else { reply }
 }

@@ -1,6 +1,7 @@
 mod access;
 mod extensions;
 mod rejections;
+mod retries;
 mod types;
 
 use super::*;
@@ -304,7 +305,7 @@ fn mset_says_how_many_keys_were_written() {
     c.fake.state().failures.insert(b'x', error);
     assert_eq!(
         c.error("MSET a 1 x 2 b 3"),
-        "NOREPLICAS no majority: 1 of the 2 needed nodes answered; the write may still take effect \
+        "UNCERTAIN no majority: 1 of the 2 needed nodes answered; the write may still take effect \
          (2 of 3 keys written)"
     );
 }
@@ -317,9 +318,9 @@ fn every_failure_has_a_code_of_its_own() {
             RequestError::Deadline {
                 answered: 1,
                 needed: 2,
-                may_take_effect: true,
+                may_take_effect: false,
             },
-            "DEADLINE the deadline has passed: 1 of the 2 needed nodes answered; the write may still take effect",
+            "DEADLINE the deadline has passed: 1 of the 2 needed nodes answered",
         ),
         (
             RequestError::NodeFailed(node),
@@ -332,13 +333,6 @@ fn every_failure_has_a_code_of_its_own() {
                 needed: 2,
             },
             "LOADING node 2 is",
-        ),
-        (
-            RequestError::StorageFailed {
-                node,
-                cause: "full".into(),
-            },
-            "STORAGEFAILED storage",
         ),
         (
             RequestError::Overloaded {

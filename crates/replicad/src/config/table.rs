@@ -173,7 +173,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("limits.peer_queue_bytes", Integer(1024, 64 * GIB, "bytes"), "67108864", "Maximum total size of the messages in the send queue of one peer connection."),
     setting("limits.peer_handshakes", Integer(1, 100_000, "connections"), "64", "Maximum number of incoming connections on the peer port that have not completed the handshake. The node always\nallows at least two per peer."),
 
-    setting("timeouts.request_ms", Integer(1, HOUR_MS, "milliseconds"), "5000", "Timeout for a client request, unless the request specifies a shorter one."),
+    setting("timeouts.request_ms", Integer(1, HOUR_MS, "milliseconds"), "2000", "Timeout for a client request, unless the request specifies a shorter one. Keep it below half of the clients' socket\ntimeout (5 s in redis-py and go-redis): a client that times out resends the command, which may then run twice."),
     setting("timeouts.resend_ms", Integer(1, HOUR_MS, "milliseconds"), "200", "How long the node waits for a peer's reply before it retransmits a message. The wait doubles with each\nretransmission, and is longer while replies are slow."),
     setting("timeouts.sync_interval_ms", Integer(1, HOUR_MS, "milliseconds"), "500", "Interval between anti-entropy rounds, in which the node checks whether a peer has writes that it lacks."),
     setting("timeouts.audit_interval_ms", Integer(0, 24 * HOUR_MS, "milliseconds"), "600000", "Interval between audits. In an audit, replicas that have seen the same writes compare checksums of their data to\ndetect corruption. 0 disables audits."),

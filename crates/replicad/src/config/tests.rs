@@ -59,6 +59,7 @@ fn the_defaults_of_the_protocol_are_those_of_its_crate() {
         partitions: 16,
         durable: true,
         audit_interval_ms: 600_000,
+        request_timeout_ms: crate::limits::REQUEST_TIMEOUT_MS,
         max_cell_bytes: usize::MAX,
         ..Config::new(NodeId(2), 3)
     };

@@ -16,7 +16,7 @@ use super::spaces::Spaces;
 use super::starting::{Origin, SpaceConfigs, Unprepared, prepare};
 use super::wire::{RequestName, SpaceMessage};
 use crate::backend::{AdminError, Backend, NodeState};
-use crate::limits::Limits;
+use crate::limits::{Limits, REQUEST_TIMEOUT_MS};
 use crate::storage::{Standing, StoreError, StoreFile, StoreOptions, StoreOwner, StoreReader};
 
 /// How far ahead of a node's physical clock a timestamp may lie, in milliseconds: more than clocks
@@ -211,6 +211,7 @@ impl Shared {
                 drift_bound_ms: DRIFT_BOUND_MS,
             },
             durable: true,
+            request_timeout_ms: REQUEST_TIMEOUT_MS,
             // All stores are in one directory, and their nodes start and stop together.
             restart_patience_ms: 0,
             audit_interval_ms: AUDIT_INTERVAL_MS,

@@ -117,6 +117,10 @@ impl Backend for LocalNode {
         }
     }
 
+    fn has_failed(&self) -> bool {
+        self.shared.state(self.node) == NodeState::Failed
+    }
+
     fn limits(&self) -> &Limits {
         &self.shared.limits
     }

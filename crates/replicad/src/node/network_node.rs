@@ -165,6 +165,10 @@ impl<S: StringPolicy> Backend for NetworkNode<S> {
         }
     }
 
+    fn has_failed(&self) -> bool {
+        self.0.state() == NodeState::Failed
+    }
+
     fn limits(&self) -> &Limits {
         &self.0.options.limits
     }

@@ -333,16 +333,17 @@ fn request_error(error: &RedisError, words: &Cmd) -> RequestError {
         .split_whitespace()
         .filter_map(|word| word.trim_start_matches('@').parse().ok())
         .collect();
+    let may_take_effect = error.code() == Some("UNCERTAIN");
     match numbers[..] {
-        [acknowledged, needed] if error.code() == Some("NOREPLICAS") => RequestError::NoMajority {
+        [acknowledged, needed] if text.contains("no majority") => RequestError::NoMajority {
             acknowledged,
             needed,
-            may_take_effect: text.contains("may still take effect"),
+            may_take_effect,
         },
-        [answered, needed] if error.code() == Some("DEADLINE") => RequestError::Deadline {
+        [answered, needed] if text.contains("the deadline has passed") => RequestError::Deadline {
             answered,
             needed,
-            may_take_effect: text.contains("may still take effect"),
+            may_take_effect,
         },
         _ if error.code() == Some("TRYAGAIN") && text.contains("the session has seen") => {
             RequestError::SessionUnmet {

@@ -289,6 +289,7 @@ pub(crate) fn is_elsewhere(refusal: &str) -> bool {
     ["LOADING", "NODEFAILED"]
         .iter()
         .any(|code| refusal.starts_with(code))
+        || refusal.starts_with("UNCERTAIN") && refusal.contains("before replying")
 }
 
 pub(crate) fn value_of(value: &Value) -> u64 {
