@@ -1,5 +1,7 @@
 //! The seam between the protocol front end and the node behind it.
 
+mod impairment;
+
 use bytes::Bytes;
 use crdt::Timestamp;
 use replica::{NodeId, Placement, RequestError};
@@ -18,6 +20,8 @@ use crate::store::{
     ConflictPolicy, Contents, PendingAnswer, ScannedPage, Space, StoreAnswer, StoreRequest,
 };
 use crate::verification::ClusterVerification;
+
+pub use impairment::Impairment;
 
 /// A boxed future that may move between threads.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
@@ -113,6 +117,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns whether the node has failed, and therefore executes no request.
     fn has_failed(&self) -> bool {
         self.info().state == NodeState::Failed
+    }
+
+    /// Returns the conditions under which the node is rejecting writes.
+    fn impairments(&self) -> Vec<Impairment> {
+        Vec::new()
     }
 
     /// The bounds of this node, the same for its whole life.
@@ -252,7 +261,8 @@ pub struct NodeStatus {
     pub keys: usize,
     /// Keys of which only the deletion is kept.
     pub tombstones: usize,
-    /// Its causal context, as `<1:500, 2:20>`.
+    /// Its causal context, as `<1:500, 2:20>`. If the node is rejecting writes, the text ends with
+    /// the reasons; [`impairments`](Self::impairments) returns them.
     pub context: String,
     /// Exceptions in its knowledge.
     pub exceptions: usize,

@@ -13,6 +13,7 @@ mod network;
 mod network_node;
 mod process_node;
 mod questions;
+mod removals;
 mod room;
 mod saving;
 mod scrape;

@@ -220,6 +220,11 @@ impl Operation {
         }
     }
 
+    /// Returns whether the operation only removes data.
+    pub(crate) const fn is_removal(&self) -> bool {
+        matches!(self, Self::Delete { .. } | Self::Remove { .. } | Self::Drop)
+    }
+
     /// Whether it changes the store.
     pub const fn is_write(&self) -> bool {
         !matches!(self, Self::Get | Self::Look)

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use super::{CliError, Target, ask_json, print_json, say};
-use crate::backend::{ClusterStatus, NodeState, NodeStatus};
+use crate::backend::{ClusterStatus, Impairment, NodeState, NodeStatus};
 use crate::client::Client;
 
 #[derive(Debug, Args)]
@@ -98,14 +98,18 @@ fn row(node: &NodeStatus) -> [String; HEAD.len()] {
         .collect();
     let failed = !matches!(node.state, NodeState::Up | NodeState::Recovering);
     let shown = |cell: String| if failed { "-".to_owned() } else { cell };
+    let state = match &node.impairments()[..] {
+        [] => node.state.as_str().to_owned(),
+        impairments => format!("{},{}", node.state.as_str(), Impairment::list(impairments)),
+    };
     [
         node.node.0.to_string(),
         node.address.clone(),
-        node.state.as_str().to_owned(),
+        state,
         node.incarnation.clone(),
         shown(node.keys.to_string()),
         shown(node.tombstones.to_string()),
-        shown(node.context.clone()),
+        shown(node.causal_context().to_owned()),
         shown(if lacks.is_empty() {
             "nothing".into()
         } else {
@@ -141,6 +145,11 @@ fn verdict(status: &ClusterStatus) -> String {
             node.node,
             of.join(", ")
         );
+    }
+    for node in nodes {
+        for impairment in node.impairments() {
+            let _ = write!(text, "; {} REJECTS WRITES: {impairment}", node.node);
+        }
     }
     for node in nodes.iter().filter(|node| node.state != NodeState::Up) {
         let state = match node.state {

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 
 use super::table::{self, ADMIN, Keys, READ, READ_MUCH, Spec, command};
 use super::{Session, Started, glob, is, order, refused, syntax, unknown_subcommand, wrong_arity};
+use crate::backend::Impairment;
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[
@@ -72,6 +73,7 @@ fn info(session: &mut Session, arguments: &[Bytes]) -> Started {
 fn sections(session: &Session) -> Vec<Section> {
     let info = session.backend().info();
     let limits = session.backend().limits();
+    let impairments = session.backend().impairments();
     let connections = session.shared.connections.load(Ordering::Relaxed);
     vec![
         (
@@ -95,6 +97,7 @@ fn sections(session: &Session) -> Vec<Section> {
             vec![
                 ("node", info.node.0.to_string()),
                 ("state", info.state.as_str().into()),
+                ("rejects_writes", Impairment::list(&impairments)),
                 ("nodes", info.nodes.to_string()),
                 ("write_quorum", info.write_quorum.to_string()),
                 ("read_quorum", info.read_quorum.to_string()),

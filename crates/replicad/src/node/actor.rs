@@ -122,6 +122,7 @@ impl<S: StringPolicy> Actor<S> {
             stopping: false,
             failed: false,
         };
+        actor.publish_impairments();
         (actor, mailbox)
     }
 
@@ -180,6 +181,7 @@ impl<S: StringPolicy> Actor<S> {
         if self.watch.is_due() {
             self.watch.look(&self.shown.read());
         }
+        self.publish_impairments();
         let mut next = first.or_else(|| self.inbox.try_recv().ok());
         let (began, mut inputs, mut bytes) = (Instant::now(), 0, 0);
         let shown = Arc::clone(&self.shown);
@@ -218,6 +220,11 @@ impl<S: StringPolicy> Actor<S> {
                 return;
             }
         }
+    }
+
+    fn publish_impairments(&self) {
+        let is_clock_ahead = self.watch.is_clock_ahead(self.node);
+        self.shown.set_impaired(self.room.is_low(), is_clock_ahead);
     }
 
     /// Answers those who look at the node. That may take a while.
@@ -308,7 +315,7 @@ impl<S: StringPolicy> Actor<S> {
     ) {
         self.trails
             .received(self.node, from, &message, request, spaces);
-        let refusal = self.room.refusal();
+        let refusal = self.room.refusal(|| spaces.is_removal(&message));
         if refusal.is_none() || !message.brings_entries() {
             spaces.handle_message(from, message, refusal, now);
         }
@@ -325,7 +332,8 @@ impl<S: StringPolicy> Actor<S> {
         }
         let (operation, key) = (&request.operation, &request.key);
         let is_made_here = |_: &_| operation.is_write() && spaces.owns(operation.space(), key);
-        self.room.refusal().filter(is_made_here)
+        let refusal = self.room.refusal(|| operation.is_removal());
+        refusal.filter(is_made_here)
     }
 
     /// Commits once for everything that was taken, then releases what follows from it.

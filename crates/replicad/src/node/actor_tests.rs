@@ -442,15 +442,16 @@ fn a_disk_that_is_nearly_full_takes_no_writes_and_serves_reads_until_there_is_ro
 }
 
 #[test]
-fn a_disk_that_is_nearly_full_takes_no_forwarded_write() {
+fn a_disk_that_is_nearly_full_takes_no_forwarded_write_except_a_delete() {
     let (mut actor, _mailbox, _disk) = made(false, InboxLimits::default());
     let (free, reserve) = (10, 20);
     actor.room = KnownRoom::new(NodeId(1), Room::Low { free, reserve });
     let shown = Arc::clone(&actor.shown);
-    let mut forward = |life| {
-        let request = Request::new(Command::put(Bytes::new(), Bytes::new()), Level::One);
+    let put = || Command::put(Bytes::new(), Bytes::new());
+    let mut forward = |number, life, command| {
+        let request = Request::new(command, Level::One);
         let message = SpaceMessage::Strings(NodeMessage::Forward {
-            number: 1,
+            number,
             asker: 1,
             life,
             request,
@@ -465,11 +466,14 @@ fn a_disk_that_is_nearly_full_takes_no_forwarded_write() {
             other => panic!("not an answer: {other:?}"),
         }
     };
-    let NodeMessage::Life { life, .. } = forward(None) else {
+    let NodeMessage::Life { life, .. } = forward(1, None, put()) else {
         panic!("it does not tell its life");
     };
-    let answer = forward(Some(life));
-    let result = Err(actor.room.refusal().expect("a refusal"));
+    let answer = forward(1, Some(life), put());
+    let deleted = forward(2, Some(life), Command::delete(Bytes::new()));
+    let is_refused = matches!(deleted, NodeMessage::Answer { result: Err(_), .. });
+    assert!(!is_refused, "{deleted:?}");
+    let result = Err(actor.room.refusal(|| false).expect("a refusal"));
     assert_eq!(answer, NodeMessage::Answer { number: 1, result });
 }
 

@@ -12,7 +12,9 @@ use super::mailbox::Mailbox;
 use super::snapshots::snapshot;
 use super::status::{status, without_data};
 use super::verifying::{compare, unsaid, verification};
-use crate::backend::{AdminError, Backend, BoxFuture, ClusterStatus, NodeInfo, NodeState};
+use crate::backend::{
+    AdminError, Backend, BoxFuture, ClusterStatus, Impairment, NodeInfo, NodeState,
+};
 use crate::explanation::KeyExplanation;
 use crate::limits::Limits;
 use crate::storage::{ClusterId, SnapshotReport};
@@ -119,6 +121,11 @@ impl Backend for LocalNode {
 
     fn has_failed(&self) -> bool {
         self.shared.state(self.node) == NodeState::Failed
+    }
+
+    fn impairments(&self) -> Vec<Impairment> {
+        let mailbox = self.shared.inboxes.get(self.node);
+        mailbox.map_or_else(Vec::new, |mailbox| mailbox.impairments())
     }
 
     fn limits(&self) -> &Limits {

@@ -13,7 +13,7 @@ use tokio::time;
 
 use super::spaces::Spaces;
 use super::wire::{RequestName, SpaceMessage};
-use crate::backend::NodeState;
+use crate::backend::{Impairment, NodeState};
 use crate::explanation::KeyExplanation;
 use crate::policies::StringPolicy;
 use crate::store::{
@@ -116,6 +116,8 @@ pub(super) struct Shown<S: StringPolicy> {
     settled: AtomicBool,
     keys: AtomicUsize,
     state: AtomicU8,
+    is_disk_full: AtomicBool,
+    is_clock_ahead: AtomicBool,
 }
 
 impl<S: StringPolicy> Shown<S> {
@@ -126,6 +128,8 @@ impl<S: StringPolicy> Shown<S> {
             settled: AtomicBool::new(true),
             keys: AtomicUsize::new(0),
             state: AtomicU8::new(0),
+            is_disk_full: AtomicBool::new(false),
+            is_clock_ahead: AtomicBool::new(false),
         };
         shown.publish();
         shown
@@ -151,6 +155,12 @@ impl<S: StringPolicy> Shown<S> {
     /// writing, and readers ask while they hold it for reading: the lock orders the two.
     pub(super) fn set_settled(&self, settled: bool) {
         self.settled.store(settled, Ordering::Release);
+    }
+
+    /// Publishes the conditions under which the actor rejects writes.
+    pub(super) fn set_impaired(&self, is_disk_full: bool, is_clock_ahead: bool) {
+        self.is_disk_full.store(is_disk_full, Ordering::Relaxed);
+        self.is_clock_ahead.store(is_clock_ahead, Ordering::Relaxed);
     }
 
     /// Renews what is counted.
@@ -348,6 +358,18 @@ impl<S: StringPolicy> Mailbox<S> {
             1 => NodeState::Recovering,
             _ => NodeState::Failed,
         }
+    }
+
+    /// Returns the conditions under which the node is rejecting writes.
+    pub(super) fn impairments(&self) -> Vec<Impairment> {
+        let flags = [
+            (Impairment::DiskFull, &self.shown.is_disk_full),
+            (Impairment::ClockAhead, &self.shown.is_clock_ahead),
+        ];
+        let raised = flags
+            .into_iter()
+            .filter(|(_, is)| is.load(Ordering::Relaxed));
+        raised.map(|(impairment, _)| impairment).collect()
     }
 
     /// Completes when the actor has ended.

@@ -16,7 +16,7 @@ use super::snapshots::snapshot;
 use super::status::without_data;
 use super::verifying::{compare, unsaid};
 use crate::backend::{
-    AdminError, Backend, BoxFuture, ClusterStatus, HorizonReport, NodeInfo, NodeState,
+    AdminError, Backend, BoxFuture, ClusterStatus, HorizonReport, Impairment, NodeInfo, NodeState,
 };
 use crate::explanation::KeyExplanation;
 use crate::limits::Limits;
@@ -167,6 +167,10 @@ impl<S: StringPolicy> Backend for NetworkNode<S> {
 
     fn has_failed(&self) -> bool {
         self.0.state() == NodeState::Failed
+    }
+
+    fn impairments(&self) -> Vec<Impairment> {
+        self.0.mailbox().map_or_else(Vec::new, Mailbox::impairments)
     }
 
     fn limits(&self) -> &Limits {

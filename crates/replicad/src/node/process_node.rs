@@ -193,7 +193,10 @@ impl<S: StringPolicy> Watched for ProcessNode<S> {
         let state = self.state();
         match state {
             _ if self.network.is_draining() => Err("the node is stopping".into()),
-            NodeState::Up if self.reaches_quorum() => Ok(()),
+            NodeState::Up if self.reaches_quorum() => match self.backend().impairments().first() {
+                Some(impairment) => Err(format!("the node is rejecting writes: {impairment}")),
+                None => Ok(()),
+            },
             NodeState::Up => Err("too few nodes are reachable for a quorum".into()),
             _ => Err(format!("the node is {}", state.as_str())),
         }

@@ -448,7 +448,10 @@ fn of_strings<S: StringPolicy>(output: NodeOutput<S>) -> Effectuated<S> {
     }
 }
 
-fn partition_of<'n, P: Policy>(node: &'n Node<P>, key: &[u8]) -> Option<&'n Partition<P>> {
+pub(super) fn partition_of<'n, P: Policy>(
+    node: &'n Node<P>,
+    key: &[u8],
+) -> Option<&'n Partition<P>> {
     node.partition(node.placement().partition_of(key))
 }
 

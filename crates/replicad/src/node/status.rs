@@ -84,7 +84,7 @@ pub(super) async fn status<S: StringPolicy>(
             .fold(0u128, |all, sum| all.wrapping_add(sum()))
     };
     let sum = tokio::task::spawn_blocking(sum).await.ok()?;
-    Some(NodeStatus {
+    let status = NodeStatus {
         node,
         address,
         state: mailbox.state(),
@@ -97,7 +97,8 @@ pub(super) async fn status<S: StringPolicy>(
         lacks: report.lacks,
         disagreeing: report.disagreeing,
         checksum: Some(format!("{sum:032x}")),
-    })
+    };
+    Some(status.with_impairments(&mailbox.impairments()))
 }
 
 /// The status of a node that holds nothing, or cannot be asked.

@@ -38,6 +38,11 @@ impl Watch {
         is_due
     }
 
+    /// Returns whether the clock of `node` was too far ahead at the latest check.
+    pub(super) fn is_clock_ahead(&self, node: NodeId) -> bool {
+        self.clocks.contains_key(&node)
+    }
+
     /// Says what is new.
     pub(super) fn look<S: StringPolicy>(&mut self, spaces: &Spaces<S>) {
         let node = spaces.node();

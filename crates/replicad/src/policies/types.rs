@@ -161,6 +161,10 @@ impl StorePolicy for Types {
         Some(write.into())
     }
 
+    fn is_removal(made: &MadeWrite) -> bool {
+        matches!(made.write, TypedWrite::Remove(_) | TypedWrite::Drop)
+    }
+
     fn read_answer(
         (counter, set): StoredRecord,
         seen: Floor,

@@ -229,6 +229,10 @@ pub(crate) fn the_last_writer_wins_whatever_the_clocks_say() {
     let refused = cluster.ask::<i64>(3, &put("k", "ahead", "QUORUM"));
     let refused = refused.expect_err("it knows the other clocks");
     assert_eq!(refused.code(), Some("CLOCKAHEAD"), "{refused}");
+    until("a peer shows the wrong clock", || {
+        let status = cluster.status(1);
+        status.is_some_and(|status| status.to_string().contains("rejects writes: clock_ahead"))
+    });
     cluster.set_clock(3, 0);
     until("it writes again", || {
         cluster.ask::<i64>(3, &put("k", "right", "QUORUM")).is_ok()

@@ -1,5 +1,8 @@
 //! A cluster whose nodes are processes, as an operator and a client see it.
 
+#[path = "limits.rs"]
+mod limits;
+
 use crate::common::{complaint, free_ports, replicad, run, runtime};
 use replicad::client::{Client, Value};
 use std::collections::BTreeMap;
@@ -98,6 +101,17 @@ impl Cluster {
         let child = replicad(&["start", "--config", config])
             .stdout(Stdio::null())
             .stderr(log)
+            .spawn()
+            .expect("the program starts");
+        self.children.insert(i, child);
+    }
+
+    /// Stops a node and starts it again with one setting changed.
+    pub(crate) fn restart_with(&mut self, i: usize, setting: &str) {
+        self.stop(i);
+        let child = replicad(&["start", "--set", setting, "--config"])
+            .arg(self.config(i))
+            .stdout(Stdio::null())
             .spawn()
             .expect("the program starts");
         self.children.insert(i, child);

@@ -1,0 +1,74 @@
+//! Nodes that have reached a limit: what they report, and which commands still work.
+
+use super::{Cluster, append, text, until};
+use crate::common::{free_ports, run};
+use replicad::client::Value;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
+/// Starts a cluster, and returns it with the metrics port of its first node.
+fn cluster_with_metrics() -> (Cluster, u16) {
+    let (cluster, port) = (Cluster::new(), free_ports());
+    let setting = format!("[metrics]\nlisten = \"127.0.0.1:{port}\"\n");
+    append(&cluster.config(0), &setting);
+    (cluster.begin(), port)
+}
+
+fn restart_all(cluster: &mut Cluster, setting: &str) {
+    (0..3).for_each(|i| cluster.restart_with(i, setting));
+    cluster.until_up();
+}
+
+fn ask(cluster: &Cluster, line: &str) -> Value {
+    let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();
+    cluster.ask(0, &words).expect("a reply")
+}
+
+fn assert_contains(shown: impl std::fmt::Debug, expected: &str) {
+    let shown = format!("{shown:?}");
+    assert!(shown.contains(expected), "no {expected} in {shown}");
+}
+
+fn http_get(port: u16, path: &str) -> String {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
+    write!(stream, "GET {path} HTTP/1.1\r\nhost: node\r\n\r\n").expect("sent");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("text");
+    response
+}
+
+/// Returns a setting under which the disk of the cluster counts as nearly full.
+fn nearly_full(cluster: &Cluster) -> String {
+    let free = fs4::available_space(cluster.data(0)).expect("a file system");
+    format!("storage.reserve_bytes={}", 2 * free)
+}
+
+#[test]
+fn a_node_with_a_full_disk_reports_it_and_its_peers_show_it() {
+    let (mut cluster, metrics) = cluster_with_metrics();
+    cluster.restart_with(0, &nearly_full(&cluster));
+    cluster.until_up();
+    until(|| http_get(metrics, "/ready").contains("its disk is nearly full"));
+    assert_contains(http_get(metrics, "/ready"), "503");
+    assert_contains(http_get(metrics, "/health"), "200");
+    assert_contains(ask(&cluster, "INFO"), "rejects_writes:disk_full");
+    let status = run(&["status", "--port", &cluster.clients[1].to_string()]);
+    let status = String::from_utf8_lossy(&status.stdout);
+    assert_contains(&status, "up,disk_full");
+    assert_contains(&status, "node 1 REJECTS WRITES: its disk is nearly full");
+}
+
+#[test]
+fn keys_of_every_type_can_be_deleted_while_all_disks_are_nearly_full() {
+    let mut cluster = Cluster::begun();
+    for line in ["SET v 1", "INCR n", "SADD s a b"] {
+        ask(&cluster, line);
+    }
+    let setting = nearly_full(&cluster);
+    restart_all(&mut cluster, &setting);
+    assert_contains(ask(&cluster, "SET w 1"), "NOROOM");
+    assert_eq!(ask(&cluster, "GET v"), text("1"));
+    assert_eq!(ask(&cluster, "SREM s a"), Value::Integer(1));
+    assert_eq!(ask(&cluster, "DEL v n s"), Value::Integer(3));
+    assert_eq!(ask(&cluster, "EXISTS v n s"), Value::Integer(0));
+}
