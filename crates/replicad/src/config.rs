@@ -8,6 +8,7 @@
 
 mod args;
 mod check;
+mod clients;
 mod convert;
 mod error;
 mod read;
@@ -19,6 +20,7 @@ mod table;
 mod tests;
 
 pub use args::ConfigArgs;
+pub use clients::ClientOptions;
 pub use error::{SettingsError, SettingsErrors, Source};
 pub use render::default_file;
 pub use settings::{

@@ -44,6 +44,7 @@ pub mod fuzzing;
 pub mod limits;
 mod listening;
 pub mod logs;
+mod memory;
 pub mod metrics;
 pub mod node;
 mod output;

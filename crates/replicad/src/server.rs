@@ -14,6 +14,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::backend::Backend;
 use crate::commands::Shared;
+use crate::config::ClientOptions;
 use crate::connection;
 use crate::listening::listen;
 use crate::password::{Password, Queue};
@@ -74,10 +75,28 @@ pub async fn serve(
     listener: TcpListener,
     backend: Arc<dyn Backend>,
     access: Access,
+    shutdown: watch::Receiver<bool>,
+) {
+    serve_with(
+        listener,
+        backend,
+        access,
+        ClientOptions::default(),
+        shutdown,
+    )
+    .await;
+}
+
+/// Serves clients like [`serve`], with the given options for their commands.
+pub async fn serve_with(
+    listener: TcpListener,
+    backend: Arc<dyn Backend>,
+    access: Access,
+    options: ClientOptions,
     mut shutdown: watch::Receiver<bool>,
 ) {
     let server = Arc::new(Server {
-        shared: Arc::new(Shared::new(backend, access.password)),
+        shared: Arc::new(Shared::new(backend, access.password).with_options(options)),
         tls: access.tls,
         addresses: Mutex::default(),
     });

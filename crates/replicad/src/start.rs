@@ -9,6 +9,7 @@ use tokio::task::JoinHandle;
 use tokio::time;
 
 use crate::backend::{Backend, NodeState};
+use crate::config::ClientOptions;
 use crate::descriptors;
 use crate::listening::listen;
 use crate::logs::tell;
@@ -90,6 +91,14 @@ pub enum StartNodeError {
 /// # Errors
 /// If an address, the data directory or the store cannot be used, or the system refuses.
 pub fn start(options: StartOptions) -> Result<(), StartNodeError> {
+    start_with(options, ClientOptions::default())
+}
+
+/// Runs a node like [`start`], with the given options for the commands of clients.
+///
+/// # Errors
+/// If an address, the data directory or the store cannot be used, or the system refuses.
+pub fn start_with(options: StartOptions, clients: ClientOptions) -> Result<(), StartNodeError> {
     let threads = match options.threads {
         0 => (std::thread::available_parallelism().map_or(1, usize::from) / 2).max(1),
         threads => threads,
@@ -100,13 +109,16 @@ pub fn start(options: StartOptions) -> Result<(), StartNodeError> {
         .build()?;
     run_to_the_end(runtime, async {
         match options.network.conflict {
-            ConflictPolicy::Siblings => run::<MultiValue>(options).await,
-            _ => run::<Lww>(options).await,
+            ConflictPolicy::Siblings => run::<MultiValue>(options, clients).await,
+            _ => run::<Lww>(options, clients).await,
         }
     })
 }
 
-async fn run<S: StringPolicy>(options: StartOptions) -> Result<(), StartNodeError> {
+async fn run<S: StringPolicy>(
+    options: StartOptions,
+    client_options: ClientOptions,
+) -> Result<(), StartNodeError> {
     debug_assert!(S::serves(options.network.conflict));
     let StartOptions {
         threads: _,
@@ -157,7 +169,12 @@ async fn run<S: StringPolicy>(options: StartOptions) -> Result<(), StartNodeErro
     }
     let (stop, shutdown) = watch::channel(false);
     let begins = tokio::spawn(begins);
-    let served = serve((clients, access), &node, is_member, shutdown);
+    let served = serve(
+        (clients, access, client_options),
+        &node,
+        is_member,
+        shutdown,
+    );
     let result = tokio::select! {
         signal = wait_for_signal() => signal.map_err(StartNodeError::from),
         failed = failure(begins, &node) => Err(failed),
@@ -198,7 +215,7 @@ async fn bind(what: &'static str, address: &str) -> Result<TcpListener, StartNod
 /// Serves clients: at once if they are to be told that there is no cluster yet, otherwise as soon as what
 /// they ask can be answered.
 fn serve<S: StringPolicy>(
-    (clients, access): (TcpListener, Access),
+    (clients, access, options): (TcpListener, Access, ClientOptions),
     node: &ProcessNode<S>,
     waits: bool,
     shutdown: watch::Receiver<bool>,
@@ -216,7 +233,7 @@ fn serve<S: StringPolicy>(
             () = server::stopped(&mut stopping) => {}
         }
         let backend: Arc<dyn Backend> = node.backend();
-        server::serve(clients, backend, access, shutdown).await;
+        server::serve_with(clients, backend, access, options, shutdown).await;
     })
 }
 

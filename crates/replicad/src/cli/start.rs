@@ -39,11 +39,11 @@ pub(super) struct BootstrapArgs {
 /// Runs a node until it is told to stop.
 pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
     let other = |error: &dyn std::fmt::Display| CliError::Other(error.to_string());
-    let settings = arguments.settings.load().map_err(|e| other(&e))?;
+    let (settings, clients) = arguments.settings.load_all().map_err(|e| other(&e))?;
     settings.check().map_err(|e| other(&e))?;
     let options = options(&settings, arguments.bootstrap)?;
     let _logging = logs::install(&settings.log).map_err(|e| other(&e))?;
-    start::start(options).map_err(|e| other(&e))
+    start::start_with(options, clients).map_err(|e| other(&e))
 }
 
 pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptions, CliError> {

@@ -27,7 +27,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use crate::backend::{Backend, BoxFuture};
+use crate::config::ClientOptions;
 use crate::limits::Limits;
+use crate::memory::MemoryLimit;
 use crate::metrics::RequestMetrics;
 use crate::password::{Password, Queue};
 use crate::resp::admit::Refusal;
@@ -67,6 +69,8 @@ pub(crate) struct Shared {
     cursors: Cursors,
     /// What clients have to name before anything else.
     password: Option<Password>,
+    options: ClientOptions,
+    memory: MemoryLimit,
 }
 
 impl Shared {
@@ -87,6 +91,20 @@ impl Shared {
             reads_here: AtomicU64::new(1),
             cursors,
             password,
+            options: ClientOptions::default(),
+            memory: MemoryLimit::new(0),
+        }
+    }
+
+    /// Applies the options for the commands of clients.
+    pub(crate) fn with_options(self, options: ClientOptions) -> Self {
+        let limit = options.max_memory_bytes;
+        let shown = i64::try_from(limit).unwrap_or(i64::MAX);
+        self.metrics.memory_limit.set(shown);
+        Self {
+            options,
+            memory: MemoryLimit::new(limit),
+            ..self
         }
     }
 }
@@ -285,6 +303,14 @@ pub(crate) fn start(session: &mut Session, words: &[Bytes]) -> Started {
     }
     if spec.is_about_data() && !session.backend().has_cluster() {
         return errors::no_cluster(session.backend().info().node).into();
+    }
+    if spec.adds_data()
+        && let Err(error) = session
+            .shared
+            .memory
+            .check(|| session.backend().info().keys)
+    {
+        return Reply::Error(format!("OOM {error}")).into();
     }
     match session.backend().owns_everything() {
         true => order::start_here(session, spec, words),

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use super::table::{self, ADMIN, Keys, READ, READ_MUCH, Spec, command};
 use super::{Session, Started, glob, is, order, refused, syntax, unknown_subcommand, wrong_arity};
 use crate::backend::Impairment;
+use crate::memory;
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[
@@ -75,6 +76,8 @@ fn sections(session: &Session) -> Vec<Section> {
     let limits = session.backend().limits();
     let impairments = session.backend().impairments();
     let connections = session.shared.connections.load(Ordering::Relaxed);
+    let used_memory = memory::resident_bytes();
+    let max_memory = session.shared.options.max_memory_bytes;
     vec![
         (
             "Server",
@@ -90,6 +93,15 @@ fn sections(session: &Session) -> Vec<Section> {
             vec![
                 ("connected_clients", connections.to_string()),
                 ("maxclients", limits.max_connections.to_string()),
+            ],
+        ),
+        (
+            "Memory",
+            vec![
+                ("used_memory", used_memory.to_string()),
+                ("used_memory_rss", used_memory.to_string()),
+                ("maxmemory", max_memory.to_string()),
+                ("maxmemory_policy", "noeviction".into()),
             ],
         ),
         (
@@ -225,11 +237,13 @@ fn config(session: &mut Session, arguments: &[Bytes]) -> Started {
 fn settings(session: &Session) -> Vec<(&'static str, String)> {
     let limits = session.backend().limits();
     let idle = limits.idle_timeout;
+    let max_memory = session.shared.options.max_memory_bytes;
     vec![
         ("appendonly", "yes".into()),
         ("databases", "1".into()),
         ("maxclients", limits.max_connections.to_string()),
-        ("maxmemory", "0".into()),
+        ("maxmemory", max_memory.to_string()),
+        ("maxmemory-policy", "noeviction".into()),
         ("port", session.backend().info().port.to_string()),
         ("proto-max-bulk-len", limits.max_value_bytes.to_string()),
         ("save", String::new()),

@@ -140,6 +140,11 @@ impl Spec {
         self.flags.contains(&"write")
     }
 
+    /// Returns whether the command can add data: it is a write and not a removal.
+    pub(super) fn adds_data(&self) -> bool {
+        self.is_write() && !matches!(self.name, "DEL" | "UNLINK" | "SREM" | "R.DEL")
+    }
+
     /// Whether clients may send it before they have named the password.
     pub(super) fn is_open(&self) -> bool {
         self.flags.contains(&"no_auth")

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use toml::{Table, Value};
 
+use super::clients::{self, ClientOptions};
 use super::error::{SettingsError, SettingsErrors, Source};
 use super::settings::Settings;
 use super::table::{self, Kind, NODE_KEYS, SETTINGS};
@@ -84,6 +85,11 @@ impl Reader {
 
     /// The settings, or all that is wrong.
     pub(super) fn finish(self) -> Result<Settings, SettingsErrors> {
+        self.finish_all().map(|(settings, _)| settings)
+    }
+
+    /// Returns the settings and the client options, or every error that was found.
+    pub(super) fn finish_all(mut self) -> Result<(Settings, ClientOptions), SettingsErrors> {
         if !self.errors.is_empty() {
             return Err(SettingsErrors(self.errors));
         }
@@ -91,19 +97,26 @@ impl Reader {
         for (section, _) in table::SECTIONS {
             root.insert(section.into(), Value::Table(Table::new()));
         }
-        let defaults = SETTINGS.iter().filter(|setting| setting.has_default);
-        for setting in defaults.filter(|setting| !self.values.contains_key(setting.key)) {
+        for setting in SETTINGS.iter().filter(|setting| setting.has_default) {
             let document: Result<Table, _> = format!("value = {}", setting.value).parse();
             let value = document.ok().and_then(|mut table| table.remove("value"));
             if let Some(value) = value {
-                insert(&mut root, setting.key, value);
+                self.values.entry(setting.key).or_insert(value);
             }
         }
+        let mut options = Table::new();
         for (key, value) in self.values {
-            insert(&mut root, key, value);
+            match key.split_once('.') {
+                Some((_, name)) if clients::KEYS.contains(&key) => {
+                    insert(&mut options, name, value);
+                }
+                _ => insert(&mut root, key, value),
+            }
         }
-        Settings::deserialize(root)
-            .map_err(|error| SettingsError::Internal(error.message().to_owned()).into())
+        let internal = |error: toml::de::Error| SettingsError::Internal(error.message().to_owned());
+        let settings = Settings::deserialize(root).map_err(internal)?;
+        let options = ClientOptions::deserialize(options).map_err(internal)?;
+        Ok((settings, options))
     }
 
     /// Goes through a table whose keys begin with `prefix`.

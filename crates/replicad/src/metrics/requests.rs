@@ -32,6 +32,8 @@ pub struct RequestMetrics {
     pub(crate) bytes_received: Counter,
     /// Bytes written, without what TLS adds.
     pub(crate) bytes_sent: Counter,
+    /// The memory above which clients cannot add data, or 0.
+    pub(crate) memory_limit: Gauge,
 }
 
 struct CommandMetrics {
@@ -126,6 +128,11 @@ impl RequestMetrics {
             "Bytes written to clients",
             self.bytes_sent.clone(),
         );
+        registry.register(
+            "memory_limit_bytes",
+            "Resident memory above which commands that add data are rejected; 0 for no limit",
+            self.memory_limit.clone(),
+        );
     }
 }
 
@@ -153,6 +160,7 @@ impl Default for RequestMetrics {
             refused: Counter::default(),
             bytes_received: Counter::default(),
             bytes_sent: Counter::default(),
+            memory_limit: Gauge::default(),
         }
     }
 }

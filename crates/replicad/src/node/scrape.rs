@@ -60,6 +60,11 @@ pub(super) async fn scrape<S: StringPolicy>(network: &Network<S>) -> String {
         "Seconds since the process was started",
         network.started.elapsed().as_secs(),
     );
+    figures.gauge(
+        "memory_resident_bytes",
+        "Resident memory of the process",
+        crate::memory::resident_bytes(),
+    );
     figures.counter(
         "invalid_messages",
         "Frames from peers that could not be decoded as messages",

@@ -72,3 +72,24 @@ fn keys_of_every_type_can_be_deleted_while_all_disks_are_nearly_full() {
     assert_eq!(ask(&cluster, "DEL v n s"), Value::Integer(3));
     assert_eq!(ask(&cluster, "EXISTS v n s"), Value::Integer(0));
 }
+
+#[test]
+fn a_node_over_its_memory_limit_rejects_new_data_and_still_reads_deletes_and_replicates() {
+    let (mut cluster, metrics) = cluster_with_metrics();
+    cluster.restart_with(0, "limits.max_memory_bytes=1000");
+    cluster.until_up();
+    for line in ["SET k v", "MSET k v", "INCR n", "SADD s a", "R.PUT k v"] {
+        let reply = ask(&cluster, line);
+        assert_contains(&reply, "OOM command not allowed");
+        assert_contains(&reply, "limits.max_memory_bytes is 1000");
+    }
+    let replicated = cluster.ask(1, &[b"R.PUT", b"k", b"v", b"LEVEL", b"ALL"]);
+    assert_eq!(replicated, Some(Value::Integer(1)));
+    assert_eq!(ask(&cluster, "GET k"), text("v"));
+    assert_eq!(ask(&cluster, "DEL k"), Value::Integer(1));
+    assert_eq!(ask(&cluster, "SREM s a"), Value::Integer(0));
+    assert_contains(ask(&cluster, "INFO memory"), "maxmemory:1000");
+    let figure = |name| crate::operations::figure(metrics, name);
+    assert_eq!(figure("replicad_memory_limit_bytes"), Some(1000.0));
+    assert!(figure("replicad_memory_resident_bytes") > Some(1e6));
+}

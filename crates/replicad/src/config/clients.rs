@@ -1,0 +1,65 @@
+//! The settings that govern the commands of clients.
+
+use serde::Deserialize;
+
+use super::args::ConfigArgs;
+use super::error::{SettingsError, SettingsErrors, Source};
+use super::read::Reader;
+use super::settings::Settings;
+
+/// The keys of the settings that [`ClientOptions`] holds instead of [`Settings`]. The last part of
+/// each key is the name of its field.
+pub(super) const KEYS: &[&str] = &["limits.max_memory_bytes"];
+
+/// The settings that govern the commands of clients. They complement [`Settings`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ClientOptions {
+    /// The resident memory of the process above which commands that add data fail with `OOM`. 0
+    /// means no limit.
+    pub max_memory_bytes: u64,
+}
+
+impl ConfigArgs {
+    /// Reads the settings like [`load`](Self::load), and also returns the [`ClientOptions`].
+    ///
+    /// # Errors
+    /// If the file cannot be read, or if any key or value is invalid.
+    pub fn load_all(&self) -> Result<(Settings, ClientOptions), SettingsErrors> {
+        let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+        let environment = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
+        self.reader(environment)?.finish_all()
+    }
+
+    /// Collects the values of the file, the environment and the flags, in that order.
+    pub(super) fn reader(
+        &self,
+        environment: impl Iterator<Item = (String, String)>,
+    ) -> Result<Reader, SettingsErrors> {
+        let mut reader = Reader::default();
+        if let Some(path) = &self.config {
+            let text = std::fs::read_to_string(path).map_err(|cause| SettingsError::File {
+                path: path.clone(),
+                cause: cause.to_string(),
+            })?;
+            reader.file(path, &text);
+        }
+        reader.environment(environment);
+        let named = [
+            ("--node-id", "node.id", &self.node_id),
+            ("--data-dir", "node.data_dir", &self.data_dir),
+            ("--listen-clients", "listen.clients", &self.listen_clients),
+            ("--listen-peers", "listen.peers", &self.listen_peers),
+        ];
+        for (flag, key, text) in named {
+            if let Some(text) = text {
+                reader.text(Source::Flag(flag.into()), key, text);
+            }
+        }
+        for flag in &self.set {
+            reader.set(flag);
+        }
+        Ok(reader)
+    }
+}
