@@ -219,6 +219,17 @@ pub(super) struct Written {
 }
 
 impl Asked {
+    /// Accepts [`StoreAnswer::Later`] as the answer instead of repeating the read.
+    ///
+    /// A removal on a replica needs only the causal context of its read: the local replica then
+    /// holds everything that the read found. A second read would wait for a commit.
+    pub(super) fn without_repeat(mut self) -> Self {
+        if let Self::Pending { again, .. } = &mut self {
+            *again = None;
+        }
+        self
+    }
+
     /// Awaits the answer, whatever was asked. It is the connection's turn to send it: if there was no room for it until
     /// now it is asked for again, and that answer waits for nobody.
     pub(super) async fn answer(self) -> Result<StoreAnswer, Reply> {

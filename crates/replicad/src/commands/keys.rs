@@ -118,6 +118,29 @@ impl KeyRead {
     }
 }
 
+/// Awaits the read of a key that is about to be deleted.
+async fn to_delete(asker: &Asker, key: &Bytes, read: KeyRead) -> Result<Found, Reply> {
+    let backend = &asker.shared.backend;
+    if !backend.owns(key) {
+        return read.found().await;
+    }
+    let strings = read.strings.without_repeat().answer().await?;
+    let types = read.types.without_repeat().answer().await?;
+    let contents = match (&strings, &types) {
+        (StoreAnswer::Values { values, .. }, StoreAnswer::Record { record, .. }) => Contents {
+            string: !values.is_empty(),
+            counter: record.counter.is_some(),
+            set: !record.members.is_empty(),
+        },
+        _ => backend.contents(key),
+    };
+    Ok(Found {
+        contents,
+        strings: strings.seen().clone(),
+        types: types.seen().clone(),
+    })
+}
+
 /// Reads of all keys. A write of these keys behind the command waits for it, so that none is read too late.
 fn reads(asker: &Asker, keys: Vec<Bytes>) -> Ahead<impl Iterator<Item = KeyRead> + use<>> {
     let (asker, keys) = (asker.clone(), keys.into_iter());
@@ -134,8 +157,8 @@ fn del(session: &mut Session, arguments: &[Bytes]) -> Started {
     let reads = reads(&asker, keys.iter().cloned().collect());
     Started::held(async move {
         let mut found = Vec::with_capacity(keys.len());
-        for read in reads {
-            match read.found().await {
+        for (key, read) in keys.iter().zip(reads) {
+            match to_delete(&asker, key, read).await {
                 Ok(read) => found.push(read),
                 Err(error) => return error.into(),
             }

@@ -11,6 +11,7 @@ mod extensions;
 mod glob;
 mod keys;
 mod keyspace;
+mod lookahead;
 mod options;
 mod order;
 mod refused;
@@ -40,6 +41,7 @@ use crate::throttle::Throttle;
 
 use ask::{Asker, Guarantees};
 use cursors::Cursors;
+pub(crate) use lookahead::Lookahead;
 pub(crate) use options::context_text;
 use order::UnderWay;
 use table::Spec;

@@ -13,7 +13,7 @@ use super::table::{Keys, READ, READ_MUCH, Spec, WRITE, command};
 use super::{Session, Started};
 use crate::policies::{MAX_SET_BYTES, MEMBER_BYTES, Members};
 use crate::resp::reply::Reply;
-use crate::store::{Operation, Record};
+use crate::store::{Operation, Record, StoreAnswer};
 
 pub(super) static COMMANDS: &[Spec] = &[
     command(
@@ -102,10 +102,26 @@ async fn no_string(asked: Option<Asked>) -> Result<(), Reply> {
 /// What was read of a key, unless that is a counter and no set.
 async fn looked_at(look: Asked) -> Result<(Record, Floor), Reply> {
     let (record, seen) = look.record().await?;
+    no_counter(&record)?;
+    Ok((record, seen))
+}
+
+fn no_counter(record: &Record) -> Result<(), Reply> {
     match record.members.is_empty() && record.counter.is_some() {
         true => Err(wrong_type("a counter")),
-        false => Ok((record, seen)),
+        false => Ok(()),
     }
+}
+
+/// Awaits the read of a set, and returns its causal context and how many of `members` it found.
+async fn to_remove(look: Asked, members: &[Bytes]) -> Result<(Floor, usize), Reply> {
+    let answer = look.answer().await?;
+    let mut present = BTreeSet::new();
+    if let StoreAnswer::Record { record, .. } = &answer {
+        no_counter(record)?;
+        present.extend(members.iter().filter(|m| record.members.contains(*m)));
+    }
+    Ok((answer.seen().clone(), present.len()))
 }
 
 fn members(arguments: &[Bytes]) -> Vec<Bytes> {
@@ -169,18 +185,16 @@ fn srem(session: &mut Session, arguments: &[Bytes]) -> Started {
     };
     let (asker, key) = (session.asker(), Bytes::copy_from_slice(&arguments[0]));
     let members = members(&arguments[1..]);
-    let look = asker.ask(&key, Operation::Look);
+    let mut look = asker.ask(&key, Operation::Look);
+    if session.backend().owns(&key) {
+        look = look.without_repeat();
+    }
     Started::held(async move {
         if let Err(refusal) = no_string(string).await {
             return refusal.into();
         }
-        match looked_at(look).await {
-            Ok((record, seen)) => {
-                let wanted: BTreeSet<&Bytes> = members.iter().collect();
-                let is_present = |member: &&Bytes| record.members.contains(*member);
-                let present = wanted.into_iter().filter(is_present).count();
-                // The node would have to copy the set before it changes it.
-                drop(record);
+        match to_remove(look, &members).await {
+            Ok((seen, present)) => {
                 let remove = Operation::Remove { members };
                 let asked = asker.ask_after(&key, remove, seen);
                 Started::waiting(removed(asked, present))

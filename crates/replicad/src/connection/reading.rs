@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{self, Instant};
 
 use super::{LONG_BYTES, Pending, Replying};
-use crate::commands::{self, Session, Shared, Started};
+use crate::commands::{self, Lookahead, Session, Shared, Started};
 use crate::metrics::{RequestMetrics, Watch};
 use crate::password::Queue;
 use crate::resp::admit::{Admitted, Admitter};
@@ -37,6 +37,8 @@ pub(super) struct Reading<R> {
     shutdown: watch::Receiver<bool>,
     admitter: Admitter,
     session: Session,
+    /// Commands that have arrived behind a removal. Empty whenever the connection is read.
+    lookahead: Lookahead<Watch>,
     queue: mpsc::Sender<Pending>,
     /// Commands whose answers the writing half still waits for.
     unanswered: Arc<AtomicUsize>,
@@ -85,6 +87,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
             // A time too far to be reckoned with is none.
             introduction: Instant::now().checked_add(limits.handshake_timeout),
             session,
+            lookahead: Lookahead::default(),
             queue,
             unanswered: Arc::clone(unanswered),
             encoded: BytesMut::new(),
@@ -201,10 +204,14 @@ impl<R: AsyncRead + Unpin> Reading<R> {
             was_stranger = is_stranger;
             self.is_short = false;
             self.admitter.set_stranger(is_stranger);
-            match self.admitter.next(buffer) {
+            let next = self.admitter.next(buffer);
+            if !matches!(next, Ok(Some(Admitted::Command(_)))) && !self.catch_up().await {
+                return false;
+            }
+            match next {
                 Ok(None) => return true,
                 Ok(Some(Admitted::Command(words))) => {
-                    if !self.start(&words).await {
+                    if !self.admit(words).await {
                         return false;
                     }
                 }
@@ -224,12 +231,35 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         }
     }
 
-    async fn start(&mut self, words: &[Bytes]) -> bool {
+    /// Starts a command, or adds it to the lookahead. False if no more commands are to be read.
+    async fn admit(&mut self, words: Vec<Bytes>) -> bool {
         let watch = Watch::begin(words.first().map(|name| &name[..]));
-        let size: usize = words
-            .iter()
-            .map(|word| word.len() + WORD_OVERHEAD_BYTES)
-            .sum();
+        let is_small = size_of_command(&words) < LONG_BYTES;
+        let can_wait = |this: &Self| is_small && this.lookahead.accepts(&this.session, &words);
+        if !self.lookahead.is_empty() && !can_wait(self) && !self.catch_up().await {
+            return false;
+        }
+        if !can_wait(self) {
+            return self.start(&words, None, watch).await;
+        }
+        self.lookahead.push(&mut self.session, words, watch);
+        true
+    }
+
+    /// Continues the commands of the lookahead in order. False if no more commands are to be read.
+    async fn catch_up(&mut self) -> bool {
+        for (words, started, watch) in self.lookahead.take() {
+            if !self.start(&words, started, watch).await {
+                return false;
+            }
+        }
+        self.is_short = false;
+        true
+    }
+
+    /// Starts a command unless it is `started`, and waits until the next command may start.
+    async fn start(&mut self, words: &[Bytes], started: Option<Started>, watch: Watch) -> bool {
+        let size = size_of_command(words);
         let of_keys = commands::many_keys(words).saturating_mul(self.key_bytes);
         let Some(permit) = self.permit(size.max(of_keys)).await else {
             return false;
@@ -243,7 +273,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         }
         self.session
             .set_behind(self.unanswered.load(Ordering::Relaxed) > 0);
-        let mut started = commands::start(&mut self.session, words);
+        let mut started = started.unwrap_or_else(|| commands::start(&mut self.session, words));
         loop {
             match started {
                 Started::Ready(reply) => {
@@ -401,6 +431,12 @@ impl<R: AsyncRead + Unpin> Reading<R> {
             .await
             .is_ok()
     }
+}
+
+/// Returns roughly how many bytes of memory a command takes.
+fn size_of_command(words: &[Bytes]) -> usize {
+    let sizes = words.iter().map(|word| word.len() + WORD_OVERHEAD_BYTES);
+    sizes.sum()
 }
 
 /// Makes room for the next read: exactly what is missing of a value, so that storing it wastes

@@ -1,4 +1,5 @@
 mod hostile;
+mod removals;
 mod secured;
 
 use super::*;

@@ -1,0 +1,115 @@
+//! Pipelined DEL and SREM.
+
+use super::*;
+use proptest::prelude::*;
+
+/// Sends a pipeline, and returns the requests that the node gets in each round trip.
+async fn rounds(limits: Limits, setup: &str, pipeline: &str) -> Vec<usize> {
+    let fake = Arc::new(Fake::new(limits));
+    converse(&fake, setup).await;
+    fake.state().holding = true;
+    let mut rounds = Vec::new();
+    let node = async {
+        loop {
+            // The connection runs in this task, so it has submitted all it can after some polls.
+            for _ in 0..20 {
+                tokio::task::yield_now().await;
+            }
+            let held = fake.state().held.len();
+            rounds.extend((held > 0).then_some(held));
+            (0..held).for_each(|_| assert!(fake.release()));
+        }
+    };
+    tokio::select! {
+        replies = converse(&fake, pipeline) => assert!(!replies.contains('-'), "{replies}"),
+        () = node => {}
+    }
+    rounds
+}
+
+/// Returns the replies to commands that all arrive at once.
+async fn converse(fake: &Arc<Fake>, commands: &str) -> String {
+    let shared = Arc::new(Shared::new(Arc::clone(fake) as Arc<dyn Backend>, None));
+    let ((_stop, stopped), mut replies) = (watch::channel(false), Vec::new());
+    let input = commands.as_bytes();
+    let served = connection::run(input, &mut replies, shared, Queue::default(), stopped);
+    within(served).await.expect("memory does not fail");
+    String::from_utf8(replies).expect("text")
+}
+
+fn repeated(template: &str) -> String {
+    let lines = (0..100).map(|n| template.replace('#', &n.to_string()) + "\n");
+    lines.collect()
+}
+
+#[tokio::test]
+async fn pipelined_removals_take_one_round_of_reads_and_one_of_writes() {
+    for (template, expected) in [
+        ("DEL k#", [200, 100]),
+        ("UNLINK k# l#", [400, 200]),
+        ("SREM s# a", [100, 100]),
+        ("SREM s m#", [100, 100]),
+        ("DEL k#\nSET l# v", [200, 200]),
+    ] {
+        let rounds = rounds(Limits::default(), "", &repeated(template)).await;
+        assert_eq!(rounds, expected, "{template}");
+    }
+}
+
+#[tokio::test]
+async fn removals_do_not_repeat_reads_that_exceed_the_reply_budget() {
+    let limits = Limits {
+        max_pipeline_bytes: 30_000,
+        ..Limits::default()
+    };
+    let value = "v".repeat(2_000);
+    for (setup, removal, reads) in [("SET k#", "DEL k#", 200), ("SADD s#", "SREM s# a", 100)] {
+        let setup = repeated(&format!("{setup} {value}"));
+        let rounds = rounds(limits.clone(), &setup, &repeated(removal)).await;
+        assert_eq!(rounds, [reads, 100], "{removal}");
+    }
+}
+
+const COMMANDS: [&str; 16] = [
+    "DEL #",
+    "DEL # b",
+    "SREM # x",
+    "SREM # x y",
+    "SADD # x y",
+    "SET # v",
+    "INCR #",
+    "GET #",
+    "SMEMBERS #",
+    "EXISTS #",
+    "DBSIZE",
+    "DEL",
+    "MULTI",
+    "DISCARD",
+    "R.SESSION ON",
+    "NONSENSE",
+];
+
+proptest! {
+    #[test]
+    fn a_pipeline_replies_and_writes_like_its_commands_one_at_a_time(
+        commands in prop::collection::vec((0..COMMANDS.len(), "[abc]"), 1..24),
+        forwards: bool,
+    ) {
+        let lines = commands.iter().map(|(n, key)| COMMANDS[*n].replace('#', key));
+        let lines: Vec<String> = lines.collect();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        let runtime = runtime.expect("a runtime");
+        // With a limit of one command in flight, the connection cannot look ahead.
+        let [pipelined, serial] = [4096, 1].map(|max_pipeline| {
+            let fake = Arc::new(Fake::new(Limits { max_pipeline, ..Limits::default() }));
+            fake.state().forwards = forwards;
+            let replies = runtime.block_on(converse(&fake, &(lines.join("\n") + "\n")));
+            let state = fake.state();
+            let writes = state.submitted.iter().filter(|request| request.operation.is_write());
+            // A node that forwards may reorder the writes of different keys.
+            let writes: Vec<_> = writes.filter(|_| !forwards).cloned().collect();
+            (replies, writes, state.values.clone(), state.records.clone())
+        });
+        prop_assert_eq!(pipelined, serial);
+    }
+}
