@@ -192,8 +192,9 @@ fn accept(
         Ok(slot) => slot,
         Err(refused) => {
             server.shared.metrics.refused.inc();
+            tracing::debug!(%address, %refused, "rejected a client connection");
             if server.tls.is_none() {
-                refuse(&stream, &refused);
+                refuse(&stream);
             }
             return;
         }
@@ -209,9 +210,10 @@ fn accept(
 }
 
 /// Tells a client over a limit so, if that takes no waiting.
-fn refuse(stream: &TcpStream, refused: &TooMany) {
+fn refuse(stream: &TcpStream) {
     let mut bytes = bytes::BytesMut::new();
-    let reply = Reply::error(refused);
+    // Client libraries compare the whole text.
+    let reply = Reply::error("max number of clients reached");
     if reply.encode(Protocol::default(), &mut bytes).is_ok() {
         let _ = stream.try_write(&bytes);
     }
@@ -228,9 +230,9 @@ fn report(ended: Result<io::Result<()>, JoinError>) {
 /// A connection over a limit.
 #[derive(Debug, thiserror::Error)]
 enum TooMany {
-    #[error("max number of clients reached: the limit is {0}")]
+    #[error("limits.max_connections ({0}) is reached")]
     InAll(usize),
-    #[error("max number of clients of one address reached: the limit is {0}")]
+    #[error("limits.max_connections_per_address ({0}) is reached")]
     OfTheAddress(usize),
 }
 

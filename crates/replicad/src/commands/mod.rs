@@ -349,10 +349,6 @@ pub(crate) fn not_admitted(session: &Session, refusal: &Refusal) -> Reply {
              {} bytes; retry later",
             limits.max_unfinished_bytes
         )),
-        Refusal::Quotes => Reply::error(
-            "inline commands cannot contain quotes; remove the quotes, or use a Redis client, \
-             which can send arbitrary bytes",
-        ),
         Refusal::Argument {
             name,
             index: 0,

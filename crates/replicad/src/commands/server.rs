@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use super::table::{self, ADMIN, Keys, READ, READ_MUCH, Spec, command};
 use super::{Session, Started, glob, is, order, refused, syntax, unknown_subcommand, wrong_arity};
-use crate::backend::Impairment;
+use crate::backend::{Impairment, NodeState};
 use crate::memory;
 use crate::resp::reply::Reply;
 
@@ -50,6 +50,10 @@ pub(super) static COMMANDS: &[Spec] = &[
     ),
 ];
 
+/// The Redis version that INFO reports. Clients derive from it which connection commands they can
+/// send, such as `HELLO` and `CLIENT SETINFO`.
+const REDIS_VERSION: &str = "7.2.0";
+
 /// A section of INFO: its title and its fields.
 type Section = (&'static str, Vec<(&'static str, String)>);
 
@@ -71,6 +75,7 @@ fn info(session: &mut Session, arguments: &[Bytes]) -> Started {
     Reply::text(text).into()
 }
 
+#[rustfmt::skip]
 fn sections(session: &Session) -> Vec<Section> {
     let info = session.backend().info();
     let limits = session.backend().limits();
@@ -78,50 +83,58 @@ fn sections(session: &Session) -> Vec<Section> {
     let connections = session.shared.connections.load(Ordering::Relaxed);
     let used_memory = memory::resident_bytes();
     let max_memory = session.shared.options.max_memory_bytes;
+    let metrics = &session.shared.metrics;
+    let is_loading = matches!(info.state, NodeState::Recovering | NodeState::Waiting);
     vec![
-        (
-            "Server",
-            vec![
-                ("replicad_version", env!("CARGO_PKG_VERSION").into()),
-                ("process_id", std::process::id().to_string()),
-                ("tcp_port", info.port.to_string()),
-                ("uptime_in_seconds", info.uptime.as_secs().to_string()),
-            ],
-        ),
-        (
-            "Clients",
-            vec![
-                ("connected_clients", connections.to_string()),
-                ("maxclients", limits.max_connections.to_string()),
-            ],
-        ),
-        (
-            "Memory",
-            vec![
-                ("used_memory", used_memory.to_string()),
-                ("used_memory_rss", used_memory.to_string()),
-                ("maxmemory", max_memory.to_string()),
-                ("maxmemory_policy", "noeviction".into()),
-            ],
-        ),
-        (
-            "Node",
-            vec![
-                ("node", info.node.0.to_string()),
-                ("state", info.state.as_str().into()),
-                ("rejects_writes", Impairment::list(&impairments)),
-                ("nodes", info.nodes.to_string()),
-                ("write_quorum", info.write_quorum.to_string()),
-                ("read_quorum", info.read_quorum.to_string()),
-                ("conflict", session.backend().conflict().as_str().into()),
-                ("max_key_bytes", limits.max_key_bytes.to_string()),
-                ("max_value_bytes", limits.max_value_bytes.to_string()),
-            ],
-        ),
-        (
-            "Keyspace",
-            vec![("db0", format!("keys={},expires=0,avg_ttl=0", info.keys))],
-        ),
+        ("Server", vec![
+            ("redis_version", REDIS_VERSION.into()),
+            ("redis_mode", "standalone".into()),
+            ("replicad_version", env!("CARGO_PKG_VERSION").into()),
+            ("arch_bits", usize::BITS.to_string()),
+            ("process_id", std::process::id().to_string()),
+            ("tcp_port", info.port.to_string()),
+            ("uptime_in_seconds", info.uptime.as_secs().to_string()),
+        ]),
+        ("Clients", vec![
+            ("connected_clients", connections.to_string()),
+            ("maxclients", limits.max_connections.to_string()),
+            ("blocked_clients", "0".into()),
+        ]),
+        ("Memory", vec![
+            ("used_memory", used_memory.to_string()),
+            ("used_memory_rss", used_memory.to_string()),
+            ("maxmemory", max_memory.to_string()),
+            ("maxmemory_policy", "noeviction".into()),
+        ]),
+        ("Persistence", vec![
+            ("loading", u8::from(is_loading).to_string()),
+            ("rdb_bgsave_in_progress", "0".into()),
+            ("aof_rewrite_in_progress", "0".into()),
+        ]),
+        ("Stats", vec![
+            ("total_connections_received", metrics.accepted.get().to_string()),
+            ("total_commands_processed", metrics.completed.get().to_string()),
+            ("total_net_input_bytes", metrics.bytes_received.get().to_string()),
+            ("total_net_output_bytes", metrics.bytes_sent.get().to_string()),
+            ("rejected_connections", metrics.refused.get().to_string()),
+        ]),
+        ("Replication", vec![
+            ("role", "master".into()),
+            ("connected_slaves", "0".into()),
+        ]),
+        ("Cluster", vec![("cluster_enabled", "0".into())]),
+        ("Node", vec![
+            ("node", info.node.0.to_string()),
+            ("state", info.state.as_str().into()),
+            ("rejects_writes", Impairment::list(&impairments)),
+            ("nodes", info.nodes.to_string()),
+            ("write_quorum", info.write_quorum.to_string()),
+            ("read_quorum", info.read_quorum.to_string()),
+            ("conflict", session.backend().conflict().as_str().into()),
+            ("max_key_bytes", limits.max_key_bytes.to_string()),
+            ("max_value_bytes", limits.max_value_bytes.to_string()),
+        ]),
+        ("Keyspace", vec![("db0", format!("keys={},expires=0,avg_ttl=0", info.keys))]),
     ]
 }
 

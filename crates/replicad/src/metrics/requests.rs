@@ -22,6 +22,8 @@ pub struct RequestMetrics {
     durations: Family<Labels, Histogram, fn() -> Histogram>,
     /// By the number of the command, made when it is first sent.
     commands: Vec<OnceLock<CommandMetrics>>,
+    /// Commands that were completed, with any outcome.
+    pub(crate) completed: Counter,
     /// Connections open now.
     pub(crate) connections: Gauge,
     /// Connections that were taken.
@@ -61,6 +63,7 @@ impl Watch {
 impl RequestMetrics {
     /// Counts the reply to a command.
     pub(crate) fn answered(&self, watch: Watch, reply: &Reply) {
+        self.completed.inc();
         let Some(slot) = self.commands.get(watch.command) else {
             return;
         };
@@ -155,6 +158,7 @@ impl Default for RequestMetrics {
             requests: Family::default(),
             durations: Family::new_with_constructor(durations),
             commands,
+            completed: Counter::default(),
             connections: Gauge::default(),
             accepted: Counter::default(),
             refused: Counter::default(),

@@ -8,6 +8,7 @@
 use bytes::{Buf, Bytes, BytesMut};
 use redis_protocol::resp2::{decode::decode_bytes, types::BytesFrame};
 
+use super::inline;
 use crate::limits::Limits;
 
 /// Bytes of an inline command, as in Redis.
@@ -45,8 +46,6 @@ pub(crate) enum Refusal {
     Frame,
     /// The unfinished commands of other connections have left no room for it.
     Crowded,
-    /// A line of words has quotes, which Redis takes off and this does not.
-    Quotes,
 }
 
 /// The stream is not the Redis protocol; there is no telling where the next command starts.
@@ -176,9 +175,6 @@ impl Admitter {
                         Some(words) if words.is_empty() => {}
                         Some(words) if words.len() > self.max_arguments => {
                             return Ok(Some(Admitted::Refused(Refusal::Frame)));
-                        }
-                        Some(words) if words.iter().any(|word| has_quotes(word)) => {
-                            return Ok(Some(Admitted::Refused(Refusal::Quotes)));
                         }
                         Some(words) => return Ok(Some(Admitted::Command(words))),
                     },
@@ -313,7 +309,8 @@ impl Admitter {
     /// blank.
     fn inline(&mut self, buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError> {
         let first = buffer.first().copied().unwrap_or(b'\n');
-        if !first.is_ascii_alphabetic() && !first.is_ascii_whitespace() {
+        if !first.is_ascii_alphabetic() && !first.is_ascii_whitespace() && !b"'\"".contains(&first)
+        {
             let found = char::from(first).escape_default();
             return Err(ProtocolError::new(format!("expected '*', got '{found}'")));
         }
@@ -328,23 +325,16 @@ impl Admitter {
             self.searched = window;
             return Ok(None);
         };
-        let line = buffer.split_to(self.searched + offset + 1).freeze();
+        let line = buffer.split_to(self.searched + offset + 1);
         self.searched = 0;
-        let words: Vec<Bytes> = line
-            .split(u8::is_ascii_whitespace)
-            .filter(|word| !word.is_empty())
-            .map(|word| line.slice_ref(word))
-            .collect();
+        let words = inline::split(&line)
+            .ok_or_else(|| ProtocolError::new("unbalanced quotes in request"))?;
         // A web page can make a browser send these here; the rest of the request must not run.
         if words.first().is_some_and(|word| is_http(word)) {
             return Err(ProtocolError::new("this is not an HTTP server"));
         }
         Ok(Some(words))
     }
-}
-
-fn has_quotes(word: &[u8]) -> bool {
-    word.iter().any(|byte| matches!(byte, b'\'' | b'"'))
 }
 
 fn is_http(word: &[u8]) -> bool {

@@ -72,11 +72,22 @@ fn a_pipeline_is_admitted_command_by_command() {
 }
 
 #[test]
-fn an_inline_command_with_quotes_is_refused() {
-    let refused = || Admitted::Refused(Refusal::Quotes);
-    let stream = b"SET 'k' 'v'\r\nSET k \"a b\"\r\nPING\r\n";
-    let expected = (vec![refused(), refused(), command(&["PING"])], None);
-    assert_eq!(feed(&small(), [&stream[..]]), expected);
+fn inline_commands_are_unquoted_as_in_redis() {
+    for (line, words) in [
+        (r#"SET 'k' "a b""#, &["SET", "k", "a b"][..]),
+        (r#""ECHO" "" ''"#, &["ECHO", "", ""]),
+        (r#"ECHO a"b c""#, &["ECHO", "ab c"]),
+        (r#"ECHO "\x41\xg\n\"\\\'""#, &["ECHO", "Axg\n\"\\'"]),
+        (r#"ECHO 'it\'s \n"'"#, &["ECHO", "it's \\n\""]),
+    ] {
+        let stream = format!("{line}\r\n");
+        let expected = (vec![command(words)], None);
+        assert_eq!(bytewise(&small(), stream.as_bytes()), expected, "{line}");
+    }
+    for line in ["ECHO \"a\n", "ECHO it's\n", "ECHO 'a'b\n", "ECHO \"a\\\n"] {
+        let expected = "Protocol error: unbalanced quotes in request";
+        assert_eq!(protocol_error(line.as_bytes()), expected, "{line}");
+    }
 }
 
 #[test]

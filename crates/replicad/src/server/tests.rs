@@ -370,10 +370,7 @@ async fn connections_over_the_limit_are_told_so() {
     within(served.raw().await.read_to_string(&mut answer))
         .await
         .unwrap();
-    assert_eq!(
-        answer,
-        "-ERR max number of clients reached: the limit is 2\r\n"
-    );
+    assert_eq!(answer, "-ERR max number of clients reached\r\n");
     drop(first);
     within(async {
         loop {
@@ -427,4 +424,24 @@ async fn a_port_in_use_is_named() {
         .expect_err("the port is in use");
     let expected = format!("cannot listen on 127.0.0.1:{}", served.address.port());
     assert!(error.to_string().starts_with(&expected), "{error}");
+}
+
+#[tokio::test]
+async fn info_has_the_fields_that_redis_tools_read() {
+    let served = Served::new(Limits::default()).await;
+    let info = within(served.talk(b"PING\r\nNONSENSE\r\nINFO\r\n")).await;
+    for field in [
+        "redis_version:7.",
+        "redis_mode:standalone",
+        "arch_bits:",
+        "role:master",
+        "loading:0",
+        "cluster_enabled:0",
+        "blocked_clients:0",
+        "used_memory:",
+        "total_connections_received:1\r",
+        "total_commands_processed:2\r",
+    ] {
+        assert!(info.contains(&format!("\n{field}")), "no {field} in {info}");
+    }
 }

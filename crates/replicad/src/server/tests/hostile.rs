@@ -199,7 +199,7 @@ async fn one_address_has_a_limit_of_its_own() {
     let served = Served::new(limits).await;
     let mut first = served.client().await;
     first.call(&[b"PING"]).await.expect("the first is served");
-    let refused = "-ERR max number of clients of one address reached: the limit is 1\r\n";
+    let refused = "-ERR max number of clients reached\r\n";
     assert_eq!(ends(&mut served.raw().await).await, refused);
     let connect = |from: [u8; 4]| async move {
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
