@@ -1,5 +1,6 @@
 //! The port of one node: accepts connections, bounds their number, and closes them in order.
 
+use socket2::{SockRef, TcpKeepalive};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -24,6 +25,12 @@ use crate::resp::reply::{Protocol, Reply};
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 /// How long to wait after the system refused a connection, which it does when it lacks resources.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Closes the connection of a client whose machine has disappeared, with the timing of Redis.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(300))
+    .with_interval(Duration::from_secs(100))
+    .with_retries(3);
 
 /// A port could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -158,6 +165,7 @@ impl Server {
         mut shutdown: watch::Receiver<bool>,
     ) -> io::Result<()> {
         stream.set_nodelay(true)?;
+        SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
         let shared = Arc::clone(&self.shared);
         let Some(acceptor) = &self.tls else {
             let (reader, writer) = stream.split();

@@ -445,3 +445,23 @@ async fn info_has_the_fields_that_redis_tools_read() {
         assert!(info.contains(&format!("\n{field}")), "no {field} in {info}");
     }
 }
+
+#[tokio::test]
+async fn client_connections_have_tcp_keepalive() {
+    let listener = bind(0).await.expect("some port is free");
+    let address = listener.local_addr().expect("an address");
+    drop(TcpStream::connect(address).await.expect("connected"));
+    let (stream, _) = listener.accept().await.expect("accepted");
+    let socket = SockRef::from(&stream).try_clone().expect("a descriptor");
+    let server = Server {
+        shared: Arc::new(Shared::new(Arc::new(Fake::default()), None)),
+        tls: None,
+        addresses: Mutex::default(),
+    };
+    let (_stop, stopped) = watch::channel(false);
+    let served = within(server.converse(stream, Queue::default(), stopped)).await;
+    served.expect("the client has closed the connection");
+    assert!(socket.keepalive().expect("an option"));
+    let idle = socket.tcp_keepalive_time().expect("an option");
+    assert_eq!(idle, Duration::from_secs(300));
+}
