@@ -106,3 +106,9 @@ impl Limits {
 /// redis-py and go-redis resend a command that has no reply after 5 s. A command that reads and
 /// then writes makes two requests, and must still get its reply before that.
 pub(crate) const REQUEST_TIMEOUT_MS: u64 = 2_000;
+
+/// The largest limit that can be configured for keys, and so the size of the largest stored key.
+///
+/// Replicas accept requests for keys up to this size. The front end enforces the configured limit,
+/// which must not make older, larger keys inaccessible.
+pub(crate) const MAX_STORED_KEY_BYTES: usize = 32 * MIB;

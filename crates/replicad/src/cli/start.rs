@@ -1,14 +1,15 @@
 //! `replicad start` and `replicad bootstrap`: a cluster whose nodes are processes.
 
 use clap::Args;
-use replica::NodeId;
 use replica::liveness::PhiAccrual;
+use replica::{Config, NodeId};
 use std::time::Duration;
 use tokio_rustls::TlsAcceptor;
 
 use super::{CliError, Target, print_json, say};
 use crate::client::Value;
 use crate::config::{ConfigArgs, Conflict, Settings, SyncMode};
+use crate::limits::MAX_STORED_KEY_BYTES;
 use crate::logs;
 use crate::node::{NetworkOptions, SpaceConfigs, StoreSettings};
 use crate::password::Password;
@@ -55,6 +56,10 @@ pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptio
         (NodeId(node.id), address.unwrap_or_default())
     });
     let liveness = settings.liveness().map(PhiAccrual::new).transpose();
+    let for_stored_keys = |config| Config {
+        max_key_bytes: MAX_STORED_KEY_BYTES,
+        ..config
+    };
     let network = NetworkOptions {
         conflict: match settings.store.conflict {
             Conflict::Hybrid => ConflictPolicy::Hybrid,
@@ -63,8 +68,8 @@ pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptio
             Conflict::Siblings => ConflictPolicy::Siblings,
         },
         configs: SpaceConfigs {
-            strings: settings.strings(),
-            types: settings.types(),
+            strings: for_stored_keys(settings.strings()),
+            types: for_stored_keys(settings.types()),
             inbox: settings.inbox(),
         },
         clients: addresses.collect(),

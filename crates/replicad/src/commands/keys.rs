@@ -187,6 +187,10 @@ fn del(session: &mut Session, arguments: &[Bytes]) -> Started {
 /// Deletes what was found of a key.
 fn delete(asker: &Asker, conflict: ConflictPolicy, key: &Bytes, found: Found) -> Vec<Asked> {
     let mut deletes = Vec::with_capacity(2);
+    // A tombstone must not introduce a key that is over the limit.
+    if found.contents.is_empty() && key.len() > asker.shared.backend.limits().max_key_bytes {
+        return deletes;
+    }
     match conflict {
         ConflictPolicy::Caller => {}
         // What the coordinator does not hold it does not remove: it has to have what was read.

@@ -380,8 +380,26 @@ fn over_limit(backend: &dyn Backend, spec: &Spec, words: &[Bytes]) -> Option<Rep
     let limits = backend.limits();
     words.iter().enumerate().find_map(|(index, word)| {
         let (what, limit) = limit_of(limits, spec, index);
-        (word.len() > limit).then(|| over((what, limit), word.len()))
+        let is_over = word.len() > limit && !is_stored_key(backend, spec, index, word);
+        is_over.then(|| over((what, limit), word.len()))
     })
+}
+
+/// Returns whether an argument is a key that the command only reads or deletes. Such a key may be
+/// over the limit, because it may have been stored under a higher limit.
+pub(crate) fn may_be_stored_key(name: &[u8], index: usize) -> bool {
+    table::find(name).is_some_and(|spec| spec.is_key(index) && !spec.adds_data())
+}
+
+/// Returns whether an argument is a key that the command only reads or deletes, and that exists as
+/// far as this node can tell.
+fn is_stored_key(backend: &dyn Backend, spec: &Spec, index: usize, word: &Bytes) -> bool {
+    may_be_stored_key(spec.name.as_bytes(), index)
+        && match backend.owns(word) {
+            true => !backend.contents(word).is_empty(),
+            // R.DEL does not read first, so it would store a tombstone for a key of any size.
+            false => spec.name != "R.DEL",
+        }
 }
 
 fn over((what, limit): (&str, usize), size: usize) -> Reply {

@@ -141,7 +141,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("storage.waiting_bytes", Integer(MIB, 1 << 50, "bytes"), "67108864", "Memory for writes that are in the journal but not yet applied to the main tables. The node may use up to twice this\namount. When storage.sync is \"interval\", this also limits the writes that await the next flush; at the limit, new\nwrites wait for the disk."),
 
     setting("limits.max_memory_bytes", Integer(0, 1 << 50, "bytes"), "0", "Resident memory of the process above which commands that add data fail with OOM. Reads, deletes and replication\ncontinue, so set it to about 70 % of the memory that the process may use, and to the same value on all nodes. Writes\nthat replace deleted keys may exceed the limit by 20 %. 0 means no limit."),
-    setting("limits.max_key_bytes", Integer(1, 32 * MIB, "bytes"), "65536", "Maximum size of a key. Stored keys above this size cannot be read, dumped or deleted, so delete such keys before you\nlower the limit."),
+    setting("limits.max_key_bytes", Integer(1, 32 * MIB, "bytes"), "65536", "Maximum size of a key. If you lower the limit, stored keys above it can still be read and deleted, but not written."),
     setting("limits.max_value_bytes", Integer(1, 32 * MIB, "bytes"), "1048576", "Maximum size of a value. Command arguments other than keys and values are limited to the larger of max_key_bytes and\nmax_value_bytes."),
     setting("limits.max_arguments", Integer(16, 10_000_000, "arguments"), "100000", "Maximum number of arguments in one command, including the command name."),
     setting("limits.max_frame_bytes", Integer(1024, 4 * GIB, "bytes"), "67108864", "Maximum size of one command. Larger commands are rejected."),

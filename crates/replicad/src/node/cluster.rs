@@ -16,7 +16,7 @@ use super::spaces::Spaces;
 use super::starting::{Origin, SpaceConfigs, Unprepared, prepare};
 use super::wire::{RequestName, SpaceMessage};
 use crate::backend::{AdminError, Backend, NodeState};
-use crate::limits::{Limits, REQUEST_TIMEOUT_MS};
+use crate::limits::{Limits, MAX_STORED_KEY_BYTES, REQUEST_TIMEOUT_MS};
 use crate::storage::{Standing, StoreError, StoreFile, StoreOptions, StoreOwner, StoreReader};
 
 /// How far ahead of a node's physical clock a timestamp may lie, in milliseconds: more than clocks
@@ -215,7 +215,7 @@ impl Shared {
             // All stores are in one directory, and their nodes start and stop together.
             restart_patience_ms: 0,
             audit_interval_ms: AUDIT_INTERVAL_MS,
-            max_key_bytes: self.limits.max_key_bytes,
+            max_key_bytes: self.limits.max_key_bytes.max(MAX_STORED_KEY_BYTES),
             max_value_bytes: self.limits.max_value_bytes,
             ..Config::new(node, self.nodes)
         }

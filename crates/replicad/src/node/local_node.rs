@@ -35,14 +35,16 @@ impl LocalNode {
 
 impl Backend for LocalNode {
     fn submit(&self, request: StoreRequest) -> PendingAnswer {
-        match self.shared.inboxes.get(self.node) {
-            Some(mailbox) => mailbox.submit(request),
-            None => {
-                let (reply, answer) = oneshot::channel();
-                let _gone = reply.send(Err(RequestError::NodeFailed(self.node)));
-                answer
-            }
-        }
+        let (size, limit) = (request.key.len(), self.shared.limits.max_key_bytes);
+        let adds_data = request.operation.is_write() && !request.operation.is_removal();
+        let error = match self.shared.inboxes.get(self.node) {
+            Some(_) if adds_data && size > limit => RequestError::KeyTooLarge { size, limit },
+            Some(mailbox) => return mailbox.submit(request),
+            None => RequestError::NodeFailed(self.node),
+        };
+        let (reply, answer) = oneshot::channel();
+        let _gone = reply.send(Err(error));
+        answer
     }
 
     fn cluster(&self) -> Option<ClusterId> {

@@ -9,6 +9,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use redis_protocol::resp2::{decode::decode_bytes, types::BytesFrame};
 
 use super::inline;
+use crate::commands::may_be_stored_key;
 use crate::limits::Limits;
 
 /// Bytes of an inline command, as in Redis.
@@ -247,7 +248,9 @@ impl Admitter {
         frame.position = end + LINE_END;
         frame.bulk = Some(length);
         if frame.refusal.is_none() {
-            if length > self.max_argument_bytes {
+            let is_exempt =
+                || frame.index > 0 && may_be_stored_key(&first_word(buffer), frame.index);
+            if length > self.max_argument_bytes && !is_exempt() {
                 let name = if frame.index == 0 {
                     Bytes::new()
                 } else {

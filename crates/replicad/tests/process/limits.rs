@@ -93,3 +93,21 @@ fn a_node_over_its_memory_limit_rejects_new_data_and_still_reads_deletes_and_rep
     assert_eq!(figure("replicad_memory_limit_bytes"), Some(1000.0));
     assert!(figure("replicad_memory_resident_bytes") > Some(1e6));
 }
+
+#[test]
+fn keys_over_a_lowered_limit_can_be_read_and_deleted_but_not_written() {
+    let mut cluster = Cluster::of(3, "[limits]\nmax_value_bytes = 20\n").begin();
+    let (key, set) = ("k".repeat(30), "s".repeat(30));
+    assert_eq!(ask(&cluster, &format!("SET {key} v")), text("OK"));
+    ask(&cluster, &format!("SADD {set} a b"));
+    restart_all(&mut cluster, "limits.max_key_bytes=10");
+    let over = "key of 30 bytes is over the limit of 10";
+    assert_contains(ask(&cluster, &format!("SET {key} w")), over);
+    assert_eq!(ask(&cluster, &format!("GET {key}")), text("v"));
+    assert_eq!(ask(&cluster, &format!("SREM {set} a")), Value::Integer(1));
+    assert_eq!(
+        ask(&cluster, &format!("DEL {key} {set}")),
+        Value::Integer(2)
+    );
+    assert_contains(ask(&cluster, &format!("DEL {key}")), over);
+}

@@ -37,3 +37,19 @@ fn data_commands_are_rejected_after_a_failed_select_until_database_0_is_selected
         c.expect("SET k v", &Reply::OK);
     }
 }
+
+#[test]
+fn a_node_that_forwards_deletes_a_key_over_the_limit_only_if_the_key_exists() {
+    let mut c = Connection::with(Limits {
+        max_key_bytes: 3,
+        ..Limits::default()
+    });
+    c.fake.state().forwards = true;
+    c.put("stored", "v");
+    c.expect("GET stored", &Reply::text("v"));
+    c.expect("DEL stored absent", &Reply::Integer(1));
+    assert!(c.error("R.DEL absent").contains("over the limit"));
+    let state = c.fake.state();
+    let writes = state.submitted.iter().filter(|r| r.operation.is_write());
+    assert_eq!(writes.map(|r| &r.key).collect::<Vec<_>>(), ["stored"]);
+}
