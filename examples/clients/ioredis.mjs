@@ -1,5 +1,6 @@
 // ioredis with replicad: every answer is checked.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { createRequire } from "node:module";
 import Redis from "ioredis";
 
@@ -7,7 +8,19 @@ const port = Number(process.env.REPLICAD_PORT ?? "7001");
 const connect = (node = 1) => new Redis(port + node - 1, "127.0.0.1");
 const client = connect();
 const second = connect(2);
-const third = connect(3);
+
+// Returns a client that sends `commands` on every new connection. The level and the session belong
+// to one connection, and ioredis reconnects without notice.
+async function connectWith(node, commands) {
+  const connection = new Redis(port + node - 1, "127.0.0.1", {
+    // Queued and resent commands would run before the handler below.
+    enableOfflineQueue: false,
+    autoResendUnfulfilledCommands: false,
+  });
+  connection.on("ready", () => commands.forEach((command) => connection.call(...command)));
+  await once(connection, "ready");
+  return connection;
+}
 
 // Values.
 assert.equal(await client.ping(), "PONG");
@@ -50,19 +63,22 @@ await assert.rejects(client.rename("io:a", "io:c"), /RENAME is not supported/);
 await assert.rejects(client.set("io:a", "3", "NX"), /SET NX is not supported/);
 await assert.rejects(client.expire("io:a", 10), /EXPIRE is not supported/);
 
-// What Redis has no words for.
-assert.equal(await second.call("R.LEVEL", "ONE"), "OK");
-assert.equal(await second.call("R.SESSION", "ON"), "OK");
-assert.equal(await second.call("R.PUT", "io:mine", "v1"), 1);
-const token = await second.call("R.SESSION", "TOKEN");
-assert.equal(await third.call("R.LEVEL", "ONE"), "OK");
-assert.equal(await third.call("R.SESSION", "TOKEN", token), "OK");
+// Levels and sessions.
+const writer = await connectWith(2, [["R.LEVEL", "ONE"], ["R.SESSION", "ON"]]);
+assert.equal(await writer.call("R.PUT", "io:mine", "v1"), 1);
+const token = await writer.call("R.SESSION", "TOKEN");
+const third = await connectWith(3, [["R.LEVEL", "ONE"], ["R.SESSION", "TOKEN", token]]);
+await third.ping();
+third.disconnect(true);
+await once(third, "ready");
+assert.equal(await third.call("R.LEVEL"), "ONE", "the level survives a reconnect");
+assert.equal(await third.call("R.SESSION"), "ON");
 assert.equal(await third.get("io:mine"), "v1");
 const [, values, , , , context] = await third.call("R.GET", "io:mine");
 assert.deepEqual(values, ["v1"]);
 assert.equal(await third.call("R.SET", "io:mine", "v2", "CONTEXT", context), 1);
 assert.equal(await client.get("io:mine"), "v2");
 
-await Promise.all([client, second, third].map((connection) => connection.quit()));
+await Promise.all([client, second, writer, third].map((connection) => connection.quit()));
 const { version } = createRequire(import.meta.url)("ioredis/package.json");
 console.log(`ioredis ${version}: all answers are right`);

@@ -4,11 +4,14 @@ import { createClient } from "redis";
 
 const port = Number(process.env.REPLICAD_PORT ?? "7001");
 
-async function connect(node, RESP) {
-  const client = createClient({ url: `redis://127.0.0.1:${port + node - 1}`, RESP });
-  client.on("error", (error) => {
-    throw error;
-  });
+// Returns a client that sends `commands` on every new connection. The level and the session belong
+// to one connection, and node-redis reconnects without notice.
+async function connect(node, RESP, commands = []) {
+  const url = `redis://127.0.0.1:${port + node - 1}`;
+  // Queued commands would run before the handler for "ready".
+  const client = createClient({ url, RESP, disableOfflineQueue: true });
+  client.on("error", (error) => console.error(error.message));
+  client.on("ready", () => commands.forEach((command) => client.sendCommand(command)));
   await client.connect();
   return client;
 }
@@ -16,7 +19,6 @@ async function connect(node, RESP) {
 for (const protocol of [2, 3]) {
   const client = await connect(1, protocol);
   const second = await connect(2, protocol);
-  const third = await connect(3, protocol);
 
   // Values.
   assert.equal(await client.ping(), "PONG");
@@ -59,13 +61,15 @@ for (const protocol of [2, 3]) {
   await assert.rejects(client.hSet("nr:h", "field", "1"), /HSET is not supported/);
   await assert.rejects(client.expire("nr:a", 10), /EXPIRE is not supported/);
 
-  // What Redis has no words for.
-  assert.equal(await second.sendCommand(["R.LEVEL", "ONE"]), "OK");
-  assert.equal(await second.sendCommand(["R.SESSION", "ON"]), "OK");
-  assert.equal(await second.sendCommand(["R.PUT", "nr:mine", "v1"]), 1);
-  const token = await second.sendCommand(["R.SESSION", "TOKEN"]);
-  assert.equal(await third.sendCommand(["R.LEVEL", "ONE"]), "OK");
-  assert.equal(await third.sendCommand(["R.SESSION", "TOKEN", token]), "OK");
+  // Levels and sessions.
+  const writer = await connect(2, protocol, [["R.LEVEL", "ONE"], ["R.SESSION", "ON"]]);
+  assert.equal(await writer.sendCommand(["R.PUT", "nr:mine", "v1"]), 1);
+  const token = await writer.sendCommand(["R.SESSION", "TOKEN"]);
+  const third = await connect(3, protocol, [["R.LEVEL", "ONE"], ["R.SESSION", "TOKEN", token]]);
+  await third.close();
+  await third.connect();
+  assert.equal(await third.sendCommand(["R.LEVEL"]), "ONE", "the level survives a reconnect");
+  assert.equal(await third.sendCommand(["R.SESSION"]), "ON");
   assert.equal(await third.get("nr:mine"), "v1");
   const read = await third.sendCommand(["R.GET", "nr:mine"]);
   const [values, context] = Array.isArray(read) ? [read[1], read[5]] : [read.values, read.context];
@@ -73,6 +77,6 @@ for (const protocol of [2, 3]) {
   assert.equal(await third.sendCommand(["R.SET", "nr:mine", "v2", "CONTEXT", context]), 1);
   assert.equal(await client.get("nr:mine"), "v2");
 
-  await Promise.all([client, second, third].map((connection) => connection.close()));
+  await Promise.all([client, second, writer, third].map((connection) => connection.close()));
 }
 console.log("node-redis: all answers are right");

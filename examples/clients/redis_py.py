@@ -11,6 +11,21 @@ def connect(node=1, **options):
     return redis.Redis(port=port + node - 1, decode_responses=True, **options)
 
 
+def connect_with(node, commands, **options):
+    """Returns a client that sends `commands` on every new connection.
+
+    The level and the session belong to one connection, and redis-py reconnects without notice.
+    """
+
+    def prepare(connection):
+        connection.on_connect()
+        for command in commands:
+            connection.send_command(*command)
+            connection.read_response()
+
+    return connect(node, redis_connect_func=prepare, **options)
+
+
 def pairs(answer):
     """A map, which RESP2 has as a list."""
     if isinstance(answer, dict):
@@ -68,15 +83,15 @@ for protocol in (2, 3):
             raise AssertionError("it is not refused")
     assert client.get("py:a") == "1", "a rejected command changes nothing"
 
-    # What Redis has no words for. All of it on one connection: levels and sessions belong to one.
-    one = connect(protocol=protocol, single_connection_client=True)
-    assert one.execute_command("R.LEVEL", "ONE") == "OK"
-    assert one.execute_command("R.SESSION", "ON") == "OK"
+    # Levels and sessions. A session needs a client with one connection instead of a pool.
+    options = {"protocol": protocol, "single_connection_client": True}
+    one = connect_with(1, [("R.LEVEL", "ONE"), ("R.SESSION", "ON")], **options)
     assert one.execute_command("R.PUT", "py:mine", "v1") == 1
     token = one.execute_command("R.SESSION", "TOKEN")
-    other = connect(3, protocol=protocol, single_connection_client=True)
-    assert other.execute_command("R.LEVEL", "ONE") == "OK"
-    assert other.execute_command("R.SESSION", "TOKEN", token) == "OK"
+    other = connect_with(3, [("R.LEVEL", "ONE"), ("R.SESSION", "TOKEN", token)], **options)
+    other.connection.disconnect()
+    assert other.execute_command("R.LEVEL") == "ONE", "the level survives a reconnect"
+    assert other.execute_command("R.SESSION") == "ON"
     assert other.get("py:mine") == "v1", "the session sees its write through any node"
     read = pairs(other.execute_command("R.GET", "py:mine", "LEVEL", "QUORUM"))
     assert read["values"] == ["v1"]

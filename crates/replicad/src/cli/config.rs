@@ -27,11 +27,11 @@ pub(super) fn config(options: &ConfigOptions) -> Result<(), CliError> {
         ..ConfigArgs::default()
     };
     let wrong = |errors: crate::config::SettingsErrors| CliError::Other(errors.to_string());
-    let settings = arguments.load().map_err(wrong)?;
+    let (settings, clients) = arguments.load_all().map_err(wrong)?;
     settings.check().map_err(wrong)?;
     super::start::options(&settings, false)?;
     say(format_args!("{} is valid", path.display()))?;
-    for sentence in settings.gives_up() {
+    for sentence in settings.gives_up().into_iter().chain(clients.gives_up()) {
         say(format_args!("- {sentence}"))?;
     }
     Ok(())

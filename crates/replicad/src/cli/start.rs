@@ -42,7 +42,8 @@ pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
     let other = |error: &dyn std::fmt::Display| CliError::Other(error.to_string());
     let (settings, clients) = arguments.settings.load_all().map_err(|e| other(&e))?;
     settings.check().map_err(|e| other(&e))?;
-    let options = options(&settings, arguments.bootstrap)?;
+    let mut options = options(&settings, arguments.bootstrap)?;
+    options.notes.extend(clients.gives_up());
     let _logging = logs::install(&settings.log).map_err(|e| other(&e))?;
     start::start_with(options, clients).map_err(|e| other(&e))
 }

@@ -42,7 +42,7 @@ use crate::throttle::Throttle;
 use ask::{Asker, Guarantees};
 use cursors::Cursors;
 pub(crate) use lookahead::Lookahead;
-pub(crate) use options::context_text;
+pub(crate) use options::{context_text, level_named};
 use order::UnderWay;
 use table::Spec;
 pub(crate) use table::{name_of, number_of, numbers};
@@ -151,6 +151,7 @@ impl Session {
 
     fn with_id(shared: Arc<Shared>, auth_queue: Queue, id: u64) -> Self {
         let is_stranger = shared.password.is_some();
+        let level = shared.options.default_level;
         Self {
             shared,
             id,
@@ -160,7 +161,7 @@ impl Session {
             is_in_transaction: false,
             has_failed_select: false,
             auth_queue,
-            level: Level::default(),
+            level,
             guarantees: None,
             is_behind: false,
             share: Share::default(),

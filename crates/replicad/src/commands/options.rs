@@ -87,15 +87,17 @@ fn timeout(word: &[u8]) -> Result<u64, Reply> {
         .ok_or_else(|| Reply::error("TIMEOUT must be a positive number of milliseconds"))
 }
 
+/// Returns the level with this name, in any case.
+pub(crate) fn level_named(word: &[u8]) -> Option<Level> {
+    let found = LEVELS.iter().find(|(name, _)| is(word, name));
+    found.map(|(_, level)| *level)
+}
+
 /// A level by its name.
 pub(super) fn level(word: &[u8]) -> Result<Level, Reply> {
-    LEVELS
-        .iter()
-        .find(|(name, _)| is(word, name))
-        .map(|(_, level)| *level)
-        .ok_or_else(|| {
-            Reply::error("unknown consistency level; use ONE, QUORUM, ALL or LINEARIZABLE")
-        })
+    level_named(word).ok_or_else(|| {
+        Reply::error("unknown consistency level; use ONE, QUORUM, ALL or LINEARIZABLE")
+    })
 }
 
 /// The name of a level.

@@ -890,3 +890,21 @@ fn what_is_refused_is_named_once() {
         );
     }
 }
+
+#[test]
+fn new_and_reset_connections_use_the_configured_default_level() {
+    let arguments = crate::config::ConfigArgs {
+        set: vec!["listen.default_level=all".into()],
+        ..Default::default()
+    };
+    let (_, options) = arguments.load_all().expect("valid settings");
+    let fake = Arc::new(Fake::default());
+    let shared = Shared::new(Arc::clone(&fake) as Arc<dyn Backend>, None).with_options(options);
+    let session = Session::new(Arc::new(shared), Queue::default());
+    let mut c = Connection { fake, session };
+    c.expect("SET k v", &Reply::OK);
+    assert_eq!(c.fake.state().submitted[0].level, Level::All);
+    c.expect("R.LEVEL ONE", &Reply::OK);
+    c.run("RESET");
+    c.expect("R.LEVEL", &Reply::Simple("ALL"));
+}

@@ -1,15 +1,18 @@
 //! The settings that govern the commands of clients.
 
-use serde::Deserialize;
+use replica::Level;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 
 use super::args::ConfigArgs;
 use super::error::{SettingsError, SettingsErrors, Source};
 use super::read::Reader;
 use super::settings::Settings;
+use crate::commands::level_named;
 
 /// The keys of the settings that [`ClientOptions`] holds instead of [`Settings`]. The last part of
 /// each key is the name of its field.
-pub(super) const KEYS: &[&str] = &["limits.max_memory_bytes"];
+pub(super) const KEYS: &[&str] = &["limits.max_memory_bytes", "listen.default_level"];
 
 /// The settings that govern the commands of clients. They complement [`Settings`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -19,6 +22,25 @@ pub struct ClientOptions {
     /// The resident memory of the process above which commands that add data fail with `OOM`. 0
     /// means no limit.
     pub max_memory_bytes: u64,
+    /// The consistency level of a new connection.
+    #[serde(deserialize_with = "level")]
+    pub default_level: Level,
+}
+
+impl ClientOptions {
+    /// Returns a note if the options weaken the default guarantees.
+    pub(crate) fn gives_up(&self) -> Option<String> {
+        (self.default_level == Level::One).then(|| {
+            "listen.default_level: unless a client chooses a higher level, reads may be stale and \
+             losing one node can lose acknowledged writes"
+                .into()
+        })
+    }
+}
+
+fn level<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Level, D::Error> {
+    let name = String::deserialize(deserializer)?;
+    level_named(name.as_bytes()).ok_or_else(|| D::Error::custom("unknown consistency level"))
 }
 
 impl ConfigArgs {

@@ -120,6 +120,7 @@ pub(super) const SETTINGS: &[Setting] = &[
 
     setting("listen.clients", Address, "\"127.0.0.1:7001\"", "Address to listen on for clients."),
     setting("listen.peers", Address, "\"127.0.0.1:7101\"", "Address to listen on for other nodes."),
+    setting("listen.default_level", Choice(&["one", "quorum", "all", "linearizable"]), "\"quorum\"", "Consistency level of a new client connection, until the client sends R.LEVEL. Use the same value on all nodes.\nCounters and sets are rejected at level \"linearizable\"."),
     setting("listen.insecure", Boolean, "false", "Allow listening on non-loopback addresses without TLS. Anyone who can reach an unencrypted peer port can read and\nmodify all data."),
 
     unset("tls.peers.ca", Path, "\"ca.pem\"", "Certificate of the cluster's private certificate authority (CA), used to verify peers. To enable TLS between nodes,\nset peers.ca, peers.cert and peers.key together."),

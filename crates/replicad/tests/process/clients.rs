@@ -92,6 +92,9 @@ fn counters_and_sets(process: &Process, protocol: u8) -> RedisResult<()> {
 
 /// A client writes through one node, hands its token over, and another sees the write through another node, both at
 /// level `ONE`, at which each node answers alone.
+///
+/// A `Connection` never reconnects. With a pool or a `ConnectionManager`, send `R.LEVEL` and
+/// `R.SESSION` on every new connection.
 fn sessions(process: &Process, protocol: u8) -> RedisResult<()> {
     let mut first = connect(process, 1, protocol);
     cmd("R.LEVEL").arg("ONE").exec(&mut first)?;
