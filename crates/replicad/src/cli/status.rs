@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use super::{CliError, Target, ask_json, print_json, say};
-use crate::backend::{ClusterStatus, Impairment, NodeState, NodeStatus};
+use crate::backend::{ClusterStatus, Impairment, Lack, NodeState, NodeStatus};
 use crate::client::Client;
 
 #[derive(Debug, Args)]
@@ -91,11 +91,7 @@ pub(super) fn table(status: &ClusterStatus) -> String {
 }
 
 fn row(node: &NodeStatus) -> [String; HEAD.len()] {
-    let lacks: Vec<_> = node
-        .lacks
-        .iter()
-        .map(|lack| format!("{} of {}", lack.events, lack.from))
-        .collect();
+    let lacks: Vec<_> = node.lacks.iter().map(lack).collect();
     let failed = !matches!(node.state, NodeState::Up | NodeState::Recovering);
     let shown = |cell: String| if failed { "-".to_owned() } else { cell };
     let state = match &node.impairments()[..] {
@@ -117,6 +113,15 @@ fn row(node: &NodeStatus) -> [String; HEAD.len()] {
         }),
         node.checksum.clone().unwrap_or_else(|| "-".into()),
     ]
+}
+
+/// Describes the events that a node lacks. A peer that has closed an incarnation reports all of its
+/// 2^64 possible events, so such a count says nothing about the real number.
+fn lack(lack: &Lack) -> String {
+    match lack.events > u64::MAX / 2 {
+        true => format!("some of {}", lack.from),
+        false => format!("{} of {}", lack.events, lack.from),
+    }
 }
 
 /// Whether the nodes that are up hold the same, and which ones are not up.
@@ -161,4 +166,16 @@ fn verdict(status: &ClusterStatus) -> String {
         let _ = write!(text, "; {} {state}", node.node);
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_events_of_a_closed_incarnation_are_not_counted_as_missing() {
+        let (from, events) = (NodeId(2), u64::MAX - 7);
+        assert_eq!(lack(&Lack { from, events }), "some of node 2");
+        assert_eq!(lack(&Lack { from, events: 7 }), "7 of node 2");
+    }
 }

@@ -162,8 +162,8 @@ fn contexts(parts: &[(Status, Sum)], strings: usize) -> String {
     let known: Vec<&crdt::CausalContext> =
         parts.iter().map(|(status, _)| &status.context).collect();
     match &known[..] {
-        [strings, types] if types.is_empty() => strings.to_string(),
-        [strings, types] => format!("{strings} types {types}"),
+        [strings, types] if types.is_empty() => readable(strings),
+        [strings, types] => format!("{} types {}", readable(strings), readable(types)),
         _ => {
             // Of an incarnation that is closed every event counts as known, also those that never were.
             let ranges = known.iter().flat_map(|context| context.ranges());
@@ -172,6 +172,32 @@ fn contexts(parts: &[(Status, Sum)], strings: usize) -> String {
                 sum.saturating_add(range.last - range.first + 1)
             });
             format!("{events} events in {strings} partitions of each space")
+        }
+    }
+}
+
+/// Formats a causal context, with `all` for the events of a closed incarnation.
+fn readable(context: &crdt::CausalContext) -> String {
+    context.to_string().replace(&u64::MAX.to_string(), "all")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crdt::{CausalContext, Dot, ReplicaId};
+    use replica::{Config, Lww, Now};
+
+    #[test]
+    fn a_closed_incarnation_is_not_shown_as_an_event_number() {
+        let node = Node::<Lww>::bootstrap(Config::new(NodeId(1), 3), 1, Now::default());
+        let (node, mut parts) = (node.expect("valid"), Vec::new());
+        collect(&node, &mut parts);
+        collect(&node, &mut parts);
+        let closed: CausalContext = [Dot::new(ReplicaId(1), u64::MAX)].into_iter().collect();
+        for space in 0..2 {
+            parts[space].0.context = closed.clone();
+            let shown = contexts(&parts, 1);
+            assert_eq!(shown.matches("all").count(), space + 1, "{shown}");
         }
     }
 }
