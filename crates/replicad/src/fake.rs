@@ -11,7 +11,8 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::backend::{
-    AdminError, Backend, BoxFuture, ClusterStatus, Lack, NodeInfo, NodeState, NodeStatus,
+    AdminError, Backend, BoxFuture, ClusterStatus, Impairment, Lack, NodeInfo, NodeState,
+    NodeStatus,
 };
 use crate::explanation::KeyExplanation;
 use crate::limits::Limits;
@@ -65,6 +66,8 @@ pub(crate) struct State {
     pub(crate) held: VecDeque<(oneshot::Sender<Answer>, Answer, Share, Allowance)>,
     /// The nodes that have failed.
     pub(crate) failed: Vec<NodeId>,
+    /// The conditions under which it claims to reject writes.
+    pub(crate) impairments: Vec<Impairment>,
     /// Whether node 3 counts as recovering.
     pub(crate) recovering: bool,
 }
@@ -384,6 +387,10 @@ impl Backend for Fake {
             read_quorum: 2,
             uptime: Duration::from_secs(5),
         }
+    }
+
+    fn impairments(&self) -> Vec<Impairment> {
+        self.state().impairments.clone()
     }
 
     fn limits(&self) -> &Limits {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::auth::client_name;
+use super::errors::unhealthy;
 use super::table::{Keys, OPEN, READ, Spec, TALK, command};
 use super::{Session, Started, is, number, quoted, refused, unknown_subcommand, wrong_arity};
 use crate::resp::reply::Reply;
@@ -14,7 +15,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         READ,
         Keys::NONE,
         "connection",
-        "Returns PONG, or the message if one is given.",
+        "Returns PONG, or the message if one is given. Fails if the node has failed or rejects \
+         writes.",
         ping,
     ),
     command(
@@ -64,7 +66,10 @@ pub(super) static COMMANDS: &[Spec] = &[
     ),
 ];
 
-fn ping(_: &mut Session, arguments: &[Bytes]) -> Started {
+fn ping(session: &mut Session, arguments: &[Bytes]) -> Started {
+    if let Some(error) = unhealthy(session.backend()) {
+        return error.into();
+    }
     match arguments {
         [] => Reply::Simple("PONG").into(),
         [message] => Reply::Bulk(message.clone()).into(),

@@ -3,6 +3,7 @@
 use replica::{NodeId, RequestError};
 use tokio::sync::oneshot::error::RecvError;
 
+use crate::backend::{Backend, Impairment};
 use crate::resp::reply::Reply;
 use crate::store::StoreAnswer;
 
@@ -38,6 +39,21 @@ pub(super) fn no_cluster(node: NodeId) -> Reply {
         "LOADING {node} does not belong to a cluster yet; to create a new cluster, start all \
          nodes and run `replicad bootstrap`"
     ))
+}
+
+/// Returns the reply to a health check of a node that has failed or rejects writes.
+pub(super) fn unhealthy(backend: &dyn Backend) -> Option<Reply> {
+    let node = || backend.info().node;
+    if backend.has_failed() {
+        return Some(request_error(&RequestError::NodeFailed(node())));
+    }
+    let impairment = *backend.impairments().first()?;
+    let code = match impairment {
+        Impairment::DiskFull => "NOROOM",
+        Impairment::ClockAhead => "CLOCKAHEAD",
+    };
+    let message = format!("{code} {} is rejecting writes: {impairment}", node());
+    Some(Reply::Error(message))
 }
 
 /// Returns the node's answer, or the error reply. `may_write` is false if the request cannot have

@@ -1,6 +1,7 @@
 //! States of a connection or a node in which commands are rejected.
 
 use super::*;
+use crate::backend::Impairment;
 
 #[test]
 fn no_command_of_a_transaction_runs_however_the_transaction_ends() {
@@ -52,4 +53,19 @@ fn a_node_that_forwards_deletes_a_key_over_the_limit_only_if_the_key_exists() {
     let state = c.fake.state();
     let writes = state.submitted.iter().filter(|r| r.operation.is_write());
     assert_eq!(writes.map(|r| &r.key).collect::<Vec<_>>(), ["stored"]);
+}
+
+#[test]
+fn ping_fails_on_a_node_that_has_failed_or_rejects_writes() {
+    let mut c = Connection::new();
+    for (impairment, code) in [
+        (Impairment::DiskFull, "NOROOM "),
+        (Impairment::ClockAhead, "CLOCKAHEAD "),
+    ] {
+        c.fake.state().impairments = vec![impairment];
+        assert!(c.error("PING").starts_with(code), "{impairment:?}");
+    }
+    c.fake.state().failed.push(NodeId(1));
+    assert!(c.error("PING").starts_with("NODEFAILED "));
+    c.expect("ECHO alive", &Reply::text("alive"));
 }
