@@ -170,11 +170,17 @@ pub trait Backend: Send + Sync + 'static {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HorizonReport {
     /// The horizon that was asked for; a node may have had a later one.
+    #[serde(serialize_with = "as_number")]
     pub horizon: Timestamp,
     /// The nodes that have it.
     pub raised: Vec<NodeId>,
     /// Those that did not answer. Until they have it too nothing is forgotten.
     pub silent: Vec<NodeId>,
+}
+
+/// Keeps the field a JSON number. `Timestamp` itself is written as a string above 2^53.
+fn as_number<S: serde::Serializer>(time: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_u64(time.0)
 }
 
 /// Whether a node serves its clients.

@@ -26,9 +26,15 @@ pub struct OperationId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
     /// The timestamp of the write.
+    #[serde(serialize_with = "as_number")]
     pub timestamp: Timestamp,
     /// The dot of the write.
     pub dot: Dot,
+}
+
+/// Keeps the field a JSON number. `Timestamp` itself is written as a string above 2^53.
+fn as_number<S: serde::Serializer>(time: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_u64(time.0)
 }
 
 /// One of the concurrent values of a multi-value key.

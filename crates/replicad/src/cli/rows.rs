@@ -6,7 +6,6 @@
 
 mod commands;
 mod detect;
-mod inline;
 mod json;
 mod lines;
 mod records;

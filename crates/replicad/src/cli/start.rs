@@ -76,7 +76,7 @@ pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptio
         clients: addresses.collect(),
         limits: settings.front_end(),
         port: 0,
-        expiries: settings.expiries(),
+        expiries: settings.certificate_expiries(),
         data_dir: settings.node.data_dir.clone(),
         snapshot_dir: settings.storage.snapshot_dir.clone(),
         liveness: liveness.map_err(|error| CliError::Other(error.to_string()))?,

@@ -1,9 +1,9 @@
 //! Which node a subcommand asks, and how it shows who it is.
 
 use replica::NodeId;
+use std::env;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{env, fs};
 use tokio::time;
 
 use super::{CliError, DEFAULT_PORT};
@@ -106,7 +106,8 @@ impl Target {
                 return Err(reply.unexpected("AUTH").into());
             }
         }
-        match client.call(&[b"PING"]).await {
+        // Unlike PING, this works on a failed node. It also overrides the node's default level.
+        match client.call(&[b"R.LEVEL", b"QUORUM"]).await {
             Ok(_) => Ok(client),
             Err(ClientError::Refused(why)) if why.starts_with("NOAUTH") => Err(CliError::Other(
                 format!("{why} (pass --password-file or set the environment variable {PASSWORD})"),
@@ -124,7 +125,7 @@ impl Target {
 }
 
 fn read_line(path: &Path) -> Result<String, CliError> {
-    let text = fs::read_to_string(path).map_err(|cause| CliError::File {
+    let text = crate::config::read_text(path).map_err(|cause| CliError::File {
         action: "read the password from",
         path: path.display().to_string(),
         cause,
@@ -149,6 +150,7 @@ fn host(address: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     #[tokio::test]
     async fn a_node_that_accepts_and_never_answers_is_given_up() {

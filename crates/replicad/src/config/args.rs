@@ -54,6 +54,14 @@ impl ConfigArgs {
         &self,
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Settings, SettingsErrors> {
+        self.reader(environment)?.finish()
+    }
+
+    /// Reads the file, then the environment, then the flags.
+    pub(super) fn reader(
+        &self,
+        environment: impl Iterator<Item = (String, String)>,
+    ) -> Result<Reader, SettingsErrors> {
         let mut reader = Reader::default();
         if let Some(path) = &self.config {
             let text = read_text(path).map_err(|cause| SettingsError::File {
@@ -77,7 +85,7 @@ impl ConfigArgs {
         for flag in &self.set {
             reader.set(flag);
         }
-        reader.finish()
+        Ok(reader)
     }
 }
 

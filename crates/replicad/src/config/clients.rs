@@ -5,8 +5,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
 use super::args::ConfigArgs;
-use super::error::{SettingsError, SettingsErrors, Source};
-use super::read::Reader;
+use super::error::SettingsErrors;
 use super::settings::Settings;
 use crate::commands::level_named;
 
@@ -52,36 +51,5 @@ impl ConfigArgs {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         let environment = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
         self.reader(environment)?.finish_all()
-    }
-
-    /// Collects the values of the file, the environment and the flags, in that order.
-    pub(super) fn reader(
-        &self,
-        environment: impl Iterator<Item = (String, String)>,
-    ) -> Result<Reader, SettingsErrors> {
-        let mut reader = Reader::default();
-        if let Some(path) = &self.config {
-            let text = std::fs::read_to_string(path).map_err(|cause| SettingsError::File {
-                path: path.clone(),
-                cause: cause.to_string(),
-            })?;
-            reader.file(path, &text);
-        }
-        reader.environment(environment);
-        let named = [
-            ("--node-id", "node.id", &self.node_id),
-            ("--data-dir", "node.data_dir", &self.data_dir),
-            ("--listen-clients", "listen.clients", &self.listen_clients),
-            ("--listen-peers", "listen.peers", &self.listen_peers),
-        ];
-        for (flag, key, text) in named {
-            if let Some(text) = text {
-                reader.text(Source::Flag(flag.into()), key, text);
-            }
-        }
-        for flag in &self.set {
-            reader.set(flag);
-        }
-        Ok(reader)
     }
 }

@@ -9,7 +9,7 @@ use tokio_rustls::rustls::ServerConfig;
 use super::settings::{Conflict, Settings};
 use crate::limits::Limits;
 use crate::node::InboxLimits;
-use crate::transport::tls::{PeerTls, TlsError, Trust, client_facing, expiry};
+use crate::transport::tls::{PeerTls, TlsError, Trust, client_facing};
 use crate::transport::{TransportLimits, TransportOptions, TransportTimeouts, VERSIONS};
 
 impl Settings {
@@ -150,18 +150,6 @@ impl Settings {
             (Some(cert), Some(key)) => client_facing(cert, key, trust).map(Some),
             _ => Ok(None),
         }
-    }
-
-    /// When the certificates that this node shows expire, in seconds since 1970, by their setting.
-    pub(crate) fn expiries(&self) -> Vec<(&'static str, u64)> {
-        let files = [
-            ("tls.peers.cert", &self.tls.peers.cert),
-            ("tls.clients.cert", &self.tls.clients.cert),
-        ];
-        let expiries = files
-            .into_iter()
-            .filter_map(|(key, file)| Some((key, expiry(file.as_ref()?)?)));
-        expiries.collect()
     }
 
     /// The options of the transport. Reads the certificates. The identity of the cluster is not a setting, and

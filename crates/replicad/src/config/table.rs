@@ -183,7 +183,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("timeouts.client_handshake_ms", Integer(1, HOUR_MS, "milliseconds"), "10000", "Time allowed for a client to complete the TLS handshake. If a password is required, the client then has the same\ntime again to authenticate."),
     setting("timeouts.client_stall_ms", Integer(1, 24 * HOUR_MS, "milliseconds"), "60000", "The node disconnects a client that has stalled for this long in the middle of sending a command, or without reading\nits replies."),
     setting("timeouts.client_idle_ms", Integer(0, 1000 * HOUR_MS, "milliseconds"), "0", "The node disconnects a client that has been idle for this long. 0 disables the timeout, which suits connection pools\nthat keep idle connections open."),
-    setting("timeouts.connect_ms", Integer(1, HOUR_MS, "milliseconds"), "2000", "Timeout for opening a connection to a peer. Applies separately to each IP address of the peer."),
+    setting("timeouts.connect_ms", Integer(1, HOUR_MS, "milliseconds"), "2000", "Timeout for opening a connection to a peer. Applies separately to each IP address of the peer. The DNS lookup has its own timeout of 30 s."),
     setting("timeouts.handshake_ms", Integer(1, HOUR_MS, "milliseconds"), "3000", "Timeout for the handshake on a new peer connection, including TLS."),
     setting("timeouts.heartbeat_ms", Integer(1, HOUR_MS, "milliseconds"), "250", "Interval between heartbeats to each peer."),
     setting("timeouts.dead_ms", Integer(2, HOUR_MS, "milliseconds"), "1500", "A peer that has been silent for this long is considered unreachable. Must be greater than heartbeat_ms."),

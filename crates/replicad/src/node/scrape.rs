@@ -78,7 +78,7 @@ pub(super) async fn scrape<S: StringPolicy>(network: &Network<S>) -> String {
     let expiries = network.options.expiries.iter();
     figures.gauges(
         "certificate_expiry_seconds",
-        "Expiry time of a certificate of this node, in Unix seconds",
+        "Expiry time of a certificate or CA certificate of this node, in Unix seconds",
         expiries.map(|(setting, end)| (label("setting", setting), *end)),
     );
     network.metrics.show(&mut figures);

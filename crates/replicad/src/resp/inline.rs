@@ -5,7 +5,7 @@ use bytes::Bytes;
 /// Splits a line at whitespace outside quotes.
 ///
 /// Returns `None` if a quote is not closed, or if an argument continues after its closing quote.
-pub(super) fn split(line: &[u8]) -> Option<Vec<Bytes>> {
+pub(crate) fn split(line: &[u8]) -> Option<Vec<Bytes>> {
     let (mut words, mut rest) = (Vec::new(), line.trim_ascii_start());
     while !rest.is_empty() {
         let ends_plain_part = |byte: &u8| byte.is_ascii_whitespace() || b"'\"".contains(byte);

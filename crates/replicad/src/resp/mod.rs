@@ -5,5 +5,5 @@
 //! hands over only whole, flat, bounded commands.
 
 pub(crate) mod admit;
-mod inline;
+pub(crate) mod inline;
 pub(crate) mod reply;

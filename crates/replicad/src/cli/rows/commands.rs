@@ -8,8 +8,9 @@ use std::fmt::Display;
 use std::io::{self, BufRead, Read};
 
 use super::lines::Lines;
-use super::{Content, ReadOptions, Sink, Words, inline, invalid, too_large};
+use super::{Content, ReadOptions, Sink, Words, invalid, too_large};
 use crate::cli::markers::Marker;
+use crate::resp::inline;
 
 /// The maximum size of a RESP line that holds a length.
 const LENGTH_BYTES: u64 = 32;
@@ -35,6 +36,7 @@ pub(super) fn read(
             Ok(text) if matches!(text.trim_ascii(), [] | [b'#', ..]) => continue,
             _ if is_resp => return Err(at(number + 1, "expected a RESP array of bulk strings")),
             Ok(text) => inline::split(&text)
+                .map(|words| words.into_iter().map(Vec::from).collect::<Words>())
                 .ok_or_else(|| "a quote is not closed, or is followed by text".to_owned()),
             Err(reason) => Err(reason),
         };
