@@ -44,8 +44,8 @@ struct Sample {
     taken: Option<Instant>,
     used: u64,
     keys: usize,
-    /// The number of keys when memory use went over the limit. `None` while it is within the limit.
-    keys_at_limit: Option<usize>,
+    /// The highest number of keys at which memory use has gone over the limit.
+    keys_at_limit: usize,
 }
 
 impl MemoryLimit {
@@ -73,26 +73,27 @@ impl MemoryLimit {
         let is_stale = |taken| now.duration_since(taken) >= SAMPLE_INTERVAL;
         if latest.taken.is_none_or(is_stale) {
             let (used, keys) = measure();
-            let before = latest.keys_at_limit;
-            if used > limit && before.is_none() {
+            let (was_over, mut keys_at_limit) = (latest.used > limit, latest.keys_at_limit);
+            if used > limit && !was_over {
+                keys_at_limit = keys_at_limit.max(keys);
                 tracing::error!(
                     used,
                     limit,
                     "the memory limit is reached: rejecting new data"
                 );
-            } else if used <= limit && before.is_some() {
+            } else if used <= limit && was_over {
                 tracing::info!(used, limit, "memory use is below the limit again");
             }
             *latest = Sample {
                 taken: Some(now),
                 used,
                 keys,
-                keys_at_limit: (used > limit).then(|| before.unwrap_or(keys)),
+                keys_at_limit,
             };
         }
         let used = latest.used;
-        let has_room = |at_limit| latest.keys < at_limit && used - limit <= limit / MARGIN_PART;
-        match latest.keys_at_limit.is_none_or(has_room) {
+        let has_room = || latest.keys < latest.keys_at_limit && used - limit <= limit / MARGIN_PART;
+        match used <= limit || has_room() {
             true => Ok(()),
             false => Err(OutOfMemory { used, limit }),
         }
@@ -114,7 +115,8 @@ mod tests {
             (120, 50, false),
             (121, 1, false),
             (99, 1, true),
-            (101, 2, false),
+            (101, 2, true),
+            (101, 50, false),
         ] {
             now += SAMPLE_INTERVAL;
             let checked = memory.check_at(now, || (used, keys));
