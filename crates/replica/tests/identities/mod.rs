@@ -363,6 +363,7 @@ fn a_store_of_another_place_is_refused_by_name() {
             replication_factor: 3,
             write_quorum: 2,
             read_quorum: 2,
+            durable: true,
             ..Config::new(NodeId(A), 4)
         };
     };

@@ -363,7 +363,7 @@ fn every_failure_has_a_code_of_its_own() {
             RequestError::ClockExhausted {
                 may_take_effect: false,
             },
-            "CLOCKAHEAD the node's clock",
+            "CLOCKAHEAD no timestamp is left",
         ),
         (
             RequestError::TimestampAhead {
