@@ -130,9 +130,18 @@ pub(crate) fn kinds<T: DeserializeOwned>() -> usize {
 
 /// Fails unless there is a value of every kind of an enum.
 pub(crate) fn check_all_kinds<T: Serialize + DeserializeOwned>(values: &[T]) {
+    check_all_kinds_but_last(values, 0);
+}
+
+/// Fails unless there is a value of every kind, except for the last `unsent` kinds. `replica` has
+/// those for sloppy quorums, which the server does not offer and wire version 5 does not have.
+pub(crate) fn check_all_kinds_but_last<T: Serialize + DeserializeOwned>(
+    values: &[T],
+    unsent: usize,
+) {
     let kind = |value: &T| usize::from(postcard::to_stdvec(value).expect("it serialises")[0]);
     let shown: BTreeSet<usize> = values.iter().map(kind).collect();
-    let all: BTreeSet<usize> = (0..kinds::<T>()).collect();
+    let all: BTreeSet<usize> = (0..kinds::<T>() - unsent).collect();
     assert!(!all.is_empty());
     assert_eq!(
         shown,

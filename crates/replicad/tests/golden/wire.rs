@@ -18,7 +18,8 @@ use std::sync::Arc;
 
 use super::files::{self, Row};
 use super::values::{
-    A, B, Frozen, bytes, check_all_kinds, closed, context, floor, kinds, promises, replica, view,
+    A, B, Frozen, bytes, check_all_kinds, check_all_kinds_but_last, closed, context, floor, kinds,
+    promises, replica, view,
 };
 
 const DOT: Dot = Dot::new(A, 3);
@@ -160,7 +161,7 @@ fn messages<P: Frozen>() -> Messages<P> {
     let mut messages = of_requests::<P>();
     messages.extend(of_nodes::<P>());
     messages.extend(of_synchronisation::<P>());
-    check_all_kinds(&messages);
+    check_all_kinds_but_last(&messages, 1);
     messages
 }
 
@@ -176,7 +177,7 @@ fn requests<P: Frozen>() -> Vec<Request<P::Write>> {
     let commands: Vec<_> = with_context.chain([Command::get(bytes("key"))]).collect();
     check_all_kinds(&commands);
     let levels = [Level::One, Level::Quorum, Level::All, Level::Linearizable];
-    check_all_kinds(&levels);
+    check_all_kinds_but_last(&levels, 1);
     let mut requests: Vec<_> = levels
         .map(|level| Request::new(Command::get(bytes("key")), level))
         .into();
@@ -316,7 +317,7 @@ fn errors() -> Vec<RequestError> {
             limit: 200,
         },
     ];
-    check_all_kinds(&errors);
+    check_all_kinds_but_last(&errors, 1);
     errors
 }
 

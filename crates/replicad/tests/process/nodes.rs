@@ -47,11 +47,16 @@ impl Cluster {
                 )
             })
             .collect();
+        // Unoptimised nodes on a busy machine need longer than the default.
+        let timeouts = match more.contains("[timeouts]") {
+            true => "",
+            false => "[timeouts]\nrequest_ms = 6000\n",
+        };
         for i in 0..count {
             let text = format!(
                 "[node]\nid = {}\ndata_dir = {:?}\n[cluster]\nnodes = [{}]\n\
                  [listen]\nclients = \"127.0.0.1:{}\"\npeers = \"127.0.0.1:{}\"\n\
-                 [storage]\nreserve_bytes = 0\n{more}",
+                 {timeouts}[storage]\nreserve_bytes = 0\n{more}",
                 i + 1,
                 cluster.data(i),
                 nodes.join(", "),

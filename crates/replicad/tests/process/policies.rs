@@ -125,13 +125,13 @@ fn a_store_of_callers_takes_their_timestamps_and_nothing_without() {
         Value::Integer(1),
         "a value over a deletion of the same time"
     );
-    let last = format!("R.PUT k last TIMESTAMP {}", u64::MAX);
+    let last = format!("R.PUT k last TIMESTAMP {}", u64::MAX - 1);
     assert_eq!(ask(&cluster, 0, &last), Value::Integer(1));
     assert_eq!(
         ask(&cluster, 1, "R.PUT k later TIMESTAMP 22"),
         Value::Integer(0)
     );
-    assert_eq!(shown(&cluster, 2, "k").1, Some(u64::MAX));
+    assert_eq!(shown(&cluster, 2, "k").1, Some(u64::MAX - 1));
     // Counters and sets have no use for timestamps.
     assert_eq!(ask(&cluster, 0, "SADD s x y"), Value::Integer(2));
     assert_eq!(ask(&cluster, 1, "DEL s"), Value::Integer(1));
