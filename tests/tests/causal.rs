@@ -545,7 +545,7 @@ fn deadlines_are_kept() {
 fn the_token_of_a_long_session_stays_small() {
     let builder = Cluster::builder(5).configure(|config| {
         config.partitions = 20;
-        config.sync_interval_ms = 20;
+        config.sync_interval_ms = 100;
         *config = config.clone().with_owners(3);
     });
     let store = CausalStore::from(builder.build().expect("a valid configuration"));
