@@ -50,9 +50,31 @@ fn parent(line: &str) -> Option<&str> {
     Some(path.trim_end_matches(':').rsplit_once("::")?.0)
 }
 
+/// Returns the lines that users can depend on. That excludes private tuple fields, and the methods of
+/// trait implementations, whose spelling depends on whether they are derived.
+fn promises(listing: &str) -> BTreeSet<&str> {
+    let is_method = |line: &str| {
+        let path = line
+            .strip_prefix("pub fn ")
+            .and_then(|rest| rest.split(['(', '<']).next());
+        path.is_some_and(|path| path.contains(char::is_uppercase))
+    };
+    let (mut lines, mut in_trait_impl) = (BTreeSet::new(), false);
+    for line in listing.lines() {
+        if in_trait_impl && is_method(line) {
+            continue;
+        }
+        let is_associated = line.starts_with("pub type ") || line.starts_with("pub const ");
+        in_trait_impl = (in_trait_impl && is_associated)
+            || (line.starts_with("impl") && line.contains(" for "));
+        lines.insert(line.trim_end_matches("(_)"));
+    }
+    lines
+}
+
 /// Returns the lines that disappeared, and the new fields and variants of exhaustive types.
 fn breaks(old: &str, new: &str) -> Vec<String> {
-    let (old, new): (BTreeSet<_>, BTreeSet<_>) = (old.lines().collect(), new.lines().collect());
+    let (old, new) = (promises(old), promises(new));
     let mut exhaustive: BTreeSet<&str> = old.iter().filter_map(|line| parent(line)).collect();
     for line in &old {
         if let Some(item) = line.strip_prefix("#[non_exhaustive] pub ") {
@@ -116,4 +138,11 @@ fn removals_and_extensions_of_exhaustive_types_are_breaks() {
     assert_eq!(added("pub a::Plain::y: u8"), 1);
     let changed = breaks(old, &old.replace("f(u8)", "f(u16)"));
     assert_eq!(changed, ["removed: pub fn a::f(u8)"]);
+}
+
+#[test]
+fn trait_implementation_may_be_rewritten_but_not_removed() {
+    let old = "impl Default for a::T\npub fn a::T::default() -> a::T\npub fn a::free()\n";
+    assert!(breaks(old, &old.replace("-> a::T", "-> Self")).is_empty());
+    assert_eq!(breaks(old, "").len(), 2);
 }
