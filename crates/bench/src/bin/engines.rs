@@ -123,7 +123,8 @@ impl Engine for Redb {
 
     fn finish(&mut self) -> Result<(), Failure> {
         self.commit(WriteBatch::default(), true)?;
-        Ok(drop(self.database.begin_read()?))
+        self.database.begin_read()?;
+        Ok(())
     }
 }
 

@@ -16,6 +16,8 @@ const OPERATIONS: usize = 1_000;
 
 const SINGLE_OPERATION: Target = Target::TimesLess(3.0, "crdts");
 
+type Measure<E> = fn(&mut Report, String, &Sets<E>);
+
 pub fn rows<E: Element>(report: &mut Report, workload: Workload) {
     let name = |row: &str| format!("add-wins set, {}: {row}", workload.name);
     for difference in Difference::ALL {
@@ -24,7 +26,7 @@ pub fn rows<E: Element>(report: &mut Report, workload: Workload) {
             merge::<E>(report, name, workload, difference);
         }
     }
-    let rows: [(&str, fn(&mut Report, String, &Sets<E>)); 6] = [
+    let rows: [(&str, Measure<E>); 6] = [
         ("add", add),
         ("contains", contains),
         ("remove", remove),

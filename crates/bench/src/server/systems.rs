@@ -98,10 +98,10 @@ impl System {
             directory,
             program: program.to_owned(),
         };
-        for i in 0..3 {
+        for (i, client) in clients.iter().enumerate() {
             let process = system.node(i)?;
             system.processes.push(process);
-            until(clients[i], &["PING"], "PONG", PATIENCE)?;
+            until(*client, &["PING"], "PONG", PATIENCE)?;
         }
         let port = clients[0].port().to_string();
         let word = Command::new(program)
