@@ -14,10 +14,10 @@ pub(crate) const MANUAL: &str = include_str!("../../../../docs/operations.md");
 
 /// A new cluster whose nodes are watched on three ports from `metrics` on. `more` is added to their settings.
 fn watched(more: &str) -> (Cluster, u16) {
-    let (cluster, metrics) = (Cluster::new(), free_ports());
+    let (cluster, metrics) = (Cluster::of(3, more), free_ports());
     for i in 0..3 {
         let port = metrics + i;
-        let more = format!("{more}\n[metrics]\nlisten = \"127.0.0.1:{port}\"\n");
+        let more = format!("\n[metrics]\nlisten = \"127.0.0.1:{port}\"\n");
         append(&cluster.config(usize::from(i)), &more);
     }
     (cluster, metrics)
