@@ -115,64 +115,48 @@
 //! | Check the client history of any store for consistency | [`check`] |
 //! | Detect failed peers | [`liveness`] |
 
-mod causal;
+mod api;
 pub mod check;
-mod checksum;
-mod clock;
-mod cluster;
-pub mod codec;
-mod config;
-mod gossip;
-mod identity;
-pub mod liveness;
-mod majority;
-mod message;
-mod node;
-mod operation;
-mod partition;
-mod placement;
-mod policy;
-mod request;
-mod session;
-pub mod siblings;
+mod driver;
+mod protocol;
 pub mod sim;
-mod stand_in;
 pub mod storage;
-mod sync;
-mod timestamped;
+mod stores;
 
 pub use bytes::Bytes;
 pub use crdt;
 
-pub use causal::{CausalSession, CausalStore, SessionError};
-pub use checksum::checksum;
-pub use clock::Now;
-pub use cluster::{
-    Cluster, ClusterBuilder, ClusterError, NodeHandle, RecoverError, Subscription,
-    SubscriptionError, WaitTimeout,
-};
-pub use config::{
+pub use api::config::{
     ClockKind, Config, ConfigError, GivenUp, Gossip, MAX_NODES, MAX_OPERATION_MEMORY,
     MAX_PARTITIONS,
 };
-pub use gossip::{GossipError, GossipNode, GossipStore};
-pub use identity::{NodeId, incarnation, incarnation_number, node_of};
-pub use majority::{MajorityError, MajorityNode, MajorityStore};
-pub use message::{
+pub use api::identity::{NodeId, incarnation, incarnation_number, node_of};
+pub use api::operation::{Operation, OperationAnswer, OperationId};
+pub use api::policy::{
+    CausalValue, CausalWrite, Lww, LwwWrite, MultiValue, Policy, SiblingWrite, Verdict,
+};
+pub use api::request::{Command, Floor, Level, Met, Outcome, Request, RequestError, RequestId};
+pub use api::session::{Guarantees, InvalidToken, Session, Token, TokenTooLarge};
+pub use driver::cluster::{
+    Cluster, ClusterBuilder, ClusterError, NodeHandle, RecoverError, Subscription,
+    SubscriptionError, WaitTimeout,
+};
+pub use driver::{codec, liveness};
+pub use protocol::checksum::checksum;
+pub use protocol::clock::Now;
+pub use protocol::message::{
     Envelope, Extent, HintMessage, Message, StoreListing, StoredCell, SyncAnswer, map_values,
     visit_values,
 };
-pub use node::{MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester};
-pub use operation::{Operation, OperationAnswer, OperationId};
-pub use partition::{
+pub use protocol::node::{MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester};
+pub use protocol::partition::{
     Counters, Explanation, Output, Partition, Ready, State, Status, TombstoneReport,
 };
-pub use placement::{PartitionId, Placement};
-pub use policy::{
-    CausalValue, CausalWrite, Lww, LwwWrite, MultiValue, Policy, SiblingWrite, Verdict,
-};
-pub use request::{Command, Floor, Level, Met, Outcome, Request, RequestError, RequestId};
-pub use session::{Guarantees, InvalidToken, Session, Token, TokenTooLarge};
-pub use stand_in::StandIn;
+pub use protocol::placement::{PartitionId, Placement};
+pub use protocol::stand_in::StandIn;
 pub use storage::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
-pub use timestamped::{ReadMode, TimestampedNode, TimestampedStore};
+pub use stores::causal::{CausalSession, CausalStore, SessionError};
+pub use stores::gossip::{GossipError, GossipNode, GossipStore};
+pub use stores::majority::{MajorityError, MajorityNode, MajorityStore};
+pub use stores::siblings;
+pub use stores::timestamped::{ReadMode, TimestampedNode, TimestampedStore};

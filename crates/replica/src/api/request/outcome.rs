@@ -1,0 +1,145 @@
+//! What a request came to.
+
+use bytes::Bytes;
+use crdt::{CausalContext, Dot, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::sync::Arc;
+
+use super::{Floor, Level};
+use crate::protocol::message::StoredCell;
+
+/// The result of a successful [`Request`](super::Request).
+#[doc(alias = "response")]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(bound(
+    serialize = "C: Serialize",
+    deserialize = "C: crdt::Cell + serde::de::DeserializeOwned"
+))]
+#[non_exhaustive]
+pub enum Outcome<C = StoredCell> {
+    /// The result of a read.
+    Read {
+        /// The key's CRDT state. It is empty (the lattice's bottom) if the key is absent.
+        cell: C,
+        /// The writes that this read observed. Use them as the causal context of a write that
+        /// replaces the values read. The session's later reads must also observe them.
+        seen: Floor,
+        /// The writes that every replica of the key has. A session can remove them from its token.
+        stable: Arc<CausalContext>,
+        /// The number of replicas whose replies were merged, including the coordinator.
+        owners: usize,
+        /// The consistency guarantees that this read met.
+        met: Met,
+    },
+    /// The result of a write.
+    Written {
+        /// The timestamp with which the write took effect.
+        timestamp: Timestamp,
+        /// The dot that belongs to `timestamp`: the dot of this write, or of the write that won
+        /// over it. `None` if there was nothing to change.
+        event: Option<Dot>,
+        /// The writes that the session's later reads must observe.
+        seen: Floor,
+        /// The writes that every replica of the key has. A session can remove them from its token.
+        stable: Arc<CausalContext>,
+        /// Whether the write changed the key. With caller-supplied timestamps, this is `false` for
+        /// a write that is older than the stored one.
+        ///
+        /// The meaning is weaker when a retry finds an earlier attempt that was made at level `One`
+        /// or with a caller-supplied timestamp. The field is then `true` only if no other write,
+        /// earlier or later, is known to have won over that attempt.
+        took_effect: bool,
+        /// The number of replicas that have stored the write, including the coordinator.
+        acknowledged: usize,
+        /// The consistency guarantees that this write met.
+        met: Met,
+    },
+}
+
+/// The consistency guarantees that an [`Outcome`] met.
+///
+/// They are never weaker than the request asked for. A request that cannot meet its guarantees
+/// fails instead.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+pub struct Met {
+    /// The consistency level that was met.
+    pub level: Level,
+    /// Whether the request carried session dependencies (a non-empty [`Floor`]).
+    ///
+    /// If so, a read observed all of the dependencies. A write was ordered after them, unless the
+    /// caller supplied its timestamp.
+    pub session: bool,
+}
+
+impl Met {
+    /// Returns the guarantees that a request with this consistency level and these session
+    /// dependencies asks for.
+    pub fn asked(level: Level, floor: &Floor) -> Self {
+        let session = !floor.is_bottom();
+        Self { level, session }
+    }
+}
+
+impl fmt::Display for Met {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let level = match self.level {
+            Level::One => "one",
+            Level::Quorum => "quorum",
+            Level::All => "all",
+            Level::Linearizable => "linearizable",
+            Level::Sloppy => "sloppy",
+        };
+        let session = if self.session {
+            ", after the session"
+        } else {
+            ""
+        };
+        write!(f, "{level}{session}")
+    }
+}
+
+impl<C> Outcome<C> {
+    /// Returns the consistency guarantees that the request met.
+    pub const fn met(&self) -> Met {
+        match self {
+            Self::Read { met, .. } | Self::Written { met, .. } => *met,
+        }
+    }
+
+    /// Returns the writes that the request observed. A session adds them to its causal
+    /// dependencies.
+    pub const fn seen(&self) -> &Floor {
+        match self {
+            Self::Read { seen, .. } | Self::Written { seen, .. } => seen,
+        }
+    }
+
+    /// Returns the writes in the key's partition that every replica has. See
+    /// [`Partition::stable`](crate::Partition::stable).
+    pub const fn stable(&self) -> &Arc<CausalContext> {
+        match self {
+            Self::Read { stable, .. } | Self::Written { stable, .. } => stable,
+        }
+    }
+}
+
+impl Outcome {
+    /// Returns the value found by a read in a last-writer-wins store. Returns `None` if the key is
+    /// absent or deleted, or if the request was a write.
+    pub fn value(&self) -> Option<&Bytes> {
+        match self {
+            Self::Read { cell, .. } => cell.value(),
+            Self::Written { .. } => None,
+        }
+    }
+
+    /// Returns the timestamp of the value or tombstone that a read found, or the timestamp with
+    /// which a write took effect.
+    pub fn timestamp(&self) -> Option<Timestamp> {
+        match self {
+            Self::Read { cell, .. } => cell.timestamp(),
+            Self::Written { timestamp, .. } => Some(*timestamp),
+        }
+    }
+}

@@ -1,0 +1,527 @@
+//! The in-process cluster. See [`Cluster`] for its threading model and fault injection.
+
+#![expect(
+    clippy::disallowed_types,
+    reason = "a driver: it holds the locks, the clock and the randomness that the core is passed"
+)]
+
+mod background;
+mod builder;
+mod cell;
+mod engine;
+mod latency;
+mod links;
+mod stand_ins;
+mod subscription;
+mod topology;
+mod waiting;
+
+pub use builder::{ClusterBuilder, ClusterError};
+pub use subscription::{Subscription, SubscriptionError};
+
+use bytes::Bytes;
+use crdt::CausalMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::driver::threading::{JoinHandle, Moment};
+use crate::{
+    Config, Explanation, Lww, NodeId, Outcome, Partition, PartitionId, Placement, Policy, Request,
+    RequestError, State, Status, Token,
+};
+use engine::Engine;
+use latency::Latency;
+
+/// A cluster whose nodes all run in this process and keep their data in memory.
+///
+/// All nodes start up and empty. Cloning a `Cluster` creates another handle to the same nodes. The
+/// nodes stop when the last `Cluster` or [`NodeHandle`] is dropped.
+///
+/// # Threading
+///
+/// A request runs on the calling thread. That thread also delivers the resulting messages by direct
+/// calls, holding one node's lock at a time. If a node's lock is busy, the thread queues the
+/// message for that node instead of waiting. A slow node therefore does not delay a request that
+/// can reach its quorum without that node. One background thread handles timeouts, anti-entropy and
+/// state transfers to recovering nodes.
+///
+/// Each partition on each node has its own lock, and the default is one partition. If several
+/// threads write, configure about ten partitions per thread:
+///
+/// ```
+/// use replica::Cluster;
+///
+/// let cluster = Cluster::builder(3).configure(|config| config.partitions = 32).build()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// # Fault injection
+///
+/// | Fault | Are the nodes notified? | A request that cannot reach a quorum |
+/// |---|---|---|
+/// | [`fail`](Cluster::fail), [`partition`](Cluster::partition) | yes | fails immediately |
+/// | [`cut`](Cluster::cut) | no | fails when it times out |
+/// | [`set_loss`](Cluster::set_loss) | no | fails when it times out |
+///
+/// ```
+/// use replica::{Cluster, Command, Level, NodeId, Request};
+///
+/// let cluster = Cluster::new(3)?;
+/// let put = Command::put("k".into(), "v".into());
+/// cluster.node(NodeId(1)).execute(Request::new(put, Level::Quorum))?;
+/// cluster.fail(NodeId(1));
+/// let get = Request::new(Command::get("k".into()), Level::Quorum);
+/// let read = cluster.node(NodeId(2)).execute(get)?;
+/// assert_eq!(read.value(), Some(&"v".into()));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Debug)]
+pub struct Cluster<P: Policy = Lww> {
+    inner: Arc<Inner<P>>,
+}
+
+/// A client handle to one node of a [`Cluster`].
+pub struct NodeHandle<P: Policy = Lww> {
+    inner: Arc<Inner<P>>,
+    node: NodeId,
+}
+
+/// The engine with the thread that works for it.
+#[derive(Debug)]
+struct Inner<P: Policy> {
+    engine: Arc<Engine<P>>,
+    background: Option<JoinHandle<()>>,
+}
+
+/// The reason why a node's recovery could not be started. Nothing was changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RecoverError {
+    /// The node is up, so it needs no recovery.
+    #[error("{0} has not failed")]
+    NotFailed(NodeId),
+    /// The node is already recovering.
+    #[error("{0} is already recovering")]
+    Recovering(NodeId),
+    /// Too few other replicas are up and caught up to guarantee that the node recovers every
+    /// acknowledged write.
+    #[error(
+        "cannot recover {node}: it needs {needed} other replicas that are up and caught up, but \
+         there are {reconciled}; try again later, or accept the loss of acknowledged writes that \
+         only failed nodes stored (`recover_accepting_loss`, accept-loss)"
+    )]
+    TooFewSources {
+        /// The node that was to be recovered.
+        node: NodeId,
+        /// The number of other replicas that are up and caught up.
+        reconciled: usize,
+        /// The number of such replicas that recovery requires.
+        needed: usize,
+    },
+}
+
+/// The error returned when waiting for a node or cluster state times out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "timed out after {} ms waiting for the node or cluster to be {what}",
+    .timeout.as_millis()
+)]
+pub struct WaitTimeout {
+    /// The state that was not reached: `up` or `settled`.
+    pub what: &'static str,
+    /// The timeout that expired.
+    pub timeout: Duration,
+}
+
+impl Cluster {
+    /// Starts a new cluster of `nodes` nodes with the default configuration.
+    ///
+    /// # Errors
+    /// Fails if `nodes` is below 3 or above [`MAX_NODES`](crate::MAX_NODES), or if the background
+    /// thread cannot be started.
+    pub fn new(nodes: u32) -> Result<Self, ClusterError> {
+        Self::builder(nodes).build()
+    }
+
+    /// Returns a builder for a cluster of `nodes` nodes.
+    pub fn builder(nodes: u32) -> ClusterBuilder {
+        ClusterBuilder::new(nodes)
+    }
+}
+
+impl<P: Policy> Cluster<P> {
+    fn start(
+        config: &Config,
+        peers: &BTreeMap<NodeId, Vec<NodeId>>,
+        seed: u64,
+        latency: Option<Latency>,
+    ) -> Result<Self, ClusterError> {
+        let engine = Arc::new(Engine::new(config, peers, seed, latency)?);
+        let background = background::spawn(&engine)?;
+        Ok(Self {
+            inner: Arc::new(Inner {
+                engine,
+                background: Some(background),
+            }),
+        })
+    }
+
+    /// The configuration, as the first node has it.
+    pub(crate) fn config(&self) -> &Config {
+        // Each partition has an owner.
+        &self.inner.engine.cells()[0].config
+    }
+
+    /// Returns the number of nodes, including failed ones.
+    pub fn node_count(&self) -> usize {
+        self.inner.engine.nodes().len()
+    }
+
+    /// Returns a handle to each node, including failed ones.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeHandle<P>> + '_ {
+        self.inner.engine.nodes().map(|node| self.node(node))
+    }
+
+    /// Returns a client handle to the given node. Nodes are numbered from 1.
+    ///
+    /// # Panics
+    /// Panics if the cluster has no such node.
+    pub fn node(&self, node: NodeId) -> NodeHandle<P> {
+        let inner = Arc::clone(&self.inner);
+        let node = inner.engine.known(node);
+        NodeHandle { inner, node }
+    }
+
+    /// Crashes a node. Does nothing if the node is already down.
+    ///
+    /// The node loses its data. Until it is recovered, every operation through it fails with
+    /// [`RequestError::NodeFailed`].
+    ///
+    /// # Panics
+    /// Panics if the cluster has no such node.
+    #[doc(alias = "crash", alias = "kill")]
+    pub fn fail(&self, node: NodeId) {
+        self.inner.engine.fail(node);
+    }
+
+    /// Restarts a failed node with no data.
+    ///
+    /// The node catches up in the background. It serves requests once it has all the writes of
+    /// [enough other replicas](Config::sources_needed). Use [`wait_until_up`](Self::wait_until_up)
+    /// to wait for that.
+    ///
+    /// - In gossip mode the node serves immediately. Writes that it accepts before it has
+    ///   [caught up](Self::wait_until_settled) may lose to older writes.
+    /// - With a write quorum of 1, acknowledged writes that only this node stored are lost, and
+    ///   this method does not ask you to accept the loss.
+    /// - With a replication factor of 1, the node's
+    ///   [garbage-collection watermark](Self::raise_horizon) is lost as well.
+    ///
+    /// # Errors
+    /// Fails if the node has not failed, is already recovering, or has too few other replicas left
+    /// to recover from. In the last case, [`recover_accepting_loss`](Self::recover_accepting_loss)
+    /// can force the recovery.
+    ///
+    /// # Panics
+    /// Panics if the cluster has no such node.
+    pub fn recover(&self, node: NodeId) -> Result<(), RecoverError> {
+        self.inner.engine.recover(node, false)
+    }
+
+    /// Restarts a failed node even if too few other replicas are left to guarantee that it recovers
+    /// every acknowledged write.
+    ///
+    /// If the node is already recovering, this lets it finish with the replicas that are left.
+    /// Writes that were stored only on failed nodes are lost.
+    ///
+    /// # Errors
+    /// Fails if the node is neither failed nor recovering.
+    ///
+    /// # Panics
+    /// Panics if the cluster has no such node.
+    #[doc(alias = "force recovery")]
+    pub fn recover_accepting_loss(&self, node: NodeId) -> Result<(), RecoverError> {
+        self.inner.engine.recover(node, true)
+    }
+
+    /// Blocks until the node serves requests.
+    ///
+    /// # Errors
+    /// Fails if the node is not serving within `timeout`.
+    ///
+    /// # Panics
+    /// Panics if the cluster has no such node.
+    pub fn wait_until_up(&self, node: NodeId, timeout: Duration) -> Result<(), WaitTimeout> {
+        self.wait_until("up", timeout, |engine| {
+            let cells = engine.cells_of(node).iter();
+            let mut states = cells.map(|cell| engine.look(cell, Partition::state));
+            states.all(|state| state == Some(State::Up)) && engine.is_up(node)
+        })
+    }
+
+    /// Blocks until the cluster has converged: every node that has not failed is serving, and the
+    /// replicas of each key on those nodes have seen the same writes.
+    ///
+    /// # Errors
+    /// Fails if the cluster does not converge within `timeout`, for example because writes continue
+    /// or the network is partitioned.
+    #[doc(alias = "converge")]
+    pub fn wait_until_settled(&self, timeout: Duration) -> Result<(), WaitTimeout> {
+        self.wait_until("settled", timeout, Engine::is_settled)
+    }
+
+    /// Creates a network partition between the nodes in `one` and the nodes in `other`.
+    ///
+    /// All messages between the two groups are dropped. The nodes are notified that the other group
+    /// is unreachable.
+    ///
+    /// # Panics
+    /// Panics if a listed node does not exist.
+    pub fn partition(&self, one: &[NodeId], other: &[NodeId]) {
+        self.inner.engine.partition(one, other);
+    }
+
+    /// Drops all subsequent messages from `from` to `to`, in that direction only. Neither node is
+    /// notified.
+    ///
+    /// # Panics
+    /// Panics if either node does not exist.
+    pub fn cut(&self, from: NodeId, to: NodeId) {
+        self.inner.engine.cut(from, to);
+    }
+
+    /// Removes all network faults created by [`partition`](Self::partition) and [`cut`](Self::cut).
+    pub fn heal(&self) {
+        self.inner.engine.heal();
+    }
+
+    /// Returns the status of the first partition that `node` stores.
+    ///
+    /// Returns `None` if the node has failed or stores no partition.
+    ///
+    /// # Panics
+    /// Panics if the cluster has no such node.
+    pub fn status(&self, node: NodeId) -> Option<Status> {
+        self.statuses(node)?.into_iter().next()
+    }
+
+    /// Returns the status of each partition that `node` stores, in ascending partition order.
+    ///
+    /// Returns `None` if the node has failed.
+    ///
+    /// # Panics
+    /// Panics if the cluster has no such node.
+    pub fn statuses(&self, node: NodeId) -> Option<Vec<Status>> {
+        let engine = &self.inner.engine;
+        engine.check_up(node).ok()?;
+        let cells = engine.cells_of(node).iter();
+        cells
+            .map(|cell| engine.look(cell, Partition::status))
+            .collect()
+    }
+
+    /// Raises the tombstone garbage-collection watermark (the *horizon*) on every node.
+    ///
+    /// This affects only a cluster that uses caller-supplied timestamps. See
+    /// [`Partition::handle_horizon`].
+    #[doc(alias = "watermark", alias = "gc")]
+    pub fn raise_horizon(&self, horizon: crdt::Timestamp) {
+        self.inner.engine.raise_horizon(horizon);
+    }
+
+    /// Returns the mapping of keys to partitions and of partitions to nodes.
+    pub fn placement(&self) -> Placement {
+        self.inner.engine.placement()
+    }
+
+    /// Computes the [checksum](crate::checksum) of a node's live entries.
+    ///
+    /// Nodes with the same live entries have the same checksum. A failed node has the checksum of
+    /// an empty node. The call takes time linear in the number of entries, and the node keeps
+    /// serving meanwhile.
+    ///
+    /// # Panics
+    /// Panics if the cluster has no such node.
+    pub fn checksum(&self, node: NodeId) -> u128 {
+        let engine = &self.inner.engine;
+        let cells = engine.cells_of(node).iter();
+        let maps = cells.filter_map(|cell| engine.look(cell, |p| p.replica().snapshot()));
+        maps.fold(0, |sum, map| sum.wrapping_add(crate::checksum(&map)))
+    }
+
+    fn wait_until(
+        &self,
+        what: &'static str,
+        timeout: Duration,
+        is_so: impl Fn(&Engine<P>) -> bool,
+    ) -> Result<(), WaitTimeout> {
+        let engine = &self.inner.engine;
+        let start = Moment::now();
+        while !is_so(engine) {
+            let left = timeout.saturating_sub(start.elapsed());
+            if left.is_zero() {
+                return Err(WaitTimeout { what, timeout });
+            }
+            engine.background().wait_for_progress(left);
+        }
+        Ok(())
+    }
+}
+
+impl<P: Policy> NodeHandle<P> {
+    /// Returns the ID of this node.
+    pub const fn id(&self) -> NodeId {
+        self.node
+    }
+
+    /// Executes a request through this node and returns its outcome.
+    ///
+    /// Blocks until the request meets its consistency level, fails or times out. If this node does
+    /// not store the key, it forwards the request to a replica of the key.
+    ///
+    /// # Errors
+    /// See [`RequestError`]. Use [`RequestError::may_take_effect`] to check whether a failed write
+    /// may still take effect.
+    pub fn execute(&self, request: Request<P::Write>) -> Result<Outcome<P::Cell>, RequestError> {
+        self.inner.engine.execute(self.node, request)
+    }
+
+    /// Returns this node's local CRDT state for `key` without contacting other nodes, like a read
+    /// at level `One`.
+    ///
+    /// Returns `None` if the node has no state for the key, including when it is not a replica of
+    /// the key.
+    ///
+    /// # Errors
+    /// Fails if the node is down or recovering.
+    pub fn cell_local(&self, key: &[u8]) -> Result<Option<P::Cell>, RequestError> {
+        self.see_local(key, |p| Ok(p.cell_local(key)?.cloned()))
+    }
+
+    /// Looks at the partition of a key at this node; nothing is there if the node does not own it.
+    fn see_local<T>(
+        &self,
+        key: &[u8],
+        see: impl FnOnce(&Partition<P>) -> Result<Option<T>, RequestError>,
+    ) -> Result<Option<T>, RequestError> {
+        let engine = &self.inner.engine;
+        let partition = engine.placement().partition_of(key);
+        let Some(cell) = engine.cell(self.node, partition) else {
+            return engine.check_up(self.node).map(|()| None);
+        };
+        let seen = engine.look(cell, see);
+        seen.unwrap_or(Err(RequestError::NodeFailed(self.node)))
+    }
+
+    /// Subscribes to changes on this node to keys that start with `prefix`. An empty prefix matches
+    /// all keys.
+    ///
+    /// The subscription buffers up to [`Subscription::DEFAULT_LIMIT`] changed keys. If the node is
+    /// down, the subscription first returns [`SubscriptionError::NodeFailed`].
+    #[doc(alias = "watch")]
+    pub fn subscribe(&self, prefix: impl Into<Bytes>) -> Subscription {
+        self.subscribe_within(prefix, Subscription::DEFAULT_LIMIT)
+    }
+
+    /// Subscribes to changes like [`subscribe`](Self::subscribe), but buffers up to `limit` changed
+    /// keys. A `limit` of 0 is treated as 1.
+    pub fn subscribe_within(&self, prefix: impl Into<Bytes>, limit: usize) -> Subscription {
+        let engine = &self.inner.engine;
+        Subscription::new(engine.subscribe(self.node, prefix.into(), limit))
+    }
+
+    /// Returns diagnostics for `key` on this node: why the key has its current value, and what
+    /// prevents the removal of its tombstone.
+    ///
+    /// Returns `None` if the node has failed or is not a replica of the key.
+    pub fn explain(&self, key: &Bytes) -> Option<Explanation<P::Cell>> {
+        let engine = &self.inner.engine;
+        let cell = engine.cell(self.node, engine.placement().partition_of(key))?;
+        engine.look(cell, |p| p.explain(key))
+    }
+
+    /// Shrinks a session token by removing the writes that all replicas already have.
+    ///
+    /// For each partition in the token, this removes the [`Partition::stable`] writes reported by
+    /// the replicas that are up. A session already prunes a partition whenever it gets a reply from
+    /// that partition. This method also covers partitions that the session has not used recently.
+    pub fn prune(&self, token: &mut Token) {
+        let engine = &self.inner.engine;
+        let placement = engine.placement();
+        let named: BTreeSet<PartitionId> = token.partitions().collect();
+        for partition in placement.partitions().filter(|p| named.contains(p)) {
+            for owner in placement.owners(partition) {
+                let cell = engine.cell(owner, partition);
+                let stable = cell.and_then(|cell| engine.look(cell, |p| Arc::clone(p.stable())));
+                if let Some(stable) = stable {
+                    token.prune(partition, &stable);
+                }
+            }
+        }
+    }
+
+    /// Returns a snapshot of this node's local data for scanning, as one map per partition.
+    ///
+    /// Taking the snapshot costs constant time per partition. The maps are copy-on-write: while you
+    /// hold a snapshot, a write copies the parts of the map that it changes.
+    ///
+    /// # Errors
+    /// Fails if the node is down or recovering.
+    pub fn snapshot(&self) -> Result<Vec<CausalMap<Bytes, P::Cell>>, RequestError> {
+        let engine = &self.inner.engine;
+        engine.check_up(self.node)?;
+        let cells = engine.cells_of(self.node).iter();
+        cells
+            .map(|cell| {
+                let map = engine.look(cell, |p| p.cell_local(b"").map(|_| p.replica().snapshot()));
+                map.unwrap_or(Err(RequestError::NodeFailed(self.node)))
+            })
+            .collect()
+    }
+}
+
+impl NodeHandle {
+    /// Returns this node's local value of `key` in a last-writer-wins cluster, without contacting
+    /// other nodes. See [`cell_local`](Self::cell_local).
+    ///
+    /// # Errors
+    /// Fails if the node is down or recovering.
+    pub fn read_local(&self, key: &[u8]) -> Result<Option<Bytes>, RequestError> {
+        self.see_local(key, |p| p.read_local(key))
+    }
+}
+
+impl<P: Policy> Clone for Cluster<P> {
+    fn clone(&self) -> Self {
+        let inner = Arc::clone(&self.inner);
+        Self { inner }
+    }
+}
+
+impl<P: Policy> Clone for NodeHandle<P> {
+    fn clone(&self) -> Self {
+        let (inner, node) = (Arc::clone(&self.inner), self.node);
+        Self { inner, node }
+    }
+}
+
+impl<P: Policy> fmt::Debug for NodeHandle<P> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "NodeHandle({})", self.node)
+    }
+}
+
+impl<P: Policy> Drop for Inner<P> {
+    fn drop(&mut self) {
+        self.engine.background().stop();
+        if let Some(thread) = self.background.take() {
+            // A panic there has failed a node, and been reported by the panic hook.
+            let _panicked = thread.join();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

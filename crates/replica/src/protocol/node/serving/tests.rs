@@ -1,0 +1,160 @@
+//! What was forwarded to a node, step by step.
+
+use super::*;
+use crate::Lww;
+use crate::protocol::node::tests::{refusal, written};
+
+const KEPT: usize = 20;
+
+/// Asks for a write until it is meant for the present life, as an asker does.
+fn serve(serving: &mut Serving<Lww>, asked: Asked) -> Served<Lww> {
+    match serving.serve_write(asked, None) {
+        Served::OtherLife(life) => serving.serve_write(asked, Some(life)),
+        _ => panic!("a write for no life is not carried out"),
+    }
+}
+
+#[test]
+fn a_write_that_was_served_is_not_served_again() {
+    let (from, asker) = (NodeId(9), 3);
+    let mut serving = Serving::<Lww>::new(1, KEPT);
+    let ask = |serving: &mut Serving<Lww>, number| serve(serving, (from, asker, number));
+    assert!(matches!(ask(&mut serving, 5), Served::New));
+    assert!(matches!(ask(&mut serving, 5), Served::Pending));
+    assert!(matches!(ask(&mut serving, 6), Served::New));
+    for number in [5, 6] {
+        serving.note_served((from, asker, number), &written(number));
+    }
+    let served = |serving: &mut Serving<Lww>, number| match ask(serving, number) {
+        Served::Answered(answer) => answer,
+        _ => panic!("{number} was answered"),
+    };
+    assert_eq!(served(&mut serving, 5), written(5));
+    // The answer to one of them was never durable.
+    serving.replace_served(from, 5, &refusal(from));
+    assert_eq!(served(&mut serving, 5), refusal(from));
+    assert_eq!(served(&mut serving, 6), written(6));
+}
+
+#[test]
+fn a_read_is_made_once_at_a_time_and_its_answer_is_not_kept() {
+    let asked = (NodeId(9), 3, 5);
+    let mut serving = Serving::<Lww>::new(1, KEPT);
+    assert!(serving.serve_read(asked));
+    assert!(!serving.serve_read(asked), "it is being made");
+    serving.note_served(asked, &written(1));
+    assert!(serving.served.is_empty() && serving.answered.is_empty());
+    assert!(serving.serve_read(asked), "it is made again");
+}
+
+#[test]
+fn the_oldest_answers_are_forgotten_and_not_carried_out_again() {
+    let (from, asker) = (NodeId(9), 3);
+    let mut serving = Serving::<Lww>::new(1, KEPT);
+    let mut write = |number| {
+        assert!(matches!(
+            serve(&mut serving, (from, asker, number)),
+            Served::New
+        ));
+        serving.note_served((from, asker, number), &written(number));
+        [1, 2].map(|early| {
+            let early = serve(&mut serving, (from, asker, early));
+            let unknown = RequestError::OutcomeUnknown {
+                denied: 0,
+                owners: 1,
+            };
+            matches!(early, Served::Answered(Err(error)) if error == unknown)
+        })
+    };
+    write(2);
+    let kept = KEPT as u64;
+    for number in 3..=kept + 1 {
+        // The first was never seen, so it is begun; after that it is pending.
+        assert_eq!(write(number), [false; 2], "{number}");
+    }
+    // The first is still being carried out.
+    assert_eq!(write(kept + 2), [false, true]);
+    let kept = serve(&mut serving, (from, asker, 3));
+    assert!(matches!(kept, Served::Answered(_)));
+}
+
+#[test]
+fn what_an_earlier_life_has_sent_is_not_carried_out_and_takes_no_room() {
+    let from = NodeId(9);
+    let mut serving = Serving::<Lww>::new(1, KEPT);
+    let life_for = |serving: &mut Serving<Lww>, asker| {
+        let asked = (from, asker, 0);
+        match serving.serve_write(asked, None) {
+            Served::OtherLife(life) => life,
+            _ => panic!("a write for no life is not carried out"),
+        }
+    };
+    let first = life_for(&mut serving, 100);
+    let old = (from, 100, 7);
+    assert!(matches!(serving.serve_write(old, Some(first)), Served::New));
+    serving.note_served(old, &written(7));
+    let slow = (from, 100, 8);
+    assert!(matches!(
+        serving.serve_write(slow, Some(first)),
+        Served::New
+    ));
+    for asker in 101..200 {
+        let life = life_for(&mut serving, asker);
+        assert_ne!(life, first, "what it has told others is of no use any more");
+        let asked = (from, asker, 7);
+        assert!(matches!(
+            serving.serve_write(asked, Some(life)),
+            Served::New
+        ));
+        serving.note_served(asked, &written(asker));
+        // The answer to an earlier life comes late.
+        serving.note_served(slow, &written(8));
+        let sizes = (serving.served.len(), serving.answered.len());
+        assert_eq!((sizes, serving.askers.len()), ((1, 1), 1));
+    }
+    // A copy of the first write arrives at last: its effect would come a second time.
+    let late = serving.serve_write(old, Some(first));
+    assert!(matches!(late, Served::OtherLife(life) if life != first));
+    let again = life_for(&mut serving, 199);
+    let copy = serving.serve_write((from, 199, 7), Some(again));
+    assert!(
+        matches!(copy, Served::Answered(_)),
+        "the present life has lost nothing by it"
+    );
+}
+
+/// Seed 20656 of system B: what an ended life of the asker has sent came late, again and again, and each time the write
+/// that was under way was taken for one that another life of the owner may have carried out.
+#[test]
+fn what_an_earlier_life_has_sent_does_not_disturb_the_present_one() {
+    let (from, old, new) = (NodeId(9), 100, 101);
+    let mut serving = Serving::<Lww>::new(1, KEPT);
+    assert!(matches!(serve(&mut serving, (from, old, 1)), Served::New));
+    let Served::OtherLife(life) = serving.serve_write((from, new, 1), None) else {
+        panic!("a write for no life is not carried out");
+    };
+    assert!(matches!(
+        serving.serve_write((from, new, 1), Some(life)),
+        Served::New
+    ));
+    for late in [None, Some(life)] {
+        let late = serving.serve_write((from, old, 2), late);
+        assert!(matches!(late, Served::OtherLife(other) if other != life));
+        let next = serving.serve_write((from, new, 1), Some(life));
+        assert!(matches!(next, Served::Pending));
+    }
+}
+
+#[test]
+fn askers_do_not_disturb_each_other() {
+    let mut serving = Serving::<Lww>::new(1, KEPT);
+    let (one, other) = ((NodeId(8), 1, 5), (NodeId(9), 1, 5));
+    assert!(matches!(serve(&mut serving, one), Served::New));
+    serving.note_served(one, &written(1));
+    assert!(matches!(serve(&mut serving, other), Served::New));
+    assert!(matches!(
+        serve(&mut serving, (NodeId(9), 2, 5)),
+        Served::New
+    ));
+    assert!(matches!(serve(&mut serving, one), Served::Answered(_)));
+}
