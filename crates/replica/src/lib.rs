@@ -114,11 +114,31 @@
 //! | Test under faults that are reproducible from a seed | [`sim`] |
 //! | Check the client history of any store for consistency | [`check`] |
 //! | Detect failed peers | [`liveness`] |
+//!
+//! # Cargo features
+//!
+//! All features are on by default. They are tools for testing, so a server can turn them off.
+//!
+//! | Feature | Provides |
+//! |---|---|
+//! | `check` | [`check`] |
+//! | `conformance` | [`storage::conformance`] and [`storage::FaultyStorage`] |
+//! | `sim` | [`sim`]; turns on the other two features |
+
+#![cfg_attr(
+    not(feature = "sim"),
+    allow(
+        rustdoc::broken_intra_doc_links,
+        reason = "the documentation links to the optional modules"
+    )
+)]
 
 mod api;
+#[cfg(feature = "check")]
 pub mod check;
 mod driver;
 mod protocol;
+#[cfg(feature = "sim")]
 pub mod sim;
 pub mod storage;
 mod stores;

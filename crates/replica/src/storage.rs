@@ -4,13 +4,18 @@
 //! - [`MemoryStorage`] is an in-memory implementation.
 //! - [`FaultyStorage`] wraps another backend and injects disk faults.
 //! - [`conformance`] is the test suite that every implementation must pass.
+//!
+//! The last two need the Cargo feature `conformance`, which is on by default.
 
 #![doc(alias = "persistence")]
 
+#[cfg(feature = "conformance")]
 pub mod conformance;
+#[cfg(feature = "conformance")]
 mod faulty;
 mod memory;
 
+#[cfg(feature = "conformance")]
 pub use faulty::{CommitFault, CrashFault, FaultRates, FaultyStorage};
 pub use memory::MemoryStorage;
 

@@ -31,7 +31,7 @@ impl Storage for MemoryStorage {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "conformance"))]
 mod tests {
     use super::super::conformance;
     use super::*;

@@ -58,6 +58,7 @@ impl<P: Policy> Partition<P> {
     }
 
     /// How far the times that this node gives are ahead of its physical clock, in milliseconds.
+    #[cfg(feature = "sim")]
     pub(crate) fn lead_over_physical_ms(&self) -> u64 {
         let own = self.clock.unix_ms(self.now).unwrap_or_default();
         own.saturating_sub(self.now.unix_ms)

@@ -177,7 +177,7 @@ impl fmt::Display for TombstoneReport {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "sim"))]
 mod tests {
     use crate::sim::{SimConfig, Simulation};
     use crate::{Command, Config, Level, NodeId, Request};
