@@ -1,8 +1,9 @@
 //! Replicated key-value stores built on the `crdt` crate.
 //!
-//! You can run a whole cluster inside your process, or drive the sans-IO replication protocol over
-//! your own network and storage. The protocol provides quorum reads and writes, session guarantees,
-//! anti-entropy, recovery after data loss and tombstone garbage collection.
+//! You can run a whole cluster inside your process, run one node per process with the crate
+//! `replica-runtime`, or drive the sans-IO replication [`protocol`] over your own network and
+//! storage. The protocol provides quorum reads and writes, session guarantees, anti-entropy,
+//! recovery after data loss and tombstone garbage collection.
 //!
 //! # In-process stores
 //!
@@ -32,52 +33,12 @@
 //! consistency [`Level`] per request, or the conflict [`Policy`]. [`CausalValue`] is the policy for
 //! storing CRDT counters, sets and maps.
 //!
-//! # The sans-IO protocol
+//! # Across processes
 //!
-//! A `Cluster` has a background thread and reads the clock. The protocol underneath it is a pure
-//! state machine: it performs no I/O, starts no threads, reads no clock and generates no random
-//! numbers. The code that runs the protocol is called the *driver*. The driver:
+//! The crate `replica-runtime` runs the same protocol across processes. Its `replica_runtime::Node`
+//! provides the network, the disk and an async handle.
 //!
-//! - passes in the current time with the inputs;
-//! - knows the peers' addresses and delivers messages, which may be lost;
-//! - persists the changes that the protocol returns;
-//! - reports which peers appear to be down. These hints affect how requests are routed, but safety
-//!   never depends on them.
-//!
-//! The protocol decides how many replicas must acknowledge a request, which replies count, when a
-//! node that lost its data may serve again, and when a tombstone may be removed.
-//!
-//! A [`Partition`] is the state machine for one partition of the key space on one node. A [`Node`]
-//! groups all partitions of one node and forwards requests for keys that the node does not store.
-//! The driver passes inputs to the `handle_*` methods, then calls [`Partition::take_ready`] to
-//! collect the changes to persist and the messages and replies to send. This minimal driver has no
-//! storage and loses no messages:
-//!
-//! ```
-//! use bytes::Bytes;
-//! use replica::{Command, Config, Level, NodeId, Now, Output, Partition, Request, RequestId};
-//!
-//! let now = Now::default();
-//! let start = |i| Partition::bootstrap(Config::new(NodeId(i), 3), u64::from(i), now);
-//! let mut nodes: [Partition; 3] = [start(1)?, start(2)?, start(3)?];
-//! let put = Command::put(Bytes::from("sky"), Bytes::from("blue"));
-//! nodes[0].handle_request(RequestId(1), Request::new(put, Level::Quorum), now);
-//! let mut reply = None;
-//! for sender in [1, 2, 3, 1] {
-//!     for output in nodes[sender - 1].take_ready().outputs {
-//!         match output {
-//!             Output::Send { to, envelope } => {
-//!                 nodes[to.0 as usize - 1].handle_message(NodeId(sender as u32), envelope, now);
-//!             }
-//!             Output::Reply { result, .. } => reply = Some(result),
-//!             _ => {}
-//!         }
-//!     }
-//! }
-//! assert!(matches!(reply, Some(Ok(_))), "a majority holds the write");
-//! assert_eq!(nodes[2].read_local(b"sky")?.as_deref(), Some(&b"blue"[..]));
-//! # Ok::<(), Box<dyn std::error::Error>>(())
-//! ```
+//! To use your own network or storage, drive the state machine in [`protocol`] yourself.
 //!
 //! # Terms
 //!
@@ -103,17 +64,11 @@
 //! | Build a request and read its result | [`Command`], [`Level`], [`Outcome`], [`RequestError`] |
 //! | Get session guarantees such as read-your-writes | [`Session`], [`Token`] |
 //! | Retry a write without executing it twice | [`Request::named`], [`Request::retry_of`] |
-//! | Watch keys for changes | [`NodeHandle::subscribe`], [`Partition::watch_changes`] |
-//! | Drive a node with your own network and clock | [`Node`], [`Partition`], [`Output`], [`Ready`], [`Now`] |
-//! | Serialise messages | [`Envelope`] and [`Message`] support serde; [`codec`] selects a format |
-//! | Send large values without copying them | [`visit_values`] |
-//! | Keep state across restarts | [`Storage`], [`WriteBatch`], [`MemoryStorage`], [`Partition::restore`] |
+//! | Watch keys for changes | [`NodeHandle::subscribe`] |
+//! | Drive a node with your own network and clock | [`protocol`] |
 //! | Implement and test a storage backend | [`storage`] |
-//! | Recover a node that lost its data | [`Partition::recover`] |
-//! | Inspect a node, or compare two nodes | [`Status`], [`Counters`], [`checksum()`] |
 //! | Test under faults that are reproducible from a seed | [`sim`] |
 //! | Check the client history of any store for consistency | [`check`] |
-//! | Detect failed peers | [`liveness`] |
 //!
 //! # Cargo features
 //!
@@ -137,11 +92,11 @@ mod api;
 #[cfg(feature = "check")]
 pub mod check;
 mod driver;
-mod protocol;
+pub mod protocol;
 #[cfg(feature = "sim")]
 pub mod sim;
 pub mod storage;
-mod stores;
+pub mod stores;
 
 pub use bytes::Bytes;
 pub use crdt;
@@ -162,21 +117,20 @@ pub use driver::cluster::{
     SubscriptionError, WaitTimeout,
 };
 pub use driver::{codec, liveness};
-pub use protocol::checksum::checksum;
-pub use protocol::clock::Now;
-pub use protocol::message::{
-    Envelope, Extent, HintMessage, Message, StoreListing, StoredCell, SyncAnswer, map_values,
-    visit_values,
-};
-pub use protocol::node::{MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester};
-pub use protocol::partition::{
-    Counters, Explanation, Output, Partition, Ready, State, Status, TombstoneReport,
-};
-pub use protocol::placement::{PartitionId, Placement};
-pub use protocol::stand_in::StandIn;
-pub use storage::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
-pub use stores::causal::{CausalSession, CausalStore, SessionError};
-pub use stores::gossip::{GossipError, GossipNode, GossipStore};
-pub use stores::majority::{MajorityError, MajorityNode, MajorityStore};
 pub use stores::siblings;
-pub use stores::timestamped::{ReadMode, TimestampedNode, TimestampedStore};
+
+// These are documented in their modules, which keeps the front page short.
+#[doc(no_inline)]
+pub use protocol::{
+    Counters, Envelope, Explanation, Extent, HintMessage, Message, MessageOf, Node, NodeMessage,
+    NodeOutput, NodeReady, Now, Output, Partition, PartitionId, Placement, Ready, Requester,
+    StandIn, State, Status, StoreListing, StoredCell, SyncAnswer, TombstoneReport, checksum,
+    map_values, visit_values,
+};
+#[doc(no_inline)]
+pub use storage::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
+#[doc(no_inline)]
+pub use stores::{
+    CausalSession, CausalStore, GossipError, GossipNode, GossipStore, MajorityError, MajorityNode,
+    MajorityStore, ReadMode, SessionError, TimestampedNode, TimestampedStore,
+};

@@ -1,7 +1,14 @@
-//! Ready-made in-process stores.
+//! Ready-made stores that run all of their nodes in your process.
+//!
+//! The [crate documentation](crate#in-process-stores) compares them.
 
-pub(crate) mod causal;
-pub(crate) mod gossip;
-pub(crate) mod majority;
+mod causal;
+mod gossip;
+mod majority;
 pub mod siblings;
-pub(crate) mod timestamped;
+mod timestamped;
+
+pub use causal::{CausalSession, CausalStore, SessionError};
+pub use gossip::{GossipError, GossipNode, GossipStore};
+pub use majority::{MajorityError, MajorityNode, MajorityStore};
+pub use timestamped::{ReadMode, TimestampedNode, TimestampedStore};
