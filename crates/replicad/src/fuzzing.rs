@@ -18,7 +18,7 @@ use crate::policies::{StorePolicy, StringPolicy, Types};
 use crate::resp::admit::{Admitted, Admitter, ProtocolError};
 use crate::resp::reply::Protocol;
 use crate::store::{ConflictPolicy, Operation, StoreRequest};
-use crate::transport::check_first_frame;
+use replica_runtime::net::tcp::check_first_frame;
 
 /// Bytes of a client: the commands that are admitted are the same however the bytes are cut into pieces, and
 /// none is over the limits. The first byte says where the cuts are.

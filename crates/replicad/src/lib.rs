@@ -30,10 +30,10 @@
 //! | [`fuzzing`] | Entry points for the fuzz targets |
 
 pub mod backend;
-pub mod certificates;
 pub mod cli;
 pub mod client;
 mod commands;
+mod compat;
 pub mod config;
 mod connection;
 mod descriptors;
@@ -42,7 +42,6 @@ pub mod explanation;
 mod fake;
 pub mod fuzzing;
 pub mod limits;
-mod listening;
 pub mod logs;
 mod memory;
 pub mod metrics;
@@ -57,9 +56,8 @@ pub mod run;
 pub mod server;
 mod spool;
 pub mod start;
-pub mod storage;
 pub mod store;
-pub mod terms;
 mod throttle;
-pub mod transport;
 pub mod verification;
+
+pub use compat::{certificates, storage, terms, transport};

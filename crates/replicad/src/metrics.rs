@@ -9,12 +9,14 @@ pub use endpoint::{Watched, serve};
 pub use requests::RequestMetrics;
 pub(crate) use requests::Watch;
 
-use prometheus_client::encoding::text;
+use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, text};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+use replica_runtime::disk;
 use std::sync::atomic::AtomicU64;
 
 /// Names and values that tell the figures of one name apart.
@@ -77,11 +79,30 @@ impl Figures {
         self.0.register(name, help, family);
     }
 
+    /// Adds a histogram that the store has counted.
+    pub(crate) fn histogram(&mut self, name: &str, help: &str, value: disk::Histogram) {
+        self.0.register(name, help, Counted(value));
+    }
+
     /// All of them as OpenMetrics text, which Prometheus reads.
     pub(crate) fn encode(&self) -> String {
         let mut encoded = String::new();
         text::encode(&mut encoded, &self.0).expect("text is written into memory");
         encoded
+    }
+}
+
+#[derive(Debug)]
+struct Counted(disk::Histogram);
+
+impl EncodeMetric for Counted {
+    fn encode(&self, mut encoder: MetricEncoder<'_>) -> std::fmt::Result {
+        let Self(counted) = self;
+        encoder.encode_histogram::<NoLabelSet>(counted.sum, counted.count(), &counted.buckets, None)
+    }
+
+    fn metric_type(&self) -> MetricType {
+        MetricType::Histogram
     }
 }
 

@@ -17,9 +17,9 @@ use crate::backend::Backend;
 use crate::commands::Shared;
 use crate::config::ClientOptions;
 use crate::connection;
-use crate::listening::listen;
 use crate::password::{Password, Queue};
 use crate::resp::reply::{Protocol, Reply};
+use replica_runtime::net::listen;
 
 /// How long a shutdown waits for clients to read the replies to what they sent.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);

@@ -11,7 +11,6 @@ use tokio::time;
 use crate::backend::{Backend, NodeState};
 use crate::config::ClientOptions;
 use crate::descriptors;
-use crate::listening::listen;
 use crate::logs::tell;
 use crate::metrics;
 use crate::node::{BeginError, NetworkOptions, ProcessNode, ProcessStartError};
@@ -21,6 +20,7 @@ use crate::server::{self, Access};
 use crate::storage::{NodeDir, NodeDirError};
 use crate::store::ConflictPolicy;
 use crate::transport::TransportOptions;
+use replica_runtime::net::listen;
 
 /// How long a node that comes back waits for a quorum before it takes clients all the same: they would be
 /// refused what could be answered a moment later. Together with the request timeout, it stays below the

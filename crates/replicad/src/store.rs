@@ -12,71 +12,17 @@ use bytes::Bytes;
 use crdt::{CausalContext, Timestamp};
 use replica::{Floor, Level, RequestError};
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use crate::policies::Members;
 
 pub(crate) use aside::Aside;
+pub use replica_runtime::cluster::ConflictPolicy;
+pub use replica_runtime::disk::Space;
 pub use session::{InvalidSession, StoreSession};
 pub use share::{Allowance, Refusal, Share};
 pub(crate) use share::{Bound, Counted, Unread, WeakShare};
-
-/// One of the two key spaces of a node. The same key in both is two entries.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Space {
-    /// Values that replace each other.
-    Strings,
-    /// Counters and sets, which merge.
-    Types,
-}
-
-impl Space {
-    /// Both.
-    pub const ALL: [Self; 2] = [Self::Strings, Self::Types];
-
-    /// Its name on disk.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Strings => "strings",
-            Self::Types => "types",
-        }
-    }
-}
-
-impl fmt::Display for Space {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
-/// What the strings of a store do with concurrent writes of one key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ConflictPolicy {
-    /// The last writer wins, by hybrid logical time.
-    #[default]
-    Hybrid,
-    /// The last writer wins, by Lamport time.
-    Lamport,
-    /// The highest timestamp wins, and every write brings its own.
-    Caller,
-    /// All are kept, until a write has seen them.
-    Siblings,
-}
-
-impl ConflictPolicy {
-    /// The word in the configuration.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Hybrid => "hybrid",
-            Self::Lamport => "lamport",
-            Self::Caller => "caller",
-            Self::Siblings => "siblings",
-        }
-    }
-}
 
 /// One operation on one key, with what it is asked for.
 #[derive(Debug, Clone, PartialEq, Eq)]

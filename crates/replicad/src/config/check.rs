@@ -10,7 +10,7 @@ use super::error::{SettingsError, SettingsErrors};
 use super::settings::{Conflict, Settings, SyncMode};
 use super::table;
 use crate::policies::MAX_SET_BYTES;
-use crate::transport::tls::expiry;
+use replica_runtime::net::tls::expiry;
 
 /// Days before its end from which on a certificate is worth a word.
 const RENEWAL_DAYS: u64 = 30;

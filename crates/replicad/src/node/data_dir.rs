@@ -15,7 +15,8 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use super::forming::new_cluster;
-use crate::storage::{ClusterId, create_directory, create_file, sync_directory};
+use replica_runtime::cluster::ClusterId;
+use replica_runtime::disk::{create_directory, create_file, sync_directory};
 
 /// Version of the layout; another one is refused.
 const FORMAT: u32 = 1;

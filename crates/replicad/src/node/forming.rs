@@ -9,13 +9,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time;
 
 use super::actor::{Actor, Router};
-use super::formation::{Formation, Offer, Step};
 use super::mailbox::Mailbox;
 use super::network::{Forming, Network};
 use super::starting::{Origin, Unprepared, prepare};
 use super::wire::WireMessage;
 use crate::policies::StringPolicy;
 use crate::storage::{ClusterId, NodeDir, NodeDirError, Standing};
+use replica_runtime::cluster::{Formation, Offer, Step};
 
 /// How often a node without a cluster shows itself.
 const SHOW_INTERVAL: Duration = Duration::from_millis(500);

@@ -12,7 +12,6 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use super::actor::{Actor, Router};
-use super::formation::ClusterStanding;
 use super::mailbox::{Input, Mailbox};
 use super::questions::{Askers, Questions};
 use super::starting::{SpaceConfigs, random};
@@ -25,6 +24,7 @@ use crate::policies::StringPolicy;
 use crate::storage::{ClusterId, NodeDir, StoreOptions, StoreReader, SyncPolicy};
 use crate::store::ConflictPolicy;
 use crate::transport::{Frame, Handler, Transport};
+use replica_runtime::cluster::ClusterStanding;
 
 /// News of other nodes that wait to be looked at while this one has no cluster. More are lost; nodes
 /// repeat what they show.

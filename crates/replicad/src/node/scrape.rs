@@ -1,6 +1,7 @@
 //! The figures of a node of a network, as they are at one moment.
 
 use replica::{Counters, Node, NodeId};
+use replica_runtime::disk::StoreMetrics;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
@@ -471,7 +472,7 @@ fn show_store<S: StringPolicy>(figures: &mut Figures, network: &Network<S>) {
     let Some(store) = network.store() else {
         return;
     };
-    store.metrics().show(figures);
+    show_commits(figures, store.metrics());
     if let Some(free) = store.free_bytes() {
         figures.gauge(
             "storage_free_bytes",
@@ -490,6 +491,34 @@ fn show_store<S: StringPolicy>(figures: &mut Figures, network: &Network<S>) {
         "storage_writes_refused",
         "1 while writes are refused because the disk is nearly full",
         u64::from(matches!(store.has_room(), Room::Low { .. })),
+    );
+}
+
+fn show_commits(figures: &mut Figures, metrics: StoreMetrics) {
+    figures.histogram(
+        "storage_commit_duration_seconds",
+        "Duration of a commit, including its fsync if it had one",
+        metrics.commit_seconds,
+    );
+    figures.histogram(
+        "storage_commit_changes",
+        "Entries written or removed by a commit",
+        metrics.commit_changes,
+    );
+    figures.counter(
+        "storage_commits_failed",
+        "Commits that failed",
+        metrics.commits_failed,
+    );
+    figures.counter(
+        "storage_syncs",
+        "Commits that were synced to disk before they completed",
+        metrics.syncs,
+    );
+    figures.counter(
+        "storage_partitions_lost",
+        "Partitions lost from a corrupt store and fetched again from other nodes",
+        metrics.partitions_lost,
     );
 }
 

@@ -98,7 +98,7 @@ pub(super) fn prepare<S: StringPolicy>(
                 continue;
             }
         };
-        reader.metrics().lost(lost);
+        reader.count_lost(lost);
         let first = spaces.effectuate(turn);
         let store = Box::new(store);
         let begun = Instant::now();

@@ -27,10 +27,10 @@ use replica::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::formation::ClusterStanding;
 use super::status::StatusMessage;
 use crate::policies::{StringPolicy, Types};
 use crate::transport::{Frame, LEAST_PIECE_BYTES, OWN_BUFFER_BYTES};
+use replica_runtime::cluster::ClusterStanding;
 
 /// What most messages take beside the entries in them.
 const SMALL_BYTES: usize = 128;

@@ -1,0 +1,112 @@
+//! Creates stores, files and directories: durably, and accessible only to their owner.
+
+use redb::{Database, backends::FileBackend};
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::engine::guarded_open;
+use super::record::note_life;
+use super::state::Life;
+use super::{StoreError, StoreOptions};
+
+/// Makes an empty store at `path`. The name appears, durably, once the store is complete: what is found
+/// under it was a store once.
+pub(super) fn create(path: &Path, options: &StoreOptions) -> Result<(), StoreError> {
+    let partial = with_suffix(path, "new");
+    let io = |e| StoreError::io(&partial, e);
+    let file = create_file(&partial).map_err(io)?;
+    let medium = FileBackend::new(file).map_err(|e| StoreError::opening(&partial, e))?;
+    guarded_open(&partial, || {
+        let made = Database::builder().create_with_backend(medium);
+        let database = made.map_err(|e| StoreError::opening(&partial, e))?;
+        note_life(&database, options.owner, Life::New).map_err(|e| StoreError::engine(&partial, e))
+    })?;
+    rename(&partial, path).map_err(|e| StoreError::io(path, e))
+}
+
+/// Returns options that open a file for reading and writing, and give a new file mode 0600.
+pub(super) fn private_file() -> OpenOptions {
+    let mut options = File::options();
+    options.read(true).write(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options
+}
+
+/// Returns a builder that gives new directories mode 0700.
+pub(super) fn private_directory() -> DirBuilder {
+    #[cfg_attr(not(unix), expect(unused_mut, reason = "only Unix has modes"))]
+    let mut builder = DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder
+}
+
+/// Creates a private file, or empties an existing file.
+///
+/// # Errors
+/// The error of the operating system.
+pub fn create_file(path: &Path) -> io::Result<File> {
+    private_file().create(true).truncate(true).open(path)
+}
+
+/// Creates a private directory and its missing parents, durably.
+///
+/// # Errors
+/// The error of the operating system.
+pub fn create_directory(path: &Path) -> io::Result<()> {
+    let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
+    let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
+    private_directory().recursive(true).create(path)?;
+    missing
+        .into_iter()
+        .map(directory)
+        .try_for_each(sync_directory)
+}
+
+/// Whether a directory has no other names than these.
+pub(super) fn holds_only(path: &Path, names: &[&str]) -> io::Result<bool> {
+    for entry in fs::read_dir(path)? {
+        let found = entry?.file_name();
+        if !names.iter().any(|name| found == *name) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Renames a file or directory, durably.
+pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    sync_directory(directory(to))
+}
+
+/// Makes the names in a directory durable. Does nothing on platforms other than Unix, where
+/// [`File::open`] cannot open a directory.
+///
+/// # Errors
+/// The error of the operating system.
+pub fn sync_directory(path: &Path) -> io::Result<()> {
+    if cfg!(unix) {
+        File::open(path)?.sync_all()?;
+    }
+    Ok(())
+}
+
+/// The directory that a file is in.
+pub(super) fn directory(path: &Path) -> &Path {
+    match path.parent() {
+        Some(parent) if parent != Path::new("") => parent,
+        _ => Path::new("."),
+    }
+}
+
+/// A name beside `path`.
+pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    // Not of the path: that may end with a slash.
+    let mut name = path.file_name().unwrap_or_default().to_owned();
+    name.push(".");
+    name.push(suffix);
+    path.with_file_name(name)
+}

@@ -1,0 +1,168 @@
+//! How the entries of a partition lie in the engine's tables.
+//!
+//! Each table of each partition is a table of the engine, named `space/partition/table`. The engine checks
+//! its pages only on request, so each value is followed by a checksum of the table's name, the key and the
+//! value: an entry that was altered, or that belongs somewhere else, is noticed when it is read.
+
+use redb::TableDefinition;
+use replica::{PartitionId, Table};
+use twox_hash::XxHash3_64;
+
+use super::Space;
+
+/// Bytes of the checksum behind each value.
+const CHECKSUM_BYTES: usize = 8;
+
+/// A table of the engine.
+pub(super) type Entries<'n> = TableDefinition<'n, &'static [u8], &'static [u8]>;
+
+/// What follows the name of a table in that of the table with the rests of its [long values](super::long_values).
+const RESTS: &str = "/rests";
+
+/// What a stored entry holds.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Piece<'v> {
+    /// The beginning of a value that goes on.
+    Head(&'v [u8]),
+    /// A whole value, or the rest of one.
+    Last(&'v [u8]),
+}
+
+/// The name of a table of a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct TableName {
+    name: String,
+    seed: u64,
+}
+
+impl TableName {
+    pub(super) fn new(space: Space, partition: PartitionId, table: Table) -> Self {
+        let table = match table {
+            Table::Cells => "cells",
+            Table::Log => "log",
+            _ => "meta",
+        };
+        Self::of(format!("{space}/{}/{table}", partition.0))
+    }
+
+    /// Which partition it is a table of; `None` if of none.
+    pub(super) fn place(&self) -> Option<(Space, PartitionId)> {
+        let (space, rest) = self.name.split_once('/')?;
+        let (partition, _) = rest.split_once('/')?;
+        let space = Space::ALL
+            .into_iter()
+            .find(|known| known.as_str() == space)?;
+        let partition = PartitionId(partition.parse().ok()?);
+        let name = self.name.strip_suffix(RESTS).unwrap_or(&self.name);
+        let is_one = |table| Self::new(space, partition, table).name == name;
+        Table::ALL
+            .into_iter()
+            .any(is_one)
+            .then_some((space, partition))
+    }
+
+    /// A table by its full name.
+    pub(super) fn of(name: String) -> Self {
+        let seed = XxHash3_64::oneshot(name.as_bytes());
+        Self { name, seed }
+    }
+
+    /// The table with the rests of its long values.
+    pub(super) fn of_rests(&self) -> Self {
+        Self::of(self.name.clone() + RESTS)
+    }
+
+    pub(super) fn is_of_rests(&self) -> bool {
+        self.name.ends_with(RESTS)
+    }
+
+    pub(super) fn as_str(&self) -> &str {
+        &self.name
+    }
+
+    pub(super) fn definition(&self) -> Entries<'_> {
+        TableDefinition::new(&self.name)
+    }
+
+    /// A value as it is stored: with its checksum.
+    pub(super) fn seal(&self, key: &[u8], value: &[u8]) -> Vec<u8> {
+        [value, &self.checksum(key, value).to_le_bytes()].concat()
+    }
+
+    /// The head of a value as it is stored: all bits of its checksum are inverted.
+    pub(super) fn seal_head(&self, key: &[u8], head: &[u8]) -> Vec<u8> {
+        [head, &(!self.checksum(key, head)).to_le_bytes()].concat()
+    }
+
+    /// The whole value in a stored entry; `None` if it is not what was stored.
+    pub(super) fn open<'v>(&self, key: &[u8], stored: &'v [u8]) -> Option<&'v [u8]> {
+        match self.open_piece(key, stored)? {
+            Piece::Last(value) => Some(value),
+            Piece::Head(_) => None,
+        }
+    }
+
+    /// What is in a stored entry; `None` if it is not what was stored.
+    pub(super) fn open_piece<'v>(&self, key: &[u8], stored: &'v [u8]) -> Option<Piece<'v>> {
+        let (bytes, checksum) = stored.split_last_chunk::<CHECKSUM_BYTES>()?;
+        match u64::from_le_bytes(*checksum) ^ self.checksum(key, bytes) {
+            0 => Some(Piece::Last(bytes)),
+            u64::MAX => Some(Piece::Head(bytes)),
+            _ => None,
+        }
+    }
+
+    fn checksum(&self, key: &[u8], value: &[u8]) -> u64 {
+        let key = XxHash3_64::oneshot_with_seed(self.seed, key);
+        XxHash3_64::oneshot_with_seed(key, value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_says_which_partition_it_is_a_table_of() {
+        for place in [
+            (Space::Strings, PartitionId(0)),
+            (Space::Types, PartitionId(4095)),
+        ] {
+            for table in Table::ALL {
+                let name = TableName::new(place.0, place.1, table);
+                assert_eq!([name.place(), name.of_rests().place()], [Some(place); 2]);
+            }
+        }
+        for name in [
+            "store",
+            "",
+            "strings/1",
+            "strings/01/log",
+            "strings/+1/log",
+            "more/1/log",
+            "types/1/logs",
+        ] {
+            assert_eq!(TableName::of(name.to_owned()).place(), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn an_entry_opens_only_under_its_table_and_key_and_unaltered() {
+        let name = TableName::new(Space::Strings, PartitionId(3), Table::Cells);
+        assert_eq!(name.as_str(), "strings/3/cells");
+        for (key, value) in [("", ""), ("key", ""), ("", "value"), ("key", "value")] {
+            let (key, value) = (key.as_bytes(), value.as_bytes());
+            let stored = name.seal(key, value);
+            assert_eq!(name.open(key, &stored), Some(value));
+            assert_eq!(name.open(b"another", &stored), None);
+            let other = TableName::new(Space::Types, PartitionId(3), Table::Cells);
+            assert_eq!(other.open(key, &stored), None);
+            for bit in 0..stored.len() * 8 {
+                let mut altered = stored.clone();
+                altered[bit / 8] ^= 1 << (bit % 8);
+                assert_eq!(name.open(key, &altered), None, "bit {bit}");
+            }
+            assert_eq!(name.open(key, &stored[1..]), None);
+        }
+    }
+}

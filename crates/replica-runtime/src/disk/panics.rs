@@ -1,0 +1,50 @@
+//! Turns panics of the storage engine into errors. The engine panics on some corrupt files.
+
+use std::any::Any;
+use std::cell::Cell;
+use std::panic::{self, AssertUnwindSafe};
+
+thread_local! {
+    /// Whether a panic of this thread comes out of [`caught`] as an error.
+    static IS_CAUGHT: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs what may panic. Whatever `work` was about must not be used after an error, which is what the panic said.
+pub(super) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+    let was_caught = IS_CAUGHT.replace(true);
+    let result = panic::catch_unwind(AssertUnwindSafe(work));
+    IS_CAUGHT.set(was_caught);
+    result.map_err(|payload| message(&*payload).to_owned())
+}
+
+/// Returns whether the store will report a panic of the current thread as an error.
+///
+/// A panic hook can call this to avoid reporting the panic twice.
+pub fn is_panic_caught() -> bool {
+    IS_CAUGHT.get()
+}
+
+fn message(payload: &(dyn Any + Send)) -> &str {
+    let text = payload.downcast_ref::<&'static str>().copied();
+    let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
+    text.unwrap_or("it does not say why")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_comes_out_as_what_it_said() {
+        assert_eq!(caught(|| 7), Ok(7));
+        let told = caught(|| panic!("the {} is wrong", "page"));
+        assert_eq!(told, Err::<(), _>("the page is wrong".into()));
+        let inner = caught(|| {
+            let inner = caught(|| panic!("inner"));
+            assert!(IS_CAUGHT.get(), "still inside");
+            inner
+        });
+        assert_eq!(inner, Ok(Err::<(), _>("inner".into())));
+        assert!(!IS_CAUGHT.get());
+    }
+}

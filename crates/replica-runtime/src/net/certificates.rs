@@ -1,0 +1,398 @@
+//! A private authority for one cluster, and the certificates that it signs.
+//!
+//! The authority is two files, `ca.pem` and `ca-key.pem`. Whoever has the key can make a node: it belongs on no
+//! node, and in no backup of one. All keys are ECDSA on the curve P-256. Beside them `revoked.pem` lists the certificates that it has
+//! taken back.
+
+mod revocation;
+
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
+};
+use replica::NodeId;
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use time::{Duration, OffsetDateTime};
+use tokio_rustls::rustls::pki_types::ServerName;
+use x509_parser::pem::parse_x509_pem;
+use x509_parser::prelude::X509Certificate;
+
+use crate::net::tls::node_name;
+pub use revocation::revoke;
+
+/// Domain of the names of nodes, which no host may have.
+const NODE_DOMAIN: &str = ".replicad";
+
+/// How long before it is made a certificate is valid: machines' clocks differ.
+const BACKDATED: Duration = Duration::days(1);
+
+/// A certificate could not be made. Files that were there before are unchanged.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CertificateError {
+    /// A file could not be read or written, or is already there.
+    #[error("cannot {action} {path}: {cause}", path = path.display())]
+    File {
+        /// What was tried.
+        action: &'static str,
+        /// The file.
+        path: PathBuf,
+        /// What the system said.
+        #[source]
+        cause: io::Error,
+    },
+    /// The files in the directory are no authority, or a name cannot stand in a certificate.
+    #[error("cannot create the certificate: {0}")]
+    Refused(#[from] rcgen::Error),
+    /// A host with the name of a node.
+    #[error(
+        "the host {0} is not allowed: wildcards are rejected, and names that end in {NODE_DOMAIN} \
+         are reserved for node identities"
+    )]
+    NodeName(String),
+    /// A host that no client could match.
+    #[error("the host {0} is not a valid DNS name or IP address; do not include a port")]
+    Host(String),
+    /// The certificate would be valid for longer than can be written.
+    #[error("a validity of {0} days is too long: the certificate must expire before the year 9999")]
+    Days(u32),
+    /// A file is not what it was taken for.
+    #[error("{path} is not a {what} issued by this certificate authority", path = path.display())]
+    Foreign {
+        /// The file.
+        path: PathBuf,
+        /// What it should have been.
+        what: &'static str,
+    },
+    /// The private key of an authority does not belong to its certificate.
+    #[error(
+        "{key} is not the private key of {certificate}; use the two files that `replicad cert ca` \
+         created together",
+        key = key.display(), certificate = certificate.display()
+    )]
+    WrongKey {
+        /// The file of the key.
+        key: PathBuf,
+        /// The file of the certificate.
+        certificate: PathBuf,
+    },
+    /// The certificate of an authority is not a CA certificate.
+    #[error("{path} is not a CA certificate; create a CA with `replicad cert ca`", path = path.display())]
+    NotAnAuthority {
+        /// The file of the certificate.
+        path: PathBuf,
+    },
+    /// The certificate of an authority has expired.
+    #[error(
+        "the CA certificate {path} has expired, so clients would reject a certificate that it \
+         issues; create a new CA with `replicad cert ca`",
+        path = path.display()
+    )]
+    AuthorityExpired {
+        /// The file of the certificate.
+        path: PathBuf,
+    },
+}
+
+/// The files of a certificate and its key, which were written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Written {
+    /// The certificate.
+    pub certificate: PathBuf,
+    /// The private key, which only its owner can read.
+    pub key: PathBuf,
+}
+
+/// Makes an authority for the cluster of this name and writes it to a directory.
+///
+/// # Errors
+/// If the directory has one already or cannot be written.
+pub fn make_authority(
+    directory: &Path,
+    cluster_name: &str,
+    days: u32,
+) -> Result<Written, CertificateError> {
+    let mut params = parameters(&format!("{cluster_name} authority of replicad"), days)?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let key = KeyPair::generate()?;
+    let certificate = params.self_signed(&key)?;
+    write(directory, "ca", &certificate.pem(), &key)
+}
+
+/// An authority that signs.
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    /// The file of its certificate.
+    path: PathBuf,
+    expiry: OffsetDateTime,
+}
+
+impl Authority {
+    /// Reads the authority of a directory.
+    ///
+    /// # Errors
+    /// If a file is missing or not what it should be, or if the key does not belong to the certificate.
+    pub fn load(directory: &Path) -> Result<Self, CertificateError> {
+        let (path, key_path) = paths(directory, "ca");
+        let key = KeyPair::from_pem(&read(&key_path)?)?;
+        let text = read(&path)?;
+        let issuer = Issuer::from_ca_cert_pem(&text, key)?;
+        let pem = parse_x509_pem(text.as_bytes()).ok();
+        let certificate = pem.as_ref().and_then(|(_, pem)| pem.parse_x509().ok());
+        // Certificates of X.509 version 1 have no extensions, and roots of that version work.
+        let is_ca = |found: &X509Certificate<'_>| found.is_ca() || found.extensions().is_empty();
+        let Some(certificate) = certificate.filter(is_ca) else {
+            return Err(CertificateError::NotAnAuthority { path });
+        };
+        if *certificate.public_key().subject_public_key.data != *issuer.key().public_key_raw() {
+            return Err(CertificateError::WrongKey {
+                key: key_path,
+                certificate: path,
+            });
+        }
+        let expiry = certificate.validity().not_after.to_datetime();
+        Ok(Self {
+            issuer,
+            path,
+            expiry,
+        })
+    }
+
+    /// Makes a certificate with which `node` of the cluster of this name speaks to its peers, and to clients that
+    /// know it by one of `hosts`, names or IP addresses.
+    ///
+    /// # Errors
+    /// If the authority has expired, a host is not allowed, or a file is there already or cannot be written.
+    pub fn make_node(
+        &self,
+        directory: &Path,
+        cluster_name: &str,
+        node: NodeId,
+        hosts: &[String],
+        days: u32,
+    ) -> Result<Written, CertificateError> {
+        let is_a_nodes = |host: &&String| {
+            let host = host.to_ascii_lowercase();
+            host.trim_end_matches('.').ends_with(NODE_DOMAIN) || host.contains('*')
+        };
+        if let Some(host) = hosts.iter().find(is_a_nodes) {
+            return Err(CertificateError::NodeName(host.clone()));
+        }
+        let is_none = |host: &&String| ServerName::try_from(host.as_str()).is_err();
+        if let Some(host) = hosts.iter().find(is_none) {
+            return Err(CertificateError::Host(host.clone()));
+        }
+        let name = node_name(node, cluster_name);
+        let mut params = parameters(&name, days)?;
+        let names: Vec<String> = [&name].into_iter().chain(hosts).cloned().collect();
+        params.subject_alt_names = CertificateParams::new(names)?.subject_alt_names;
+        params.extended_key_usages = vec![
+            ExtendedKeyUsagePurpose::ServerAuth,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        ];
+        self.sign(params, directory, &format!("node-{}", node.0))
+    }
+
+    /// Makes a certificate for a client. It is good for no node.
+    ///
+    /// # Errors
+    /// If the authority has expired, or a file is there already or cannot be written.
+    pub fn make_client(
+        &self,
+        directory: &Path,
+        name: &str,
+        days: u32,
+    ) -> Result<Written, CertificateError> {
+        let mut params = parameters(name, days)?;
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(params, directory, &format!("client-{name}"))
+    }
+
+    fn sign(
+        &self,
+        mut params: CertificateParams,
+        directory: &Path,
+        stem: &str,
+    ) -> Result<Written, CertificateError> {
+        if self.expiry < OffsetDateTime::now_utc() {
+            let path = self.path.clone();
+            return Err(CertificateError::AuthorityExpired { path });
+        }
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.use_authority_key_identifier_extension = true;
+        let key = KeyPair::generate()?;
+        let certificate = params.signed_by(&key, &self.issuer)?;
+        write(directory, stem, &certificate.pem(), &key)
+    }
+}
+
+impl std::fmt::Debug for Authority {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Authority").finish_non_exhaustive()
+    }
+}
+
+fn parameters(common_name: &str, days: u32) -> Result<CertificateParams, CertificateError> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = rcgen::DistinguishedName::new();
+    params
+        .distinguished_name
+        .push(DnType::CommonName, common_name);
+    let now = OffsetDateTime::now_utc();
+    params.not_before = now - BACKDATED;
+    let end = now.checked_add(Duration::days(days.into()));
+    params.not_after = end
+        .filter(|end| end.year() < 9_999)
+        .ok_or(CertificateError::Days(days))?;
+    Ok(params)
+}
+
+fn paths(directory: &Path, stem: &str) -> (PathBuf, PathBuf) {
+    let file = |end: &str| directory.join(format!("{stem}{end}"));
+    (file(".pem"), file("-key.pem"))
+}
+
+fn read(path: &Path) -> Result<String, CertificateError> {
+    fs::read_to_string(path).map_err(|cause| CertificateError::File {
+        action: "read",
+        path: path.to_owned(),
+        cause,
+    })
+}
+
+fn write(
+    directory: &Path,
+    stem: &str,
+    certificate_pem: &str,
+    key: &KeyPair,
+) -> Result<Written, CertificateError> {
+    let failed = |path: &Path| {
+        let path = path.to_owned();
+        move |cause| CertificateError::File {
+            action: "write",
+            path,
+            cause,
+        }
+    };
+    fs::create_dir_all(directory).map_err(failed(directory))?;
+    let (certificate, key_path) = paths(directory, stem);
+    create(&key_path, &key.serialize_pem(), true).map_err(failed(&key_path))?;
+    create(&certificate, certificate_pem, false).map_err(failed(&certificate))?;
+    Ok(Written {
+        certificate,
+        key: key_path,
+    })
+}
+
+/// Writes a file that must not be there.
+fn create(path: &Path, text: &str, is_secret: bool) -> io::Result<()> {
+    let mut options = fs::OpenOptions::new();
+    options.write(true).create_new(true);
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::OpenOptionsExt as _;
+        options.mode(if is_secret { 0o600 } else { 0o644 });
+    }
+    let mut file = options.open(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_their_owners_alone_and_files_are_not_overwritten() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let written = make_authority(dir.path(), "demo", 10).expect("an authority");
+        #[cfg(unix)]
+        {
+            use std::os::unix::fs::PermissionsExt as _;
+            let mode = fs::metadata(&written.key).expect("a file").permissions();
+            assert_eq!(mode.mode() & 0o777, 0o600);
+        }
+        let before = fs::read(&written.certificate).expect("a file");
+        let again = make_authority(dir.path(), "demo", 10).expect_err("it is there");
+        assert!(again.to_string().contains("ca-key.pem"), "{again}");
+        assert_eq!(fs::read(&written.certificate).expect("a file"), before);
+        let authority = Authority::load(dir.path()).expect("an authority");
+        assert!(!format!("{authority:?}").contains("PRIVATE"));
+    }
+
+    #[test]
+    fn no_host_gets_the_name_of_a_node() {
+        let dir = tempfile::tempdir().expect("a directory");
+        make_authority(dir.path(), "demo", 10).expect("an authority");
+        let authority = Authority::load(dir.path()).expect("an authority");
+        for host in [
+            "node-2.demo.replicad",
+            "NODE-2.demo.Replicad.",
+            "*.demo.replicad",
+            "*",
+        ] {
+            let made = authority.make_node(dir.path(), "demo", NodeId(1), &[host.into()], 10);
+            assert!(matches!(made, Err(CertificateError::NodeName(_))), "{host}");
+        }
+        let made = authority.make_node(dir.path(), "demo", NodeId(1), &[], u32::MAX);
+        assert!(matches!(made, Err(CertificateError::Days(_))));
+    }
+
+    #[test]
+    fn what_is_no_authority_is_an_error() {
+        let dir = tempfile::tempdir().expect("a directory");
+        assert!(matches!(
+            Authority::load(dir.path()),
+            Err(CertificateError::File { .. })
+        ));
+        fs::write(dir.path().join("ca.pem"), "nonsense").expect("written");
+        fs::write(dir.path().join("ca-key.pem"), "nonsense").expect("written");
+        assert!(matches!(
+            Authority::load(dir.path()),
+            Err(CertificateError::Refused(_))
+        ));
+    }
+
+    #[test]
+    fn authority_with_another_key_or_without_a_ca_certificate_is_refused() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let own = make_authority(dir.path(), "demo", 10).expect("an authority");
+        let authority = Authority::load(dir.path()).expect("an authority");
+        let other = authority
+            .make_client(dir.path(), "app", 10)
+            .expect("a certificate");
+        fs::copy(&other.key, &own.key).expect("copied");
+        let refused = Authority::load(dir.path());
+        assert!(
+            matches!(refused, Err(CertificateError::WrongKey { .. })),
+            "{refused:?}"
+        );
+        fs::copy(&other.certificate, &own.certificate).expect("copied");
+        let refused = Authority::load(dir.path());
+        assert!(
+            matches!(refused, Err(CertificateError::NotAnAuthority { .. })),
+            "{refused:?}"
+        );
+    }
+
+    #[test]
+    fn a_host_is_a_name_or_an_address() {
+        let directory = tempfile::tempdir().expect("a directory");
+        make_authority(directory.path(), "demo", 1).expect("an authority");
+        let authority = Authority::load(directory.path()).expect("an authority");
+        let make =
+            |hosts: &[String]| authority.make_node(directory.path(), "demo", NodeId(1), hosts, 1);
+        for host in ["127.0.0.1:7001", "db:7001", "[::1]", "a b", ""] {
+            assert!(
+                matches!(make(&[host.into()]), Err(CertificateError::Host(_))),
+                "{host}"
+            );
+        }
+        make(&["db", "db-1.example.org", "10.0.0.1", "::1"].map(String::from))
+            .expect("all are hosts");
+    }
+}

@@ -1,0 +1,332 @@
+//! Receiving: the listener, and one task for each connection that a peer has opened.
+
+use bytes::BytesMut;
+use replica::NodeId;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time;
+use tokio_util::codec::Decoder as _;
+
+use super::error::LinkError;
+use super::handshake::{self, Answer, Hello, Lane, Refusal, Welcome};
+use super::lane::HEARTBEAT;
+use super::receiving::{Receiving, codec};
+use super::stream::Stream;
+use super::{Shared, stopped};
+use crate::cluster::ClusterId;
+
+/// How long to wait after the system refused a connection, which it does when it lacks resources.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The connection of each lane of each peer: dropping the sender closes it. A later one takes the place of
+/// the earlier.
+type Current = Arc<Mutex<BTreeMap<(NodeId, Lane), oneshot::Sender<()>>>>;
+
+/// A connection of a peer whose handshake is done.
+struct Incoming {
+    stream: Stream,
+    lane: IncomingLane,
+    cluster: Option<ClusterId>,
+    buffer: BytesMut,
+}
+
+/// A lane that a peer has connected. The peer can be reached only while there is one of each.
+struct IncomingLane {
+    shared: Arc<Shared>,
+    from: NodeId,
+    lane: Lane,
+}
+
+impl IncomingLane {
+    fn new(shared: &Arc<Shared>, from: NodeId, lane: Lane) -> Self {
+        let changed = |reachable| shared.tell_reachable(from, reachable);
+        shared.peers[&from].lane_came(lane, changed);
+        let shared = Arc::clone(shared);
+        Self { shared, from, lane }
+    }
+}
+
+impl Drop for IncomingLane {
+    fn drop(&mut self) {
+        let changed = |reachable| self.shared.tell_reachable(self.from, reachable);
+        self.shared.peers[&self.from].lane_went(self.lane, changed);
+    }
+}
+
+/// Accepts connections until the transport stops.
+pub(super) async fn run(
+    listener: TcpListener,
+    shared: Arc<Shared>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut handshakes = Handshakes::default();
+    // All peers may come at once, each with both lanes.
+    let places = (2 * shared.peers.len()).max(shared.options.limits.max_handshakes);
+    let current = Current::default();
+    let mut connections = JoinSet::new();
+    loop {
+        let accepted = tokio::select! {
+            biased;
+            () = stopped(&mut stop) => break,
+            Some(_) = connections.join_next() => continue,
+            accepted = listener.accept() => accepted,
+        };
+        let (tcp, address) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a connection of a peer");
+                time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        shared.counters.accepted.fetch_add(1, Relaxed);
+        let place = handshakes.enter(address.ip(), places);
+        let (shared, current) = (Arc::clone(&shared), Arc::clone(&current));
+        connections.spawn(async move {
+            let Some(incoming) = welcome(tcp, &shared, place, address).await else {
+                return;
+            };
+            let (node, lane) = (incoming.lane.from.0, incoming.lane.lane);
+            let error = receive(incoming, &shared, &current).await;
+            tracing::debug!(node, ?lane, %error, "a peer's connection has ended");
+        });
+    }
+    drop(listener);
+    connections.shutdown().await;
+}
+
+/// Connections that have not finished their handshake, the oldest first. Dropping a sender closes one.
+#[derive(Debug, Default)]
+pub(super) struct Handshakes(Vec<(IpAddr, oneshot::Sender<()>)>);
+
+impl Handshakes {
+    /// A place for a connection, which has it for as long as it keeps the receiver, and until that completes. If all
+    /// `limit` places are taken, the oldest connection of the address with the most has to go: whoever takes many keeps
+    /// nobody else out.
+    pub(super) fn enter(&mut self, address: IpAddr, limit: usize) -> oneshot::Receiver<()> {
+        let Self(places) = self;
+        places.retain(|(_, place)| !place.is_closed());
+        if places.len() >= limit {
+            let taken = |at: &usize| places.iter().filter(|(by, _)| *by == places[*at].0).count();
+            let first = (0..places.len()).min_by_key(|at| Reverse(taken(at)));
+            first.map(|at| places.remove(at));
+        }
+        let (keep, place) = oneshot::channel();
+        places.push((address, keep));
+        place
+    }
+}
+
+/// Shakes hands, or says why not.
+async fn welcome(
+    tcp: TcpStream,
+    shared: &Arc<Shared>,
+    mut place: oneshot::Receiver<()>,
+    address: SocketAddr,
+) -> Option<Incoming> {
+    let limit = shared.options.timeouts.handshake;
+    let greeted = tokio::select! {
+        greeted = time::timeout(limit, greet(tcp, address, shared)) => greeted,
+        _ = &mut place => {
+            shared.counters.crowded.fetch_add(1, Relaxed);
+            return None;
+        }
+    };
+    match greeted.unwrap_or(Err(LinkError::HandshakeTimeout(limit))) {
+        Ok(incoming) => Some(incoming),
+        Err(error) => {
+            shared.counters.refused.fetch_add(1, Relaxed);
+            // Strangers do not fill the log.
+            if shared.may_warn() {
+                tracing::warn!(%address, %error, "a connection from a peer is not accepted");
+            } else {
+                tracing::debug!(%address, %error, "a connection from a peer is not accepted");
+            }
+            None
+        }
+    }
+}
+
+async fn greet(
+    tcp: TcpStream,
+    address: SocketAddr,
+    shared: &Arc<Shared>,
+) -> Result<Incoming, LinkError> {
+    tcp.set_nodelay(true)?;
+    let options = &shared.options;
+    let (mut stream, identity): (Stream, _) = match &options.tls {
+        Some(tls) => {
+            let (stream, identity) = tls.accept(tcp).await.map_err(LinkError::Tls)?;
+            (Box::new(stream), Some(identity))
+        }
+        None => (Box::new(tcp), None),
+    };
+    let mut buffer = BytesMut::new();
+    let frame = read_frame(&mut stream, &mut buffer, handshake::MAX_BYTES).await?;
+    let checked = Hello::decode(&frame, options.versions).and_then(|hello| {
+        if let Some(identity) = &identity
+            && !identity.is(hello.node, &options.cluster_name)
+        {
+            return Err(Refusal::Certificate(hello.node).into());
+        }
+        hello.check(shared)?;
+        Ok(hello)
+    });
+    let hello = match checked {
+        Ok(hello) => hello,
+        Err(error) => {
+            if let LinkError::Refused(refusal) = &error {
+                let answer = Answer::refused(refusal).encode(options.versions);
+                write_frame(&mut stream, &answer).await?;
+                stream.shutdown().await?;
+            }
+            return Err(error);
+        }
+    };
+    if let Some(other) = shared.peers[&hello.node].greeted_by(hello.process, address) {
+        tracing::warn!(peer = %hello.node, %address, %other, "two processes use the same node id and keep replacing each other's connection");
+    }
+    // Before the peer is told: then it ends the connection that this one replaces.
+    let lane = IncomingLane::new(shared, hello.node, hello.lane);
+    let ours = *shared.cluster.borrow();
+    let answer = Answer::Welcome(Welcome {
+        node: options.node,
+        cluster: ours,
+        nonce: hello.nonce,
+    });
+    write_frame(&mut stream, &answer.encode(options.versions)).await?;
+    if let (None, Some(theirs)) = (ours, hello.cluster) {
+        shared.handler.cluster(hello.node, theirs);
+    }
+    tracing::debug!(node = hello.node.0, lane = ?hello.lane, process = hello.process, "accepted");
+    Ok(Incoming {
+        stream,
+        lane,
+        cluster: hello.cluster,
+        buffer,
+    })
+}
+
+/// Hands on what the peer sends, and answers heartbeats, until something ends that. Returns what did.
+async fn receive(incoming: Incoming, shared: &Shared, current: &Current) -> LinkError {
+    let (keep, mut replaced) = oneshot::channel();
+    let (from, lane) = (incoming.lane.from, incoming.lane.lane);
+    let before = current
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .insert((from, lane), keep);
+    drop(before);
+    shared.peers[&from].was_heard_of();
+    let mut cluster = shared.cluster.subscribe();
+    let theirs = incoming.cluster;
+    let mut reader = Reader::new(incoming);
+    loop {
+        tokio::select! {
+            biased;
+            _ = &mut replaced => return LinkError::Replaced,
+            another = cluster.wait_for(|ours| handshake::same_cluster(*ours, theirs).is_err()) => {
+                return match another.map(|ours| handshake::same_cluster(*ours, theirs)) {
+                    Ok(Err(refusal)) => refusal.into(),
+                    _ => LinkError::Closed,
+                };
+            }
+            read = reader.read_some() => if let Err(error) = read {
+                return error;
+            },
+        }
+    }
+}
+
+/// Takes frames out of what is received.
+struct Reader {
+    stream: Stream,
+    receiving: Receiving,
+    lane: IncomingLane,
+}
+
+impl Reader {
+    fn new(incoming: Incoming) -> Self {
+        let lane = incoming.lane;
+        let limit = lane.shared.options.limits.max_frame_bytes;
+        Self {
+            receiving: Receiving::new(incoming.buffer, lane.lane, limit),
+            stream: incoming.stream,
+            lane,
+        }
+    }
+
+    /// Reads once, and hands on the frames that are complete. Nothing is lost if it is dropped while it waits
+    /// for bytes.
+    async fn read_some(&mut self) -> Result<(), LinkError> {
+        let (shared, from) = (&self.lane.shared, self.lane.from);
+        let dead = shared.options.timeouts.dead;
+        let read = time::timeout(dead, self.stream.read_buf(self.receiving.room())).await;
+        let bytes = read.map_err(|_| LinkError::Dead(dead))??;
+        if bytes == 0 {
+            return Err(LinkError::Closed);
+        }
+        shared.handler.heard(from);
+        let (mut frames, mut is_asked) = (0, false);
+        while let Some(frame) = self.receiving.next()? {
+            if frame.is_empty() {
+                is_asked = true;
+            } else {
+                frames += 1;
+                shared.handler.message(from, frame);
+            }
+        }
+        let counters = &shared.peers[&from].counters;
+        counters.frames_received.fetch_add(frames, Relaxed);
+        counters.bytes_received.fetch_add(bytes as u64, Relaxed);
+        if is_asked {
+            // One answer to any number of heartbeats. A peer that does not take it is given up.
+            let answer = async {
+                self.stream.write_all(&HEARTBEAT).await?;
+                self.stream.flush().await
+            };
+            let answered = time::timeout(dead, answer).await;
+            answered.map_err(|_| LinkError::Dead(dead))??;
+        }
+        self.lane.lane.give_way().await;
+        Ok(())
+    }
+}
+
+/// Reads one frame of at most `max_bytes`; what comes after it stays in `buffer`.
+pub(super) async fn read_frame(
+    stream: &mut (impl AsyncRead + Unpin),
+    buffer: &mut BytesMut,
+    max_bytes: usize,
+) -> Result<BytesMut, LinkError> {
+    let mut codec = codec(max_bytes);
+    loop {
+        match codec.decode(buffer) {
+            Ok(Some(frame)) => return Ok(frame),
+            Ok(None) => {}
+            Err(_) => return Err(LinkError::Malformed("its first frame is too large")),
+        }
+        if stream.read_buf(buffer).await? == 0 {
+            return Err(LinkError::Closed);
+        }
+    }
+}
+
+/// Writes one frame of a handshake.
+pub(super) async fn write_frame(
+    stream: &mut (impl AsyncWrite + Unpin),
+    frame: &[u8],
+) -> io::Result<()> {
+    let mut bytes = (frame.len() as u32).to_be_bytes().to_vec();
+    bytes.extend_from_slice(frame);
+    stream.write_all(&bytes).await?;
+    stream.flush().await
+}
