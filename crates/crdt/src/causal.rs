@@ -1,41 +1,47 @@
 //! The core of every causal type: a dot store paired with a causal context.
 
+mod context;
 mod digest;
+mod dot;
 pub(crate) mod dot_blocks;
 mod dot_fun;
 #[cfg(feature = "serde")]
 pub(crate) mod dot_list;
-mod dot_map;
 mod dot_set;
 pub(crate) mod dot_store;
-mod edit;
+pub(crate) mod edit;
 mod join_error;
-mod key_index;
+mod knows;
 mod merge_report;
 mod pair;
+pub(crate) mod ranges;
 mod remove_wins;
 mod replica;
 mod stable;
 pub(crate) mod value_index;
+mod version_vector;
 
+pub use context::{CausalContext, DotRange};
 pub use digest::Digest;
+pub use dot::{Dot, ReplicaId};
 pub use dot_fun::DotFun;
-pub use dot_map::{DotMap, DotMapIter, OrMap};
 pub use dot_set::DotSet;
 pub use dot_store::{DotConflict, DotStore, live_digest};
 pub use edit::{Edit, Events};
 pub(crate) use edit::{describe_minted, minted_before};
 pub use join_error::JoinError;
+pub use knows::Knows;
 pub use merge_report::MergeReport;
 pub(crate) use remove_wins::RemoveWins;
 pub use replica::{CausalReplica, IdentityReused, ObjectId, ReadContext, ReadContextError};
 pub use stable::{BehindFrontier, Frontier, NotStable, Report, Stability, Stable};
+pub use version_vector::VersionVector;
 
 use core::cmp::Ordering;
 use core::fmt;
 use core::ops::Deref;
 
-use crate::{CausalContext, Difference, Lattice};
+use crate::{Difference, Lattice};
 
 /// The state of a causal CRDT: a dot store `S` with the live events, and a causal context with the
 /// dots of all events seen.

@@ -13,10 +13,9 @@
 //! }
 //! ```
 
-pub use crate::causal::DotMapIter;
-pub use crate::lww_map::LwwMapIter;
-pub use crate::map::CausalMapIter;
+pub use crate::map::{DotMapIter, LwwMapIter};
 pub use crate::set::{AddWinsSetIter, LwwSetIter, RemoveWinsSetIter};
+pub use crate::store::CausalMapIter;
 
 /// An iterator over what readers see of what is stored: `seen` gives an item, or `None` for what they do not see.
 macro_rules! iterator {

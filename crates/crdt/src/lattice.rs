@@ -1,4 +1,17 @@
-//! The one operation everything here is built from.
+//! The join, and the plain lattices from which larger ones are composed.
+
+mod extremes;
+mod lexicographic;
+mod map_of;
+mod option;
+mod pair;
+mod set_union;
+
+pub use extremes::{Max, Min};
+pub use lexicographic::LexicographicPair;
+pub use map_of::MapOf;
+pub use pair::Pair;
+pub use set_union::SetUnion;
 
 use core::fmt::Debug;
 

@@ -178,6 +178,8 @@ mod history;
 mod run;
 mod script;
 mod small_scope;
+#[cfg(any(feature = "arbitrary", feature = "proptest", feature = "quickcheck"))]
+mod strategies;
 mod subject;
 mod violation;
 

@@ -160,43 +160,20 @@
 extern crate alloc;
 
 mod causal;
-mod causal_context;
-mod cell;
+mod clock;
+mod collections;
 mod counter;
-mod delta_buffer;
-mod dot;
-#[cfg(feature = "postcard")]
-mod envelope;
+mod delta;
+mod encoding;
 mod flag;
-mod hybrid_clock;
-mod invalid_bytes;
 pub mod iter;
-mod knows;
-mod lamport_clock;
 mod lattice;
-mod lattices;
 pub mod laws;
-mod lazy;
-#[cfg(feature = "serde")]
-pub mod legacy;
-mod lww_map;
-mod lww_order;
 mod map;
 mod memory_use;
-mod ranges;
 mod register;
 mod set;
-#[cfg(target_has_atomic = "64")]
-mod shared_hybrid_clock;
-mod small_map;
-mod sorted_map;
-#[cfg(any(feature = "arbitrary", feature = "proptest", feature = "quickcheck"))]
-mod strategies;
-mod text;
-mod timestamp;
-mod version_vector;
-#[cfg(feature = "serde")]
-mod wire;
+mod store;
 
 /// The example of the README, compiled with the other examples.
 #[cfg(doctest)]
@@ -204,36 +181,31 @@ mod wire;
 struct Readme;
 
 pub use causal::{
-    BehindFrontier, Causal, CausalReplica, Digest, DotConflict, DotFun, DotMap, DotSet, DotStore,
-    Edit, Events, Frontier, IdentityReused, JoinError, MergeReport, NotStable, ObjectId, OrMap,
-    ReadContext, ReadContextError, Report, Stability, Stable, live_digest,
+    BehindFrontier, Causal, CausalContext, CausalReplica, Digest, Dot, DotConflict, DotFun,
+    DotRange, DotSet, DotStore, Edit, Events, Frontier, IdentityReused, JoinError, Knows,
+    MergeReport, NotStable, ObjectId, ReadContext, ReadContextError, ReplicaId, Report, Stability,
+    Stable, VersionVector, live_digest,
 };
-pub use causal_context::{CausalContext, DotRange};
-pub use cell::{Cell, LwwCell, LwwEntry, MvCell};
+#[cfg(target_has_atomic = "64")]
+pub use clock::SharedHybridClock;
+pub use clock::{
+    ClockError, HYBRID_EPOCH_UNIX_MS, HybridClock, LamportClock, SlotTooLarge, Timestamp,
+};
 pub use counter::{CounterOverflow, GCounter, PnCounter, ResettableCounter};
-pub use delta_buffer::{
-    Accepted, AcknowledgeError, DeltaBuffer, Gap, Packet, ReceiveError, Received,
-};
-pub use dot::{Dot, ReplicaId};
+pub use delta::{Accepted, AcknowledgeError, DeltaBuffer, Gap, Packet, ReceiveError, Received};
+pub use encoding::InvalidBytes;
+#[cfg(feature = "serde")]
+pub use encoding::legacy;
 #[cfg(feature = "postcard")]
-pub use envelope::{EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of};
+pub use encoding::{EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of};
 pub use flag::{DisableWinsFlag, EnableWinsFlag};
-pub use hybrid_clock::{HYBRID_EPOCH_UNIX_MS, HybridClock, SlotTooLarge};
-pub use invalid_bytes::InvalidBytes;
-pub use knows::Knows;
-pub use lamport_clock::LamportClock;
-pub use lattice::{Difference, Lattice};
-pub use lattices::{LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
-pub use lww_map::{Behind, LwwMap};
-pub use map::{
-    Budget, CausalMap, Change, Claim, Closed, Cut, Delta, EventLog, HeldBack, Horizon, Interval,
-    IntervalListing, Joined, KeyListing, Knowledge, Known, Listing, MapReplica, OwnerView, Promise,
-    Promises, TransferChunk, Truncated, Written,
-};
+pub use lattice::{Difference, Lattice, LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
+pub use map::{Behind, DotMap, LwwMap, OrMap};
 pub use memory_use::MemoryUse;
 pub use register::{LwwRegister, MvRegister, PutError, Siblings, TooManySiblings, Version};
 pub use set::{AddWinsSet, GSet, LwwSet, RemoveWinsSet, TwoPhaseSet};
-#[cfg(target_has_atomic = "64")]
-pub use shared_hybrid_clock::SharedHybridClock;
-pub use timestamp::{ClockError, Timestamp};
-pub use version_vector::VersionVector;
+pub use store::{
+    Budget, CausalMap, Cell, Change, Claim, Closed, Cut, Delta, EventLog, HeldBack, Horizon,
+    Interval, IntervalListing, Joined, KeyListing, Knowledge, Known, Listing, LwwCell, LwwEntry,
+    MapReplica, MvCell, OwnerView, Promise, Promises, TransferChunk, Truncated, Written,
+};

@@ -1,6 +1,7 @@
 //! Last-writer-wins and multi-value registers.
 
 mod lww;
+pub(crate) mod lww_order;
 mod multi_value;
 mod siblings;
 

@@ -8,8 +8,8 @@ use core::hash::{Hash, Hasher};
 use core::slice;
 use smallvec::SmallVec;
 
+use crate::collections::small_map::{self, SmallMap};
 use crate::memory_use::spilled_bytes;
-use crate::small_map::{self, SmallMap};
 use crate::{Dot, Knows, ReplicaId};
 
 /// Counters in a block: one bit of a mask for each.

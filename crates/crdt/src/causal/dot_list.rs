@@ -7,7 +7,7 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error as _, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serializer};
 
-use crate::wire::{MaybeCompact, Number, compact};
+use crate::encoding::wire::{MaybeCompact, Number, compact};
 use crate::{Dot, InvalidBytes, ReplicaId};
 
 /// The state of coding a sorted list of dots.

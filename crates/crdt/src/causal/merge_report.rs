@@ -4,7 +4,8 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-use crate::causal::{Causal, CausalReplica, DotMap, IdentityReused};
+use crate::causal::{Causal, CausalReplica, IdentityReused};
+use crate::map::DotMap;
 use crate::{Cell, Change, Lattice};
 
 /// The keys that a join added, removed or changed in a map.
@@ -148,7 +149,7 @@ mod wire {
         D: Deserializer<'de>,
         K: Ord + Deserialize<'de>,
     {
-        crate::wire::ascending(deserializer, "the keys of a report")
+        crate::encoding::wire::ascending(deserializer, "the keys of a report")
     }
 }
 

@@ -18,7 +18,9 @@ use crate::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
-pub struct ObjectId(#[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))] pub u64);
+pub struct ObjectId(
+    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))] pub u64,
+);
 
 /// One replica of a causal CRDT. It owns a [`Causal`] state, applies local changes and joins remote
 /// ones.

@@ -6,7 +6,7 @@ use alloc::format;
 use core::cmp::Ordering;
 use core::fmt;
 
-use crate::text::list;
+use crate::collections::text::list;
 use crate::{CausalContext, Difference, Digest, Lattice, ObjectId, ReplicaId};
 
 /// A replica's statement of which events it has seen, used to decide when tombstones can be purged.

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::lww_order::LwwWrite;
+use crate::register::lww_order::LwwWrite;
 use crate::{Difference, Lattice, Timestamp};
 
 /// A last-writer-wins (LWW) register: a single value, in which the write with the highest timestamp
@@ -147,7 +147,7 @@ mod wire {
 
     #[derive(Deserialize)]
     #[serde(bound = "V: Deserialize<'de>")]
-    struct Value<V>(#[serde(with = "crate::wire::option")] Option<V>);
+    struct Value<V>(#[serde(with = "crate::encoding::wire::option")] Option<V>);
 
     impl<V: Ord + Serialize> Serialize for LwwRegister<V> {
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

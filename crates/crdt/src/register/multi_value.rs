@@ -234,7 +234,7 @@ impl<V: fmt::Display> fmt::Display for MvRegister<V> {
     /// Formats each value with its vector clock, for example `{tea <1:1>, coffee <2:1>}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let versions = self.versions.iter();
-        crate::text::list(
+        crate::collections::text::list(
             f,
             "{",
             versions.map(|v| format!("{} {}", v.value, v.clock)),

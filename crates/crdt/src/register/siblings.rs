@@ -76,7 +76,7 @@ pub struct Siblings<V> {
 )]
 pub struct TooManySiblings {
     /// The maximum number of siblings that the put was allowed to leave.
-    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
     pub limit: usize,
 }
 

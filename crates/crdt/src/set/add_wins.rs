@@ -10,7 +10,7 @@ use hashbrown::HashSet;
 use crate::causal::dot_blocks::{self, DotBlocks, DotChange};
 use crate::causal::dot_store::{digest_of_range, look_for};
 use crate::causal::value_index;
-use crate::lazy::Lazy;
+use crate::collections::lazy::Lazy;
 use crate::set::lookup::Lookup;
 use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 

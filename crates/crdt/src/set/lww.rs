@@ -224,7 +224,7 @@ impl<T: Ord + Clone + fmt::Display> fmt::Display for LwwSet<T> {
                 Some(()) => format!("{element}{}", write.timestamp),
                 None => format!("{element} deleted{}", write.timestamp),
             });
-        crate::text::list(f, "{", elements, "}")?;
+        crate::collections::text::list(f, "{", elements, "}")?;
         let purged = self.elements.purged_up_to();
         purged.map_or(Ok(()), |time| write!(f, " purged{time}"))
     }

@@ -222,8 +222,8 @@ impl<'a, T> IntoIterator for &'a TwoPhaseSet<T> {
 impl<T: fmt::Display> fmt::Display for TwoPhaseSet<T> {
     /// Formats the present and the removed elements, for example `{a, b} removed {c}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        crate::text::list(f, "{", &self.inserted, "}")?;
-        crate::text::list(f, " removed {", &self.removed, "}")
+        crate::collections::text::list(f, "{", &self.inserted, "}")?;
+        crate::collections::text::list(f, " removed {", &self.removed, "}")
     }
 }
 

@@ -2,7 +2,7 @@
 //! gaps to the ones before, and a run of consecutive counters is one entry: (0, values).
 
 use super::DotBlocks;
-use crate::wire::{MaybeCompact, Number, compact};
+use crate::encoding::wire::{MaybeCompact, Number, compact};
 use crate::{Dot, InvalidBytes, ReplicaId};
 use alloc::vec::Vec;
 use core::fmt;

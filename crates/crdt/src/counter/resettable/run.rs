@@ -1,6 +1,6 @@
 //! Runs of consecutive events with one amount.
 
-use crate::small_map::SmallMap;
+use crate::collections::small_map::SmallMap;
 use crate::{Dot, DotRange, InvalidBytes, ReplicaId};
 use alloc::vec::Vec;
 use core::fmt;
@@ -12,12 +12,12 @@ use core::ops::RangeInclusive;
 pub(super) struct Run {
     pub(super) replica: ReplicaId,
     /// Counter of the first increment.
-    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
     first: u64,
     /// Counter of the last increment.
-    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
     pub(super) last: u64,
-    #[cfg_attr(feature = "serde", serde(with = "crate::wire::number"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
     amount: i64,
 }
 

@@ -1,0 +1,83 @@
+//! Who wrote, and which of its writes it was.
+
+use core::fmt;
+
+/// The unique ID of one writer: one incarnation of one replica.
+///
+/// A replica that has lost some or all of its state must continue under a new ID. Otherwise it
+/// would assign the same [`Dot`] to two different events, and other replicas would discard its new
+/// writes as already seen.
+///
+/// This crate does not interpret the number, except that a later incarnation of a replica must have
+/// a larger ID than an earlier one.
+#[doc(alias("actor ID", "site ID", "incarnation"))]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(transparent))]
+pub struct ReplicaId(
+    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))] pub u64,
+);
+
+/// The unique ID of an event: the replica that generated it and a per-replica counter that starts
+/// at 1.
+///
+/// The derived order compares the replica first and then the counter. It is used in sorted
+/// containers and as the final tie-breaker between events. It does not reflect causality.
+#[doc(alias = "event ID")]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Dot {
+    /// The replica that generated the event.
+    pub replica: ReplicaId,
+    /// The sequence number of the event at that replica, starting at 1.
+    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    pub counter: u64,
+}
+
+impl Dot {
+    /// Creates the dot for event number `counter` of `replica`.
+    pub const fn new(replica: ReplicaId, counter: u64) -> Self {
+        Self { replica, counter }
+    }
+}
+
+impl fmt::Display for ReplicaId {
+    /// Formats an ID below 2^32 as a decimal number, and a larger ID as `high~low`: the upper 32
+    /// bits in decimal and the lower 32 bits in hexadecimal.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 >> 32 {
+            0 => write!(f, "{}", self.0),
+            high => write!(f, "{high}~{:08x}", self.0 & u64::from(u32::MAX)),
+        }
+    }
+}
+
+impl fmt::Debug for ReplicaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ReplicaId({self})")
+    }
+}
+
+impl fmt::Display for Dot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.replica, self.counter)
+    }
+}
+
+impl fmt::Debug for Dot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Dot({self})")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_and_dots_read_well() {
+        assert_eq!(Dot::new(ReplicaId(3), 7).to_string(), "3.7");
+        assert_eq!(ReplicaId((2 << 32) | 0x0001_beef).to_string(), "2~0001beef");
+        assert_eq!(format!("{:?}", Dot::new(ReplicaId(3), 7)), "Dot(3.7)");
+    }
+}

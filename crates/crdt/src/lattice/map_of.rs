@@ -1,0 +1,280 @@
+//! A lattice for each key.
+
+use alloc::collections::{BTreeMap, btree_map};
+use alloc::format;
+use core::borrow::Borrow;
+use core::cmp::Ordering;
+use core::fmt;
+use core::ops::RangeBounds;
+
+use crate::laws::product_order;
+use crate::memory_use::tree_bytes;
+use crate::{Difference, Lattice, MemoryUse};
+
+/// A grow-only map whose values are lattices. A missing key is equivalent to a bottom (empty)
+/// value.
+///
+/// | concurrent operations | outcome |
+/// |---|---|
+/// | updates of different keys | both take effect |
+/// | two updates of one key | the two values are joined |
+///
+/// **Order and join.** Maps are compared and joined key by key.
+///
+/// **Invariants.** The map never stores a bottom value, so equivalent maps compare equal and have
+/// the same encoding.
+///
+/// **Cost.** A join takes O(log n) for each entry of the other map, plus the joins of the values.
+/// The map adds no metadata.
+///
+/// ```
+/// use crdt::{Lattice, MapOf, Max};
+///
+/// let (mut left, mut right) = (MapOf::default(), MapOf::default());
+/// let one = left.update("height", |max: &mut Max<u32>| max.raise(170));
+/// let two = right.update("height", |max: &mut Max<u32>| max.raise(180));
+/// left.join(&two);
+/// right.join(&one);
+/// assert_eq!(left, right);
+/// assert_eq!(left.to_string(), "{height: max(180)}");
+/// ```
+///
+/// **Not for** maps that need to remove keys. Use [`LwwMap`](crate::LwwMap) or
+/// [`CausalMap`](crate::CausalMap) instead. Both also offer cheap snapshots and report which keys a
+/// join changed.
+///
+/// Source: Baquero, Almeida, Cunha, Ferreira, *Composition in State-based Replicated Data Types*,
+/// 2017, section 4 (functions to a lattice).
+#[doc(alias("GMap", "grow-only map"))]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct MapOf<K, L> {
+    entries: BTreeMap<K, L>,
+}
+
+impl<K: Ord, L> MapOf<K, L> {
+    /// Returns the value of `key`, or `None` if the value is bottom. Takes O(log n).
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&L>
+    where
+        K: Borrow<Q>,
+    {
+        self.entries.get(key)
+    }
+
+    /// Returns `true` if `key` has a value other than bottom. Takes O(log n).
+    pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
+    where
+        K: Borrow<Q>,
+    {
+        self.entries.contains_key(key)
+    }
+
+    /// Iterates over the entries whose keys are in `range`, in key order.
+    ///
+    /// Keys with a bottom value are not included. Finding the first entry takes O(log n).
+    ///
+    /// # Panics
+    /// If the range ends before it starts, as [`BTreeMap::range`] does.
+    pub fn range<Q, R>(&self, range: R) -> impl DoubleEndedIterator<Item = (&K, &L)>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+        R: RangeBounds<Q>,
+    {
+        self.entries.range(range)
+    }
+
+    /// Iterates over the entries in key order. Keys with a bottom value are not included.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &L)> + ExactSizeIterator {
+        self.entries.iter()
+    }
+
+    /// Iterates over the keys that have a value other than bottom, in ascending order.
+    pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + ExactSizeIterator {
+        self.entries.keys()
+    }
+
+    /// Iterates over the values other than bottom, in key order.
+    pub fn values(&self) -> impl DoubleEndedIterator<Item = &L> + ExactSizeIterator {
+        self.entries.values()
+    }
+
+    /// Returns the number of keys that have a value other than bottom.
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns `true` if no key has a value other than bottom.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Estimates the memory that the map uses. Takes O(n).
+    ///
+    /// `heap` must return the number of heap bytes owned by a key and its value.
+    pub fn memory_use(&self, heap: impl Fn(&K, &L) -> usize) -> MemoryUse {
+        let held = self.entries.iter().map(|(key, value)| heap(key, value));
+        MemoryUse {
+            live: self.len(),
+            bytes: held.fold(tree_bytes::<(K, L)>(self.len()), usize::saturating_add),
+            ..MemoryUse::default()
+        }
+    }
+}
+
+impl<K: Ord + Clone, L: Lattice> MapOf<K, L> {
+    /// Applies `mutate` to the value of `key`, and returns the delta of the map. Takes O(log n).
+    ///
+    /// `mutate` must change the value and return the delta of that change. A missing key starts as
+    /// bottom.
+    #[must_use = "the delta is what other replicas join"]
+    pub fn update(&mut self, key: K, mutate: impl FnOnce(&mut L) -> L) -> Self {
+        let delta = match self.entries.get_mut(&key) {
+            Some(value) => mutate(value),
+            None => {
+                let mut value = L::default();
+                let delta = mutate(&mut value);
+                if value != L::default() {
+                    self.entries.insert(key.clone(), value);
+                }
+                delta
+            }
+        };
+        [(key, delta)].into_iter().collect()
+    }
+}
+
+impl<K, L> Default for MapOf<K, L> {
+    fn default() -> Self {
+        Self {
+            entries: BTreeMap::new(),
+        }
+    }
+}
+
+impl<K: Ord + Clone + fmt::Debug, L: Lattice> Lattice for MapOf<K, L> {
+    fn join(&mut self, other: &Self) -> bool {
+        let mut grew = false;
+        for (key, theirs) in &other.entries {
+            match self.entries.get_mut(key) {
+                Some(mine) => grew |= mine.join(theirs),
+                None => {
+                    self.entries.insert(key.clone(), theirs.clone());
+                    grew = true;
+                }
+            }
+        }
+        grew
+    }
+}
+
+impl<K: Ord + Clone + fmt::Debug, L: Difference> Difference for MapOf<K, L> {
+    fn difference(&self, other: &Self) -> Self {
+        let lacking = self.entries.iter().map(|(key, mine)| {
+            let lacking = match other.entries.get(key) {
+                Some(theirs) => mine.difference(theirs),
+                None => mine.clone(),
+            };
+            (key.clone(), lacking)
+        });
+        lacking.collect()
+    }
+}
+
+impl<K: Ord, L: PartialOrd> PartialOrd for MapOf<K, L> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        let mut shared = 0;
+        let mut order = Ordering::Equal;
+        for (key, mine) in &self.entries {
+            let of_key = match other.entries.get(key) {
+                Some(theirs) => {
+                    shared += 1;
+                    mine.partial_cmp(theirs)?
+                }
+                None => Ordering::Greater,
+            };
+            order = product_order(order, of_key)?;
+        }
+        match shared < other.entries.len() {
+            true => product_order(order, Ordering::Less),
+            false => Some(order),
+        }
+    }
+}
+
+/// Builds a map from entries. If a key occurs more than once, its values are joined.
+impl<K: Ord, L: Lattice> FromIterator<(K, L)> for MapOf<K, L> {
+    fn from_iter<I: IntoIterator<Item = (K, L)>>(iter: I) -> Self {
+        let mut map = Self::default();
+        map.extend(iter);
+        map
+    }
+}
+
+/// Joins each value into the current value of its key.
+///
+/// This returns no delta. If you need one, collect the entries into a separate map and join that
+/// map.
+impl<K: Ord, L: Lattice> Extend<(K, L)> for MapOf<K, L> {
+    fn extend<I: IntoIterator<Item = (K, L)>>(&mut self, iter: I) {
+        for (key, value) in iter {
+            if value != L::default() {
+                self.entries.entry(key).or_default().join(&value);
+            }
+        }
+    }
+}
+
+impl<K, L> IntoIterator for MapOf<K, L> {
+    type Item = (K, L);
+    type IntoIter = btree_map::IntoIter<K, L>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.entries.into_iter()
+    }
+}
+
+impl<'a, K, L> IntoIterator for &'a MapOf<K, L> {
+    type Item = (&'a K, &'a L);
+    type IntoIter = btree_map::Iter<'a, K, L>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.entries.iter()
+    }
+}
+
+impl<K: fmt::Display, L: fmt::Display> fmt::Display for MapOf<K, L> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let entries = self.entries.iter();
+        crate::collections::text::list(f, "{", entries.map(|(k, v)| format!("{k}: {v}")), "}")
+    }
+}
+
+#[cfg(feature = "serde")]
+mod wire {
+    use super::MapOf;
+    use crate::{InvalidBytes, Lattice};
+    use alloc::vec::Vec;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    impl<K: Serialize, L: Serialize> Serialize for MapOf<K, L> {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.collect_seq(&self.entries)
+        }
+    }
+
+    impl<'de, K, L> Deserialize<'de> for MapOf<K, L>
+    where
+        K: Ord + Deserialize<'de>,
+        L: Lattice + Deserialize<'de>,
+    {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            let entries: Vec<(K, L)> =
+                crate::encoding::wire::ascending_keys(deserializer, "a map")?;
+            if entries.iter().any(|(_, value)| *value == L::default()) {
+                let error = InvalidBytes::Empty("an entry of a map");
+                return Err(serde::de::Error::custom(error));
+            }
+            Ok(entries.into_iter().collect())
+        }
+    }
+}

@@ -1,0 +1,607 @@
+//! A map from keys to dot stores, on which all nested types are built.
+
+mod joining;
+#[cfg(feature = "serde")]
+mod wire;
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use core::borrow::Borrow;
+use core::fmt::{self, Debug};
+use core::hash::{Hash, Hasher};
+use core::ops::{Bound, RangeBounds};
+
+use crate::causal::dot_store::{live_digest, look_for};
+use crate::causal::edit::Touched;
+use crate::collections::sorted_map::{Pairs, SortedMap};
+use crate::iter::iterator;
+use crate::map::key_index::KeyIndex;
+use crate::{
+    CausalContext, Cell, Dot, DotRange, DotStore, Edit, InvalidBytes, Knows, Lattice, Stable,
+    Timestamp,
+};
+
+/// An observed-remove map (OR-Map) whose values are other CRDTs.
+///
+/// This is an alias of [`DotMap`], which documents the semantics and the methods.
+#[doc(alias = "ORMap")]
+#[doc(alias = "OR-Map")]
+#[doc(alias = "observed-remove map")]
+pub type OrMap<K, S> = DotMap<K, S>;
+
+/// An observed-remove map from keys to causal CRDTs, which can themselves be maps.
+///
+/// A key is present while its value has at least one live event. Removing a key removes exactly the
+/// updates to it that the remover has observed (reset-remove semantics), so only concurrent updates
+/// survive. All values share the causal context of the outermost object.
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | updates of different keys | both apply |
+/// | updates of one key | the value's type resolves the conflict |
+/// | update and remove of one key | the key stays, with only the updates that the remove did not observe |
+/// | two removes of one key | the key is absent |
+///
+/// **Order and join.** The values of each key are compared and joined by the rules of [`DotStore`].
+///
+/// **Invariants.** No key has an empty store as its value. Each live dot occurs only once in the
+/// map.
+///
+/// **Cost.** Lookups and updates take O(log n) time for n keys. Joining a delta takes time
+/// proportional to the data that the delta affects. The first delta that removes something builds
+/// an index from dots to keys, which stores one key and one dot per run of consecutive live events.
+/// Joining two full maps takes one ordered pass over both and discards the index. Removed keys
+/// leave no tombstones. Clones share their entries until one of them is modified (copy-on-write).
+///
+/// ```
+/// use crdt::{AddWinsSet, CausalReplica, ObjectId, OrMap, ReplicaId};
+///
+/// type Tags = OrMap<String, AddWinsSet<String>>;
+/// let mut a = CausalReplica::<Tags>::new(ObjectId(1), ReplicaId(1));
+/// let mut b = CausalReplica::<Tags>::new(ObjectId(1), ReplicaId(2));
+/// let first = a.change(|photos| photos.update("beach".into(), |tags| tags.add("sun".into())));
+/// b.join(&first)?;
+/// // A removes the photo while B tags it.
+/// let removed = a.change(|photos| photos.remove("beach"));
+/// let tagged = b.change(|photos| photos.update("beach".into(), |tags| tags.add("sea".into())));
+/// a.join(&tagged)?;
+/// b.join(&removed)?;
+/// assert_eq!(a.state(), b.state());
+/// let tags = a.get("beach").expect("the concurrent tag keeps the photo");
+/// assert!(tags.contains("sea") && !tags.contains("sun"), "the remove had seen the sun alone");
+/// # Ok::<(), crdt::IdentityReused>(())
+/// ```
+///
+/// **When not to use it.** If the last write to a key should replace all concurrent writes, use
+/// [`LwwMap`](crate::LwwMap). Alternatively, use [`LwwCell`](crate::LwwCell) values in this map.
+/// Their keys cannot be removed; you delete a value by writing a tombstone.
+///
+/// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, sections 7.1 and
+/// 7.6.
+#[doc(alias = "OR-Map")]
+#[doc(alias = "observed-remove map")]
+pub struct DotMap<K, S> {
+    entries: SortedMap<K, S>,
+    live_digest: u128,
+    /// The key of each live dot; built when a delta first needs it.
+    keys_by_dot: Option<KeyIndex<K>>,
+}
+
+/// Below this number of keys asking each of them is as fast as the index.
+const INDEX_FROM: usize = 32;
+
+impl<K: Ord, S> DotMap<K, S> {
+    /// Returns the value of `key`, or `None` if the key is absent.
+    pub fn get<Q>(&self, key: &Q) -> Option<&S>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+    {
+        self.entries.get(key)
+    }
+
+    /// Returns `true` if `key` is present, which means that its value has at least one live event.
+    pub fn contains_key<Q>(&self, key: &Q) -> bool
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+    {
+        self.entries.get(key).is_some()
+    }
+
+    /// Iterates over the entries whose keys are in `range`, in key order.
+    ///
+    /// The iterator is empty if the start of the range is greater than its end.
+    pub fn range<Q, R>(&self, range: R) -> impl DoubleEndedIterator<Item = (&K, &S)>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+        R: RangeBounds<Q>,
+    {
+        self.entries.range(range)
+    }
+}
+
+impl<K, S> DotMap<K, S> {
+    /// Iterates over all entries in key order.
+    pub fn iter(&self) -> DotMapIter<'_, K, S> {
+        let stored = self.entries.pairs();
+        DotMapIter { stored }
+    }
+
+    /// Iterates over the keys in ascending order.
+    pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + '_ {
+        self.entries.iter().map(|(key, _)| key)
+    }
+
+    /// Iterates over the values in key order.
+    pub fn values(&self) -> impl DoubleEndedIterator<Item = &S> + '_ {
+        self.entries.iter().map(|(_, value)| value)
+    }
+
+    /// Returns the number of keys.
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns `true` if the map has no keys.
+    pub fn is_empty(&self) -> bool {
+        self.entries.len() == 0
+    }
+}
+
+iterator! {
+    /// An iterator over the entries of a [`DotMap`], in key order.
+    DotMapIter<K, S>(Pairs<'a, K, S>) -> (&'a K, &'a S), |(key, value)| Some((key, value))
+}
+
+impl<'a, K, S> IntoIterator for &'a DotMap<K, S> {
+    type Item = (&'a K, &'a S);
+    type IntoIter = DotMapIter<'a, K, S>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.iter()
+    }
+}
+
+impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
+    /// Applies the closure `change` to the value of `key` and returns the closure's result.
+    ///
+    /// If the key is absent, the closure starts with an empty value.
+    pub fn update<R>(&mut self, key: K, change: impl FnOnce(&mut Edit<'_, S>) -> R) -> R {
+        let (map, delta, events) = self.parts();
+        let mark = events.mark();
+        let (at, news_at) = (
+            map.entries.find_from_end(&key),
+            delta.entries.find_from_end(&key),
+        );
+        let mut absent = S::default();
+        let value = match at {
+            Ok(place) => map.entries.value_mut(place),
+            Err(_) => &mut absent,
+        };
+        let mut news = match news_at {
+            Ok(place) => core::mem::take(delta.entries.value_mut(place)),
+            Err(_) => S::default(),
+        };
+        let before = (live_digest(value), live_digest(&news));
+        let result = change(&mut Edit::new(value, &mut news, events));
+        let (after, is_bottom) = ((live_digest(value), live_digest(&news)), value.is_bottom());
+        map.note_digest(before.0, after.0);
+        delta.note_digest(before.1, after.1);
+        map.note_keys(&key, events.touched_since(mark));
+        match (at, is_bottom) {
+            (Ok(place), true) => drop(map.entries.remove_at(place)),
+            (Err(place), false) => map.entries.insert_at(place, key.clone(), absent),
+            (Ok(_), false) | (Err(_), true) => {}
+        }
+        match (news_at, news.is_bottom()) {
+            (Ok(place), true) => drop(delta.entries.remove_at(place)),
+            (Ok(place), false) => *delta.entries.value_mut(place) = news,
+            (Err(place), false) => delta.entries.insert_at(place, key, news),
+            (Err(_), true) => {}
+        }
+        result
+    }
+
+    /// Updates many keys by calling `change` with the key's value and the item for each
+    /// `(key, item)` pair.
+    ///
+    /// Keys are processed in ascending order, and the items of one key in input order. This is
+    /// faster than calling [`update`](Self::update) for each pair.
+    pub fn extend<T>(
+        &mut self,
+        items: impl IntoIterator<Item = (K, T)>,
+        mut change: impl FnMut(&mut Edit<'_, S>, T),
+    ) {
+        // In order, each key is mostly behind all that the delta has, which needs no search and moves
+        // nothing.
+        let mut items: Vec<(K, T)> = items.into_iter().collect();
+        items.sort_by(|a, b| a.0.cmp(&b.0));
+        for (key, item) in items {
+            self.update(key, |value| change(value, item));
+        }
+    }
+
+    /// Removes `key` by discarding the updates to it that this change has observed. A concurrent
+    /// update keeps the key present.
+    ///
+    /// This method does not compile for values that discard losing writes
+    /// ([`DotStore::FORGETS_LOSERS`]), such as [`LwwCell`](crate::LwwCell). Write a tombstone to
+    /// such a value instead.
+    ///
+    /// ```compile_fail
+    /// use crdt::{CausalReplica, LwwCell, ObjectId, OrMap, ReplicaId};
+    ///
+    /// let mut map = CausalReplica::<OrMap<u8, LwwCell<u8>>>::new(ObjectId(1), ReplicaId(1));
+    /// let delta = map.change(|map| map.remove(&7));
+    /// ```
+    pub fn remove<Q>(&mut self, key: &Q)
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+    {
+        const {
+            assert!(
+                !S::FORGETS_LOSERS,
+                "cannot remove a key whose value type discards losing writes, because they could \
+                 reappear; write a tombstone instead"
+            );
+        }
+        let (map, delta, events) = self.parts();
+        let range = (Bound::Included(key), Bound::Included(key));
+        let Some((owned, value)) = map.entries.range(range).next() else {
+            return;
+        };
+        let (owned, mark) = (owned.clone(), events.mark());
+        let live: CausalContext = value.dot_ranges().collect();
+        let seen = events.make_all_obsolete(&live);
+        for map in [&mut *map, &mut *delta] {
+            if let Some(value) = map.entries.get_mut(key) {
+                let rest = value.unknown_to(&seen);
+                let (before, after) = (live_digest(value), live_digest(&rest));
+                *value = rest;
+                if value.is_bottom() {
+                    map.entries.remove(key);
+                }
+                map.note_digest(before, after);
+            }
+        }
+        map.note_keys(&owned, events.touched_since(mark));
+    }
+
+    /// Removes every key, discarding the updates that this change has observed. Concurrent updates
+    /// survive.
+    ///
+    /// Like `remove`, this method does not compile for values that discard losing
+    /// writes, such as [`LwwCell`](crate::LwwCell).
+    pub fn clear(&mut self) {
+        let keys: Vec<K> = self.keys().cloned().collect();
+        for key in keys {
+            self.remove(&key);
+        }
+    }
+}
+
+impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
+    /// A map of entries whose keys ascend strictly, none of them empty.
+    pub(crate) fn from_ascending(entries: impl IntoIterator<Item = (K, S)>) -> Self {
+        let entries = SortedMap::from_ascending(entries);
+        let digests = entries.iter().map(|(_, value)| live_digest(value));
+        Self {
+            live_digest: digests.fold(0, u128::wrapping_add),
+            entries,
+            keys_by_dot: None,
+        }
+    }
+
+    /// Notes that the digest of one value has changed.
+    const fn note_digest(&mut self, before: u128, after: u128) {
+        let others = self.live_digest.wrapping_sub(before);
+        self.live_digest = others.wrapping_add(after);
+    }
+
+    /// Notes in the index what became of events under `key`.
+    fn note_keys(&mut self, key: &K, touched: &[Touched]) {
+        let Some(index) = &mut self.keys_by_dot else {
+            return;
+        };
+        for Touched { range, is_live } in touched.iter().copied() {
+            match is_live {
+                true => index.insert(range, key.clone()),
+                false => index.remove(range),
+            }
+        }
+        self.keys_by_dot.take_if(|index| index.is_worn());
+    }
+
+    /// Notes in the index what a delta made obsolete and what it brought.
+    fn note_delta(&mut self, mine: &impl Knows, other: &Self, theirs: &CausalContext) {
+        let Some(index) = &mut self.keys_by_dot else {
+            return;
+        };
+        let obsolete = theirs.difference(&other.dot_ranges().collect());
+        obsolete.ranges().for_each(|range| index.remove(range));
+        for (key, value) in other {
+            let news = mine.unknown_of(&value.dot_ranges().collect());
+            news.ranges()
+                .for_each(|range| index.insert(range, key.clone()));
+        }
+        self.keys_by_dot.take_if(|index| index.is_worn());
+    }
+
+    /// Joins `other` as [`DotStore::join`] does, and tells of each key that changes, in order, whether it
+    /// was present, and the value that it has now, if it has one.
+    pub(crate) fn join_telling(
+        &mut self,
+        mine: &impl Knows,
+        other: &Self,
+        theirs: &impl Knows,
+        mut tell: impl FnMut(&K, bool, Option<&S>),
+    ) {
+        let context = theirs.as_context();
+        let few = context.and_then(|theirs| self.keys_of(other, theirs));
+        let (Some(context), Some(keys)) = (context, few) else {
+            // After one pass over all keys another one, to build the index again, costs no more.
+            self.keys_by_dot = None;
+            return self.join_all(mine, other, theirs, tell);
+        };
+        self.note_delta(mine, other, context);
+        let absent = S::default();
+        for key in &keys {
+            let other = other.entries.get(key).unwrap_or(&absent);
+            self.join_key(key, mine, other, theirs, &mut tell);
+        }
+    }
+
+    fn join_key(
+        &mut self,
+        key: &K,
+        mine: &impl Knows,
+        other: &S,
+        theirs: &impl Knows,
+        tell: &mut impl FnMut(&K, bool, Option<&S>),
+    ) {
+        let held = self.entries.get_mut(key);
+        if held.as_deref() == Some(other) {
+            return;
+        }
+        let mut absent = S::default();
+        let is_held = held.is_some();
+        let value = held.unwrap_or(&mut absent);
+        let before = live_digest(value);
+        if !value.join(mine, other, theirs) {
+            return;
+        }
+        let (emptied, after) = (value.is_bottom(), live_digest(value));
+        tell(key, is_held, (!emptied).then_some(&*value));
+        if emptied {
+            self.entries.remove(key);
+        } else if !is_held {
+            self.entries.insert(key.clone(), absent);
+        }
+        self.note_digest(before, after);
+    }
+
+    /// Whether looking for each of `events` is faster than looking at each key.
+    fn is_small(&self, events: &CausalContext) -> bool {
+        self.len() >= INDEX_FROM && events.event_count() < self.len() as u64 / 4
+    }
+
+    /// The keys under which anything is live that `theirs` names, or `None` if that may be most of them.
+    fn keys_of(&mut self, other: &Self, theirs: &CausalContext) -> Option<BTreeSet<K>> {
+        if !self.is_small(theirs) {
+            return None;
+        }
+        let mut keys: BTreeSet<K> = other.keys().cloned().collect();
+        let listed: CausalContext = other.dot_ranges().collect();
+        if listed != *theirs {
+            let entries = &self.entries;
+            let index = self.keys_by_dot.get_or_insert_with(|| index(entries));
+            for range in theirs.ranges() {
+                keys.extend(index.overlapping(range).map(|(_, key)| key.clone()));
+            }
+        }
+        Some(keys)
+    }
+}
+
+fn index<K: Ord + Clone, S: DotStore>(entries: &SortedMap<K, S>) -> KeyIndex<K> {
+    KeyIndex::new(entries.iter().flat_map(|(key, value)| {
+        let live = value.dot_ranges();
+        live.map(move |range| (range, key.clone()))
+    }))
+}
+
+impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotStore for DotMap<K, S> {
+    const FORGETS_LOSERS: bool = S::FORGETS_LOSERS;
+
+    fn is_bottom(&self) -> bool {
+        self.is_empty()
+    }
+
+    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.values().flat_map(DotStore::dots)
+    }
+
+    fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
+        self.values().flat_map(DotStore::dot_ranges)
+    }
+
+    fn is_live(&self, dot: Dot) -> bool {
+        self.values().any(|value| value.is_live(dot))
+    }
+
+    fn live_of(&self, events: &CausalContext) -> CausalContext {
+        if self.len() < INDEX_FROM {
+            // A value may be large, and able to look the events up.
+            let parts = self.values().map(|value| value.live_of(events));
+            return parts.fold(CausalContext::default(), |live, part| live.joined(&part));
+        }
+        let index = self.keys_by_dot.as_ref();
+        let Some(index) = index.filter(|_| self.is_small(events)) else {
+            return look_for(events, self);
+        };
+        let runs = events.ranges().flat_map(|range| index.overlapping(range));
+        let keys: BTreeSet<&K> = runs.map(|(_, key)| key).collect();
+        let values = keys.into_iter().filter_map(|key| self.entries.get(key));
+        let mut live = CausalContext::default();
+        for value in values {
+            live.join(&value.live_of(events));
+        }
+        live
+    }
+
+    fn losers_in(&self, other: &Self) -> CausalContext {
+        let mut losers = CausalContext::default();
+        for (key, value) in self {
+            if let Some(theirs) = other.entries.get(key) {
+                losers.join(&value.losers_in(theirs));
+            }
+        }
+        losers
+    }
+
+    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+        let mut changed = false;
+        self.join_telling(mine, other, theirs, |_, _, _| changed = true);
+        changed
+    }
+
+    fn unknown_to(&self, known: &impl Knows) -> Self {
+        let unknown = self.entries.iter().filter_map(|(key, value)| {
+            let value = value.unknown_to(known);
+            (!value.is_bottom()).then(|| (key.clone(), value))
+        });
+        Self::from_ascending(unknown)
+    }
+
+    fn conflict(&self, other: &Self) -> Option<Dot> {
+        let inside = self.entries.iter().find_map(|(key, value)| {
+            let theirs = other.entries.get(key)?;
+            value.conflict(theirs)
+        });
+        inside.or_else(|| {
+            let theirs = index(&other.entries);
+            let elsewhere = |key: &K, live: DotRange| {
+                let mut hits = theirs.overlapping(live);
+                let (run, _) = hits.find(|(_, k)| *k != key)?;
+                Some(Dot::new(live.replica, live.first.max(run.first)))
+            };
+            let mut entries = self.entries.iter();
+            entries
+                .find_map(|(key, value)| value.dot_ranges().find_map(|live| elsewhere(key, live)))
+        })
+    }
+
+    fn purge(&mut self, stable: &Stable) -> CausalContext {
+        let mut purged = CausalContext::default();
+        let keys: Vec<K> = self.keys().cloned().collect();
+        for key in &keys {
+            let Some(value) = self.entries.get_mut(key) else {
+                continue;
+            };
+            let before = live_digest(value);
+            let gone = value.purge(stable);
+            if gone.is_empty() {
+                continue;
+            }
+            purged.join(&gone);
+            let after = live_digest(value);
+            if value.is_bottom() {
+                self.entries.remove(key);
+            }
+            self.note_digest(before, after);
+        }
+        if let Some(index) = &mut self.keys_by_dot {
+            purged.ranges().for_each(|range| index.remove(range));
+        }
+        purged
+    }
+
+    fn live_digest(&self) -> Option<u128> {
+        Some(self.live_digest)
+    }
+
+    fn mark_count(&self) -> usize {
+        self.values().map(DotStore::mark_count).sum()
+    }
+
+    fn heap_bytes(&self) -> usize {
+        let index = self.keys_by_dot.as_ref().map_or(0, KeyIndex::heap_bytes);
+        let inside: usize = self.values().map(DotStore::heap_bytes).sum();
+        self.entries.heap_bytes() + inside + index
+    }
+}
+
+impl<K: Ord + Clone + Debug + Hash, S: Cell> Cell for DotMap<K, S> {
+    const PROVES_ITSELF: bool = false;
+
+    fn is_visible(&self) -> bool {
+        !self.is_empty()
+    }
+
+    fn tombstone(&self) -> Option<Timestamp> {
+        None
+    }
+
+    fn validate(&self) -> Result<(), InvalidBytes> {
+        self.values().try_for_each(Cell::validate)
+    }
+}
+
+impl<K, S> Default for DotMap<K, S> {
+    fn default() -> Self {
+        Self {
+            entries: SortedMap::default(),
+            live_digest: 0,
+            keys_by_dot: None,
+        }
+    }
+}
+
+impl<K: Clone, S: Clone> Clone for DotMap<K, S> {
+    /// Clones the map without its index from dots to keys. The clone rebuilds the index on demand.
+    fn clone(&self) -> Self {
+        Self {
+            entries: self.entries.clone(),
+            live_digest: self.live_digest,
+            keys_by_dot: None,
+        }
+    }
+}
+
+impl<K: PartialEq, S: PartialEq> PartialEq for DotMap<K, S> {
+    fn eq(&self, other: &Self) -> bool {
+        self.live_digest == other.live_digest && self.entries == other.entries
+    }
+}
+
+impl<K: Eq, S: Eq> Eq for DotMap<K, S> {}
+
+impl<K: Hash, S: Hash> Hash for DotMap<K, S> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.entries.hash(state);
+    }
+}
+
+impl<K: Debug, S: Debug> Debug for DotMap<K, S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.entries.fmt(f)
+    }
+}
+
+impl<K: fmt::Display, S: fmt::Display> fmt::Display for DotMap<K, S> {
+    /// Formats the entries in key order, for example `{beach: {sun, sea}}`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("{")?;
+        for (i, (key, value)) in self.entries.iter().enumerate() {
+            let comma = if i == 0 { "" } else { ", " };
+            write!(f, "{comma}{key}: {value}")?;
+        }
+        f.write_str("}")
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,327 @@
+//! What changes a last-writer-wins map.
+
+use super::{Behind, Horizon, LwwMap, LwwWrite, SortedMap, Timestamp};
+use crate::collections::sorted_map::{Fresh, Met, Policy};
+use crate::{Change, Lattice, MergeReport};
+use alloc::vec::Vec;
+use core::fmt::Debug;
+
+impl<K, V> LwwMap<K, V>
+where
+    K: Ord + Clone + Debug,
+    V: Ord + Clone + Debug,
+{
+    /// Writes `value` to `key` and returns the delta. Takes O(log n).
+    ///
+    /// Nothing changes, and the delta is bottom, if the write loses to the current entry or if
+    /// `timestamp` is at or below [`purged_up_to`](Self::purged_up_to).
+    #[must_use = "the delta is what other replicas join"]
+    pub fn insert(&mut self, key: K, value: V, timestamp: Timestamp) -> Self {
+        let value = Some(value);
+        self.write(key, LwwWrite { timestamp, value })
+    }
+
+    /// Removes `key` by writing a tombstone, and returns the delta. Takes O(log n).
+    ///
+    /// The key does not have to exist. Nothing changes, and the delta is bottom, if the tombstone
+    /// loses to the current entry or if `timestamp` is at or below
+    /// [`purged_up_to`](Self::purged_up_to).
+    #[must_use = "the delta is what other replicas join"]
+    pub fn remove(&mut self, key: K, timestamp: Timestamp) -> Self {
+        let value = None;
+        self.write(key, LwwWrite { timestamp, value })
+    }
+
+    fn write(&mut self, key: K, write: LwwWrite<V>) -> Self {
+        let held = self.entries.get(&key);
+        if self.is_past(write.timestamp) || held.is_some_and(|held| *held >= write) {
+            return Self::default();
+        }
+        self.visible -= usize::from(held.is_some_and(|held| held.value.is_some()));
+        self.visible += usize::from(write.value.is_some());
+        self.entries.insert(key.clone(), write.clone());
+        Self::of_ascending([(key, write)])
+    }
+
+    /// Joins `other` by value. Returns `true` if this map changed.
+    ///
+    /// The result is the same as with [`join`](Lattice::join), but entries are moved instead of
+    /// cloned unless `other` shares them with another map.
+    pub fn join_owned(&mut self, other: Self) -> bool {
+        self.merge(other.purged_up_to, untold, |entries, winners| {
+            entries.merge_owned(other.entries, winners)
+        })
+    }
+
+    /// Joins `other`, like [`join`](Lattice::join), and reports which keys changed.
+    ///
+    /// The report never lists a conflicting key, because each key has one winner. In addition to
+    /// the join, this costs one O(log n) search for each local value whose timestamp is covered by
+    /// a newer purge in `other`.
+    ///
+    /// ```
+    /// use crdt::{LwwMap, Timestamp};
+    ///
+    /// let (mut left, mut right) = (LwwMap::default(), LwwMap::default());
+    /// let _red = left.insert("colour", "red", Timestamp(1));
+    /// let _blue = right.insert("colour", "blue", Timestamp(2));
+    /// let _large = right.insert("size", "large", Timestamp(3));
+    /// let report = left.join_report(&right);
+    /// assert_eq!((report.added, report.overwritten), (vec!["size"], vec!["colour"]));
+    /// ```
+    pub fn join_report(&mut self, other: &Self) -> MergeReport<K> {
+        let mut report = MergeReport::default();
+        let advances = other.purged_up_to > self.purged_up_to;
+        let beneath = |write: &LwwWrite<V>| {
+            advances && write.value.is_some() && Some(write.timestamp) <= other.purged_up_to
+        };
+        // The merge drops these, and finds them again if the other side holds them.
+        let dropped: Vec<(K, LwwWrite<V>)> = match advances {
+            true => {
+                let entries = self.entries.iter().filter(|(_, write)| beneath(write));
+                entries.map(|(k, w)| (k.clone(), w.clone())).collect()
+            }
+            false => Vec::new(),
+        };
+        let tell = |key: &K, was: bool, is: bool| {
+            let change = Change::between(usize::from(was), usize::from(is));
+            report.note(key.clone(), change);
+        };
+        report.grew = self.merge(other.purged_up_to, tell, |entries, winners| {
+            entries.merge_with(&other.entries, winners)
+        });
+        if !dropped.is_empty() {
+            self.correct(&mut report, &dropped);
+        }
+        report
+    }
+
+    /// Corrects what a report says of keys that were visible, and that a merge has dropped first.
+    fn correct(&self, report: &mut MergeReport<K>, dropped: &[(K, LwwWrite<V>)]) {
+        let was_there = |key: &K| dropped.binary_search_by(|(k, _)| k.cmp(key)).is_ok();
+        report.added.retain(|key| !was_there(key));
+        for (key, before) in dropped {
+            let now = self.entries.get(key);
+            match now.filter(|write| write.value.is_some()) {
+                Some(write) if write == before => {}
+                Some(_) => report.overwritten.push(key.clone()),
+                None => report.removed.push(key.clone()),
+            }
+        }
+        report.overwritten.sort_unstable();
+        report.removed.sort_unstable();
+    }
+
+    /// Joins `other`, like [`join`](Lattice::join), but returns an error instead of dropping stale
+    /// entries.
+    ///
+    /// `other` must be a full state. An entry of `other` is stale if this map has purged further
+    /// than `other`, the entry's timestamp is in the purged range, and this map has no equal or
+    /// newer entry for the key. A stale entry means that the sender either missed a removal or
+    /// broke its [`Promise`](crate::Promise) not to write such a low timestamp. A plain join drops
+    /// stale entries silently.
+    ///
+    /// # Errors
+    /// [`Behind`] if `other` has stale entries. This map is unchanged. Send this map's full state
+    /// to the other replica.
+    pub fn join_checked(&mut self, other: &Self) -> Result<bool, Behind> {
+        let Some(purged_up_to) = self
+            .purged_up_to
+            .filter(|_| other.purged_up_to < self.purged_up_to)
+        else {
+            return Ok(self.join(other));
+        };
+        let forgotten = other.entries.iter().filter(|(key, write)| {
+            let outdone = || self.entries.get(*key).is_some_and(|held| held >= *write);
+            self.is_past(write.timestamp) && !outdone()
+        });
+        match forgotten.count() {
+            0 => Ok(self.join(other)),
+            entries => Err(Behind {
+                purged_up_to,
+                entries,
+            }),
+        }
+    }
+
+    /// Discards the tombstones at or below `horizon`, and returns how many there were. Takes O(n).
+    ///
+    /// A purge has no delta. Other replicas learn of it from the full state or from a
+    /// [`difference`](crate::Difference::difference).
+    ///
+    /// `horizon` must be computed from promises about this map: their counters must count this
+    /// map's writes, and their times must refer to this map's timestamps. The map does not count
+    /// its writes, so the caller must track a dot for each write:
+    ///
+    /// ```
+    /// use crdt::{CausalContext, Dot, Lattice, LwwMap, OwnerView, Promise, Promises, ReplicaId, Timestamp};
+    ///
+    /// let (here, there) = (ReplicaId(1), ReplicaId(2));
+    /// let mut owners = OwnerView::default();
+    /// owners.record(0, here);
+    /// owners.record(1, there);
+    /// // Each replica numbers its own writes, and sends each write with its dot.
+    /// let (mut map, mut seen) = (LwwMap::default(), CausalContext::default());
+    /// let _delta = map.insert("tea", 1, Timestamp(1));
+    /// seen.insert(Dot::new(here, 1));
+    /// let _delta = map.remove("tea", Timestamp(5));
+    /// seen.insert(Dot::new(here, 2));
+    /// let on_its_way = (LwwMap::from_iter([("rice", 2, Timestamp(3))]), Dot::new(there, 1));
+    ///
+    /// // The other replica has written once, and promises that its later timestamps are above 7.
+    /// let mut promises = Promises::default();
+    /// promises.record(there, Promise { time: Timestamp(7), counter: 1 });
+    /// let clock = Timestamp(9);
+    /// let horizon = |seen: &_| promises.horizon(&owners, 2, here, seen, clock);
+    /// assert!(horizon(&seen).is_none(), "what it wrote before is not here");
+    /// map.join(&on_its_way.0);
+    /// seen.insert(on_its_way.1);
+    /// let horizon = horizon(&seen).expect("all of it is here");
+    /// assert_eq!(map.purge(&horizon), 1);
+    /// assert_eq!((map.len(), map.tombstone_count()), (1, 0));
+    /// ```
+    ///
+    /// A promise with counter 0 states that the replica had written nothing when it made the
+    /// promise. If that is false, the horizon covers writes that have not arrived. After the purge,
+    /// the map drops any write that arrives with a timestamp at or below the horizon.
+    #[doc(alias = "garbage collection")]
+    pub fn purge(&mut self, horizon: &Horizon) -> usize {
+        if self.is_past(horizon.time()) {
+            return 0;
+        }
+        self.purged_up_to = Some(horizon.time());
+        let keep =
+            |_: &K, write: &LwwWrite<V>| write.value.is_some() || write.timestamp > horizon.time();
+        self.entries.retain(keep)
+    }
+
+    /// Joins entries that come with a horizon, and tells of each key that changes, in order, whether it had
+    /// and has a value. Of a key that was dropped for the horizon it says that it had none.
+    pub(super) fn merge<F>(
+        &mut self,
+        purged_up_to: Option<Timestamp>,
+        tell: F,
+        merge: impl FnOnce(&mut SortedMap<K, LwwWrite<V>>, &mut Winners<F>) -> bool,
+    ) -> bool {
+        let advances = purged_up_to > self.purged_up_to;
+        if advances {
+            // What the other side holds of these comes back with it.
+            self.entries
+                .retain(|_, write| Some(write.timestamp) > purged_up_to);
+            self.visible = self
+                .entries
+                .iter()
+                .filter(|(_, write)| write.value.is_some())
+                .count();
+        }
+        let mut winners = Winners {
+            above: self
+                .purged_up_to
+                .filter(|_| self.purged_up_to > purged_up_to),
+            visible: self.visible,
+            tell,
+        };
+        let changed = merge(&mut self.entries, &mut winners);
+        self.visible = winners.visible;
+        self.purged_up_to = self.purged_up_to.max(purged_up_to);
+        changed || advances
+    }
+
+    pub(super) fn of_ascending(entries: impl IntoIterator<Item = (K, LwwWrite<V>)>) -> Self {
+        let mut visible = 0;
+        let entries = entries
+            .into_iter()
+            .inspect(|(_, write)| visible += usize::from(write.value.is_some()));
+        let entries = SortedMap::from_ascending(entries);
+        Self {
+            purged_up_to: None,
+            entries,
+            visible,
+        }
+    }
+}
+
+/// For joins that report nothing.
+pub(super) const fn untold<K>(_: &K, _: bool, _: bool) {}
+
+/// The winner of each key is taken, if it lies above a time.
+pub(super) struct Winners<F> {
+    above: Option<Timestamp>,
+    visible: usize,
+    tell: F,
+}
+
+impl<F> Winners<F> {
+    fn is_above<V>(&self, write: &LwwWrite<V>) -> bool {
+        Some(write.timestamp) > self.above
+    }
+}
+
+impl<K, V: Ord, F: FnMut(&K, bool, bool)> Policy<K, LwwWrite<V>> for Winners<F> {
+    #[inline]
+    fn differs(&self, mine: &LwwWrite<V>, theirs: Option<&LwwWrite<V>>) -> bool {
+        theirs.is_some_and(|theirs| theirs > mine && self.is_above(theirs))
+    }
+
+    fn meet(&mut self, key: &K, mine: &mut LwwWrite<V>, theirs: Option<&LwwWrite<V>>) -> Met {
+        let is_visible = |write: &LwwWrite<V>| write.value.is_some();
+        let (was, is) = (is_visible(mine), theirs.is_some_and(is_visible));
+        self.visible -= usize::from(was);
+        self.visible += usize::from(is);
+        (self.tell)(key, was, is);
+        Met::Replaced
+    }
+
+    #[inline]
+    fn takes_whole(&self, theirs: &LwwWrite<V>) -> bool {
+        self.is_above(theirs)
+    }
+
+    #[inline]
+    fn fresh(&mut self, key: &K, theirs: &LwwWrite<V>) -> Fresh<LwwWrite<V>> {
+        if !self.is_above(theirs) {
+            return Fresh::Nothing;
+        }
+        let is = theirs.value.is_some();
+        self.visible += usize::from(is);
+        (self.tell)(key, false, is);
+        Fresh::Whole
+    }
+}
+
+/// Applies many writes, in any order, with the same effect as [`insert`](LwwMap::insert) for each.
+///
+/// This returns no delta. If you need one, collect the writes into a separate map and join that
+/// map.
+impl<K, V> Extend<(K, V, Timestamp)> for LwwMap<K, V>
+where
+    K: Ord + Clone + Debug,
+    V: Ord + Clone + Debug,
+{
+    fn extend<I: IntoIterator<Item = (K, V, Timestamp)>>(&mut self, writes: I) {
+        self.join_owned(writes.into_iter().collect());
+    }
+}
+
+impl<K, V> FromIterator<(K, V, Timestamp)> for LwwMap<K, V>
+where
+    K: Ord + Clone + Debug,
+    V: Ord + Clone + Debug,
+{
+    fn from_iter<I: IntoIterator<Item = (K, V, Timestamp)>>(writes: I) -> Self {
+        let write = |(key, value, timestamp)| {
+            let value = Some(value);
+            (key, LwwWrite { timestamp, value })
+        };
+        let mut entries: Vec<(K, LwwWrite<V>)> = writes.into_iter().map(write).collect();
+        entries.sort_by(|a, b| a.0.cmp(&b.0));
+        entries.dedup_by(|next, kept| {
+            let same_key = next.0 == kept.0;
+            if same_key && next.1 > kept.1 {
+                core::mem::swap(&mut next.1, &mut kept.1);
+            }
+            same_key
+        });
+        Self::of_ascending(entries)
+    }
+}

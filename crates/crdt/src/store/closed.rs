@@ -1,0 +1,268 @@
+//! Writers that are closed: dead, with every event of theirs that exists known to all.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+
+use crate::{CausalContext, Difference, DotRange, Lattice, ReplicaId};
+
+/// The set of closed (sealed) writers, with the surviving events of each.
+///
+/// A replica that loses its data never writes under its old ID again. That writer can be *closed*
+/// once it is certain that all of its surviving events are known to all replicas. Closing adds
+/// every possible dot of the writer to the causal context of every key, so that no replica waits
+/// for events that no longer exist. This type records which events survived. Every other event of a
+/// closed writer is permanently **lost**.
+///
+/// | concurrent operations | outcome |
+/// |---|---|
+/// | closing two writers | both writers are closed |
+/// | closing one writer at two replicas | an event survives if either replica recorded it |
+///
+/// **Order and join.** The order is set inclusion. The join is the union of the writers and the
+/// union of their surviving events.
+///
+/// **Invariants.** Every surviving event belongs to a closed writer. No range of surviving events
+/// ends at `u64::MAX`.
+///
+/// **Cost.** The set stores one replica ID per data loss, plus one range for each gap that the loss
+/// left in the writer's events.
+///
+/// ```
+/// use crdt::{CausalContext, Closed, Dot, Lattice, ReplicaId};
+///
+/// let dead = ReplicaId(7);
+/// let seen: CausalContext = [1, 2, 3].map(|counter| Dot::new(dead, counter)).into_iter().collect();
+/// let (mut here, mut there) = (Closed::default(), Closed::default());
+/// // Only the writer's first two events had reached another replica when it was closed.
+/// let left = seen.ranges().next().map(|run| crdt::DotRange { last: 2, ..run });
+/// here.record(dead, &left.into_iter().collect());
+/// there.join(&here);
+/// assert!(there.contains(dead));
+/// assert_eq!(there.lost_of(&seen).to_string(), "<7:0+3>");
+/// ```
+///
+/// **Not for** writers that may return. If one of their events turns up after closing, it is
+/// treated as lost.
+///
+/// Source: specific to this crate.
+#[doc(alias("sealed", "sealed incarnations"))]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+pub struct Closed {
+    writers: BTreeSet<ReplicaId>,
+    left: CausalContext,
+}
+
+impl Closed {
+    /// Returns `true` if no writer is closed.
+    pub fn is_empty(&self) -> bool {
+        self.writers.is_empty()
+    }
+
+    /// Returns `true` if `writer` is closed.
+    pub fn contains(&self, writer: ReplicaId) -> bool {
+        self.writers.contains(&writer)
+    }
+
+    /// Iterates over the closed writers in order of replica ID.
+    pub fn writers(&self) -> impl Iterator<Item = ReplicaId> + '_ {
+        self.writers.iter().copied()
+    }
+
+    /// Returns the surviving events of all closed writers.
+    #[doc(alias = "surviving dots")]
+    pub const fn left(&self) -> &CausalContext {
+        &self.left
+    }
+
+    /// Records that `writer` is closed and that its events in `left` survived. Returns `true` if
+    /// the set changed.
+    ///
+    /// Events of other writers, and ranges that end at `u64::MAX`, are ignored.
+    /// [`MapReplica::close`](crate::MapReplica::close) calls this method for its own map.
+    pub fn record(&mut self, writer: ReplicaId, left: &CausalContext) -> bool {
+        let is_new = self.writers.insert(writer);
+        let runs = left.ranges();
+        let left: CausalContext = runs
+            .filter(|range| range.replica == writer && !is_tail(range))
+            .collect();
+        self.left.join(&left) | is_new
+    }
+
+    /// Returns the events in `context` that are permanently lost: they belong to a closed writer
+    /// and did not survive.
+    pub fn lost_of(&self, context: &CausalContext) -> CausalContext {
+        let of_closed = context.ranges().filter(|r| self.contains(r.replica));
+        let of_closed: CausalContext = of_closed.collect();
+        of_closed.difference(&self.left)
+    }
+
+    /// The events of `context` that are not lost for good.
+    pub(crate) fn existing(&self, context: CausalContext) -> CausalContext {
+        match self.is_empty() {
+            true => context,
+            false => context.difference(&self.lost_of(&context)),
+        }
+    }
+
+    /// The events of `context` without those that nobody has written: where all that a closed writer could have
+    /// written counts as known, only what is left.
+    pub(crate) fn without_tails(&self, context: CausalContext) -> CausalContext {
+        let is_cut = |range: &DotRange| is_tail(range) && self.contains(range.replica);
+        if !context.ranges().any(|range| is_cut(&range)) {
+            return context;
+        }
+        let (tails, rest): (Vec<_>, Vec<_>) = context.ranges().partition(is_cut);
+        let tails: CausalContext = tails.into_iter().collect();
+        let mut real: CausalContext = rest.into_iter().collect();
+        real.join(&tails.intersection(&self.left));
+        real
+    }
+}
+
+/// Whether a run of events has no end: only closing makes one.
+const fn is_tail(range: &DotRange) -> bool {
+    range.last == u64::MAX
+}
+
+impl Lattice for Closed {
+    fn join(&mut self, other: &Self) -> bool {
+        let before = self.writers.len();
+        self.writers.extend(&other.writers);
+        self.left.join(&other.left) | (self.writers.len() > before)
+    }
+}
+
+impl Difference for Closed {
+    /// Returns the writers and surviving events that `other` lacks. A writer that `other` already
+    /// has is included only if it has additional surviving events.
+    fn difference(&self, other: &Self) -> Self {
+        let left = self.left.difference(&other.left);
+        let new = self.writers.difference(&other.writers).copied();
+        let writers = new.chain(left.ranges().map(|range| range.replica));
+        Self {
+            writers: writers.collect(),
+            left,
+        }
+    }
+}
+
+impl PartialOrd for Closed {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        let includes =
+            |a: &Self, b: &Self| a.writers.is_superset(&b.writers) && a.left.includes(&b.left);
+        crate::laws::order_of_inclusion(includes(other, self), includes(self, other))
+    }
+}
+
+#[cfg(feature = "serde")]
+mod wire {
+    use super::{Closed, is_tail};
+    use crate::{CausalContext, InvalidBytes, ReplicaId};
+    use alloc::collections::BTreeSet;
+    use serde::de::Error as _;
+    use serde::{Deserialize, Deserializer};
+
+    impl<'de> Deserialize<'de> for Closed {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            #[derive(Deserialize)]
+            #[serde(rename = "Closed")]
+            struct Wire {
+                #[serde(deserialize_with = "writers")]
+                writers: BTreeSet<ReplicaId>,
+                left: CausalContext,
+            }
+            let Wire { writers, left } = Wire::deserialize(deserializer)?;
+            if left.ranges().any(|range| !writers.contains(&range.replica)) {
+                return Err(D::Error::custom(InvalidBytes::NotClosed));
+            }
+            if left.ranges().any(|range| is_tail(&range)) {
+                return Err(D::Error::custom(InvalidBytes::CounterOverflow));
+            }
+            Ok(Self { writers, left })
+        }
+    }
+
+    fn writers<'de, D: Deserializer<'de>>(decoder: D) -> Result<BTreeSet<ReplicaId>, D::Error> {
+        let writers = crate::encoding::wire::ascending(decoder, "closed writers")?;
+        Ok(writers.into_iter().collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn range(replica: u64, first: u64, last: u64) -> DotRange {
+        DotRange {
+            replica: ReplicaId(replica),
+            first,
+            last,
+        }
+    }
+
+    fn context(ranges: &[DotRange]) -> CausalContext {
+        ranges.iter().copied().collect()
+    }
+
+    #[test]
+    fn what_a_closed_writer_has_not_left_is_lost() {
+        let mut closed = Closed::default();
+        closed.record(ReplicaId(7), &context(&[range(7, 1, 3), range(7, 5, 5)]));
+        let seen = context(&[range(1, 1, 9), range(7, 2, 4)]);
+        assert_eq!(closed.lost_of(&seen), context(&[range(7, 4, 4)]));
+        assert!(closed.lost_of(&context(&[range(1, 1, 9)])).is_empty());
+    }
+
+    #[test]
+    fn a_tail_stands_for_the_events_that_are_left() {
+        let mut closed = Closed::default();
+        closed.record(ReplicaId(7), &context(&[range(7, 1, 3)]));
+        let all = context(&[range(1, 1, 9), range(7, 1, u64::MAX)]);
+        let real = context(&[range(1, 1, 9), range(7, 1, 3)]);
+        assert_eq!(closed.without_tails(all), real);
+        assert_eq!(closed.without_tails(real.clone()), real);
+        // Beyond what is left there is nothing.
+        assert!(
+            closed
+                .without_tails(context(&[range(7, 4, u64::MAX)]))
+                .is_empty()
+        );
+    }
+
+    #[test]
+    fn what_is_recorded_is_of_the_writer_and_has_an_end() {
+        let mut closed = Closed::default();
+        let all = context(&[range(1, 1, 3), range(7, 1, 3), range(7, 9, u64::MAX)]);
+        assert!(closed.record(ReplicaId(7), &all));
+        assert_eq!(*closed.left(), context(&[range(7, 1, 3)]));
+        assert!(!closed.record(ReplicaId(7), &context(&[range(7, 2, 3)])));
+        assert!(closed.record(ReplicaId(7), &context(&[range(7, 5, 5)])));
+    }
+
+    #[test]
+    fn a_difference_names_the_writers_of_what_is_left() {
+        let mut one = Closed::default();
+        one.record(ReplicaId(7), &context(&[range(7, 1, 3)]));
+        let mut more = one.clone();
+        more.record(ReplicaId(7), &context(&[range(7, 5, 5)]));
+        more.record(ReplicaId(8), &CausalContext::default());
+        let news = more.difference(&one);
+        assert_eq!(news.to_string(), "{7, 8} leaving <7:0+5>");
+        assert_eq!(one.difference(&more), Closed::default());
+        assert_eq!(more.difference(&Closed::default()), more);
+    }
+
+    #[test]
+    fn joining_tells_whether_there_was_news() {
+        let mut one = Closed::default();
+        assert!(one.is_empty());
+        one.record(ReplicaId(7), &CausalContext::default());
+        assert!(!one.is_empty(), "though nothing is left");
+        let mut other = Closed::default();
+        other.record(ReplicaId(7), &context(&[range(7, 1, 3)]));
+        assert!(one.join(&other) && !one.join(&other));
+        assert!(Closed::default().join(&one) && one == other);
+    }
+}

@@ -1,0 +1,267 @@
+//! What a replica of a map answers a peer that lacks something.
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::cell::OnceCell;
+use core::fmt::Debug;
+use core::hash::Hash;
+use smallvec::SmallVec;
+
+use crate::store::cut::{Cut, Interval};
+use crate::store::knowledge::{Knowledge, Known};
+use crate::store::listing::{IntervalListing, Listing};
+use crate::store::map_replica::MapReplica;
+use crate::{CausalContext, Cell, Dot, DotRange, Lattice};
+
+/// The size limit for one anti-entropy reply or transfer chunk.
+///
+/// A reply always includes at least one listing if there is anything to send, even if that exceeds
+/// the limit. This guarantees progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Budget {
+    /// The limit on the number of events in a delta, or on the number of keys in a key range.
+    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    pub events: usize,
+    /// The limit on the total size of the entries, as measured by the caller's `weigh` function.
+    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))]
+    pub bytes: usize,
+}
+
+/// An anti-entropy reply: the updates that a peer lacks, computed from the peer's causal context.
+///
+/// [`MapReplica::delta_since`] creates it.
+#[derive(Debug, Clone)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(
+    feature = "serde",
+    serde(bound(
+        serialize = "K: serde::Serialize, C: serde::Serialize",
+        deserialize = "K: Ord + serde::Deserialize<'de>, C: Cell + serde::Deserialize<'de>"
+    ))
+)]
+pub struct Delta<K, C> {
+    /// The deltas for the peer to join. If they do not all fit into the budget, this is the first
+    /// batch.
+    pub listings: Vec<Listing<K, C>>,
+    /// Whether the peer will have seen everything that the sender has seen, once it has joined the
+    /// listings.
+    pub complete: bool,
+}
+
+/// The error returned when a peer lacks events that are no longer in the event log.
+///
+/// The peer needs a full state transfer; see [`MapReplica::transfer_chunk`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[error(
+    "the peer lacks events that are no longer in the event log; it needs a full state transfer"
+)]
+pub struct Truncated;
+
+#[cfg(feature = "serde")]
+impl<'de> serde::Deserialize<'de> for Truncated {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        match deserializer.is_human_readable() {
+            true => deserializer.deserialize_any(crate::encoding::wire::Null)?,
+            false => {
+                deserializer.deserialize_unit_struct("Truncated", crate::encoding::wire::Null)?
+            }
+        };
+        Ok(Self)
+    }
+}
+
+/// One chunk of a full state transfer.
+#[doc(alias = "state transfer")]
+#[derive(Debug, Clone)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(
+    feature = "serde",
+    serde(bound(
+        serialize = "K: serde::Serialize, C: serde::Serialize",
+        deserialize = "K: Ord + serde::Deserialize<'de>, C: Cell + serde::Deserialize<'de>"
+    ))
+)]
+pub struct TransferChunk<K, C> {
+    /// Deltas for consecutive key ranges. The first range begins at the requested position.
+    pub listings: Vec<Listing<K, C>>,
+    /// The position at which the next chunk starts, or `None` if this is the last chunk.
+    pub next: Option<Cut<K>>,
+}
+
+impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
+    /// Computes the updates that a peer with the causal context `remote` lacks, up to `budget`.
+    ///
+    /// The delta first covers the events that are missing from the peer's base context. It then
+    /// covers the key ranges for which this replica has additional context that the peer lacks.
+    /// `weigh` must return the number of bytes that a key and its cell count against the budget.
+    ///
+    /// # Errors
+    /// [`Truncated`] if a missing event is no longer in the log. The peer then needs a full state
+    /// transfer.
+    #[doc(alias = "anti-entropy")]
+    pub fn delta_since(
+        &self,
+        remote: &Knowledge<K>,
+        budget: Budget,
+        weigh: impl Fn(&K, &C) -> usize,
+    ) -> Result<Delta<K, C>, Truncated> {
+        let missing = self.knowledge().base().difference(remote.base());
+        // Of a closed writer a peer can lack no more than what is left.
+        let missing = self.closed.existing(missing);
+        let all: u64 = missing.event_count();
+        let mut by_key: BTreeMap<&K, (Option<&C>, SmallVec<[Dot; 1]>)> = BTreeMap::new();
+        let (mut events, mut bytes) = (0_usize, 0_usize);
+        'ranges: for range in missing.ranges() {
+            for (dot, key) in self.log.names(range) {
+                if events > 0 && (events >= budget.events || bytes >= budget.bytes) {
+                    break 'ranges;
+                }
+                let key = key.ok_or(Truncated)?;
+                let (_, dots) = by_key.entry(key).or_insert_with(|| {
+                    let cell = self.map.get(key);
+                    bytes += cell.map_or(0, |cell| weigh(key, cell));
+                    (cell, SmallVec::new())
+                });
+                dots.push(dot);
+                events += 1;
+            }
+        }
+        let all_named = events as u64 == all;
+        // Few answers need it: most cells prove themselves.
+        let shared = OnceCell::new();
+        let shared = || shared.get_or_init(|| self.knowledge().base().intersection(remote.base()));
+        let mut listings: Vec<_> = by_key
+            .into_iter()
+            .map(|(key, (held, dots))| {
+                let (cell, covered) = (held.cloned().unwrap_or_default(), dots.clone());
+                self.list(key.clone(), cell, covered, |known| {
+                    Arc::new(if all_named {
+                        let live = held.into_iter().flat_map(|cell| cell.dot_ranges());
+                        let dots = dots.iter().copied().map(DotRange::from);
+                        self.claim_beyond(known, shared(), dots.chain(live))
+                    } else {
+                        self.events_of(known)
+                    })
+                })
+            })
+            .collect();
+        let mut complete = all_named;
+        if all_named {
+            complete = self.list_exceptions(remote, budget, bytes, weigh, &mut listings);
+        }
+        Ok(Delta { listings, complete })
+    }
+
+    /// Returns the chunk of a full state transfer that starts at `from` and is limited by `budget`.
+    ///
+    /// Neither side keeps state for the transfer. The receiver may fetch chunks from different
+    /// replicas, at any time and in any order. Each chunk adds causal context for its own key
+    /// range. Once the chunks cover all keys, the events common to all ranges move into the
+    /// receiver's base context.
+    ///
+    /// `weigh` must return the number of bytes that a key and its cell count against the budget.
+    #[doc(alias = "state transfer")]
+    pub fn transfer_chunk(
+        &self,
+        from: &Cut<K>,
+        budget: Budget,
+        weigh: impl Fn(&K, &C) -> usize,
+    ) -> TransferChunk<K, C> {
+        let Some(rest) = Interval::new(from.clone(), Cut::AboveAll) else {
+            return TransferChunk {
+                listings: Vec::new(),
+                next: None,
+            };
+        };
+        let (chunk, next) = self.cut(rest, budget, &mut 0, weigh);
+        let parts = self.knowledge().within(&chunk).into_iter();
+        let listings = parts
+            .map(|(part, known)| self.list_interval(part, known))
+            .collect();
+        TransferChunk { listings, next }
+    }
+
+    /// Listings of the intervals in which `remote` lacks what is known here beyond the base; true if
+    /// all of them fitted into the budget.
+    fn list_exceptions(
+        &self,
+        remote: &Knowledge<K>,
+        budget: Budget,
+        mut bytes: usize,
+        weigh: impl Fn(&K, &C) -> usize,
+        listings: &mut Vec<Listing<K, C>>,
+    ) -> bool {
+        for (interval, beyond) in self.knowledge().exceptions() {
+            let parts = remote.within(&interval).into_iter();
+            for (part, _) in parts.filter(|(_, theirs)| !theirs.includes(beyond)) {
+                if !listings.is_empty()
+                    && (listings.len() >= budget.events || bytes >= budget.bytes)
+                {
+                    return false;
+                }
+                let (fitting, rest) = self.cut(part, budget, &mut bytes, &weigh);
+                let known = self.knowledge().within(&fitting).into_iter();
+                listings.extend(known.map(|(part, known)| self.list_interval(part, known)));
+                if rest.is_some() {
+                    return false;
+                }
+            }
+        }
+        true
+    }
+
+    /// The first part of `interval` whose cells fit into the budget, at least one, and where the rest
+    /// starts if there is one.
+    fn cut(
+        &self,
+        interval: Interval<K>,
+        budget: Budget,
+        bytes: &mut usize,
+        weigh: impl Fn(&K, &C) -> usize,
+    ) -> (Interval<K>, Option<Cut<K>>) {
+        let mut keys = 0_usize;
+        let last = self.map.within(&interval).find(|(key, cell)| {
+            keys += 1;
+            *bytes = bytes.saturating_add(weigh(key, cell));
+            keys >= budget.events || *bytes >= budget.bytes
+        });
+        let end = last
+            .map(|(key, _)| Cut::After(key.clone()))
+            .filter(|end| end < interval.end());
+        let fitting = end
+            .clone()
+            .and_then(|end| Interval::new(interval.start().clone(), end));
+        (fitting.unwrap_or(interval), end)
+    }
+
+    fn list_interval(&self, interval: Interval<K>, known: Known<'_>) -> Listing<K, C> {
+        let cells = self
+            .map
+            .within(&interval)
+            .map(|(k, c)| (k.clone(), c.clone()))
+            .collect();
+        let known = Arc::new(known.to_context());
+        Listing::Interval(IntervalListing::of_valid_map(interval, cells, known))
+    }
+
+    /// A claim that holds the same events of the key as `known`, and of other keys only what the peer
+    /// has shown (`shared`): the peer then needs no exception for it. `dots` are the missing and the live
+    /// events of the key; the live ones are among the others unless a peer has lied about which key an
+    /// event touched.
+    fn claim_beyond(
+        &self,
+        known: Known<'_>,
+        shared: &CausalContext,
+        dots: impl Iterator<Item = DotRange>,
+    ) -> CausalContext {
+        let mut claim = shared.clone();
+        claim.extend(dots);
+        if let Some(beyond) = known.beyond() {
+            claim.join(beyond);
+        }
+        self.closed.without_tails(claim)
+    }
+}

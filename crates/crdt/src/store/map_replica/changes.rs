@@ -1,0 +1,223 @@
+//! What changes a replica of a map: own writes, and listings of others.
+
+use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
+use core::fmt::Debug;
+use core::hash::Hash;
+use core::ops::RangeInclusive;
+use smallvec::SmallVec;
+
+use crate::causal::{Edit, Events, IdentityReused};
+use crate::store::causal_map::{MAX_NAMED, Seen};
+use crate::store::change::{Change, Joined};
+use crate::store::listing::Listing;
+use crate::store::map_replica::MapReplica;
+use crate::store::map_replica::checks::LiveBefore;
+use crate::{CausalContext, Cell, Dot, Timestamp};
+
+/// The result of a local write: its dot and the delta to replicate.
+#[derive(Debug, Clone)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(
+    feature = "serde",
+    serde(bound(
+        serialize = "K: serde::Serialize, C: serde::Serialize",
+        deserialize = "K: Ord + serde::Deserialize<'de>, C: Cell + serde::Deserialize<'de>"
+    ))
+)]
+#[must_use = "the listing must reach the other replicas"]
+pub struct Written<K, C> {
+    /// The dot of the write. If the write generated several dots, this is the last one.
+    pub dot: Dot,
+    /// The delta to send to the other replicas.
+    pub listing: Listing<K, C>,
+}
+
+/// What was under a key before a local change.
+struct Before {
+    live: LiveBefore,
+    tombstone: Option<Timestamp>,
+}
+
+impl Before {
+    fn of(cell: &impl Cell) -> Self {
+        Self {
+            live: LiveBefore::of(cell),
+            tombstone: cell.tombstone(),
+        }
+    }
+}
+
+impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
+    /// Generates a new dot, calls `change` with the cell of `key` and that dot, and returns the
+    /// delta.
+    ///
+    /// The write counts as having seen everything that this replica holds for the key. If the
+    /// client has read an older state, use [`edit`](Self::edit) instead.
+    ///
+    /// # Panics
+    /// - If `change` adds a dot other than the one that it was given.
+    /// - If `change` empties a last-writer-wins cell. Write a tombstone instead.
+    /// - If this replica ID has already generated `u64::MAX` events.
+    ///
+    /// After a panic, including a panic inside `change`, the replica is unchanged.
+    pub fn write(&mut self, key: K, change: impl FnOnce(&mut C, Dot)) -> Written<K, C> {
+        let counter = self.minted.checked_add(1);
+        let dot = Dot::new(self.id, counter.expect("the event counter overflowed u64"));
+        let (before, cell) = self.map.change(&key, |cell| {
+            // A copy is changed, so that a panic leaves the map as it was.
+            let (before, mut changed) = (Before::of(cell), cell.clone());
+            change(&mut changed, dot);
+            before.live.check_minted(&changed, dot.into());
+            cell.clone_from(&changed);
+            (before, changed)
+        });
+        let listing = self.tell(key, &before, cell, dot..=dot);
+        Written { dot, listing }
+    }
+
+    /// Changes the cell of `key` through an [`Edit`], which can generate any number of dots, and
+    /// returns the delta.
+    ///
+    /// If `change` returns `false`, its modifications are discarded and this method returns `None`.
+    /// A change that only removes values still gets a dot, so that other replicas can detect that
+    /// they missed it.
+    ///
+    /// `seen` is the causal context that the client read. The change supersedes only events in
+    /// `seen`. Pass `None` to supersede everything that this replica holds for the key. An event in
+    /// `seen` that has not reached this replica yet is not superseded when it arrives.
+    ///
+    /// `seen` must come from [`events_of_key`](Self::events_of_key) on a replica of this same map,
+    /// because another map can use the same dots. This is not checked. `seen` is a plain context
+    /// rather than a [`ReadContext`](crate::ReadContext) because it comes from the clients of a
+    /// store that identifies its keys itself.
+    ///
+    /// # Panics
+    /// In the same cases as [`write`](Self::write), except that `change` may add any dot that it
+    /// generated.
+    pub fn edit(
+        &mut self,
+        key: K,
+        seen: Option<CausalContext>,
+        change: impl FnOnce(&mut Edit<'_, C>) -> bool,
+    ) -> Option<Written<K, C>> {
+        let last = self.minted;
+        let mut events = Events::new(self.id, last, seen);
+        let mut delta = C::default();
+        let (before, cell) = self.map.change(&key, |cell| {
+            // A copy is changed, so that neither a panic nor a change that is given up leaves a trace.
+            let (before, mut changed) = (Before::of(cell), cell.clone());
+            let is_kept = change(&mut Edit::new(&mut changed, &mut delta, &mut events));
+            before.live.check_minted(&changed, events.minted());
+            is_kept.then(|| {
+                cell.clone_from(&changed);
+                (before, changed)
+            })
+        })?;
+        if events.last() == last {
+            let _bare = events.mint();
+        }
+        let (first, dot) = (
+            Dot::new(self.id, last + 1),
+            Dot::new(self.id, events.last()),
+        );
+        let listing = self.tell(key, &before, cell, first..=dot);
+        Some(Written { dot, listing })
+    }
+
+    /// Takes note of new events of this replica that have changed a key, and makes the listing that tells
+    /// others: `before` is what was there, and `cell` what is there now.
+    fn tell(
+        &mut self,
+        key: K,
+        before: &Before,
+        cell: C,
+        events: RangeInclusive<Dot>,
+    ) -> Listing<K, C> {
+        let counters = events.start().counter..=events.end().counter;
+        let dots = counters.map(|counter| Dot::new(self.id, counter));
+        let mut dots: SmallVec<[Dot; 1]> = dots.collect();
+        // Events that are gone now and were known of this key alone: they touched no other. Should their writer die,
+        // and be closed, nobody could tell from the key that they were replaced.
+        if let Some(beyond) = self.knowledge().of_key(&key).beyond() {
+            let gone = before.live.gone(&cell, beyond);
+            if gone.event_count() <= MAX_NAMED {
+                dots.extend(gone.dots());
+                dots.sort_unstable();
+            }
+        }
+        self.minted = events.end().counter;
+        for dot in &dots {
+            self.map.know(*dot);
+            self.log.note(*dot, key.clone());
+        }
+        let (then, now) = (before.tombstone, cell.tombstone());
+        Self::index_tombstone(&mut self.tombstones, &key, then, now);
+        self.list(key, cell, dots, |known| Arc::new(self.events_of(known)))
+    }
+
+    /// Joins a delta from another replica, and returns a description of the changes.
+    ///
+    /// # Errors
+    /// [`IdentityReused`] if `listing` refers to a dot that has this replica's ID but that this
+    /// replica did not generate. The replica is unchanged.
+    pub fn join(&mut self, listing: &Listing<K, C>) -> Result<Joined<K>, IdentityReused> {
+        let mut changed = SmallVec::new();
+        let joined = self.join_seen(listing, |seen| changed.extend(seen.changed()))?;
+        Ok(Joined { changed, ..joined })
+    }
+
+    /// Joins a delta from another replica, and calls `see` for each key that the delta applies to.
+    ///
+    /// These are the listed keys and, for a key range, the local keys in the range that the delta
+    /// omits. `see` receives the key, the change (if any) and the resulting cell, which is empty if
+    /// the key has no entry.
+    ///
+    /// This avoids looking up each cell after the join. [`Joined::changed`] is left empty to avoid
+    /// copying the keys.
+    ///
+    /// # Errors
+    /// The same as [`join`](Self::join). On an error, `see` is not called.
+    pub fn join_and_see(
+        &mut self,
+        listing: &Listing<K, C>,
+        mut see: impl FnMut(&K, Option<Change>, &C),
+    ) -> Result<Joined<K>, IdentityReused> {
+        self.join_seen(listing, |seen| see(seen.key, seen.change, seen.cell))
+    }
+
+    fn join_seen(
+        &mut self,
+        listing: &Listing<K, C>,
+        mut see: impl FnMut(Seen<'_, K, C>),
+    ) -> Result<Joined<K>, IdentityReused> {
+        self.check_identity(listing)?;
+        let tombstones = &mut self.tombstones;
+        let joined = self.map.join_and_see(listing, |seen| {
+            let now = seen.cell.tombstone();
+            Self::index_tombstone(tombstones, seen.key, seen.tombstone, now);
+            see(seen);
+        });
+        for (dot, key) in &joined.based {
+            self.log.note(*dot, key.clone());
+        }
+        Ok(joined)
+    }
+
+    fn index_tombstone(
+        tombstones: &mut BTreeSet<(Timestamp, K)>,
+        key: &K,
+        before: Option<Timestamp>,
+        now: Option<Timestamp>,
+    ) {
+        if before == now {
+            return;
+        }
+        if let Some(time) = before {
+            tombstones.remove(&(time, key.clone()));
+        }
+        if let Some(time) = now {
+            tombstones.insert((time, key.clone()));
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! What a replica of a map tells others of one key.
+
+use alloc::sync::Arc;
+use core::fmt::Debug;
+use core::hash::Hash;
+use smallvec::SmallVec;
+
+use crate::store::knowledge::Known;
+use crate::store::listing::{Claim, KeyListing, Listing};
+use crate::store::map_replica::MapReplica;
+use crate::{CausalContext, Cell, Dot, Knows as _};
+
+impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
+    /// Returns a delta with the current state of `key`, for read repair and write-back.
+    pub fn list_key(&self, key: K) -> Listing<K, C> {
+        self.listing(key, [], |known| Arc::new(self.events_of(known)))
+    }
+
+    /// Returns a delta with the current state of `key` and its full causal context.
+    ///
+    /// Unlike [`list_key`](Self::list_key), this includes the context even if the cell can be
+    /// merged without one. Use it when a reader needs to know which writes this replica has seen,
+    /// in addition to the current value.
+    pub fn list_known(&self, key: K) -> Listing<K, C> {
+        let cell = self.map.get(&key).cloned().unwrap_or_default();
+        let claim = self.claim(self.events_of_key(&key).into(), &cell, &[]);
+        let listing = KeyListing::new(key, cell, claim, []);
+        Listing::Key(listing.expect("a listing of a valid map is valid"))
+    }
+
+    /// Returns a delta with the current state of `key` that also covers the event `dot`.
+    ///
+    /// Use this to retransmit a write whose original delta may have been lost.
+    ///
+    /// Returns `None` if `dot` is not in this replica's causal context for `key`, or if the log has
+    /// a different key for `dot`. Sending the dot in those cases would make the receiver mark the
+    /// write as seen, and never apply it.
+    pub fn list_written(&self, key: K, dot: Dot) -> Option<Listing<K, C>> {
+        let is_of_key = self.log.key(dot).is_none_or(|named| *named == key);
+        let is_held = is_of_key && self.knowledge().of_key(&key).knows(dot);
+        is_held.then(|| self.listing(key, [dot], |known| Arc::new(self.events_of(known))))
+    }
+
+    /// The listing of one key; `claim` builds the context where the cell does not prove itself.
+    fn listing(
+        &self,
+        key: K,
+        covered: impl IntoIterator<Item = Dot>,
+        claim: impl FnOnce(Known<'_>) -> Arc<CausalContext>,
+    ) -> Listing<K, C> {
+        let cell = self.map.get(&key).cloned().unwrap_or_default();
+        self.list(key, cell, covered, claim)
+    }
+
+    /// The listing of one key that holds `cell`.
+    pub(super) fn list(
+        &self,
+        key: K,
+        cell: C,
+        covered: impl IntoIterator<Item = Dot>,
+        claim: impl FnOnce(Known<'_>) -> Arc<CausalContext>,
+    ) -> Listing<K, C> {
+        let covered: SmallVec<[Dot; 1]> = covered.into_iter().collect();
+        let claim = match C::PROVES_ITSELF && !cell.is_bottom() {
+            true => Claim::Itself,
+            false => self.claim(claim(self.knowledge().of_key(&key)), &cell, &covered),
+        };
+        let listing = KeyListing::new(key, cell, claim, covered);
+        Listing::Key(listing.expect("a listing of a valid map is valid"))
+    }
+
+    /// What a listing says to know. Who told this replica what closed writers have left may have been wrong: what is
+    /// listed is left.
+    fn claim(&self, mut known: Arc<CausalContext>, cell: &C, covered: &[Dot]) -> Claim {
+        if !self.closed.is_empty() {
+            let known = Arc::make_mut(&mut known);
+            known.extend(cell.dot_ranges());
+            known.extend(covered.iter().copied());
+        }
+        Claim::Context(known)
+    }
+}
