@@ -1,4 +1,15 @@
-//! The core of every causal type: a dot store paired with a causal context.
+//! Dots, causal contexts and dot stores: the parts that every causal type is built from.
+//!
+//! | Purpose | Types |
+//! |---|---|
+//! | change and merge an object | [`CausalReplica`], [`Edit`], [`Causal`] |
+//! | write on behalf of an earlier read | [`ReadContext`] |
+//! | identify events | [`ReplicaId`], [`Dot`], [`DotRange`] |
+//! | track the events that a replica has seen | [`CausalContext`], [`VersionVector`], [`Knows`] |
+//! | find the changes that a peer lacks | [`Digest`] |
+//! | find the keys that a join changed | [`MergeReport`] |
+//! | garbage-collect tombstones | [`Report`], [`Frontier`], [`Stability`], [`Stable`] |
+//! | write your own causal type | [`DotStore`], [`DotSet`], [`DotFun`], [`Events`] |
 
 mod context;
 mod digest;

@@ -1,4 +1,7 @@
-//! Timestamps and logical clocks.
+//! Logical clocks, whose timestamps respect causality.
+//!
+//! A [`LamportClock`] only counts. A [`HybridClock`] also follows the physical time that you pass
+//! in. Both produce the [`Timestamp`]s that last-writer-wins types compare.
 
 mod hybrid;
 mod lamport;

@@ -1,4 +1,4 @@
-//! Counters.
+//! Grow-only, positive-negative and resettable counters.
 
 mod grow_only;
 mod positive_negative;

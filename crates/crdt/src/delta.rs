@@ -1,4 +1,6 @@
-//! Delivery of deltas over an unreliable network.
+//! Delivery of deltas over a network that loses, duplicates and reorders messages.
+//!
+//! Each replica keeps a [`DeltaBuffer`], and the buffers exchange [`Packet`]s.
 
 mod buffer;
 mod inbox;

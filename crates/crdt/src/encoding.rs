@@ -1,4 +1,51 @@
-//! Serialisation.
+//! Versioned binary envelopes, decoders for legacy formats, and the errors of decoding.
+//!
+//! The envelope functions `encode` and `decode` need the `postcard` feature.
+//!
+//! # Serde formats
+//!
+//! Every data type round-trips in JSON, CBOR (`ciborium`), MessagePack (`rmp-serde`), bincode and
+//! postcard. In the first three, this includes use under `#[serde(tag)]`, `#[serde(untagged)]` and
+//! `#[serde(flatten)]`.
+//!
+//! - Readable formats get a string for each ID, counter or timestamp above 2^53, because JavaScript
+//!   rounds such numbers. Both forms are read. Your own keys and values are written unchanged.
+//! - CBOR or MessagePack that version 0.1.0 wrote *under one of those three attributes* looks like
+//!   the readable form, and can decode with wrong replica IDs and counters. To recover it, decode
+//!   it into a plain struct without the attribute and encode it again.
+//! - Binary formats with a single `null` decode `Some` of an empty [`LwwRegister`] as `None`.
+//! - Only `decode` limits how deeply recursive types may nest. With another decoder, use that
+//!   decoder's limit for untrusted input; plain postcard and bincode have none.
+//!
+//! # Types that cannot be serialised
+//!
+//! - [`CausalReplica`], [`MapReplica`] and [`DeltaBuffer`] are handles. A copy would write under
+//!   the same replica ID or reuse the same sequence numbers. Persist their states instead.
+//! - [`Stable`] and [`Horizon`] prove that a purge is safe. A value decoded from bytes would prove
+//!   nothing.
+//! - For an [`EventLog`], persist the entries that [`iter`](crate::EventLog::iter) returns.
+//!   [`MapReplica::restore`] validates them.
+//! - For a [`SharedHybridClock`], persist its
+//!   [`snapshot`](crate::SharedHybridClock::snapshot).
+//! - [`Edit`], [`Events`], [`Known`], [`Received`] and [`Accepted`] are temporary views of other
+//!   data.
+//! - Most errors concern only the local caller. Errors that are sent to a peer or a client can be
+//!   serialised.
+//!
+//! [`Accepted`]: crate::Accepted
+//! [`CausalReplica`]: crate::CausalReplica
+//! [`DeltaBuffer`]: crate::DeltaBuffer
+//! [`Edit`]: crate::Edit
+//! [`EventLog`]: crate::EventLog
+//! [`Events`]: crate::Events
+//! [`Horizon`]: crate::Horizon
+//! [`Known`]: crate::Known
+//! [`LwwRegister`]: crate::LwwRegister
+//! [`MapReplica`]: crate::MapReplica
+//! [`MapReplica::restore`]: crate::MapReplica::restore
+//! [`Received`]: crate::Received
+//! [`SharedHybridClock`]: crate::SharedHybridClock
+//! [`Stable`]: crate::Stable
 
 #[cfg(feature = "postcard")]
 mod envelope;

@@ -1,4 +1,4 @@
-//! Flags.
+//! Boolean flags, which differ in whether a concurrent enable or disable wins.
 
 mod disable_wins;
 mod enable_wins;

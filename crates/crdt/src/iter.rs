@@ -13,9 +13,12 @@
 //! }
 //! ```
 
-pub use crate::map::{DotMapIter, LwwMapIter};
-pub use crate::set::{AddWinsSetIter, LwwSetIter, RemoveWinsSetIter};
-pub use crate::store::CausalMapIter;
+pub use crate::map::dot_map::DotMapIter;
+pub use crate::map::lww_map::LwwMapIter;
+pub use crate::set::add_wins::AddWinsSetIter;
+pub use crate::set::lww::LwwSetIter;
+pub use crate::set::remove_wins::RemoveWinsSetIter;
+pub use crate::store::causal_map::CausalMapIter;
 
 /// An iterator over what readers see of what is stored: `seen` gives an item, or `None` for what they do not see.
 macro_rules! iterator {

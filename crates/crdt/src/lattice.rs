@@ -1,4 +1,4 @@
-//! The join, and the plain lattices from which larger ones are composed.
+//! The [`Lattice`] and [`Difference`] traits, and small lattices from which to compose larger ones.
 
 mod extremes;
 mod lexicographic;

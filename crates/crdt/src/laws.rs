@@ -169,10 +169,10 @@
 //!
 //! Run the target with `cargo +nightly fuzz run board -s none`.
 //!
-//! The repository has a larger example in `crates/crdt/tests/law_kit.rs`. Its deliberate bug is
-//! found in the same three ways, and by the fuzz target `fuzz/fuzz_targets/own_type_planted.rs`.
-//! For causal types, whose specifications depend on which operations had seen which, see
-//! `tests/model/src/subjects/causal.rs`.
+//! The repository has a larger example in `crates/crdt/tests/properties/law_kit.rs`. Its deliberate
+//! bug is found in the same three ways, and by the fuzz target
+//! `fuzz/fuzz_targets/own_type_planted.rs`. For causal types, whose specifications depend on which
+//! operations had seen which, see `tests/model/src/subjects/causal.rs`.
 
 mod history;
 mod run;

@@ -10,6 +10,10 @@
 //! membership. You pass in physical time and replica IDs as arguments, and you deliver the
 //! messages.
 //!
+//! Most programs need one data type from the table below, a [`ReplicaId`] for each writer, and a
+//! [`CausalReplica`] to change causal types. The [modules](#modules) group all names by subject;
+//! [`store`] holds the types that only a replicated key-value store needs.
+//!
 //! # Which type
 //!
 //! | You need | Use | Notes |
@@ -119,34 +123,8 @@
 //! The `proptest`, `quickcheck` and `arbitrary` features need `std`. [`SharedHybridClock`] is
 //! available only on targets with 64-bit atomics.
 //!
-//! ## Serde formats
-//!
-//! Every data type round-trips in JSON, CBOR (`ciborium`), MessagePack (`rmp-serde`), bincode and
-//! postcard. In the first three, this includes use under `#[serde(tag)]`, `#[serde(untagged)]` and
-//! `#[serde(flatten)]`.
-//!
-//! - Readable formats get a string for each ID, counter or timestamp above 2^53, because JavaScript
-//!   rounds such numbers. Both forms are read. Your own keys and values are written unchanged.
-//! - CBOR or MessagePack that version 0.1.0 wrote *under one of those three attributes* looks like
-//!   the readable form, and can decode with wrong replica IDs and counters. To recover it, decode
-//!   it into a plain struct without the attribute and encode it again.
-//! - Binary formats with a single `null` decode `Some` of an empty [`LwwRegister`] as `None`.
-//! - Only `decode` limits how deeply recursive types may nest. With another decoder, use that
-//!   decoder's limit for untrusted input; plain postcard and bincode have none.
-//!
-//! ## Types that cannot be serialised
-//!
-//! - [`CausalReplica`], [`MapReplica`] and [`DeltaBuffer`] are handles. A copy would write under
-//!   the same replica ID or reuse the same sequence numbers. Persist their states instead.
-//! - [`Stable`] and [`Horizon`] prove that a purge is safe. A value decoded from bytes would prove
-//!   nothing.
-//! - For an [`EventLog`], persist the entries that [`iter`](EventLog::iter) returns.
-//!   [`MapReplica::restore`] validates them.
-//! - For a [`SharedHybridClock`], persist its [`snapshot`](SharedHybridClock::snapshot).
-//! - [`Edit`], [`Events`], [`Known`], [`Received`] and [`Accepted`] are temporary views of other
-//!   data.
-//! - Most errors concern only the local caller. Errors that are sent to a peer or a client can be
-//!   serialised.
+//! The [`encoding`] module lists the supported serde formats and the types that cannot be
+//! serialised.
 
 #![cfg_attr(not(test), no_std)]
 // On docs.rs items say which feature they need.
@@ -159,53 +137,72 @@
 
 extern crate alloc;
 
-mod causal;
-mod clock;
+pub mod causal;
+pub mod clock;
 mod collections;
-mod counter;
-mod delta;
-mod encoding;
-mod flag;
+pub mod counter;
+pub mod delta;
+pub mod encoding;
+pub mod flag;
 pub mod iter;
-mod lattice;
+pub mod lattice;
 pub mod laws;
-mod map;
+pub mod map;
 mod memory_use;
-mod register;
-mod set;
-mod store;
+pub mod register;
+pub mod set;
+pub mod store;
 
 /// The example of the README, compiled with the other examples.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
 
-pub use causal::{
-    BehindFrontier, Causal, CausalContext, CausalReplica, Digest, Dot, DotConflict, DotFun,
-    DotRange, DotSet, DotStore, Edit, Events, Frontier, IdentityReused, JoinError, Knows,
-    MergeReport, NotStable, ObjectId, ReadContext, ReadContextError, ReplicaId, Report, Stability,
-    Stable, VersionVector, live_digest,
+// The names that most users need. They are documented at the root as well as in their modules.
+#[doc(inline)]
+pub use self::{
+    causal::{Causal, CausalReplica, Edit, ObjectId, ReplicaId},
+    clock::Timestamp,
+    counter::{GCounter, PnCounter, ResettableCounter},
+    delta::DeltaBuffer,
+    flag::{DisableWinsFlag, EnableWinsFlag},
+    lattice::Lattice,
+    map::{LwwMap, OrMap},
+    memory_use::MemoryUse,
+    register::{LwwRegister, MvRegister},
+    set::{AddWinsSet, GSet, LwwSet, RemoveWinsSet, TwoPhaseSet},
+    store::MvCell,
 };
+
+// The other names are documented only in their modules.
 #[cfg(target_has_atomic = "64")]
-pub use clock::SharedHybridClock;
-pub use clock::{
-    ClockError, HYBRID_EPOCH_UNIX_MS, HybridClock, LamportClock, SlotTooLarge, Timestamp,
-};
-pub use counter::{CounterOverflow, GCounter, PnCounter, ResettableCounter};
-pub use delta::{Accepted, AcknowledgeError, DeltaBuffer, Gap, Packet, ReceiveError, Received};
-pub use encoding::InvalidBytes;
+#[doc(no_inline)]
+pub use self::clock::SharedHybridClock;
 #[cfg(feature = "serde")]
-pub use encoding::legacy;
+#[doc(no_inline)]
+pub use self::encoding::legacy;
 #[cfg(feature = "postcard")]
-pub use encoding::{EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of};
-pub use flag::{DisableWinsFlag, EnableWinsFlag};
-pub use lattice::{Difference, Lattice, LexicographicPair, MapOf, Max, Min, Pair, SetUnion};
-pub use map::{Behind, DotMap, LwwMap, OrMap};
-pub use memory_use::MemoryUse;
-pub use register::{LwwRegister, MvRegister, PutError, Siblings, TooManySiblings, Version};
-pub use set::{AddWinsSet, GSet, LwwSet, RemoveWinsSet, TwoPhaseSet};
-pub use store::{
-    Budget, CausalMap, Cell, Change, Claim, Closed, Cut, Delta, EventLog, HeldBack, Horizon,
-    Interval, IntervalListing, Joined, KeyListing, Knowledge, Known, Listing, LwwCell, LwwEntry,
-    MapReplica, MvCell, OwnerView, Promise, Promises, TransferChunk, Truncated, Written,
+#[doc(no_inline)]
+pub use self::encoding::{
+    EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of,
+};
+#[doc(no_inline)]
+pub use self::{
+    causal::{
+        BehindFrontier, CausalContext, Digest, Dot, DotConflict, DotFun, DotRange, DotSet,
+        DotStore, Events, Frontier, IdentityReused, JoinError, Knows, MergeReport, NotStable,
+        ReadContext, ReadContextError, Report, Stability, Stable, VersionVector, live_digest,
+    },
+    clock::{ClockError, HYBRID_EPOCH_UNIX_MS, HybridClock, LamportClock, SlotTooLarge},
+    counter::CounterOverflow,
+    delta::{Accepted, AcknowledgeError, Gap, Packet, ReceiveError, Received},
+    encoding::InvalidBytes,
+    lattice::{Difference, LexicographicPair, MapOf, Max, Min, Pair, SetUnion},
+    map::{Behind, DotMap},
+    register::{PutError, Siblings, TooManySiblings, Version},
+    store::{
+        Budget, CausalMap, Cell, Change, Claim, Closed, Cut, Delta, EventLog, HeldBack, Horizon,
+        Interval, IntervalListing, Joined, KeyListing, Knowledge, Known, Listing, LwwCell,
+        LwwEntry, MapReplica, OwnerView, Promise, Promises, TransferChunk, Truncated, Written,
+    },
 };

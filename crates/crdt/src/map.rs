@@ -1,8 +1,10 @@
-//! Maps.
+//! Maps of nested CRDTs ([`OrMap`]) and of last-writer-wins values ([`LwwMap`]).
+//!
+//! For the large map of a replicated key-value store, see [`store`](crate::store).
 
-mod dot_map;
+pub(crate) mod dot_map;
 mod key_index;
-mod lww_map;
+pub(crate) mod lww_map;
 
-pub use dot_map::{DotMap, DotMapIter, OrMap};
-pub use lww_map::{Behind, LwwMap, LwwMapIter};
+pub use dot_map::{DotMap, OrMap};
+pub use lww_map::{Behind, LwwMap};

@@ -1,14 +1,14 @@
-//! Sets.
+//! Sets, which differ in how they resolve a concurrent add and remove.
 
-mod add_wins;
+pub(crate) mod add_wins;
 mod lookup;
-mod lww;
-mod remove_wins;
+pub(crate) mod lww;
+pub(crate) mod remove_wins;
 mod two_phase;
 
-pub use add_wins::{AddWinsSet, AddWinsSetIter};
-pub use lww::{LwwSet, LwwSetIter};
-pub use remove_wins::{RemoveWinsSet, RemoveWinsSetIter};
+pub use add_wins::AddWinsSet;
+pub use lww::LwwSet;
+pub use remove_wins::RemoveWinsSet;
 pub use two_phase::TwoPhaseSet;
 
 /// A grow-only set (G-Set): elements can be added but never removed, and the join is set union.

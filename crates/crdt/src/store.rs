@@ -1,7 +1,21 @@
-//! The replicated map: entries, the knowledge they were reached under, and what a replica keeps
-//! beside them.
+//! The map of a replicated key-value store, and the types that its replication protocol uses.
+//!
+//! You need this module only to build such a store, as the `replica` crate does. For a map inside
+//! one replicated object, see [`map`](crate::map). Start with [`MapReplica`].
+//!
+//! | Purpose | Types |
+//! |---|---|
+//! | the state, and the handle that changes it | [`CausalMap`], [`MapReplica`] |
+//! | the value of one key (a *cell*) | [`Cell`], [`LwwCell`], [`MvCell`] |
+//! | the map's causal context (its *knowledge*) | [`Knowledge`], [`Known`] |
+//! | a delta for one key or key range (a *listing*) | [`Listing`], [`KeyListing`], [`IntervalListing`], [`Claim`] |
+//! | key ranges and their bounds | [`Interval`], [`Cut`] |
+//! | the results of a write and of a join | [`Written`], [`Joined`], [`Change`] |
+//! | anti-entropy and full state transfer | [`EventLog`], [`Budget`], [`Delta`], [`TransferChunk`] |
+//! | the membership view, and sealed incarnations | [`OwnerView`], [`Closed`] |
+//! | the watermarks for garbage-collecting tombstones | [`Promise`], [`Promises`], [`Horizon`] |
 
-mod causal_map;
+pub(crate) mod causal_map;
 mod cell;
 mod change;
 mod closed;
@@ -16,7 +30,7 @@ mod listing;
 mod map_replica;
 mod stability;
 
-pub use causal_map::{CausalMap, CausalMapIter};
+pub use causal_map::CausalMap;
 pub use cell::{Cell, LwwCell, LwwEntry, MvCell};
 pub use change::{Change, Joined};
 pub use closed::Closed;

@@ -307,8 +307,8 @@ impl<L: Difference> DeltaBuffer<L> {
 
     /// Checks whether a packet from `peer` is a duplicate, can be joined, or would leave a gap.
     ///
-    /// If the packet is accepted, join its payload and then call [`Accepted::joined`](crate::Accepted::joined) to get the
-    /// sequence number to acknowledge.
+    /// If the packet is accepted, join its payload and then call
+    /// [`Accepted::joined`](crate::Accepted::joined) to get the sequence number to acknowledge.
     ///
     /// # Errors
     /// [`Gap`] if this replica has not joined all deltas that precede the packet. The buffer is
