@@ -68,6 +68,7 @@ use crate::{Difference, Lattice};
 /// | [`EnableWinsFlag`](crate::EnableWinsFlag), [`DisableWinsFlag`](crate::DisableWinsFlag) | a flag |
 /// | [`AddWinsSet`](crate::AddWinsSet), [`RemoveWinsSet`](crate::RemoveWinsSet) | a set |
 /// | [`ResettableCounter`](crate::ResettableCounter) | a counter that can be reset and nested |
+/// | [`RunningTotalCounter`](crate::RunningTotalCounter) | a resettable counter with one total per writer |
 /// | [`MvCell`](crate::MvCell) | a register that keeps concurrent values |
 /// | [`OrMap`](crate::OrMap) | a map of any of these stores, including maps |
 ///

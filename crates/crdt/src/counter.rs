@@ -1,9 +1,18 @@
 //! Grow-only, positive-negative and resettable counters.
+//!
+//! | Type | Decrement | Reset | Size grows with |
+//! |---|---|---|---|
+//! | [`GCounter`] | no | no | the writers |
+//! | [`PnCounter`] | yes | no | the writers |
+//! | [`ResettableCounter`] | yes | yes; frees memory | the runs of equal increments since the last reset |
+//! | [`RunningTotalCounter`] | yes | yes; frees no memory | the writers, times those that have reset it |
 
 mod grow_only;
 mod positive_negative;
 mod resettable;
+mod running_total;
 
 pub use grow_only::{CounterOverflow, GCounter};
 pub use positive_negative::PnCounter;
 pub use resettable::ResettableCounter;
+pub use running_total::{Count, RunningTotalCounter};

@@ -14,6 +14,8 @@
 //!   the readable form, and can decode with wrong replica IDs and counters. To recover it, decode
 //!   it into a plain struct without the attribute and encode it again.
 //! - Binary formats with a single `null` decode `Some` of an empty [`LwwRegister`] as `None`.
+//! - [`RunningTotalCounter`](crate::RunningTotalCounter) writes its totals as plain `i128` numbers
+//!   in every format, and cannot be decoded under those three attributes.
 //! - Only `decode` limits how deeply recursive types may nest. With another decoder, use that
 //!   decoder's limit for untrusted input; plain postcard and bincode have none.
 //!

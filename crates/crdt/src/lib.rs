@@ -25,6 +25,7 @@
 //! | a counter that only increases | [`GCounter`] | one number per replica |
 //! | a counter that increases and decreases | [`PnCounter`] | two numbers per replica |
 //! | a counter that can be reset or stored in a map | [`Causal`] of [`ResettableCounter`] | a reset cancels exactly the increments that it observed |
+//! | a resettable counter that stays small in a busy store | [`Causal`] of [`RunningTotalCounter`] | one total per writer; a reset frees no memory |
 //! | a boolean flag | [`Causal`] of [`EnableWinsFlag`] or [`DisableWinsFlag`] | they differ in whether a concurrent enable or disable wins |
 //! | a set that only grows | [`GSet`] | no metadata |
 //! | a set where an add wins over a concurrent remove | [`Causal`] of [`AddWinsSet`] | OR-Set; no tombstones; constant-time lookups |
@@ -163,7 +164,7 @@ struct Readme;
 pub use self::{
     causal::{Causal, CausalReplica, Edit, ObjectId, ReplicaId},
     clock::Timestamp,
-    counter::{GCounter, PnCounter, ResettableCounter},
+    counter::{GCounter, PnCounter, ResettableCounter, RunningTotalCounter},
     delta::DeltaBuffer,
     flag::{DisableWinsFlag, EnableWinsFlag},
     lattice::Lattice,

@@ -59,6 +59,8 @@ macro_rules! subjects {
             record: $crate::subjects::causal::Object<(MvCell<u8>, AddWinsSet<u8>)>, [(0, 0), (2, 0), (3, 0)];
             edited_sets: $crate::subjects::maps::Map<AddWinsSet<u8>>, [(0, 0), (0, 4), (3, 0), (3, 40)];
             edited_counters: $crate::subjects::maps::Map<ResettableCounter>, [(0, 0), (0, 4), (1, 0), (1, 40)];
+            running_total_counter: $crate::subjects::causal::Object<RunningTotalCounter>, [(0, 0), (0, 2), (1, 0)];
+            edited_running_total_counters: $crate::subjects::maps::Map<RunningTotalCounter>, [(0, 0), (0, 4), (1, 0), (1, 40)];
         }
     };
 }

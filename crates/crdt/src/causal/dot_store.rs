@@ -23,6 +23,8 @@ pub trait DotStore: Clone + Debug + Default + Eq + Hash {
     /// In such a store, only a greater event may replace the winner. If the winner were simply
     /// removed, a losing event could reappear on some replicas but not on others. Removing a key
     /// with such a value from a [`DotMap`](crate::DotMap) is therefore a compile-time error.
+    /// [`RunningTotalCounter`](crate::RunningTotalCounter) sets the constant too, because its
+    /// events must also never be removed without a replacement.
     ///
     /// A store that wraps another store must forward this constant.
     const FORGETS_LOSERS: bool = false;

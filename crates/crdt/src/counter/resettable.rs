@@ -57,7 +57,8 @@ use run::{Run, Runs, overlaps};
 ///
 /// **When not to use it.** If the counter is never reset, use [`PnCounter`](crate::PnCounter),
 /// which stores two numbers per replica regardless of the amounts. Also avoid long-lived maps in
-/// which one replica alternates between counters, because every switch starts a new run.
+/// which one replica alternates between counters, because every switch starts a new run;
+/// use [`RunningTotalCounter`](crate::RunningTotalCounter) there.
 ///
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7. The
 /// reset semantics are from Weidner, Almeida, *An Oblivious Observed-Reset Embeddable Replicated

@@ -17,8 +17,8 @@ use crate::{
     AddWinsSet, CausalContext, CausalMap, Closed, DisableWinsFlag, DotMap, EnableWinsFlag,
     GCounter, Gap, HybridClock, Knowledge, LamportClock, LexicographicPair, Listing, LwwCell,
     LwwMap, LwwRegister, LwwSet, MapOf, Max, Min, MvCell, MvRegister, OwnerView, Packet, Pair,
-    PnCounter, Promises, RemoveWinsSet, ResettableCounter, SetUnion, Siblings, TwoPhaseSet,
-    VersionVector,
+    PnCounter, Promises, RemoveWinsSet, ResettableCounter, RunningTotalCounter, SetUnion, Siblings,
+    TwoPhaseSet, VersionVector,
 };
 
 /// What every envelope starts with.
@@ -342,6 +342,7 @@ kinds! {
     0x48 DisableWinsFlag;
     0x49 ResettableCounter;
     0x4a Siblings<V>;
+    0x4c RunningTotalCounter;
     0x06 StabilityWithoutObject;
     0x07 ReportWithoutObject;
     0x08 Frontier;

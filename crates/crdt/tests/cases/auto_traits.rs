@@ -38,6 +38,7 @@ fn every_type_is_send_and_sync() {
     shared::<(DeltaBuffer<Object>, Packet<Object>, Gap)>();
     shared::<(Received<'static, Object>, Accepted<'static, Object>)>();
     shared::<(RemoveWinsSet<Key>, Siblings<Key>, ResettableCounter)>();
+    shared::<(RunningTotalCounter, counter::Count)>();
     shared::<(EnableWinsFlag, DisableWinsFlag, Causal<(Mv, Set)>)>();
     shared::<(LwwMap<Key, Key>, LwwSet<Key>, LwwRegister<Key>)>();
     shared::<(MvRegister<Key>, Version<Key>, GCounter, PnCounter)>();

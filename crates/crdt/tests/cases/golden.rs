@@ -10,8 +10,8 @@ use crdt::{
     GCounter, GSet, Gap, HybridClock, Knowledge, LamportClock, LexicographicPair, Listing, LwwCell,
     LwwEntry, LwwMap, LwwRegister, LwwSet, MapOf, MapReplica, Max, Min, MvCell, MvRegister,
     ObjectId, OrMap, OwnerView, Packet, Pair, PnCounter, Promise, Promises, ReadContext,
-    RemoveWinsSet, ReplicaId, Report, ResettableCounter, Stability, Timestamp, TwoPhaseSet,
-    VersionVector, decode, encode,
+    RemoveWinsSet, ReplicaId, Report, ResettableCounter, RunningTotalCounter, Stability, Timestamp,
+    TwoPhaseSet, VersionVector, decode, encode,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -119,6 +119,7 @@ fn table() -> Vec<Row> {
         row("enable_wins_flag", object(enable_wins)),
         row("disable_wins_flag", object(disable_wins)),
         row("resettable_counter", object(resettable)),
+        row("running_total_counter", object(running_total)),
         row("siblings", object(put)),
         row("pair_of_stores", object(record)),
         row("report", reporter().report()),
@@ -309,6 +310,12 @@ fn disable_wins(flag: &mut Edit<'_, DisableWinsFlag>, _: u8) {
 
 fn resettable(counter: &mut Edit<'_, ResettableCounter>, n: u8) {
     counter.add(i64::from(n) - 2);
+    counter.add(300);
+}
+
+fn running_total(counter: &mut Edit<'_, RunningTotalCounter>, n: u8) {
+    counter.add(i64::from(n) - 9);
+    counter.reset();
     counter.add(300);
 }
 
@@ -505,7 +512,11 @@ fn without_checksum(envelope: &[u8]) -> Vec<u8> {
 
 #[test]
 fn envelopes_differ_from_version_two_only_by_the_checksum() {
-    for row in table().iter().filter(|row| row.name != "large_numbers") {
+    let added_later = ["large_numbers", "running_total_counter"];
+    for row in table()
+        .iter()
+        .filter(|row| !added_later.contains(&row.name))
+    {
         let name = format!("{}.bin", row.name);
         let mut files = ["v3", "v2"].into_iter().map(|v| folder(v).join(&name));
         let released = files.find_map(|path| fs::read(path).ok());
@@ -563,6 +574,7 @@ fn damaged_envelopes_never_panic() {
                     decodes::<Causal<EnableWinsFlag>>(bytes),
                     decodes::<Causal<DisableWinsFlag>>(bytes),
                     decodes::<Causal<ResettableCounter>>(bytes),
+                    decodes::<Causal<RunningTotalCounter>>(bytes),
                     decodes::<Causal<crdt::Siblings<String>>>(bytes),
                     decodes::<Causal<(MvCell<String>, AddWinsSet<String>)>>(bytes),
                     decodes::<Report>(bytes),

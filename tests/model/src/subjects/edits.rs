@@ -2,7 +2,10 @@
 //! emptying its cell.
 
 use crdt::laws::{Choice, Event, History};
-use crdt::{AddWinsSet, CausalContext, Cell, Dot, Listing, MapReplica, ResettableCounter};
+use crdt::{
+    AddWinsSet, CausalContext, Cell, Dot, Listing, MapReplica, ResettableCounter,
+    RunningTotalCounter,
+};
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
@@ -157,5 +160,22 @@ impl Nested for ResettableCounter {
 
     fn together(amounts: Vec<i64>) -> i128 {
         amounts.into_iter().map(i128::from).sum()
+    }
+}
+
+/// A listing holds the whole cell, so both counters have the same specification here.
+impl Nested for RunningTotalCounter {
+    type Part = i64;
+
+    fn added(op: &Count) -> Vec<i64> {
+        ResettableCounter::added(op)
+    }
+
+    fn undoes(op: &Count, amount: &i64) -> bool {
+        ResettableCounter::undoes(op, amount)
+    }
+
+    fn together(amounts: Vec<i64>) -> i128 {
+        ResettableCounter::together(amounts)
     }
 }

@@ -74,7 +74,11 @@ impl<C: Written> Subject for Map<C> {
     }
 
     fn value(state: &Self::State) -> Self::Value {
-        let entries = state.entries();
+        // A reset counter can keep events that no reader sees. An empty cell is shown, because the
+        // map must not store one.
+        let entries = state
+            .entries()
+            .filter(|(_, cell)| cell.is_visible() || cell.is_bottom());
         entries.map(|(key, cell)| (*key, cell.shown())).collect()
     }
 

@@ -1,10 +1,10 @@
 //! Subjects: bare events, flags, sets and counters made of marks that later operations replace, and
 //! siblings that clients put with a context of their own.
 
-use crdt::laws::{Choice, History, Subject};
+use crdt::laws::{Choice, Event, History, Subject};
 use crdt::{
     Causal, CausalReplica, DisableWinsFlag, DotSet, Edit, EnableWinsFlag, ObjectId, OrMap,
-    ReadContext, RemoveWinsSet, ReplicaId, ResettableCounter, Siblings,
+    ReadContext, RemoveWinsSet, ReplicaId, ResettableCounter, RunningTotalCounter, Siblings,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -179,6 +179,39 @@ impl Edited for ResettableCounter {
 
     fn expected(history: &History<'_, Count>) -> i128 {
         let kept = history.survivors(|later, _| later.is_none());
+        kept.filter_map(|event| event.op.map(i128::from)).sum()
+    }
+}
+
+impl Edited for RunningTotalCounter {
+    type Op = Count;
+    type Value = i128;
+
+    fn op(choice: Choice) -> Count {
+        count(choice)
+    }
+
+    fn edit(edit: &mut Edit<'_, Self>, op: &Count) {
+        match op {
+            Some(amount) => edit.add(*amount),
+            None => edit.reset(),
+        }
+    }
+
+    fn shown(&self) -> i128 {
+        self.value()
+    }
+
+    /// A reset cancels an increment if it has seen that increment or a later change of the same
+    /// writer. Adding zero is not a change.
+    fn expected(history: &History<'_, Count>) -> i128 {
+        let is_kept = |event: &&Event<Count>| {
+            let changes = history.events().filter(|change| change.op != Some(0));
+            let mut including = changes
+                .filter(|change| change.replica() == event.replica() && change.dot >= event.dot);
+            !including.any(|change| history.is_undone(change, Option::is_none))
+        };
+        let kept = history.events().filter(is_kept);
         kept.filter_map(|event| event.op.map(i128::from)).sum()
     }
 }

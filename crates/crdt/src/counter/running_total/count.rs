@@ -1,0 +1,125 @@
+//! One writer's part of a running-total counter, and the operations on all parts.
+
+use alloc::collections::BTreeMap;
+
+use crate::{DotFun, Edit, ReplicaId};
+
+/// One writer's part of a [`RunningTotalCounter`](super::RunningTotalCounter): its running total,
+/// and the totals that resets have cancelled.
+///
+/// You need this type only if a signature requires a bare `DotFun<Count>`, which has the same
+/// serialised form as the counter. Change such a store only with [`Count::add`] and
+/// [`Count::reset`]. The mutators of [`DotFun`], and the removal of an enclosing map key, discard
+/// totals that later increments depend on.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Count {
+    /// The writer's own total.
+    reached: Reached,
+    /// The cancelled total of each writer, as of this writer's latest reset.
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "decode_totals"))]
+    removed: Totals,
+}
+
+/// A running total. The totals of one writer are ordered by `number`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+struct Reached {
+    /// The number of increments.
+    number: u64,
+    /// The sum of their amounts.
+    sum: i128,
+}
+
+type Totals = BTreeMap<ReplicaId, Reached>;
+
+impl Count {
+    /// Returns the sum of the increments in `counts` that have not been reset, or `None` if there
+    /// are no such increments.
+    pub fn total(counts: &DotFun<Self>) -> Option<i128> {
+        let cancelled = cancelled(counts);
+        let mut counts = counts.iter().peekable();
+        let mut total = None;
+        while let Some((dot, count)) = counts.next() {
+            // A writer has several live counts while one of its deltas is missing. The last count
+            // includes the others.
+            let next = counts.peek().map(|(next, _)| next.replica);
+            let gone = cancelled.get(&dot.replica).copied().unwrap_or_default();
+            if next != Some(dot.replica) && count.reached.number > gone.number {
+                let left = count.reached.sum.saturating_sub(gone.sum);
+                total = Some(left.saturating_add(total.unwrap_or(0)));
+            }
+        }
+        total
+    }
+
+    /// Adds `amount`, which may be negative, to the writer's total. Adding zero does nothing.
+    pub fn add(counts: &mut Edit<'_, DotFun<Self>>, amount: i64) {
+        if amount != 0 {
+            change_own(counts, |own| {
+                own.reached.number = own.reached.number.saturating_add(1);
+                own.reached.sum = own.reached.sum.saturating_add(amount.into());
+            });
+        }
+    }
+
+    /// Cancels the totals that this change has observed.
+    ///
+    /// Does nothing and returns `false` if [`total`](Self::total) is `None`.
+    pub fn reset(counts: &mut Edit<'_, DotFun<Self>>) -> bool {
+        if Self::total(counts).is_none() {
+            return false;
+        }
+        let (store, _, events) = counts.parts();
+        let mut removed = cancelled(store);
+        for (dot, count) in store.iter().filter(|(dot, _)| events.has_seen(*dot)) {
+            raise(&mut removed, dot.replica, count.reached);
+        }
+        change_own(counts, |own| own.removed = removed);
+        true
+    }
+
+    /// Estimates the heap memory of this count in bytes.
+    pub(super) fn heap_bytes(&self) -> usize {
+        crate::memory_use::tree_bytes::<(ReplicaId, Reached)>(self.removed.len())
+    }
+}
+
+/// Replaces the writer's count with a changed copy under a new dot.
+fn change_own(counts: &mut Edit<'_, DotFun<Count>>, change: impl FnOnce(&mut Count)) {
+    let (store, delta, events) = counts.parts();
+    let writer = events.next_dot().replica;
+    let mut own = Count::default();
+    // A writer continues from its own count, even if the read context does not include that count.
+    store.retain(|dot, count| {
+        if dot.replica == writer {
+            events.supersede(dot);
+            own.clone_from(count);
+        }
+        dot.replica != writer
+    });
+    change(&mut own);
+    let dot = events.mint();
+    delta.clear();
+    delta.insert(dot, own.clone());
+    store.insert(dot, own);
+}
+
+/// Returns the latest total of each writer that any reset has cancelled.
+fn cancelled(counts: &DotFun<Count>) -> Totals {
+    let mut totals = Totals::new();
+    for (writer, reached) in counts.values().flat_map(|count| &count.removed) {
+        raise(&mut totals, *writer, *reached);
+    }
+    totals
+}
+
+fn raise(totals: &mut Totals, writer: ReplicaId, reached: Reached) {
+    let held = totals.entry(writer).or_default();
+    *held = reached.max(*held);
+}
+
+#[cfg(feature = "serde")]
+fn decode_totals<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Totals, D::Error> {
+    crate::encoding::wire::ascending_map(deserializer, "cancelled totals of a counter")
+}
