@@ -1,8 +1,10 @@
-//! C8: `docs/design.md` describes every message, and gives the cost of every protocol decision.
+//! C8: the pages in `docs/design` describe every message, and give the cost of every decision.
 
 use std::collections::BTreeSet;
+use std::fs;
 
-const DESIGN: &str = include_str!("../../docs/design.md");
+const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/design");
+const MESSAGES: &str = include_str!("../../docs/design/messages.md");
 
 /// Returns the variants of an enum, read from its source.
 fn variants(source: &str, name: &str) -> BTreeSet<String> {
@@ -22,7 +24,7 @@ fn variants(source: &str, name: &str) -> BTreeSet<String> {
 /// Returns the first cell of each row of the table whose first heading is `name`.
 fn table_rows(name: &str) -> BTreeSet<String> {
     let heading = format!("| `{name}` |");
-    let table = DESIGN
+    let table = MESSAGES
         .lines()
         .skip_while(|line| !line.starts_with(&heading));
     let rows = table.skip(2).take_while(|line| line.starts_with('|'));
@@ -48,16 +50,25 @@ fn message_tables_have_exactly_one_row_per_variant() {
     }
 }
 
+/// Returns the subsections of a page's section "Decisions", each of which is one decision.
+fn decisions(page: &str) -> Vec<&str> {
+    let sections = page.split("\n## ");
+    let sections = sections.filter(|section| section.starts_with("Decisions\n"));
+    sections
+        .flat_map(|section| section.split("\n### ").skip(1))
+        .collect()
+}
+
 #[test]
 fn every_protocol_decision_states_its_cost() {
-    let section = DESIGN
-        .split_once("\n## Decisions\n")
-        .expect("the section")
-        .1;
-    let section = section.split_once("\n#").expect("a later heading").0;
-    let decisions: Vec<&str> = section.split("\n\n**").skip(1).collect();
-    assert!(decisions.len() > 20, "only {} decisions", decisions.len());
-    for decision in decisions {
-        assert!(decision.contains("*Cost"), "no cost is given:\n{decision}");
+    let mut count = 0;
+    for entry in fs::read_dir(PAGES).expect("the folder exists") {
+        let path = entry.expect("the folder is readable").path();
+        let page = fs::read_to_string(path).expect("the page is readable");
+        for decision in decisions(&page) {
+            assert!(decision.contains("**Cost.**"), "no cost:\n{decision}");
+            count += 1;
+        }
     }
+    assert!(count > 20, "only {count} decisions");
 }
