@@ -55,6 +55,19 @@ pub trait Policy: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Returns whether `write` only removes data. A driver whose disk is nearly full can still accept
+    /// such writes. The default implementation returns `false`.
+    fn is_removal(write: &Self::Write) -> bool {
+        let _none = write;
+        false
+    }
+
+    /// Returns whether `cell` is the state of a deleted key. By default, that is a cell without a
+    /// visible value.
+    fn is_deleted(cell: &Self::Cell) -> bool {
+        !cell.is_visible()
+    }
+
     /// Returns the timestamp that a new write to this cell must exceed, or `None` if there is no
     /// such bound.
     fn time_of(cell: &Self::Cell) -> Option<Timestamp>;
@@ -139,6 +152,10 @@ impl Policy for Lww {
         })
     }
 
+    fn is_removal(write: &LwwWrite) -> bool {
+        write.value.is_none()
+    }
+
     fn time_of(cell: &Self::Cell) -> Option<Timestamp> {
         cell.timestamp()
     }
@@ -209,6 +226,10 @@ impl Policy for MultiValue {
         true
     }
 
+    fn is_removal(write: &SiblingWrite) -> bool {
+        matches!(write, SiblingWrite::Delete)
+    }
+
     fn time_of(_: &Self::Cell) -> Option<Timestamp> {
         None
     }
@@ -267,6 +288,16 @@ pub trait CausalWrite:
     /// [`Config::max_value_bytes`](crate::Config::max_value_bytes).
     fn size(&self) -> usize;
 
+    /// Returns whether this operation only removes data. See [`Policy::is_removal`].
+    fn is_removal(&self) -> bool {
+        false
+    }
+
+    /// Returns whether `value` is the state of a deleted key. See [`Policy::is_deleted`].
+    fn is_deleted(value: &Self::Store) -> bool {
+        !value.is_visible()
+    }
+
     /// Returns the approximate size of `value` in a message, in bytes.
     ///
     /// The protocol uses this estimate to split its replies to other nodes into chunks. If the
@@ -289,6 +320,14 @@ impl<W: CausalWrite> Policy for CausalValue<W> {
 
     fn apply(edit: &mut Edit<'_, W::Store>, write: &W, _: Timestamp) -> bool {
         write.apply(edit)
+    }
+
+    fn is_removal(write: &W) -> bool {
+        write.is_removal()
+    }
+
+    fn is_deleted(cell: &W::Store) -> bool {
+        W::is_deleted(cell)
     }
 
     fn time_of(_: &W::Store) -> Option<Timestamp> {

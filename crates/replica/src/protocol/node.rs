@@ -285,6 +285,12 @@ impl<P: Policy> Node<P> {
         self.partitions.get(&partition)
     }
 
+    /// Returns the state machine of the partition that `key` belongs to, or `None` if this node is not
+    /// a replica of the key.
+    pub fn partition_for(&self, key: &[u8]) -> Option<&Partition<P>> {
+        self.partition(self.placement.partition_of(key))
+    }
+
     /// Returns the hints that this node keeps for partitions that it does not replicate.
     pub const fn stand_in(&self) -> &StandIn<P> {
         &self.stand_in
@@ -373,6 +379,23 @@ impl<P: Policy> Node<P> {
             to,
             message: NodeMessage::Farewell,
         }));
+    }
+
+    /// Turns the tracking of changed keys on or off in every partition. See
+    /// [`Partition::watch_changes`].
+    pub fn watch_changes(&mut self, is_watched: bool) {
+        for partition in self.partitions.values_mut() {
+            partition.watch_changes(is_watched);
+        }
+    }
+
+    /// Takes the keys that have changed since the previous call. See [`Partition::take_changed`].
+    ///
+    /// A partition that does not serve requests keeps its changed keys until it serves again.
+    pub fn take_changed(&mut self) -> Vec<bytes::Bytes> {
+        let partitions = self.partitions.values_mut();
+        let serving = partitions.filter(|partition| partition.state() == crate::State::Up);
+        serving.flat_map(Partition::take_changed).collect()
     }
 
     /// Starts a client request, and forwards it if this node is not a replica of the key. The
