@@ -4,6 +4,7 @@ mod formation;
 mod id;
 mod terms;
 
-pub use formation::{ClusterStanding, Formation, Offer, Step};
+pub use formation::{ClusterStanding, Offer};
+pub(crate) use formation::{Formation, Step};
 pub use id::{ClusterId, ParseClusterIdError};
 pub use terms::{ConflictPolicy, StoreTerms, TermsDifference};

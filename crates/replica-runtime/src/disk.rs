@@ -50,7 +50,7 @@ pub use create::{create_directory, create_file, sync_directory};
 pub use error::StoreError;
 pub use metrics::{Histogram, StoreMetrics};
 pub use node_dir::{NodeDir, NodeDirError};
-pub use options::{StoreOptions, StoreOwner, SyncPolicy};
+pub use options::{StoreOptions, StoreOwner, StoreSettings, SyncPolicy};
 pub use panics::is_panic_caught;
 pub use partition_store::PartitionStore;
 pub use reader::StoreReader;

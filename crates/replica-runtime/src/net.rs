@@ -1,4 +1,7 @@
 //! Messages between nodes.
+//!
+//! A node sends frames through a [`Transport`], and the transport passes the frames that it receives
+//! to a [`Handler`]. The default transport is [`tcp`], optionally with mutual [`tls`].
 
 #[cfg(feature = "certificates")]
 pub mod certificates;
@@ -9,32 +12,64 @@ pub mod tls;
 
 use bytes::Bytes;
 use replica::NodeId;
+use std::pin::Pin;
 
 use crate::cluster::ClusterId;
 pub use frame::{Frame, LEAST_PIECE_BYTES};
 pub use listening::listen;
 
-/// What takes the messages. It is called on the tasks of the transport and must not block: a message that
-/// finds no room is lost, and the protocol makes good for it.
+/// A boxed future that can move between threads.
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Carries frames between the nodes of a cluster.
+///
+/// A transport may lose, duplicate, delay and reorder frames. It MUST deliver each frame whole and
+/// unchanged, and MUST report its true sender. Nodes trust each other, so the transport is also
+/// responsible for authentication and encryption.
+///
+/// The transport MUST report each peer through [`Handler::reachable`]. A node treats a peer as down
+/// until then. A transport without connections reports all peers as reachable when it starts.
+pub trait Transport: Send + Sync + 'static {
+    /// Sends a frame to a peer, or drops it. It MUST NOT block.
+    fn send(&self, to: NodeId, frame: Frame);
+
+    /// Returns why `peer` is unreachable, if the transport knows.
+    fn trouble(&self, peer: NodeId) -> Option<String> {
+        let _ = peer;
+        None
+    }
+
+    /// Sends the queued frames and closes the connections, in bounded time. It may be called more than
+    /// once.
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+}
+
+/// Receives the events of a transport. No method blocks: a node drops a message that it has no room for.
 pub trait Handler: Send + Sync + 'static {
-    /// A message of `from`. The bytes are a slice of the receive buffer, which many short frames share; only a frame of
-    /// [`OWN_BUFFER_BYTES`] or more has one to itself. Whoever keeps a small part of a message for long copies it, or
-    /// keeps the whole buffer.
+    /// Processes a frame from the peer `from`.
+    ///
+    /// Over TCP, small frames share a receive buffer, and a slice of a frame keeps that buffer in
+    /// memory. Only a frame of at least [`OWN_BUFFER_BYTES`](tcp::OWN_BUFFER_BYTES) has its own buffer.
     fn message(&self, from: NodeId, frame: Bytes);
 
-    /// Whether messages go both ways between this node and `node` from now on. A hint: the peer may have gone
-    /// the moment before. Calls for one node are in order, and each changes what the last one said.
+    /// Reports that messages have started or stopped flowing in both directions between this node and
+    /// `node`.
+    ///
+    /// The report is a hint, and may already be out of date. The calls for one peer must be in order.
     fn reachable(&self, node: NodeId, reachable: bool);
 
-    /// Something of `from` has arrived: messages, or a heartbeat. Called once for all that was read at once. Does
-    /// nothing unless it is implemented.
+    /// Reports that messages or a heartbeat from `from` have arrived. The default does nothing.
     fn heard(&self, from: NodeId) {
         let _ = from;
     }
 
-    /// `from` belongs to this cluster, and this node was started without knowing any
-    /// ([`TransportOptions::cluster`]). May be called more than once. Whoever accepts it stores it and calls
-    /// [`TcpTransport::set_cluster`]. Does nothing unless it is implemented.
+    /// Reports the cluster of the peer `from` to a node that was started without one
+    /// ([`TransportOptions::cluster`](tcp::TransportOptions::cluster)). The default does nothing.
+    ///
+    /// It may be called more than once. A node that joins the cluster stores the ID and then calls
+    /// [`set_cluster`](tcp::TcpTransport::set_cluster).
     fn cluster(&self, from: NodeId, cluster: ClusterId) {
         let _ = (from, cluster);
     }

@@ -4,6 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use redis_protocol::{resp2, resp3};
 use replica::{Config, Level, Lww, MultiValue, Node, NodeId, Now, Policy, RequestId};
+use replica_runtime::host::wire;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -188,14 +189,15 @@ pub fn peer(input: &[u8]) {
 
 fn peer_of<S: StringPolicy + PartialEq>(frame: &[u8]) {
     let read = WireMessage::<S>::decode(frame);
-    let in_place = WireMessage::<S>::decode_in_place(&Bytes::copy_from_slice(frame));
-    assert_eq!(in_place, read, "what is not copied is something else");
+    if let Some(sliced) = wire::decode_sliced(&Bytes::copy_from_slice(frame)) {
+        assert_eq!(Ok(sliced), read, "slicing changes the message");
+    }
     let Ok(message) = read else {
         return;
     };
     let bytes = message.encode();
     for least_bytes in [0, 1, 8] {
-        let pieces = message.frame_with(least_bytes).into_bytes();
+        let pieces = wire::encode_pieces(&message, least_bytes).into_bytes();
         assert_eq!(pieces, bytes, "in pieces it is something else");
     }
     let again = WireMessage::<S>::decode(&bytes).map(|message| message.encode());

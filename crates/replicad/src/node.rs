@@ -1,38 +1,32 @@
-//! The nodes behind the front end: their stores, their actors, and the clusters that they form, in one
-//! process or over the network.
+//! Runs the two keyspaces of a node on [`replica_runtime::host`], as one of a [`LocalCluster`] in this
+//! process or as a [`ProcessNode`] on a network.
 
-mod actor;
-mod cluster;
+mod backend;
 mod data_dir;
-mod disk;
-mod forming;
-mod local_node;
-mod mailbox;
+mod inbox;
+mod local;
 mod network;
-mod network_node;
+mod network_admin;
+mod options;
 mod process_node;
 mod questions;
-mod removals;
-mod room;
-mod saving;
 mod scrape;
 mod snapshots;
 mod spaces;
-mod starting;
 mod status;
 pub(crate) mod stepped;
-mod suspects;
+#[cfg(test)]
+mod tests;
 mod trails;
 mod verifying;
-mod watch;
+mod view;
 pub mod wire;
 
-pub use cluster::{LocalCluster, StartError};
 pub use data_dir::DataDirError;
-pub use forming::BeginError;
-pub use mailbox::InboxLimits;
-pub use network::{NetworkOptions, StoreSettings};
+pub use local::{LocalCluster, StartError};
+pub use options::{NetworkOptions, SpaceConfigs};
 pub use process_node::{ProcessNode, ProcessStartError};
 pub use replica_runtime::cluster::{ClusterStanding, Offer};
-pub use starting::SpaceConfigs;
+pub use replica_runtime::disk::StoreSettings;
+pub use replica_runtime::host::{BeginError, InboxLimits};
 pub use status::StatusMessage;

@@ -25,12 +25,6 @@ pub trait StorePolicy: Policy {
     /// The write that an operation asks for; `None` for a read.
     fn write(operation: Operation) -> Option<Self::Write>;
 
-    /// Returns whether a write only removes data. A node with a nearly full disk accepts such writes.
-    fn is_removal(write: &Self::Write) -> bool {
-        let _ = write;
-        false
-    }
-
     /// The answer to a read.
     fn read_answer(cell: Self::Cell, seen: Floor, stable: Arc<CausalContext>) -> StoreAnswer;
 

@@ -1,19 +1,20 @@
-//! How a new cluster begins: once, on an operator's word, with all of its nodes.
+//! Cluster bootstrap: how the nodes of a new cluster agree that it has never held data.
 //!
-//! A node without data may be one of a new cluster, or one that has lost what it held. It must not guess:
-//! the first starts empty and counts at once, the second has to recover from the others. So nothing begins
-//! by itself. An operator tells one node, any, to bootstrap. It makes an [`Offer`] and shows it to the
-//! others; a node that has nothing takes it up and says so. Offers are durable before they are shown.
-//! When every node has taken up the offer, its author starts as a node of the new cluster. The others
-//! start too as soon as they see that a cluster of their offer's id exists.
+//! An empty node may belong to a new cluster, or it may have lost its data. It must not guess. In a
+//! new cluster it counts towards quorums at once, and after a loss it must recover first.
 //!
-//! **Why that is safe.** A cluster exists only after every node had, durably, nothing but the offer. A node
-//! that still has its offer when it meets the cluster has therefore never held data of it: it may start
-//! empty, however late. A node that has nothing, not even the offer, when it meets a cluster has lost its
-//! data: it recovers. It cannot come by the offer again, since only the author's own word counts, and the
-//! author has stopped offering when the cluster began.
+//! One node, the proposer, makes an [`Offer`] and sends it to the others. A node without a cluster
+//! accepts the offer and reports that. Each node makes the offer durable before it reports it. When
+//! all nodes have accepted, the proposer starts the cluster. The other nodes start when they see a
+//! cluster with the ID in their offer.
 //!
-//! Of several offers that of the lowest node is taken up; the others can never be complete.
+//! **Safety.** A cluster exists only after every node has durably held nothing but the offer. A node
+//! that still has the offer when it meets the cluster has never held any of its data, so it may start
+//! empty at any time. A node that meets a cluster without having its offer has lost its data, and
+//! recovers. It cannot get the offer again: it accepts an offer only from the proposer, and the
+//! proposer stops sending it when the cluster starts.
+//!
+//! If there are several proposers, the one with the lowest node ID wins.
 
 use replica::NodeId;
 use serde::{Deserialize, Serialize};
@@ -43,7 +44,7 @@ pub enum ClusterStanding {
 
 /// A node that does not belong to a cluster yet.
 #[derive(Debug)]
-pub struct Formation {
+pub(crate) struct Formation {
     node: NodeId,
     nodes: u32,
     offer: Option<Offer>,
@@ -53,7 +54,7 @@ pub struct Formation {
 
 /// What follows for the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// Nothing.
     Wait,
     /// Make the offer durable, then show it.
@@ -66,7 +67,7 @@ pub enum Step {
 
 impl Formation {
     /// A node that has nothing, or an offer that it had taken up before.
-    pub const fn new(node: NodeId, nodes: u32, offer: Option<Offer>) -> Self {
+    pub(crate) const fn new(node: NodeId, nodes: u32, offer: Option<Offer>) -> Self {
         let agreed = BTreeSet::new();
         Self {
             node,
@@ -77,7 +78,7 @@ impl Formation {
     }
 
     /// An operator's word. A node that has an offer stays with it.
-    pub fn bootstrap(&self, cluster: ClusterId) -> Step {
+    pub(crate) fn bootstrap(&self, cluster: ClusterId) -> Step {
         match self.offer {
             Some(_) => Step::Wait,
             None => Step::Keep(Offer {
@@ -88,26 +89,26 @@ impl Formation {
     }
 
     /// The offer that follows from [`Step::Keep`] is durable.
-    pub fn note_kept(&mut self, offer: Offer) {
+    pub(crate) fn note_kept(&mut self, offer: Offer) {
         self.offer = Some(offer);
         self.agreed.clear();
     }
 
     /// What to show the others.
-    pub fn standing(&self) -> ClusterStanding {
+    pub(crate) fn standing(&self) -> ClusterStanding {
         self.offer
             .map_or(ClusterStanding::Nothing, ClusterStanding::Offered)
     }
 
     /// The nodes that have not taken up this node's offer; `None` if it has not made one.
-    pub fn missing(&self) -> Option<Vec<NodeId>> {
+    pub(crate) fn missing(&self) -> Option<Vec<NodeId>> {
         self.offer.filter(|offer| offer.by == self.node)?;
         let others = (1..=self.nodes).map(NodeId).filter(|id| *id != self.node);
         Some(others.filter(|id| !self.agreed.contains(id)).collect())
     }
 
     /// What another node shows.
-    pub fn note(&mut self, from: NodeId, theirs: ClusterStanding) -> Step {
+    pub(crate) fn note(&mut self, from: NodeId, theirs: ClusterStanding) -> Step {
         match theirs {
             ClusterStanding::Nothing => {
                 self.agreed.remove(&from);

@@ -14,6 +14,13 @@ pub struct ClusterId(pub u128);
 #[error("a cluster id must be 32 hexadecimal digits, but got {0:?}")]
 pub struct ParseClusterIdError(String);
 
+impl ClusterId {
+    /// Returns a random ID for a new cluster.
+    pub fn random() -> Self {
+        Self(u128::from(crate::random()) << 64 | u128::from(crate::random()))
+    }
+}
+
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", self.0)

@@ -59,15 +59,60 @@ pub struct StoreOptions {
 }
 
 impl StoreOptions {
-    /// The defaults: `Always`, 64 MiB of cache, 64 MiB that wait, a reserve of 256 MiB.
+    /// Returns the options with the [default settings](StoreSettings::DEFAULT).
     pub const fn new(owner: StoreOwner) -> Self {
+        let StoreSettings {
+            policy,
+            cache_bytes,
+            waiting_bytes,
+            reserve_bytes,
+        } = StoreSettings::DEFAULT;
         Self {
             owner,
             terms: None,
-            policy: SyncPolicy::Always,
-            cache_bytes: 64 << 20,
-            waiting_bytes: 64 << 20,
-            reserve_bytes: 256 << 20,
+            policy,
+            cache_bytes,
+            waiting_bytes,
+            reserve_bytes,
         }
+    }
+}
+
+/// The tunable part of [`StoreOptions`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoreSettings {
+    /// When commits reach the disk.
+    pub policy: SyncPolicy,
+    /// The size of the file cache in bytes.
+    pub cache_bytes: usize,
+    /// The bytes of commits that may wait in memory.
+    pub waiting_bytes: usize,
+    /// The free disk space in bytes below which the node rejects writes.
+    pub reserve_bytes: u64,
+}
+
+impl StoreSettings {
+    /// Syncs every commit, with 64 MiB of cache, 64 MiB of waiting commits and a reserve of 256 MiB.
+    pub const DEFAULT: Self = Self {
+        policy: SyncPolicy::Always,
+        cache_bytes: 64 << 20,
+        waiting_bytes: 64 << 20,
+        reserve_bytes: 256 << 20,
+    };
+
+    pub(crate) const fn apply(self, options: StoreOptions) -> StoreOptions {
+        StoreOptions {
+            policy: self.policy,
+            cache_bytes: self.cache_bytes,
+            waiting_bytes: self.waiting_bytes,
+            reserve_bytes: self.reserve_bytes,
+            ..options
+        }
+    }
+}
+
+impl Default for StoreSettings {
+    fn default() -> Self {
+        Self::DEFAULT
     }
 }

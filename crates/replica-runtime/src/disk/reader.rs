@@ -36,7 +36,7 @@ impl StoreReader {
     }
 
     /// Counts partitions that were lost from a corrupt predecessor of this store.
-    pub fn count_lost(&self, partitions: u64) {
+    pub(crate) fn count_lost(&self, partitions: u64) {
         self.engine.metrics().partitions_lost += partitions;
     }
 

@@ -54,7 +54,7 @@ use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
 
 use super::listening::listen;
-use super::{Frame, Handler};
+use super::{BoxFuture, Frame, Handler, Transport};
 use crate::cluster::ClusterId;
 pub use counters::{Counters, LaneCounters, PeerCounters};
 pub use error::TransportError;
@@ -291,6 +291,20 @@ impl TcpTransport {
             tracing::warn!("dropping messages that could not be sent to peers in time");
             tasks.shutdown().await;
         }
+    }
+}
+
+impl Transport for TcpTransport {
+    fn send(&self, to: NodeId, frame: Frame) {
+        self.send_frame(to, frame);
+    }
+
+    fn trouble(&self, peer: NodeId) -> Option<String> {
+        Self::trouble(self, peer)
+    }
+
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(Self::stop(self))
     }
 }
 

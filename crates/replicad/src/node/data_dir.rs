@@ -14,7 +14,6 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use super::forming::new_cluster;
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::{create_directory, create_file, sync_directory};
 
@@ -96,7 +95,7 @@ impl DataDir {
     pub(super) fn open(path: &Path, nodes: u32) -> Result<(Self, bool), DataDirError> {
         let mut dir = Self {
             path: path.to_owned(),
-            cluster: new_cluster(),
+            cluster: ClusterId::random(),
         };
         create_directory(path).map_err(|e| io_error(path, e))?;
         let manifest = dir.manifest();

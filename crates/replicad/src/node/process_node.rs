@@ -1,26 +1,23 @@
 //! One node of a cluster whose nodes are processes: its parts, from start to stop.
 
 use replica::NodeId;
+use replica_runtime::cluster::StoreTerms;
+use replica_runtime::disk::{NodeDir, NodeDirError};
+use replica_runtime::host::{BeginError, Directory};
+use replica_runtime::net::tcp::{TcpTransport, TransportError, TransportOptions};
+use std::marker::PhantomData;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time;
+use std::sync::atomic::Ordering::Relaxed;
 
-use super::forming::{BeginError, bring_up};
-use super::network::{Arrivals, Network, NetworkOptions};
-use super::network_node::NetworkNode;
+use super::backend::NodeBackend;
+use super::network::Network;
+use super::options::NetworkOptions;
 use super::scrape::scrape;
-use super::suspects::LOOK_INTERVAL;
 use crate::backend::{Backend, BoxFuture, NodeState};
 use crate::logs::shown;
 use crate::metrics::Watched;
 use crate::policies::StringPolicy;
-use crate::storage::{NodeDir, NodeDirError};
-use crate::terms::StoreTerms;
-use crate::transport::{Transport, TransportError, TransportOptions};
-
-/// How often the actor is told again who can be reached.
-const HINT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A node could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -36,7 +33,8 @@ pub enum ProcessStartError {
 
 /// One node of a cluster whose nodes are processes.
 pub struct ProcessNode<S: StringPolicy> {
-    network: Arc<Network<S>>,
+    network: Arc<Network>,
+    policy: PhantomData<fn() -> S>,
 }
 
 impl<S: StringPolicy> ProcessNode<S> {
@@ -63,33 +61,24 @@ impl<S: StringPolicy> ProcessNode<S> {
         dir.keep_terms(terms)?;
         transport.terms = Some(terms);
         let frame_bytes = transport.limits.max_frame_bytes;
-        let (network, inbox) = Network::new(options);
-        let handler = Arc::new(Arrivals(Arc::clone(&network)));
-        network.connect(Transport::start(transport, handler).await?);
-        let hinted = Arc::clone(&network);
-        tokio::spawn(async move {
-            while hinted.repeat_hints() {
-                time::sleep(HINT_INTERVAL).await;
-            }
-        });
-        let watched = Arc::clone(&network);
-        tokio::spawn(async move {
-            while watched.look_for_suspects() {
-                time::sleep(LOOK_INTERVAL).await;
-            }
-        });
-        let begun = Arc::clone(&network);
-        let begins = async move {
-            bring_up(Arc::clone(&begun), dir, inbox, bootstrap).await?;
-            tokio::spawn(async move { tell_of_key_beyond(&begun, frame_bytes).await });
-            Ok(())
-        };
-        Ok((Self { network }, begins))
+        let home = Directory::new(dir, options.store, options.configs.keyspaces());
+        let network = Network::new::<S>(options, home);
+        let transport = Arc::new(TcpTransport::start(transport, network.host.handler()).await?);
+        network.transport.get_or_init(|| Arc::clone(&transport));
+        network.host.connect(transport);
+        let begins = begin(Arc::clone(&network), bootstrap, frame_bytes);
+        Ok((
+            Self {
+                network,
+                policy: PhantomData,
+            },
+            begins,
+        ))
     }
 
     /// The node.
     pub fn id(&self) -> NodeId {
-        self.network.node
+        self.network.host.node()
     }
 
     /// Its data directory.
@@ -104,8 +93,8 @@ impl<S: StringPolicy> ProcessNode<S> {
 
     /// Completes once the node does not run: it has ended, or not begun.
     pub async fn ended(&self) {
-        if let Some(mailbox) = self.network.mailbox() {
-            mailbox.ended().await;
+        if let Some(control) = self.network.host.control() {
+            control.ended().await;
         }
     }
 
@@ -113,56 +102,67 @@ impl<S: StringPolicy> ProcessNode<S> {
     pub fn reaches_quorum(&self) -> bool {
         let config = &self.network.options.configs.strings;
         let needed = config.write_quorum.max(config.read_quorum) as usize;
-        self.network.reachable_count() + 1 >= needed
+        self.network.host.reachable_count() + 1 >= needed
     }
 
     /// Whether another node is connected and has been silent for longer than is likely, so that requests go around
     /// it.
     pub fn suspects(&self, node: NodeId) -> bool {
-        self.network.suspects(node)
+        self.network.host.is_suspected(node)
     }
 
     /// The node as its front end sees it.
     pub fn backend(&self) -> Arc<dyn Backend> {
-        Arc::new(NetworkNode(Arc::clone(&self.network)))
+        let network = &self.network;
+        Arc::new(NodeBackend {
+            cluster: Arc::<Network>::clone(network),
+            options: Arc::clone(&network.options),
+            started: network.started,
+            metrics: Arc::clone(&network.metrics),
+            snapshotting: Arc::clone(&network.snapshotting),
+            max_new_key_bytes: None,
+        })
     }
 
     /// Says that the node is about to stop: it is not ready any more, and serves as before.
     pub fn drain(&self) {
-        self.network.drain();
+        self.network.is_draining.store(true, Relaxed);
     }
 
     /// Frames from other nodes that were no messages.
     pub fn invalid_messages(&self) -> u64 {
-        self.network.invalid_messages()
+        self.network.host.invalid_messages()
     }
 
     /// Stops the node: what other nodes have forwarded to it is answered, what it has taken is made durable, the store is
     /// closed, and what is to be sent is sent as far as the others take it.
     pub async fn stop(&self) {
-        let transport = self.network.transport();
-        if let (Some(mailbox), Some(transport)) = (self.network.mailbox(), transport) {
-            let left = time::timeout(transport.stop_timeout(), mailbox.leave());
-            if left.await.is_err() {
-                tracing::warn!("the outcome of some requests forwarded by other nodes is unknown");
-            }
-        }
-        self.network.end().await;
-        if let Some(transport) = transport {
-            transport.stop().await;
-        }
+        let timeout = self
+            .network
+            .transport
+            .get()
+            .map(|transport| transport.stop_timeout());
+        self.network.host.stop(timeout.unwrap_or_default()).await;
     }
 }
 
-/// Says in the log if a key is stored that no message can hold, as after the limit was lowered. All is well with it until a node
-/// has to fetch it, and waits for ever.
-async fn tell_of_key_beyond<S: StringPolicy>(network: &Network<S>, limit: usize) {
-    let Some(mailbox) = network.mailbox() else {
+async fn begin(
+    network: Arc<Network>,
+    bootstrap: bool,
+    frame_bytes: usize,
+) -> Result<(), BeginError> {
+    Arc::clone(&network.host).start(bootstrap).await?;
+    tokio::spawn(report_oversized_key(network, frame_bytes));
+    Ok(())
+}
+
+/// Logs a stored key that fits in no message, as can happen after the limit was lowered. A node that
+/// must fetch such a key would wait forever.
+async fn report_oversized_key(network: Arc<Network>, limit: usize) {
+    let Ok(inbox) = network.own_inbox() else {
         return;
     };
-    let found = mailbox
-        .inspect(move |spaces| spaces.key_beyond(limit))
-        .await;
+    let found = inbox.inspect(move |view| view.key_beyond(limit)).await;
     if let Some((key, bytes)) = found.flatten() {
         tracing::error!(
             key = %shown(&key),
@@ -182,7 +182,7 @@ impl<S: StringPolicy> Watched for ProcessNode<S> {
 
     fn health(&self) -> Result<(), String> {
         match self.state() {
-            NodeState::Failed if !self.network.is_draining() => {
+            NodeState::Failed if !self.network.is_draining.load(Relaxed) => {
                 Err("the node has failed and serves no requests until it is restarted".into())
             }
             _ => Ok(()),
@@ -192,7 +192,7 @@ impl<S: StringPolicy> Watched for ProcessNode<S> {
     fn readiness(&self) -> Result<(), String> {
         let state = self.state();
         match state {
-            _ if self.network.is_draining() => Err("the node is stopping".into()),
+            _ if self.network.is_draining.load(Relaxed) => Err("the node is stopping".into()),
             NodeState::Up if self.reaches_quorum() => match self.backend().impairments().first() {
                 Some(impairment) => Err(format!("the node is rejecting writes: {impairment}")),
                 None => Ok(()),
@@ -206,14 +206,17 @@ impl<S: StringPolicy> Watched for ProcessNode<S> {
 impl<S: StringPolicy> Clone for ProcessNode<S> {
     fn clone(&self) -> Self {
         let network = Arc::clone(&self.network);
-        Self { network }
+        Self {
+            network,
+            policy: PhantomData,
+        }
     }
 }
 
 impl<S: StringPolicy> std::fmt::Debug for ProcessNode<S> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ProcessNode")
-            .field("node", &self.network.node)
+            .field("node", &self.network.host.node())
             .finish_non_exhaustive()
     }
 }

@@ -1,17 +1,18 @@
 //! Questions of an operator that nodes ask each other: how they are, and what they hold.
 
 use crdt::Timestamp;
-use replica::NodeId;
+use replica::{Lww, NodeId};
+use replica_runtime::host::Signal;
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{mpsc, oneshot};
 
 use super::network::Network;
-use super::status::{StatusMessage, status, without_data};
+use super::status::{StatusMessage, status};
 use super::verifying::{unsaid, verification};
 use super::wire::WireMessage;
-use crate::backend::{BoxFuture, NodeState, NodeStatus};
-use crate::policies::StringPolicy;
+use crate::backend::{BoxFuture, NodeStatus};
 use crate::verification::{NodeVerification, StoreVerdict};
 
 /// Questions to other nodes that are waited for at once.
@@ -47,7 +48,8 @@ impl Waiting {
 
 impl Questions {
     /// None yet. The first number is random, so that answers to another life of the node find no question.
-    pub(super) const fn new(next: u64) -> Self {
+    pub(super) fn new() -> Self {
+        let next = RandomState::new().hash_one(());
         let waiting = BTreeMap::new();
         Self { waiting, next }
     }
@@ -75,7 +77,7 @@ impl Askers {
     }
 }
 
-impl<S: StringPolicy> Network<S> {
+impl Network {
     /// A question of another node, or its answer to one of this.
     pub(super) fn handle_status(self: &Arc<Self>, from: NodeId, message: StatusMessage) {
         let network = Arc::clone(self);
@@ -97,7 +99,7 @@ impl<S: StringPolicy> Network<S> {
             })),
             StatusMessage::RaiseHorizon { number, horizon } => {
                 self.askers.answer(from, async move {
-                    if network.raise_own_horizon(horizon).await.is_some() {
+                    if network.raise_own_horizon(horizon).await {
                         network.tell(from, StatusMessage::HorizonRaised { number });
                     }
                 });
@@ -112,31 +114,24 @@ impl<S: StringPolicy> Network<S> {
     }
 
     fn tell(&self, to: NodeId, message: StatusMessage) {
-        self.send(to, &WireMessage::Status(message));
+        // The encoding of a status message does not depend on the policy.
+        self.host
+            .send(to, WireMessage::<Lww>::Status(message).frame());
     }
 
     /// How this node is.
     pub(super) async fn own_status(&self) -> NodeStatus {
-        let (node, address) = (self.node, self.address_of(self.node));
-        let running = match self.mailbox() {
-            Some(mailbox) => status(node, address.clone(), mailbox.clone()).await,
-            None => return without_data(node, address, NodeState::Waiting),
-        };
-        running.unwrap_or_else(|| without_data(node, address, NodeState::Failed))
+        let node = self.host.node();
+        status(node, self.options.address_of(node), self.own_inbox()).await
     }
 
-    /// What this node holds. With `store` every entry of its store is read too.
+    /// Returns this node's checksums. With `store`, the node also reads every entry of its store.
     pub(super) async fn own_verification(&self, store: bool) -> NodeVerification {
-        let without = |verdict| unsaid(self.node, self.state(), verdict);
-        let Ok(_turn) = self.verifying.try_acquire() else {
-            return without(StoreVerdict::Busy);
+        let node = self.host.node();
+        let Ok(_permit) = self.verifying.try_acquire() else {
+            return unsaid(node, self.state(), StoreVerdict::Busy);
         };
-        let reader = self.store().filter(|_| store);
-        let held = match self.mailbox() {
-            Some(mailbox) => verification(self.node, mailbox.clone(), reader).await,
-            None => None,
-        };
-        held.unwrap_or_else(|| without(StoreVerdict::Unchecked))
+        verification(node, self.own_inbox(), self.host.store().filter(|_| store)).await
     }
 
     /// Asks another node how it is. Whoever waits gives up by dropping the receiver.
@@ -159,9 +154,12 @@ impl<S: StringPolicy> Network<S> {
         receiver
     }
 
-    /// Raises the horizon of this node; `None` if it has none, or stops.
-    pub(super) async fn raise_own_horizon(&self, horizon: Timestamp) -> Option<()> {
-        self.mailbox()?.clone().raise_horizon(horizon).await
+    /// Durably raises this node's horizon. Returns `false` if the node is not running.
+    pub(super) async fn raise_own_horizon(&self, horizon: Timestamp) -> bool {
+        match self.host.control() {
+            Some(control) => control.apply(Signal::RaiseHorizon(horizon)).await,
+            None => false,
+        }
     }
 
     /// Asks another node to raise its horizon.

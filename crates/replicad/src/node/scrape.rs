@@ -1,6 +1,6 @@
 //! The figures of a node of a network, as they are at one moment.
 
-use replica::{Counters, Node, NodeId};
+use replica::{Counters, NodeId, Status};
 use replica_runtime::disk::StoreMetrics;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,10 +9,10 @@ use std::time::Duration;
 use tokio::time;
 
 use super::network::Network;
-use super::spaces::Spaces;
+use super::status::lacks;
+use super::view::{SpaceView, View};
 use crate::backend::NodeState;
 use crate::metrics::{Figures, Labels};
-use crate::policies::{StorePolicy, StringPolicy};
 use crate::storage::{DAMAGED_STORES, Room};
 use crate::store::Space;
 use crate::transport::{Counters as Connections, LaneCounters, PeerCounters, Transport};
@@ -21,7 +21,7 @@ use crate::transport::{Counters as Connections, LaneCounters, PeerCounters, Tran
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// What the actor says of one space.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 struct SpaceFigures {
     entries: usize,
     tombstones: usize,
@@ -42,7 +42,7 @@ struct Held {
 }
 
 /// All figures of a node, as text.
-pub(super) async fn scrape<S: StringPolicy>(network: &Network<S>) -> String {
+pub(super) async fn scrape(network: &Network) -> String {
     let mut figures = Figures::new();
     let state = network.state();
     let states = [
@@ -69,7 +69,7 @@ pub(super) async fn scrape<S: StringPolicy>(network: &Network<S>) -> String {
     figures.counter(
         "invalid_messages",
         "Frames from peers that could not be decoded as messages",
-        network.invalid_messages(),
+        network.host.invalid_messages(),
     );
     figures.counter(
         "log_lines_dropped",
@@ -83,19 +83,19 @@ pub(super) async fn scrape<S: StringPolicy>(network: &Network<S>) -> String {
         expiries.map(|(setting, end)| (label("setting", setting), *end)),
     );
     network.metrics.show(&mut figures);
-    if let Some(mailbox) = network.mailbox() {
-        let held = time::timeout(PATIENCE, mailbox.inspect(held)).await;
+    if let Ok(inbox) = network.own_inbox() {
+        let held = time::timeout(PATIENCE, inbox.inspect(held)).await;
         if let Ok(Some(held)) = held {
             show_held(&mut figures, &held);
         }
     }
-    if let Some(transport) = network.transport() {
+    if let Some(transport) = network.transport.get() {
         show_transport(&mut figures, transport);
         figures.gauges(
             "peer_suspected",
             "1 if the peer is connected but unresponsive, so requests are routed to other nodes",
             network.peers().map(|peer| {
-                let suspected = u64::from(network.suspects(peer));
+                let suspected = u64::from(network.host.is_suspected(peer));
                 (label("peer", &peer.0), suspected)
             }),
         );
@@ -108,37 +108,33 @@ fn label(name: &'static str, value: &impl ToString) -> Labels {
     vec![(name, value.to_string())]
 }
 
-fn held<S: StringPolicy>(spaces: &Spaces<S>) -> Held {
-    let mut lacks = BTreeMap::new();
-    let strings = of_space(&spaces.strings, &mut lacks);
-    let types = of_space(&spaces.types, &mut lacks);
+fn held(view: View<'_>) -> Held {
+    let statuses = view.spaces.map(SpaceView::statuses);
+    let of = |space| {
+        (
+            space,
+            of_space(view.spaces[space as usize], &statuses[space as usize]),
+        )
+    };
     Held {
-        keys: spaces.key_count(),
-        removed_counters: spaces.removed_counters(),
-        spaces: [(Space::Strings, strings), (Space::Types, types)],
-        lacks,
+        keys: view.key_count(),
+        removed_counters: view.removed_counters,
+        spaces: Space::ALL.map(of),
+        lacks: lacks(&statuses.concat()),
     }
 }
 
-fn of_space<P: StorePolicy>(node: &Node<P>, lacks: &mut BTreeMap<NodeId, u64>) -> SpaceFigures {
-    let mut figures = SpaceFigures {
-        forwards_sent_again: node.forwards_sent_again(),
-        ..SpaceFigures::default()
-    };
-    for (_, partition) in node.partitions() {
-        let status = partition.status();
-        figures.entries += status.entries;
-        figures.tombstones += status.tombstones;
-        figures.log_events += status.log_events;
-        figures.exceptions += status.exceptions;
-        figures.pending += status.pending;
-        figures.counters = figures.counters.plus(status.counters);
-        for (peer, events) in status.lacks {
-            let sum = lacks.entry(peer).or_default();
-            *sum = sum.saturating_add(events);
-        }
+fn of_space(space: &dyn SpaceView, partitions: &[Status]) -> SpaceFigures {
+    let total = |count: fn(&Status) -> usize| partitions.iter().map(count).sum();
+    SpaceFigures {
+        entries: total(|status| status.entries),
+        tombstones: total(|status| status.tombstones),
+        log_events: total(|status| status.log_events),
+        exceptions: total(|status| status.exceptions),
+        pending: total(|status| status.pending),
+        forwards_sent_again: space.forwards_sent_again(),
+        counters: space.counters(),
     }
-    figures
 }
 
 fn show_held(figures: &mut Figures, held: &Held) {
@@ -463,13 +459,13 @@ fn show_lanes(figures: &mut Figures, transport: &Transport) {
     }
 }
 
-fn show_store<S: StringPolicy>(figures: &mut Figures, network: &Network<S>) {
+fn show_store(figures: &mut Figures, network: &Network) {
     figures.gauge(
         "storage_quarantined_stores",
         "Corrupt store files quarantined in the data directory",
         quarantined(&network.options.data_dir),
     );
-    let Some(store) = network.store() else {
+    let Some(store) = network.host.store() else {
         return;
     };
     show_commits(figures, store.metrics());

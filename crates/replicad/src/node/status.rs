@@ -1,14 +1,15 @@
 //! What a node says of itself to an operator, and how nodes ask each other.
 
 use crdt::Timestamp;
-use replica::{Node, NodeId, Status, checksum};
+use replica::{NodeId, Status};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use super::mailbox::Mailbox;
-use super::spaces::Spaces;
+use super::inbox::Inbox;
+use super::view::PartitionView;
 use crate::backend::{Lack, NodeState, NodeStatus};
-use crate::policies::{StorePolicy, StringPolicy};
+use crate::store::Space;
 use crate::verification::NodeVerification;
 
 /// A question of one node to another, or the answer.
@@ -54,51 +55,35 @@ pub enum StatusMessage {
     },
 }
 
-/// A sum that takes a while to be made.
-type Sum = Box<dyn FnOnce() -> u128 + Send>;
-
-/// The status of a node, but for its checksum.
-struct Report {
-    incarnation: String,
-    keys: usize,
-    tombstones: usize,
-    context: String,
-    exceptions: usize,
-    log_entries: usize,
-    lacks: Vec<Lack>,
-    disagreeing: Vec<NodeId>,
-    sums: Vec<Sum>,
-}
-
-/// The status of a node that runs; `None` if it has stopped.
-pub(super) async fn status<S: StringPolicy>(
+/// Returns the status of a node in this process. `inbox` is the node's state if it is not running.
+pub(super) async fn status(
     node: NodeId,
     address: String,
-    mailbox: Mailbox<S>,
-) -> Option<NodeStatus> {
-    let report = mailbox.inspect(report).await?;
-    let sums = report.sums;
-    // Hashing every entry takes a while: not on a thread that serves clients.
-    let sum = move || {
-        sums.into_iter()
-            .fold(0u128, |all, sum| all.wrapping_add(sum()))
+    inbox: Result<Arc<dyn Inbox>, NodeState>,
+) -> NodeStatus {
+    let inbox = match inbox {
+        Ok(inbox) => inbox,
+        Err(state) => return without_data(node, address, state),
     };
-    let sum = tokio::task::spawn_blocking(sum).await.ok()?;
+    let failed = without_data(node, address, NodeState::Failed);
+    let Some((keys, partitions)) = inbox
+        .inspect(|view| (view.key_count(), view.partitions()))
+        .await
+    else {
+        return failed;
+    };
     let status = NodeStatus {
-        node,
-        address,
-        state: mailbox.state(),
-        incarnation: report.incarnation,
-        keys: report.keys,
-        tombstones: report.tombstones,
-        context: report.context,
-        exceptions: report.exceptions,
-        log_entries: report.log_entries,
-        lacks: report.lacks,
-        disagreeing: report.disagreeing,
-        checksum: Some(format!("{sum:032x}")),
+        keys,
+        ..failed.clone()
     };
-    Some(status.with_impairments(&mailbox.impairments()))
+    match tokio::task::spawn_blocking(|| summarize(status, partitions)).await {
+        Ok(status) => NodeStatus {
+            state: inbox.state(),
+            ..status
+        }
+        .with_impairments(&inbox.impairments()),
+        Err(_) => failed,
+    }
 }
 
 /// The status of a node that holds nothing, or cannot be asked.
@@ -119,49 +104,51 @@ pub(super) fn without_data(node: NodeId, address: String, state: NodeState) -> N
     }
 }
 
-fn report<S: StringPolicy>(spaces: &Spaces<S>) -> Report {
-    let mut parts = Vec::new();
-    collect(&spaces.strings, &mut parts);
-    let strings = parts.len();
-    collect(&spaces.types, &mut parts);
-    let total = |count: fn(&Status) -> usize| parts.iter().map(|(status, _)| count(status)).sum();
-    let incarnation = parts.first().and_then(|(status, _)| status.incarnation);
-    let mut lacks = BTreeMap::<NodeId, u64>::new();
-    for (node, events) in parts.iter().flat_map(|(status, _)| &status.lacks) {
-        let sum = lacks.entry(*node).or_default();
-        *sum = sum.saturating_add(*events);
+/// Fills in the parts of `status` that are sums over the partitions. Hashes every entry.
+fn summarize(status: NodeStatus, partitions: Vec<PartitionView>) -> NodeStatus {
+    let strings = partitions
+        .iter()
+        .filter(|partition| partition.space == Space::Strings)
+        .count();
+    let (mut parts, mut checksum) = (Vec::new(), 0u128);
+    for partition in partitions {
+        // The salt makes equal entries in different partitions or keyspaces contribute differently.
+        let salt = u128::from(partition.id.0) << 1 | u128::from(partition.space as u8);
+        checksum = checksum.wrapping_add((partition.checksum)().wrapping_mul(salt << 1 | 1));
+        parts.push(partition.status);
     }
-    let disagreeing = parts.iter().flat_map(|(status, _)| &status.disagreeing);
+    let total = |count: fn(&Status) -> usize| parts.iter().map(count).sum();
+    let incarnation = parts.first().and_then(|status| status.incarnation);
+    let disagreeing = parts.iter().flat_map(|status| &status.disagreeing);
     let disagreeing: BTreeSet<NodeId> = disagreeing.copied().collect();
-    let lacks = lacks.into_iter().filter(|(_, events)| *events > 0);
-    Report {
+    let lacks = lacks(&parts).into_iter().filter(|(_, events)| *events > 0);
+    let known: Vec<_> = parts.iter().map(|status| &status.context).collect();
+    NodeStatus {
         incarnation: incarnation.map(|id| id.to_string()).unwrap_or_default(),
-        keys: spaces.key_count(),
         tombstones: total(|status| status.tombstones),
-        context: contexts(&parts, strings),
+        context: contexts(&known, strings),
         exceptions: total(|status| status.exceptions),
         log_entries: total(|status| status.log_events),
         disagreeing: disagreeing.into_iter().collect(),
         lacks: lacks.map(|(from, events)| Lack { from, events }).collect(),
-        sums: parts.into_iter().map(|(_, sum)| sum).collect(),
+        checksum: Some(format!("{checksum:032x}")),
+        ..status
     }
 }
 
-fn collect<P: StorePolicy>(node: &Node<P>, parts: &mut Vec<(Status, Sum)>) {
-    for (id, partition) in node.partitions() {
-        let map = partition.replica().map().clone();
-        // Sums of both spaces and of all partitions add up, and equal entries in two of them differ.
-        let salt = u128::from(id.0) << 1 | u128::from(P::SPACE as u8);
-        let sum = move || checksum(&map).wrapping_mul(salt << 1 | 1);
-        parts.push((partition.status(), Box::new(sum)));
+/// Returns, for each peer, the number of its writes that these partitions have not received.
+pub(super) fn lacks(parts: &[Status]) -> BTreeMap<NodeId, u64> {
+    let mut lacks = BTreeMap::<NodeId, u64>::new();
+    for (node, events) in parts.iter().flat_map(|status| &status.lacks) {
+        let sum = lacks.entry(*node).or_default();
+        *sum = sum.saturating_add(*events);
     }
+    lacks
 }
 
-/// What is known: of few partitions as they have it, of many in numbers.
-fn contexts(parts: &[(Status, Sum)], strings: usize) -> String {
-    let known: Vec<&crdt::CausalContext> =
-        parts.iter().map(|(status, _)| &status.context).collect();
-    match &known[..] {
+/// Formats the causal contexts of one partition per keyspace, or counts those of many.
+fn contexts(known: &[&crdt::CausalContext], strings: usize) -> String {
+    match known {
         [strings, types] if types.is_empty() => readable(strings),
         [strings, types] => format!("{} types {}", readable(strings), readable(types)),
         _ => {
@@ -185,17 +172,14 @@ fn readable(context: &crdt::CausalContext) -> String {
 mod tests {
     use super::*;
     use crdt::{CausalContext, Dot, ReplicaId};
-    use replica::{Config, Lww, Now};
 
     #[test]
     fn a_closed_incarnation_is_not_shown_as_an_event_number() {
-        let node = Node::<Lww>::bootstrap(Config::new(NodeId(1), 3), 1, Now::default());
-        let (node, mut parts) = (node.expect("valid"), Vec::new());
-        collect(&node, &mut parts);
-        collect(&node, &mut parts);
         let closed: CausalContext = [Dot::new(ReplicaId(1), u64::MAX)].into_iter().collect();
+        let empty = CausalContext::default();
+        let mut parts = [&empty; 2];
         for space in 0..2 {
-            parts[space].0.context = closed.clone();
+            parts[space] = &closed;
             let shown = contexts(&parts, 1);
             assert_eq!(shown.matches("all").count(), space + 1, "{shown}");
         }

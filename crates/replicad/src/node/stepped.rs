@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use replica::{Config, Node, NodeId, Now, Placement, RequestError, RequestId};
+use replica_runtime::host::{Admission, Machine as _, Output};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::ready;
 use std::path::PathBuf;
@@ -9,8 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-use super::spaces::{Effectuated, Spaces};
-use super::wire::SpaceMessage;
+use super::spaces::{Spaces, Traced};
 use crate::backend::{AdminError, Backend, BoxFuture, ClusterStatus, NodeInfo, NodeState};
 use crate::explanation::KeyExplanation;
 use crate::limits::Limits;
@@ -39,7 +39,7 @@ pub(crate) struct Stepped<S: StringPolicy> {
 
 struct World<S: StringPolicy> {
     nodes: Vec<Spaces<S>>,
-    messages: VecDeque<(NodeId, NodeId, SpaceMessage<S>)>,
+    messages: VecDeque<(NodeId, NodeId, Traced<S>)>,
     answers: BTreeMap<RequestId, Result<StoreAnswer, RequestError>>,
     next_request: u64,
     elapsed_ms: u64,
@@ -120,7 +120,7 @@ impl<S: StringPolicy> World<S> {
         self.next_request += 1;
         self.elapsed_ms += 1;
         let id = RequestId(self.next_request);
-        self.nodes[0].handle_request(id, request, at(self.elapsed_ms));
+        self.nodes[0].handle_request(id, request, Admission::at(at(self.elapsed_ms)))?;
         for _ in 0..STEPS {
             self.deliver();
             if let Some(answer) = self.answers.remove(&id) {
@@ -128,9 +128,8 @@ impl<S: StringPolicy> World<S> {
             }
             self.elapsed_ms += STEP_MS;
             let now = at(self.elapsed_ms);
-            self.nodes
-                .iter_mut()
-                .for_each(|node| node.handle_timeout(now));
+            let keyspaces = self.nodes.iter_mut().flat_map(Spaces::keyspaces_mut);
+            keyspaces.for_each(|keyspace| keyspace.handle_timeout(now));
         }
         panic!("a request is not answered by its deadline");
     }
@@ -139,13 +138,14 @@ impl<S: StringPolicy> World<S> {
     fn deliver(&mut self) {
         loop {
             for (node, spaces) in (1..).map(NodeId).zip(&mut self.nodes) {
-                let turn = spaces.take_turn();
-                for effect in spaces.effectuate(turn) {
-                    match effect {
-                        Effectuated::Send { to, message } => {
+                let mut outputs = Vec::new();
+                spaces.take_outputs(&mut outputs);
+                for output in outputs {
+                    match output {
+                        Output::Send(to, message) => {
                             self.messages.push_back((node, to, message));
                         }
-                        Effectuated::Reply { request, result } => {
+                        Output::Reply(request, result) => {
                             let twice = self.answers.insert(request, result);
                             assert!(twice.is_none(), "{request} is answered twice");
                         }
@@ -157,7 +157,7 @@ impl<S: StringPolicy> World<S> {
             }
             for (from, to, message) in std::mem::take(&mut self.messages) {
                 let now = at(self.elapsed_ms);
-                self.nodes[to.0 as usize - 1].handle_message(from, message, None, now);
+                self.nodes[to.0 as usize - 1].handle_message(from, message, Admission::at(now));
             }
         }
     }
@@ -177,7 +177,7 @@ impl<S: StringPolicy> Backend for Stepped<S> {
     }
 
     fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {
-        self.world().nodes[0].read_one(request)
+        self.world().nodes[0].view().read_one(request)
     }
 
     fn placement(&self, space: Space) -> Placement {
@@ -199,15 +199,18 @@ impl<S: StringPolicy> Backend for Stepped<S> {
     }
 
     fn peek(&self, space: Space, key: &Bytes) -> bool {
-        !self.world().nodes[0].contents_in(space, key).is_empty()
+        !self.world().nodes[0]
+            .view()
+            .contents_in(space, key)
+            .is_empty()
     }
 
     fn contents(&self, key: &Bytes) -> Contents {
-        self.world().nodes[0].contents(key)
+        self.world().nodes[0].view().contents(key)
     }
 
     fn explain(&self, key: Bytes) -> BoxFuture<Result<Vec<KeyExplanation>, RequestError>> {
-        let explained = self.world().nodes[0].explain(&key);
+        let explained = self.world().nodes[0].view().explain(&key);
         Box::pin(ready(Ok(explained)))
     }
 
@@ -216,7 +219,7 @@ impl<S: StringPolicy> Backend for Stepped<S> {
         after: Option<Bytes>,
         limit: usize,
     ) -> BoxFuture<Result<ScannedPage, RequestError>> {
-        let page = self.world().nodes[0].scan(after.as_ref(), limit);
+        let page = self.world().nodes[0].view().scan(after.as_ref(), limit);
         Box::pin(ready(page))
     }
 

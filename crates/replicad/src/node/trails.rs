@@ -8,7 +8,6 @@
 use replica::{Message, NodeId, NodeMessage, RequestError, RequestId, Requester};
 use std::collections::BTreeMap;
 
-use super::spaces::Spaces;
 use super::wire::{RequestName, SpaceMessage};
 use crate::logs::shown;
 use crate::policies::StringPolicy;
@@ -97,7 +96,7 @@ impl Trails {
         from: NodeId,
         message: &SpaceMessage<S>,
         name: Option<RequestName>,
-        spaces: &Spaces<S>,
+        requester: impl FnOnce() -> Option<Requester>,
     ) {
         if !is_wanted() {
             return;
@@ -119,15 +118,13 @@ impl Trails {
                 }
             }
             Part::Answer(what) => {
-                let requester = spaces.requester_of_answer(message);
-                if let Some(name) = requester.and_then(|r| self.name(node, space, r)) {
+                if let Some(name) = requester().and_then(|r| self.name(node, space, r)) {
                     let request = name.text();
                     tracing::debug!(%node, request, %from, what, "an owner has answered");
                 }
             }
             Part::ForwardAnswer { succeeded, .. } => {
-                let requester = spaces.requester_of_answer(message);
-                if let Some(name) = requester.and_then(|r| self.name(node, space, r)) {
+                if let Some(name) = requester().and_then(|r| self.name(node, space, r)) {
                     let request = name.text();
                     tracing::debug!(%node, request, %from, succeeded, "the answer to a forwarded request arrives");
                 }

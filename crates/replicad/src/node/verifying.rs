@@ -1,47 +1,53 @@
 //! What a node says of itself to an operator who verifies the cluster.
 
 use crdt::CausalContext;
-use replica::{Node, NodeId, checksum};
+use replica::NodeId;
+use replica_runtime::disk::StoreReader;
+use std::sync::Arc;
 use twox_hash::XxHash3_128;
 
-use super::mailbox::Mailbox;
-use super::spaces::Spaces;
-use super::starting::SpaceConfigs;
+use super::inbox::Inbox;
+use super::options::SpaceConfigs;
+use super::view::PartitionView;
 use crate::backend::NodeState;
-use crate::policies::{StorePolicy, StringPolicy};
-use crate::storage::StoreReader;
 use crate::store::Space;
 use crate::verification::{ClusterVerification, NodeVerification, PartitionSum, StoreVerdict};
 
-/// A sum that takes a while to be made.
-type Sum = Box<dyn FnOnce() -> PartitionSum + Send>;
-
-/// What a node holds. With `store` every entry of the store is read too.
-pub(super) async fn verification<S: StringPolicy>(
+/// Returns the checksums of a node in this process, and reads every entry of `store`. `inbox` is the
+/// node's state if it is not running.
+pub(super) async fn verification(
     node: NodeId,
-    mailbox: Mailbox<S>,
+    inbox: Result<Arc<dyn Inbox>, NodeState>,
     store: Option<StoreReader>,
-) -> Option<NodeVerification> {
-    let sums = mailbox.inspect(sums).await?;
-    // Not on a thread that serves clients.
+) -> NodeVerification {
+    let unchecked = |state| unsaid(node, state, StoreVerdict::Unchecked);
+    let inbox = match inbox {
+        Ok(inbox) => inbox,
+        Err(state) => return unchecked(state),
+    };
+    let Some(partitions) = inbox.inspect(|view| view.partitions()).await else {
+        return unchecked(inbox.state());
+    };
     let work = move || {
-        let partitions = sums.into_iter().map(|sum| sum()).collect();
+        let partitions = partitions.into_iter().map(sum).collect();
         let verdict = store.map(|store| match store.verify() {
             Ok(()) => StoreVerdict::Sound,
             Err(error) => StoreVerdict::Damaged(error.to_string()),
         });
         (partitions, verdict.unwrap_or(StoreVerdict::Unchecked))
     };
-    let (partitions, store) = tokio::task::spawn_blocking(work).await.ok()?;
+    let Ok((partitions, store)) = tokio::task::spawn_blocking(work).await else {
+        return unchecked(inbox.state());
+    };
     if let StoreVerdict::Damaged(cause) = &store {
         tracing::error!(%node, cause, "the store is corrupt; it will be quarantined when the node is restarted");
     }
-    Some(NodeVerification {
+    NodeVerification {
         node,
-        state: mailbox.state(),
+        state: inbox.state(),
         partitions,
         store,
-    })
+    }
 }
 
 /// A node that has not said what it holds.
@@ -76,24 +82,13 @@ pub(super) fn compare(
     ClusterVerification::compare(nodes, owners)
 }
 
-fn sums<S: StringPolicy>(spaces: &Spaces<S>) -> Vec<Sum> {
-    let mut sums = Vec::new();
-    collect(&spaces.strings, &mut sums);
-    collect(&spaces.types, &mut sums);
-    sums
-}
-
-fn collect<P: StorePolicy>(node: &Node<P>, sums: &mut Vec<Sum>) {
-    for (id, partition) in node.partitions() {
-        let map = partition.replica().map().clone();
-        let status = partition.status();
-        sums.push(Box::new(move || PartitionSum {
-            space: P::SPACE,
-            partition: id.0,
-            known: known(&status.context),
-            exceptions: status.exceptions,
-            checksum: format!("{:032x}", checksum(&map)),
-        }));
+fn sum(partition: PartitionView) -> PartitionSum {
+    PartitionSum {
+        space: partition.space,
+        partition: partition.id.0,
+        known: known(&partition.status.context),
+        exceptions: partition.status.exceptions,
+        checksum: format!("{:032x}", (partition.checksum)()),
     }
 }
 

@@ -19,10 +19,6 @@ impl StorePolicy for Lww {
         Some(LwwWrite { value, timestamp })
     }
 
-    fn is_removal(write: &LwwWrite) -> bool {
-        write.value.is_none()
-    }
-
     fn read_answer(
         cell: LwwCell<bytes::Bytes>,
         seen: Floor,
@@ -58,10 +54,6 @@ impl StorePolicy for MultiValue {
             Operation::Delete { .. } => Some(SiblingWrite::Delete),
             _ => None,
         }
-    }
-
-    fn is_removal(write: &SiblingWrite) -> bool {
-        matches!(write, SiblingWrite::Delete)
     }
 
     fn read_answer(

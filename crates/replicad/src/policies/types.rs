@@ -91,6 +91,15 @@ impl CausalWrite for MadeWrite {
         }
     }
 
+    fn is_removal(&self) -> bool {
+        matches!(self.write, TypedWrite::Remove(_) | TypedWrite::Drop)
+    }
+
+    /// A deleted counter keeps its counts.
+    fn is_deleted(record: &StoredRecord) -> bool {
+        Types::contents(record).is_empty()
+    }
+
     fn weight((counter, set): &StoredRecord) -> usize {
         set.bytes() + (counter.dot_ranges().count() + 1) * MEMBER_BYTES
     }
@@ -159,10 +168,6 @@ impl StorePolicy for Types {
             _ => return None,
         };
         Some(write.into())
-    }
-
-    fn is_removal(made: &MadeWrite) -> bool {
-        matches!(made.write, TypedWrite::Remove(_) | TypedWrite::Drop)
     }
 
     fn read_answer(

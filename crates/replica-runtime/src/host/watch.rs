@@ -1,56 +1,59 @@
-//! What a node notices of itself and of others, and says in its log.
+//! Logs corruption and clock skew that the protocol has detected.
 
-use replica::NodeId;
+use replica::{Counters, NodeId};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::spaces::Spaces;
-use crate::policies::StringPolicy;
+use super::Keyspace;
 
-/// How often it looks.
+/// The time between checks.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// What was noticed so far.
+/// The findings of the latest check.
 #[derive(Debug)]
 pub(super) struct Watch {
-    looked: Instant,
-    /// What [`Spaces::damage_found`] last said.
+    node: NodeId,
+    checked: Instant,
+    /// The numbers of failed checksum comparisons, and of partitions that this node discarded.
     damage: (u64, u64),
-    /// What [`Spaces::clocks_ahead`] last said.
     clocks: BTreeMap<NodeId, u64>,
 }
 
 impl Watch {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(node: NodeId) -> Self {
         Self {
-            looked: Instant::now(),
+            node,
+            checked: Instant::now(),
             damage: (0, 0),
             clocks: BTreeMap::new(),
         }
     }
 
-    /// Whether it is time to look again.
-    pub(super) fn is_due(&mut self) -> bool {
-        let is_due = self.looked.elapsed() >= INTERVAL;
-        if is_due {
-            self.looked = Instant::now();
+    pub(super) fn is_due(&self) -> bool {
+        self.checked.elapsed() >= INTERVAL
+    }
+
+    /// Returns whether this node's clock was too far ahead at the latest check.
+    pub(super) fn is_clock_ahead(&self) -> bool {
+        self.clocks.contains_key(&self.node)
+    }
+
+    /// Logs the findings that are new.
+    pub(super) fn check(&mut self, keyspaces: &mut dyn Iterator<Item = &dyn Keyspace>) {
+        self.checked = Instant::now();
+        let (mut counters, mut ahead) = (Counters::default(), BTreeMap::new());
+        for keyspace in keyspaces {
+            counters = counters.plus(keyspace.counters());
+            ahead.extend(keyspace.clocks_ahead());
         }
-        is_due
+        self.log_damage(
+            self.node,
+            (counters.audits_failed, counters.damages_given_up),
+        );
+        self.log_clocks(self.node, ahead);
     }
 
-    /// Returns whether the clock of `node` was too far ahead at the latest check.
-    pub(super) fn is_clock_ahead(&self, node: NodeId) -> bool {
-        self.clocks.contains_key(&node)
-    }
-
-    /// Says what is new.
-    pub(super) fn look<S: StringPolicy>(&mut self, spaces: &Spaces<S>) {
-        let node = spaces.node();
-        self.look_for_damage(node, spaces.damage_found());
-        self.look_at_clocks(node, spaces.clocks_ahead());
-    }
-
-    fn look_for_damage(&mut self, node: NodeId, found: (u64, u64)) {
+    fn log_damage(&mut self, node: NodeId, found: (u64, u64)) {
         let (failed, given_up) = self.damage;
         if found.0 > failed {
             let audits = found.0 - failed;
@@ -64,15 +67,14 @@ impl Watch {
         self.damage = found;
     }
 
-    fn look_at_clocks(&mut self, node: NodeId, ahead: BTreeMap<NodeId, u64>) {
+    fn log_clocks(&mut self, node: NodeId, ahead: BTreeMap<NodeId, u64>) {
         for (of, ahead_ms) in &ahead {
             if self.clocks.contains_key(of) {
                 continue;
             }
             match *of == node {
                 true => {
-                    tracing::error!(%node, ahead_ms, "this node's clock is ahead of most other nodes: rejecting writes of \
-                         strings");
+                    tracing::error!(%node, ahead_ms, "this node's clock is ahead of most other nodes: rejecting writes that need a timestamp");
                 }
                 false => {
                     tracing::warn!(%node, peer = %of, ahead_ms, "a peer's clock is ahead of this node's clock: one of the two clocks is \

@@ -6,7 +6,7 @@ use serde::Serialize;
 use std::iter::Peekable;
 use std::vec::IntoIter;
 
-use crate::transport::Frame;
+use crate::net::Frame;
 
 /// The postcard form of a message. The bytes of `large`, which are values in it in the order in which they are encoded,
 /// are not copied; all else has about `room` bytes.

@@ -1,23 +1,26 @@
-//! A whole cluster in this process: one actor for each node, messages through their inboxes.
+//! A whole cluster in this process. Each node has its own thread, and messages go straight to inboxes.
 
-use replica::{ClockKind, Config, ConfigError, Lww, NodeId, Now, StorageError};
+mod admin;
+
+use replica::{ClockKind, Config, ConfigError, Lww, NodeId, StorageError};
+use replica_runtime::disk::{
+    Standing, StoreError, StoreFile, StoreOptions, StoreOwner, StoreReader, StoreSettings,
+};
+use replica_runtime::host::{self, Actor, InboxLimits, Mailbox, OpenError, Origin, Signal};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Instant;
 use tokio::sync::Semaphore;
 
-use super::actor::{Actor, Router, run_alone};
+use super::backend::NodeBackend;
 use super::data_dir::{DataDir, DataDirError};
-use super::local_node::LocalNode;
-use super::mailbox::{InboxLimits, Input, Mailbox};
-use super::spaces::Spaces;
-use super::starting::{Origin, SpaceConfigs, Unprepared, prepare};
-use super::wire::{RequestName, SpaceMessage};
-use crate::backend::{AdminError, Backend, NodeState};
+use super::options::{NetworkOptions, SpaceConfigs};
+use super::spaces::{Spaces, Traced};
+use crate::backend::Backend;
 use crate::limits::{Limits, MAX_STORED_KEY_BYTES, REQUEST_TIMEOUT_MS};
-use crate::storage::{Standing, StoreError, StoreFile, StoreOptions, StoreOwner, StoreReader};
+use crate::store::ConflictPolicy;
 
 /// How far ahead of a node's physical clock a timestamp may lie, in milliseconds: more than clocks
 /// drift that are looked after, less than a day that was set wrongly.
@@ -80,27 +83,29 @@ pub struct LocalCluster {
     was_new: bool,
 }
 
-pub(super) struct Shared {
-    pub(super) dir: DataDir,
-    pub(super) limits: Limits,
-    pub(super) nodes: u32,
+struct Shared {
+    dir: DataDir,
+    limits: Limits,
+    nodes: u32,
     first_port: u16,
-    pub(super) started: Instant,
-    pub(super) inboxes: Arc<Inboxes>,
-    /// The threads; locked for as long as a node is taken down or brought back.
-    threads: Mutex<BTreeMap<NodeId, JoinHandle<()>>>,
-    /// The stores beside the actors that write them.
+    started: Instant,
+    inboxes: Arc<Inboxes>,
+    /// Locked for as long as a node is being stopped or started.
+    threads: Mutex<Threads>,
     readers: Mutex<BTreeMap<NodeId, StoreReader>>,
-    /// One check at a time, and one snapshot: each reads everything.
-    pub(super) verifying: Semaphore,
-    pub(super) snapshotting: Semaphore,
+    /// Allow one verification and one snapshot at a time, because each reads everything.
+    verifying: Semaphore,
+    snapshotting: Arc<Semaphore>,
 }
 
-/// The mailboxes of the nodes that run.
+type Threads = BTreeMap<NodeId, JoinHandle<()>>;
+
+/// A node whose initial state is durable, and whose thread has not started.
+type Prepared = (Actor<Spaces<Lww>>, Mailbox<Spaces<Lww>>);
+
+/// The mailboxes of the running nodes.
 #[derive(Default)]
-pub(super) struct Inboxes {
-    mailboxes: RwLock<BTreeMap<NodeId, Mailbox<Lww>>>,
-}
+struct Inboxes(RwLock<BTreeMap<NodeId, Arc<Mailbox<Spaces<Lww>>>>>);
 
 impl LocalCluster {
     /// Opens the data directory and starts every node.
@@ -124,7 +129,7 @@ impl LocalCluster {
             threads: Mutex::default(),
             readers: Mutex::default(),
             verifying: Semaphore::new(1),
-            snapshotting: Semaphore::new(1),
+            snapshotting: Arc::new(Semaphore::new(1)),
         });
         let cluster = Self {
             shared,
@@ -145,7 +150,15 @@ impl LocalCluster {
 
     /// One node, for its front end.
     pub fn node(&self, node: NodeId) -> Arc<dyn Backend> {
-        Arc::new(LocalNode::new(Arc::clone(&self.shared), node))
+        let shared = &self.shared;
+        Arc::new(NodeBackend {
+            cluster: Arc::<Shared>::clone(shared),
+            options: Arc::new(shared.options(node)),
+            started: shared.started,
+            metrics: Arc::default(),
+            snapshotting: Arc::clone(&shared.snapshotting),
+            max_new_key_bytes: Some(shared.limits.max_key_bytes),
+        })
     }
 
     /// Stops every node; what they have acknowledged is durable.
@@ -163,7 +176,7 @@ impl LocalCluster {
         for node in shared.ids() {
             // What an interrupted first start has left was never acknowledged to anyone.
             shared.dir.remove_store(node)?;
-            let prepared = shared.prepare(node, Origin::Bootstrap, |_, _| ())?;
+            let prepared = shared.prepare(node, Origin::Bootstrap)?;
             actors.push((node, prepared));
         }
         shared.dir.establish(shared.nodes)?;
@@ -187,7 +200,7 @@ impl LocalCluster {
         }
         let mut prepared = Vec::new();
         for node in up {
-            prepared.push((node, shared.prepare(node, Origin::Store, |_, _| ())?));
+            prepared.push((node, shared.prepare(node, Origin::Store)?));
         }
         let mut threads = lock(&shared.threads);
         for (node, prepared) in prepared {
@@ -201,11 +214,11 @@ impl LocalCluster {
 }
 
 impl Shared {
-    pub(super) fn ids(&self) -> impl Iterator<Item = NodeId> + use<> {
+    fn ids(&self) -> impl Iterator<Item = NodeId> + use<> {
         (1..=self.nodes).map(NodeId)
     }
 
-    pub(super) fn config(&self, node: NodeId) -> Config {
+    fn config(&self, node: NodeId) -> Config {
         Config {
             clock: ClockKind::Hybrid {
                 drift_bound_ms: DRIFT_BOUND_MS,
@@ -221,7 +234,7 @@ impl Shared {
         }
     }
 
-    pub(super) fn configs(&self, node: NodeId) -> SpaceConfigs {
+    fn configs(&self, node: NodeId) -> SpaceConfigs {
         let strings = self.config(node);
         let types = Config {
             clock: ClockKind::Lamport,
@@ -234,58 +247,73 @@ impl Shared {
         }
     }
 
-    /// A node's actor, its first state durable.
-    fn prepare(
-        &self,
-        node: NodeId,
-        origin: Origin,
-        change: impl Fn(&mut Spaces<Lww>, Now),
-    ) -> Result<(Actor<Lww>, Mailbox<Lww>), StartError> {
-        let path = self.dir.store(node)?;
-        let options = StoreOptions::new(StoreOwner {
+    fn options(&self, node: NodeId) -> NetworkOptions {
+        NetworkOptions {
+            conflict: ConflictPolicy::Hybrid,
+            configs: self.configs(node),
+            clients: self.ids().map(|node| (node, self.address(node))).collect(),
+            limits: self.limits.clone(),
+            port: self.port(node),
+            data_dir: self.dir.path().to_owned(),
+            snapshot_dir: None,
+            liveness: None,
+            store: StoreSettings::DEFAULT,
+            expiries: Vec::new(),
+        }
+    }
+
+    fn prepare(&self, node: NodeId, origin: Origin) -> Result<Prepared, StartError> {
+        let owner = StoreOwner {
             cluster: self.dir.cluster(),
             node,
-        });
-        let file = StoreFile::new(&path, options);
+        };
+        let file = StoreFile::new(&self.dir.store(node)?, StoreOptions::new(owner));
         let origin = |standing| match (origin, standing) {
-            // It was restored from a snapshot, or there is none.
+            // The store is a restored snapshot, or is missing.
             (Origin::Store, Standing::HeadStart(_) | Standing::Empty) => Origin::Others,
             (origin, _) => origin,
         };
-        let router: Arc<dyn Router<Lww>> = Arc::<Inboxes>::clone(&self.inboxes);
         let configs = self.configs(node);
-        let prepared = prepare(&configs, &file, origin, router, change);
-        let prepared = prepared.map_err(|failed| match failed {
-            Unprepared::Store(error) => StartError::Store { node, error },
-            Unprepared::Restore(error) => StartError::Restore { node, error },
+        let loaded = host::load(
+            |build| host::open_file(&file, &configs.keyspaces(), &origin, build),
+            |source| Spaces::load(source, &configs),
+        );
+        let (spaces, disk) = loaded.map_err(|error| match error {
+            OpenError::Store(error) => StartError::Store { node, error },
+            OpenError::Restore(error) => StartError::Restore { node, error },
         })?;
         self.dir.settle(node)?;
-        lock(&self.readers).insert(node, prepared.reader);
-        Ok((prepared.actor, prepared.mailbox))
+        lock(&self.readers).extend(disk.reader().map(|reader| (node, reader)));
+        let inboxes = Arc::clone(&self.inboxes);
+        let router = move |to, message: Traced<Lww>| {
+            if let Some(mailbox) = inboxes.get(to) {
+                let bytes = message.0.weight();
+                mailbox.deliver(node, message, bytes);
+            }
+        };
+        Ok(Actor::new(spaces, disk, Box::new(router), configs.inbox))
     }
 
     /// Starts an actor's thread.
     fn launch(
         &self,
-        threads: &mut BTreeMap<NodeId, JoinHandle<()>>,
+        threads: &mut Threads,
         node: NodeId,
-        (actor, mailbox): (Actor<Lww>, Mailbox<Lww>),
+        (actor, mailbox): Prepared,
     ) -> Result<(), StartError> {
         self.inboxes.set(node, Some(mailbox));
-        let builder = thread::Builder::new().name(format!("node-{}", node.0));
-        let thread = builder.spawn(move || run_alone(actor));
-        threads.insert(
-            node,
-            thread.map_err(|error| StartError::Thread { node, error })?,
-        );
+        let thread = actor
+            .spawn_thread()
+            .map_err(|error| StartError::Thread { node, error })?;
+        threads.insert(node, thread);
         Ok(())
     }
 
-    /// Stops an actor and waits for its end; its store is closed then.
-    fn stop_actor(&self, threads: &mut BTreeMap<NodeId, JoinHandle<()>>, node: NodeId) {
+    /// Stops an actor, and waits until it has closed its store.
+    fn stop_actor(&self, threads: &mut Threads, node: NodeId) {
         lock(&self.readers).remove(&node);
         if let Some(mailbox) = self.inboxes.set(node, None) {
-            mailbox.insist(Input::Stop);
+            mailbox.control().send(Signal::Stop);
         }
         if let Some(thread) = threads.remove(&node)
             && thread.join().is_err()
@@ -298,142 +326,39 @@ impl Shared {
     fn announce(&self, node: NodeId, reachable: bool) {
         for other in self.ids().filter(|other| *other != node) {
             if let Some(mailbox) = self.inboxes.get(other) {
-                mailbox.insist(Input::Reachable { node, reachable });
+                mailbox.control().send(Signal::Reachable(node, reachable));
             }
         }
     }
 
-    /// The store of a node that runs, beside the actor that writes it.
-    pub(super) fn reader(&self, node: NodeId) -> Option<StoreReader> {
-        lock(&self.readers).get(&node).cloned()
+    fn address(&self, node: NodeId) -> String {
+        format!("127.0.0.1:{}", self.port(node))
     }
 
-    pub(super) fn state(&self, node: NodeId) -> NodeState {
-        self.inboxes
-            .get(node)
-            .map_or(NodeState::Failed, |mailbox| mailbox.state())
-    }
-
-    fn check_known(&self, node: NodeId) -> Result<(), AdminError> {
-        match (1..=self.nodes).contains(&node.0) {
-            true => Ok(()),
-            false => Err(AdminError::UnknownNode {
-                node,
-                nodes: self.nodes as usize,
-            }),
-        }
-    }
-
-    pub(super) fn fail(&self, node: NodeId) -> Result<(), AdminError> {
-        self.check_known(node)?;
-        let mut threads = lock(&self.threads);
-        if self.dir.is_failed(node) {
-            return Err(AdminError::AlreadyFailed(node));
-        }
-        self.dir.set_failed(node, true).map_err(other)?;
-        self.stop_actor(&mut threads, node);
-        self.announce(node, false);
-        self.dir.remove_store(node).map_err(other)
-    }
-
-    pub(super) fn recover(&self, node: NodeId, accept_loss: bool) -> Result<(), AdminError> {
-        self.check_known(node)?;
-        let mut threads = lock(&self.threads);
-        if !self.dir.is_failed(node) {
-            return self.accept_loss(node, accept_loss);
-        }
-        let reconciled = self
-            .ids()
-            .filter(|other| self.state(*other) == NodeState::Up)
-            .count();
-        let needed = self.config(node).sources_needed();
-        if reconciled < needed && !accept_loss {
-            return Err(AdminError::TooFewReconciled {
-                node,
-                reconciled,
-                needed,
-            });
-        }
-        self.dir.remove_store(node).map_err(other)?;
-        let down: Vec<NodeId> = self
-            .ids()
-            .filter(|id| *id != node && self.inboxes.get(*id).is_none())
-            .collect();
-        let change = |spaces: &mut Spaces<Lww>, now: Now| {
-            for &node in &down {
-                spaces.handle_reachable(node, false, now);
-            }
-            if accept_loss {
-                spaces.handle_accept_loss(now);
-            }
-        };
-        let prepared = self.prepare(node, Origin::Others, change).map_err(other)?;
-        self.dir.set_failed(node, false).map_err(other)?;
-        self.launch(&mut threads, node, prepared).map_err(other)?;
-        self.announce(node, true);
-        Ok(())
-    }
-
-    /// An operator's word to a node that is already on its way back.
-    fn accept_loss(&self, node: NodeId, accept_loss: bool) -> Result<(), AdminError> {
-        match self.inboxes.get(node) {
-            Some(mailbox) if accept_loss && mailbox.state() == NodeState::Recovering => {
-                mailbox.insist(Input::AcceptLoss);
-                Ok(())
-            }
-            // It has recovered from those at which the loss was accepted before.
-            Some(mailbox) if accept_loss && mailbox.state() == NodeState::Up => Ok(()),
-            _ => Err(AdminError::NotFailed(node)),
-        }
-    }
-
-    pub(super) fn port(&self, node: NodeId) -> u16 {
-        let offset = u16::try_from(node.0 - 1).unwrap_or(u16::MAX);
+    fn port(&self, node: NodeId) -> u16 {
+        let offset = u16::try_from(node.0.saturating_sub(1)).unwrap_or(u16::MAX);
         self.first_port.saturating_add(offset)
     }
 }
 
 impl Inboxes {
-    pub(super) fn get(&self, node: NodeId) -> Option<Mailbox<Lww>> {
-        self.mailboxes
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&node)
-            .cloned()
+    fn get(&self, node: NodeId) -> Option<Arc<Mailbox<Spaces<Lww>>>> {
+        let mailboxes = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        mailboxes.get(&node).cloned()
     }
 
-    fn set(&self, node: NodeId, mailbox: Option<Mailbox<Lww>>) -> Option<Mailbox<Lww>> {
-        let mut mailboxes = self
-            .mailboxes
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+    /// Replaces a node's mailbox, and returns the previous one.
+    fn set(
+        &self,
+        node: NodeId,
+        mailbox: Option<Mailbox<Spaces<Lww>>>,
+    ) -> Option<Arc<Mailbox<Spaces<Lww>>>> {
+        let mut mailboxes = self.0.write().unwrap_or_else(PoisonError::into_inner);
         match mailbox {
-            Some(mailbox) => mailboxes.insert(node, mailbox),
+            Some(mailbox) => mailboxes.insert(node, Arc::new(mailbox)),
             None => mailboxes.remove(&node),
         }
     }
-}
-
-impl Router<Lww> for Inboxes {
-    fn deliver(
-        &self,
-        from: NodeId,
-        to: NodeId,
-        message: SpaceMessage<Lww>,
-        request: Option<RequestName>,
-    ) {
-        if let Some(mailbox) = self.get(to) {
-            mailbox.offer(Input::Message {
-                from,
-                message,
-                request,
-            });
-        }
-    }
-}
-
-fn other(error: impl std::fmt::Display) -> AdminError {
-    AdminError::Other(error.to_string())
 }
 
 /// A lock whose data is sound also when a thread that held it has panicked: it is a list.

@@ -1,0 +1,340 @@
+//! The building blocks of a node process, for programs that need more than [`Node`](crate::Node).
+//!
+//! The Redis server `replicad` uses this module to run two keyspaces with its own wire format. Most
+//! applications do not need it.
+//!
+//! - A [`Machine`] wraps one or two sans-IO [`replica::Node`]s.
+//! - An [`Actor`] drives a machine. It commits the machine's changes to a [`Disk`] before it releases
+//!   messages and replies. Other tasks reach it through a [`Mailbox`] and a [`Control`].
+//! - A [`Host`] connects an actor to a [`Transport`]. It bootstraps or joins the cluster, loads the
+//!   node from its [`Home`], detects failed peers and shuts the node down.
+//! - A [`Service`] gives a host the parts that depend on the machine's type.
+
+mod actor;
+mod admission;
+mod control;
+mod disk;
+mod home;
+mod links;
+mod loading;
+mod machine;
+mod mailbox;
+mod saving;
+mod startup;
+mod suspects;
+mod watch;
+pub mod wire;
+
+use bytes::Bytes;
+use replica::NodeId;
+use replica::liveness::PhiAccrual;
+use std::fmt;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::{Duration, Instant};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time;
+
+pub(crate) use actor::milliseconds;
+pub use actor::{Actor, Router};
+pub use admission::Admission;
+pub use control::{Control, NodeState, Signal};
+pub use disk::Disk;
+pub use home::{BeginError, Directory, Home};
+pub use loading::{Build, OpenError, Origin, Source, load, open_file};
+pub use machine::{Batches, Flush, Keyspace, Machine, Output, Permit, fail};
+pub use mailbox::{InboxLimits, Mailbox};
+
+use crate::cluster::{ClusterId, ClusterStanding};
+use crate::disk::StoreReader;
+use crate::lock;
+use crate::net::{Frame, Handler, Transport};
+use links::Links;
+use startup::{Event, Startup};
+use wire::InvalidMessage;
+
+/// The most bootstrap events that are queued. Further events are dropped, and peers repeat them.
+const MAX_EVENTS: usize = 1 << 10;
+
+/// The parts of a node that depend on its [`Machine`] and its wire format.
+pub trait Service: Send + Sync + 'static {
+    /// Loads the machine from `home` and spawns its actor. Returns the actor's control and the store's
+    /// [reader](Disk::reader). The host calls this once, on a thread that may block.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be used.
+    fn start(
+        &self,
+        host: &Arc<Host>,
+        cluster: ClusterId,
+        home: &mut dyn Home,
+    ) -> Result<(Control, Option<StoreReader>), BeginError>;
+
+    /// Decodes a peer's frame, and passes it to the actor or to [`Host::handle_standing`]. It MUST NOT
+    /// block.
+    ///
+    /// # Errors
+    /// Fails if the frame is not a message. The host counts such frames.
+    fn receive(&self, host: &Host, from: NodeId, frame: Bytes) -> Result<(), InvalidMessage>;
+
+    /// Encodes this node's bootstrap state for a peer.
+    fn encode_standing(&self, standing: ClusterStanding) -> Frame;
+
+    /// Returns whether the node joins a cluster that the transport reports through
+    /// [`Handler::cluster`]. That is safe only if the transport has compared all cluster-wide settings.
+    fn trusts_handshake(&self) -> bool {
+        false
+    }
+}
+
+/// One node of a cluster of processes: its connections, its membership and its actor.
+///
+/// Create a host, give its [`handler`](Self::handler) to a transport, and then call
+/// [`connect`](Self::connect) and [`start`](Self::start).
+pub struct Host {
+    node: NodeId,
+    peers: Vec<NodeId>,
+    service: Arc<dyn Service>,
+    transport: OnceLock<Arc<dyn Transport>>,
+    links: Mutex<Links>,
+    /// Locked while the node starts or stops. `None` once it has stopped.
+    startup: Arc<tokio::sync::Mutex<Option<Startup>>>,
+    events: mpsc::Sender<Event>,
+    running: OnceLock<(ClusterId, Control)>,
+    store: Mutex<Option<StoreReader>>,
+    is_stopping: tokio::sync::watch::Sender<bool>,
+    invalid_messages: AtomicU64,
+}
+
+impl Host {
+    /// Creates a host for `node`. Without a failure `detector`, it never suspects a connected peer.
+    pub fn new(
+        node: NodeId,
+        peers: Vec<NodeId>,
+        detector: Option<PhiAccrual>,
+        home: Box<dyn Home>,
+        service: Arc<dyn Service>,
+    ) -> Arc<Self> {
+        let (sender, events) = mpsc::channel(MAX_EVENTS);
+        Arc::new(Self {
+            node,
+            peers,
+            service,
+            transport: OnceLock::new(),
+            links: Mutex::new(Links::new(detector)),
+            startup: Arc::new(Some(Startup { home, events }).into()),
+            events: sender,
+            running: OnceLock::new(),
+            store: Mutex::default(),
+            is_stopping: tokio::sync::watch::Sender::new(false),
+            invalid_messages: AtomicU64::new(0),
+        })
+    }
+
+    /// Returns the handler to which the transport must pass its events.
+    pub fn handler(self: &Arc<Self>) -> Arc<dyn Handler> {
+        Arc::new(Arrivals(Arc::downgrade(self)))
+    }
+
+    /// Sets the transport and starts the failure detector. Only the first call has an effect.
+    ///
+    /// # Panics
+    /// Panics outside a tokio runtime.
+    pub fn connect(self: &Arc<Self>, transport: Arc<dyn Transport>) {
+        if self.transport.set(transport).is_err() {
+            return;
+        }
+        let (host, started) = (Arc::downgrade(self), Instant::now());
+        tokio::spawn(async move {
+            while let Some(host) = host.upgrade().filter(|host| !*host.is_stopping.borrow()) {
+                lock(&host.links).detect_silence(milliseconds(started.elapsed()));
+                drop(host);
+                time::sleep(suspects::LOOK_INTERVAL).await;
+            }
+        });
+    }
+
+    /// Returns the node's ID.
+    pub const fn node(&self) -> NodeId {
+        self.node
+    }
+
+    /// Returns the IDs of the node's peers.
+    pub fn peers(&self) -> &[NodeId] {
+        &self.peers
+    }
+
+    /// Returns the node's cluster, once its actor runs.
+    pub fn cluster(&self) -> Option<ClusterId> {
+        self.running.get().map(|(cluster, _)| *cluster)
+    }
+
+    /// Returns the control of the actor, once it runs.
+    pub fn control(&self) -> Option<&Control> {
+        self.running.get().map(|(_, control)| control)
+    }
+
+    /// Returns the node's lifecycle state.
+    pub fn state(&self) -> NodeState {
+        match self.control() {
+            Some(control) => control.state(),
+            None if *self.is_stopping.borrow() => NodeState::Stopped,
+            None => NodeState::Starting,
+        }
+    }
+
+    /// Returns a reader of the store while the actor runs on a [`Store`](crate::disk::Store).
+    pub fn store(&self) -> Option<StoreReader> {
+        lock(&self.store).clone()
+    }
+
+    /// Returns whether messages flow in both directions between this node and `peer`.
+    pub fn is_reachable(&self, peer: NodeId) -> bool {
+        lock(&self.links).is_reachable(peer)
+    }
+
+    /// Returns the number of reachable peers.
+    pub fn reachable_count(&self) -> usize {
+        self.peers
+            .iter()
+            .filter(|peer| self.is_reachable(**peer))
+            .count()
+    }
+
+    /// Returns whether `peer` is connected but unresponsive.
+    pub fn is_suspected(&self, peer: NodeId) -> bool {
+        lock(&self.links).is_suspected(peer)
+    }
+
+    /// Returns the number of received frames that were not messages.
+    pub fn invalid_messages(&self) -> u64 {
+        self.invalid_messages.load(Relaxed)
+    }
+
+    /// Sends a frame to a peer, or drops it.
+    pub fn send(&self, to: NodeId, frame: Frame) {
+        if let Some(transport) = self.transport.get() {
+            transport.send(to, frame);
+        }
+    }
+
+    /// Processes a peer's bootstrap state.
+    pub fn handle_standing(&self, from: NodeId, standing: ClusterStanding) {
+        let _full = self.events.try_send(Event::Standing(from, standing));
+        if !matches!(standing, ClusterStanding::Member(_)) {
+            self.announce_cluster(from);
+        }
+    }
+
+    /// Tells a peer which cluster this node belongs to. Does nothing before the actor runs.
+    pub fn announce_cluster(&self, to: NodeId) {
+        if let Some(cluster) = self.cluster() {
+            self.send(
+                to,
+                self.service
+                    .encode_standing(ClusterStanding::Member(cluster)),
+            );
+        }
+    }
+
+    /// Asks this node to propose a new cluster. The channel gets the cluster's ID once the actor runs.
+    /// It is closed instead if the node is already joining a cluster.
+    pub fn bootstrap(&self) -> oneshot::Receiver<ClusterId> {
+        let (done, cluster) = oneshot::channel();
+        let _closed = self.events.try_send(Event::Bootstrap(done));
+        cluster
+    }
+
+    /// Shuts the node down. Its home is released when this returns.
+    ///
+    /// The node first waits up to `timeout` to reply to the requests that peers have forwarded to it.
+    /// It then processes its inbox, closes its store and stops its transport.
+    pub async fn stop(&self, timeout: Duration) {
+        self.is_stopping.send_replace(true);
+        let mut startup = self.startup.lock().await;
+        *lock(&self.store) = None;
+        if let Some(control) = self.control() {
+            if time::timeout(timeout, control.leave()).await.is_err() {
+                tracing::warn!("the outcome of some requests forwarded by other nodes is unknown");
+            }
+            control.send(Signal::Stop);
+            control.ended().await;
+        }
+        *startup = None;
+        if let Some(transport) = self.transport.get() {
+            transport.stop().await;
+        }
+    }
+
+    async fn stopping(&self) {
+        let mut is_stopping = self.is_stopping.subscribe();
+        let _never_closed = is_stopping.wait_for(|is| *is).await;
+    }
+
+    fn run(&self, cluster: ClusterId, control: Control, store: Option<StoreReader>) {
+        *lock(&self.store) = store;
+        lock(&self.links).attach(control.clone(), &self.peers);
+        self.running.get_or_init(|| (cluster, control));
+        self.broadcast(ClusterStanding::Member(cluster));
+    }
+
+    fn broadcast(&self, standing: ClusterStanding) {
+        let frame = self.service.encode_standing(standing);
+        for peer in &self.peers {
+            self.send(*peer, frame.clone());
+        }
+    }
+}
+
+impl fmt::Debug for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Host")
+            .field("node", &self.node)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Passes a transport's events to a host. The reference is weak because the host owns the transport.
+struct Arrivals(Weak<Host>);
+
+impl Handler for Arrivals {
+    fn message(&self, from: NodeId, frame: Bytes) {
+        if let Some(host) = self.0.upgrade()
+            && let Err(error) = host.service.receive(&host, from, frame)
+            && host.invalid_messages.fetch_add(1, Relaxed) == 0
+        {
+            tracing::warn!(
+                %from,
+                %error,
+                "received a frame that is not a valid message; further invalid frames are counted \
+                 but not logged"
+            );
+        }
+    }
+
+    fn reachable(&self, node: NodeId, reachable: bool) {
+        if let Some(host) = self.0.upgrade() {
+            lock(&host.links).set_reachable(node, reachable);
+            if reachable {
+                let _full = host.events.try_send(Event::Connected);
+            }
+        }
+    }
+
+    fn heard(&self, from: NodeId) {
+        if let Some(host) = self.0.upgrade() {
+            lock(&host.links).heard_from(from);
+        }
+    }
+
+    fn cluster(&self, from: NodeId, cluster: ClusterId) {
+        if let Some(host) = self
+            .0
+            .upgrade()
+            .filter(|host| host.service.trusts_handshake())
+        {
+            host.handle_standing(from, ClusterStanding::Member(cluster));
+        }
+    }
+}

@@ -1,0 +1,448 @@
+//! The task that drives one node's state machine and owns its store.
+//!
+//! The actor works in batches. It drains its inbox, commits all resulting changes at once, and then
+//! releases the messages and replies that depend on them (group commit). The next batch accumulates
+//! in the inbox during the commit.
+
+use replica::{NodeId, Now, RequestError, RequestId, StorageError};
+use std::collections::BTreeMap;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant, SystemTime};
+use std::{fmt, io, mem, thread};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::mpsc;
+use tokio::time::{self, Sleep};
+
+use super::admission::FreeSpace;
+use super::control::{Acknowledged, Health};
+use super::mailbox::{Input, Inspection, Shared, Weighed};
+use super::saving::Saving;
+use super::watch::Watch;
+use super::{
+    Batches, Control, Disk, Flush, InboxLimits, Keyspace, Machine, Mailbox, Output, Signal,
+};
+
+/// The most inputs in one batch, so that the first of them does not wait indefinitely.
+const BATCH_INPUTS: usize = 1 << 12;
+
+/// The most bytes of values in one batch.
+const BATCH_BYTES: usize = 8 << 20;
+
+/// The longest time for which a batch takes inputs. Other tasks on the thread wait meanwhile,
+/// including the heartbeats to peers.
+const BATCH_TIME: Duration = Duration::from_millis(10);
+
+/// The most inputs that the actor handles before it lets readers take the lock.
+const LOCKED_INPUTS: usize = 64;
+
+/// The capacity of the output buffer that is kept between batches.
+const KEPT_OUTPUTS: usize = 1 << 12;
+
+/// How long an actor without timers sleeps, in milliseconds.
+const IDLE_MS: u64 = 1_000;
+
+/// Sends a message to a peer, or drops it. It MUST NOT block.
+pub type Router<T> = Box<dyn FnMut(NodeId, T) + Send>;
+
+/// Drives a [`Machine`]: feeds it inputs, commits its changes and then releases its outputs.
+pub struct Actor<M: Machine> {
+    node: NodeId,
+    /// Declared before the channels, so that it is dropped before [`Control::ended`] completes.
+    disk: Box<dyn Disk>,
+    shared: Arc<Shared<M>>,
+    health: Arc<Health>,
+    router: Router<M::Message>,
+    inbox: mpsc::Receiver<Weighed<M>>,
+    signals: mpsc::UnboundedReceiver<Acknowledged>,
+    clients: BTreeMap<RequestId, M::Client>,
+    batch: Batch<M>,
+    next_request: u64,
+    /// When `Now::elapsed_ms` was zero.
+    started: Instant,
+    space: FreeSpace,
+    saving: Saving,
+    watch: Watch,
+    is_stopping: bool,
+    has_failed: bool,
+}
+
+/// The work of one batch.
+struct Batch<M: Machine> {
+    signals: Vec<Acknowledged>,
+    changes: Batches,
+    /// Whether `changes` includes the changes that may be deferred.
+    is_flushed: bool,
+    outputs: Vec<Output<M>>,
+    inspections: Vec<Inspection<M>>,
+}
+
+impl<M: Machine> Actor<M> {
+    /// Creates an actor and its mailbox. `disk` MUST already hold the machine's initial state.
+    ///
+    /// The machine's clock starts now, so the time that loading took does not count against its
+    /// timeouts.
+    ///
+    /// # Panics
+    /// Panics if the machine has no keyspace, or if `limits.inputs` is out of range.
+    pub fn new(
+        machine: M,
+        disk: Box<dyn Disk>,
+        router: Router<M::Message>,
+        limits: InboxLimits,
+    ) -> (Self, Mailbox<M>) {
+        let node = machine
+            .keyspaces()
+            .next()
+            .expect("a machine has a keyspace")
+            .config()
+            .node;
+        let health = Arc::new(Health::default());
+        health.publish(&machine);
+        let shared = Arc::new(Shared::new(machine));
+        let (control, signals) = Control::new(Arc::clone(&health));
+        let (sender, inbox) = mpsc::channel(limits.inputs);
+        let mailbox = Mailbox {
+            node,
+            inbox: sender,
+            limits,
+            shared: Arc::clone(&shared),
+            control,
+        };
+        let actor = Self {
+            node,
+            space: FreeSpace::new(node, disk.room()),
+            saving: Saving::new(disk.interval()),
+            watch: Watch::new(node),
+            disk,
+            shared,
+            health,
+            router,
+            inbox,
+            signals,
+            clients: BTreeMap::new(),
+            batch: Batch {
+                signals: Vec::new(),
+                changes: Vec::new(),
+                is_flushed: false,
+                outputs: Vec::new(),
+                inspections: Vec::new(),
+            },
+            next_request: 0,
+            started: Instant::now(),
+            is_stopping: false,
+            has_failed: false,
+        };
+        actor.publish_impairments();
+        (actor, mailbox)
+    }
+
+    /// Starts the actor: on its own thread if every commit waits for the disk, and otherwise as a task
+    /// of the current tokio runtime.
+    ///
+    /// As a task, the actor receives requests without a thread switch, and one batch takes everything
+    /// that the other tasks have produced. That costs more than it saves if the actor must leave the
+    /// runtime for each commit.
+    ///
+    /// # Errors
+    /// Fails if the operating system cannot start a thread.
+    pub fn spawn(self) -> io::Result<()> {
+        match self.disk.waits() {
+            true => drop(self.spawn_thread()?),
+            false => drop(tokio::spawn(self.run())),
+        }
+        Ok(())
+    }
+
+    /// Starts the actor on its own thread.
+    ///
+    /// # Errors
+    /// Fails if the operating system cannot start a thread.
+    pub fn spawn_thread(self) -> io::Result<thread::JoinHandle<()>> {
+        let thread = thread::Builder::new().name(format!("node-{}", self.node.0));
+        thread.spawn(move || match tokio::runtime::Builder::new_current_thread().enable_time().build() {
+            Ok(runtime) => runtime.block_on(self.run()),
+            Err(error) => {
+                tracing::error!(%error, "the operating system refused a resource that the node needs");
+            }
+        })
+    }
+
+    /// Runs one batch of the inputs that have already arrived. Tests can use this instead of spawning
+    /// the actor.
+    pub fn step(&mut self) {
+        self.run_batch(None);
+    }
+
+    async fn run(mut self) {
+        let mut alarm = pin!(time::sleep(Duration::ZERO));
+        self.step();
+        while !(self.is_stopping && self.inbox.is_empty()) {
+            let first = self.wait(alarm.as_mut()).await;
+            self.run_batch(first);
+        }
+        let (node, disk) = (self.node, self.disk);
+        if let Err(error) = blocking(|| disk.close()) {
+            tracing::error!(%node, %error, "the store was not closed properly");
+        }
+    }
+
+    /// Waits for an input, a signal or the next timer.
+    async fn wait(&mut self, mut alarm: Pin<&mut Sleep>) -> Option<Weighed<M>> {
+        let due = time::Instant::now() + self.time_to_next_timer();
+        // An early alarm is harmless, and resetting it has a cost.
+        if alarm.is_elapsed() || due < alarm.deadline() {
+            alarm.as_mut().reset(due);
+        }
+        let first = tokio::select! {
+            biased;
+            first = self.inbox.recv() => {
+                self.is_stopping |= first.is_none();
+                first
+            }
+            Some(signal) = self.signals.recv() => {
+                self.batch.signals.push(signal);
+                None
+            }
+            () = alarm => None,
+        };
+        // Lets other ready tasks add their inputs to the same batch.
+        tokio::task::yield_now().await;
+        first
+    }
+
+    fn time_to_next_timer(&self) -> Duration {
+        let elapsed_ms = now(self.started).elapsed_ms;
+        let deadline = deadline(&*self.shared.read());
+        let wait =
+            Duration::from_millis(deadline.map_or(IDLE_MS, |due| due.saturating_sub(elapsed_ms)));
+        let save = self.saving.time_to_next_save().filter(|_| !self.has_failed);
+        save.map_or(wait, |save| save.min(wait))
+    }
+
+    fn run_batch(&mut self, first: Option<Weighed<M>>) {
+        self.space.refresh(&*self.disk);
+        if self.watch.is_due() {
+            self.watch.check(&mut self.shared.read().keyspaces());
+        }
+        self.publish_impairments();
+        self.take_inputs(first);
+        match self.commit() {
+            Ok(()) => self.shared.set_durable(true),
+            Err(error) => self.fail(&error),
+        }
+        // A client that gets a reply may ask for the key count next.
+        self.health.publish(&*self.shared.read());
+        self.release();
+    }
+
+    fn publish_impairments(&self) {
+        self.health.is_disk_full.store(self.space.is_low(), Relaxed);
+        self.health
+            .is_clock_ahead
+            .store(self.watch.is_clock_ahead(), Relaxed);
+    }
+
+    fn take_inputs(&mut self, first: Option<Weighed<M>>) {
+        let shared = Arc::clone(&self.shared);
+        let mut next = first.or_else(|| self.inbox.try_recv().ok());
+        // A signal that was sent before the first input takes effect before it.
+        self.take_signals();
+        let (began, mut inputs, mut bytes) = (Instant::now(), 0, 0);
+        loop {
+            let now = now(self.started);
+            let mut machine = shared.write();
+            for _ in 0..LOCKED_INPUTS {
+                let Some((input, weight)) = next.take() else {
+                    break;
+                };
+                (inputs, bytes) = (inputs + 1, bytes + weight);
+                shared.dequeue(weight);
+                self.saving.add_bytes(weight);
+                self.handle(&mut machine, input, now);
+                if inputs < BATCH_INPUTS && bytes < BATCH_BYTES && began.elapsed() < BATCH_TIME {
+                    next = self.inbox.try_recv().ok();
+                }
+            }
+            let is_last = next.is_none();
+            if is_last && deadline(&*machine).is_some_and(|due| due <= now.elapsed_ms) {
+                machine
+                    .keyspaces_mut()
+                    .for_each(|keyspace| keyspace.handle_timeout(now));
+            }
+            machine.take_outputs(&mut self.batch.outputs);
+            let is_deferred = self.saving.is_deferred();
+            self.batch.is_flushed =
+                !is_deferred || is_last && (self.saving.is_due() || self.is_stopping);
+            let flush = if self.batch.is_flushed {
+                Flush::All
+            } else {
+                Flush::Optional
+            };
+            machine.take_batches(flush, &mut self.batch.changes);
+            // This must happen before the lock is released, or readers would take the state for durable.
+            if !is_deferred && !self.batch.changes.is_empty() {
+                shared.set_durable(false);
+            }
+            if is_last {
+                return;
+            }
+        }
+    }
+
+    fn take_signals(&mut self) {
+        while let Ok(signal) = self.signals.try_recv() {
+            self.batch.signals.push(signal);
+        }
+        if self.batch.signals.is_empty() {
+            return;
+        }
+        let now = now(self.started);
+        let mut machine = self.shared.write();
+        // A signal can change the machine. The end of the batch sets the flag again.
+        self.shared.set_durable(false);
+        for (signal, _) in &self.batch.signals {
+            match signal {
+                Signal::Save => self.saving.request(),
+                Signal::Stop => {
+                    self.is_stopping = true;
+                    self.inbox.close();
+                }
+                _ => machine
+                    .keyspaces_mut()
+                    .for_each(|keyspace| keyspace.handle_signal(*signal, now)),
+            }
+        }
+    }
+
+    fn handle(&mut self, machine: &mut M, input: Input<M>, now: Now) {
+        let admission = self.space.admission(now);
+        match input {
+            Input::Request {
+                request,
+                client,
+                arrived,
+            } => {
+                self.next_request += 1;
+                let id = RequestId(self.next_request);
+                let admission = admission.after_waiting(milliseconds(arrived.elapsed()));
+                match machine.handle_request(id, request, admission) {
+                    Ok(()) => drop(self.clients.insert(id, client)),
+                    Err(error) => drop(M::reply(client, self.node, id, Err(error))),
+                }
+            }
+            Input::Message(from, message) => machine.handle_message(from, message, admission),
+            Input::Inspect(inspection) => self.batch.inspections.push(inspection),
+        }
+    }
+
+    fn commit(&mut self) -> Result<(), StorageError> {
+        let saves = self.saving.is_deferred() && self.batch.is_flushed && !self.has_failed;
+        self.saving.end_batch(saves);
+        if self.batch.changes.is_empty() && !saves {
+            return Ok(());
+        }
+        let (waits, disk) = (self.disk.waits(), &mut self.disk);
+        let changes = mem::take(&mut self.batch.changes);
+        let commit = || match saves {
+            true => disk.sync_soon(changes),
+            false => disk.commit(changes),
+        };
+        match waits {
+            true => blocking(commit),
+            false => commit(),
+        }
+    }
+
+    /// Stops serving, and replaces the outputs that depended on the failed commit with errors.
+    fn fail(&mut self, error: &StorageError) {
+        let node = self.node;
+        self.has_failed = true;
+        tracing::error!(%node, %error, "storage failed; the node stops serving");
+        let mut unsent = Vec::new();
+        for output in mem::take(&mut self.batch.outputs) {
+            match output {
+                Output::Send(to, message) => unsent.push((to, message)),
+                Output::Reply(id, _) => {
+                    let failed = RequestError::StorageFailed {
+                        node,
+                        cause: error.to_string(),
+                    };
+                    self.batch.outputs.push(Output::Reply(id, Err(failed)));
+                }
+            }
+        }
+        let mut machine = self.shared.write();
+        machine.handle_storage_failure(error, unsent);
+        machine.take_outputs(&mut self.batch.outputs);
+        machine.take_batches(Flush::All, &mut Vec::new());
+    }
+
+    fn release(&mut self) {
+        for output in self.batch.outputs.drain(..) {
+            match output {
+                Output::Send(to, message) => (self.router)(to, message),
+                Output::Reply(id, result) => {
+                    if let Some(client) = self.clients.remove(&id) {
+                        self.saving
+                            .withhold(M::reply(client, self.node, id, result));
+                    }
+                }
+            }
+        }
+        self.batch.outputs.shrink_to(KEPT_OUTPUTS);
+        if self.saving.is_withholding() && !self.is_disk_behind() {
+            self.saving.release_permits();
+        }
+        for done in self.batch.signals.drain(..).filter_map(|(_, done)| done) {
+            let _cancelled = done.send(());
+        }
+        if !self.batch.inspections.is_empty() {
+            let inspections = mem::take(&mut self.batch.inspections);
+            blocking(|| {
+                let machine = self.shared.read();
+                inspections
+                    .into_iter()
+                    .for_each(|inspect| inspect(&machine));
+            });
+        }
+    }
+
+    fn is_disk_behind(&self) -> bool {
+        self.saving.is_deferred() && !self.has_failed && self.disk.waits()
+    }
+}
+
+impl<M: Machine> fmt::Debug for Actor<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Actor")
+            .field("node", &self.node)
+            .finish_non_exhaustive()
+    }
+}
+
+fn deadline(machine: &impl Machine) -> Option<u64> {
+    machine.keyspaces().filter_map(Keyspace::deadline).min()
+}
+
+/// Reads both clocks. `Now::elapsed_ms` counts from `started`.
+pub(super) fn now(started: Instant) -> Now {
+    let unix = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+    Now {
+        elapsed_ms: milliseconds(started.elapsed()),
+        unix_ms: milliseconds(unix.unwrap_or_default()),
+    }
+}
+
+pub(crate) fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Runs blocking work. On a multi-threaded runtime, the thread's other tasks move elsewhere first.
+pub(super) fn blocking<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
+}

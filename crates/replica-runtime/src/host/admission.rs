@@ -1,0 +1,244 @@
+//! Rejects expired requests, and writes for which the disk has no space.
+//!
+//! A node with a nearly full disk rejects writes before it executes them, including forwarded ones.
+//! It drops the peer messages that carry entries, as if they were lost, and it still serves reads.
+//! Anti-entropy delivers the missed writes once there is space again.
+//!
+//! Deletes are still accepted, because an operator needs them to free space. They take some space
+//! too, so they stop before they could use up the space that the store has preallocated.
+
+use crdt::Listing;
+use replica::{
+    Command, Message, MessageOf, Node, NodeId, NodeMessage, Now, Policy, Request, RequestError,
+    RequestId,
+};
+use std::time::{Duration, Instant};
+
+use super::Disk;
+use crate::disk::Room;
+
+/// How often the free space is checked. A disk writes less than the reserve in this time.
+const INTERVAL: Duration = Duration::from_millis(20);
+
+/// How often the free space is checked while it is low.
+const LOW_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Deletes are accepted while at least the reserve divided by this number is free. That is half of
+/// the preallocated space.
+const RESERVE_PART_FOR_READS: u64 = 8;
+
+/// The conditions under which a [`Machine`](super::Machine) receives one input.
+#[derive(Debug, Clone, Copy)]
+pub struct Admission {
+    now: Now,
+    waited_ms: u64,
+    room: Room,
+}
+
+impl Admission {
+    /// Returns the conditions for an input that has not waited, on a node with enough disk space.
+    pub const fn at(now: Now) -> Self {
+        Self {
+            now,
+            waited_ms: 0,
+            room: Room::Enough,
+        }
+    }
+
+    pub(super) const fn after_waiting(self, waited_ms: u64) -> Self {
+        Self { waited_ms, ..self }
+    }
+
+    /// Starts a request on `node`. The time that it waited in the inbox counts against its timeout.
+    ///
+    /// # Errors
+    /// Fails if the request has expired, or is a write for which the disk has no space.
+    pub fn request<P: Policy>(
+        self,
+        node: &mut Node<P>,
+        id: RequestId,
+        mut request: Request<P::Write>,
+    ) -> Result<(), RequestError> {
+        let limit_ms = node.config().request_timeout_ms;
+        let allowed_ms = request.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
+        if allowed_ms <= self.waited_ms {
+            return Err(RequestError::Deadline {
+                answered: 0,
+                needed: 1,
+                may_take_effect: false,
+            });
+        }
+        request.timeout_ms = Some(allowed_ms - self.waited_ms);
+        if let Command::Write { key, write, .. } = &request.command
+            && let Some(refusal) = self.refusal(node.config().node, || P::is_removal(write))
+            && node.partition_for(key).is_some()
+        {
+            return Err(refusal);
+        }
+        node.handle_request(id, request, self.now);
+        Ok(())
+    }
+
+    /// Passes a peer's message to `node`, unless the disk has no space for its entries.
+    pub fn message<P: Policy>(self, node: &mut Node<P>, from: NodeId, message: MessageOf<P>) {
+        let refusal = self.refusal(node.config().node, || is_removal(node, &message));
+        if refusal.is_none() || !carries_entries(&message) {
+            node.handle_message_refusing(from, message, refusal, self.now);
+        }
+    }
+
+    /// Returns the error for a write that the disk has no space for.
+    fn refusal(self, node: NodeId, is_removal: impl FnOnce() -> bool) -> Option<RequestError> {
+        let Room::Low { free, reserve } = self.room else {
+            return None;
+        };
+        let is_accepted = free >= reserve / RESERVE_PART_FOR_READS && is_removal();
+        (!is_accepted).then_some(RequestError::NoRoom {
+            node,
+            free,
+            reserve,
+        })
+    }
+}
+
+/// Returns whether a message is a forwarded or replicated write that removes data.
+fn is_removal<P: Policy>(node: &Node<P>, message: &MessageOf<P>) -> bool {
+    match message {
+        NodeMessage::Forward { request, .. } => {
+            matches!(&request.command, Command::Write { write, .. } if P::is_removal(write))
+        }
+        NodeMessage::Partition { envelope, .. } => {
+            let Message::Write { listing, .. } = &envelope.message else {
+                return false;
+            };
+            let Listing::Key(delta) = &**listing else {
+                return false;
+            };
+            // A replicated write carries the key's new state, not the operation.
+            let (key, new) = (delta.key(), delta.cell());
+            let old = node
+                .partition_for(key)
+                .and_then(|partition| partition.replica().map().get(key));
+            P::is_deleted(new) || old.is_some_and(|old| P::weight(new) < P::weight(old))
+        }
+        _ => false,
+    }
+}
+
+/// Returns whether a message carries entries that need disk space. Replies to this node's reads do
+/// not count, because the node could not serve reads without them.
+fn carries_entries<C, W>(message: &NodeMessage<C, W>) -> bool {
+    let NodeMessage::Partition { envelope, .. } = message else {
+        return false;
+    };
+    matches!(
+        envelope.message,
+        Message::Write { .. }
+            | Message::Repair { .. }
+            | Message::WriteBack { .. }
+            | Message::SyncAnswer(_)
+            | Message::TransferAnswer { .. }
+    )
+}
+
+/// The latest reading of the disk's free space.
+#[derive(Debug)]
+pub(super) struct FreeSpace {
+    node: NodeId,
+    room: Room,
+    checked: Instant,
+}
+
+impl FreeSpace {
+    pub(super) fn new(node: NodeId, room: Room) -> Self {
+        let mut space = Self {
+            node,
+            room: Room::Enough,
+            checked: Instant::now(),
+        };
+        space.update(room);
+        space
+    }
+
+    /// Checks the disk again if the reading is old.
+    pub(super) fn refresh(&mut self, disk: &dyn Disk) {
+        let interval = if self.is_low() {
+            LOW_INTERVAL
+        } else {
+            INTERVAL
+        };
+        if self.checked.elapsed() >= interval {
+            self.checked = Instant::now();
+            self.update(disk.room());
+        }
+    }
+
+    pub(super) const fn is_low(&self) -> bool {
+        matches!(self.room, Room::Low { .. })
+    }
+
+    pub(super) const fn admission(&self, now: Now) -> Admission {
+        Admission {
+            room: self.room,
+            ..Admission::at(now)
+        }
+    }
+
+    fn update(&mut self, room: Room) {
+        let node = self.node;
+        match (self.room, room) {
+            (Room::Enough, Room::Low { free, reserve }) => {
+                tracing::error!(%node, free, reserve, "the disk is nearly full: rejecting writes");
+            }
+            (Room::Low { .. }, Room::Enough) => {
+                tracing::info!(%node, "the disk has free space again: accepting writes");
+            }
+            _ => {}
+        }
+        self.room = room;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Read as _, Seek as _};
+    use std::sync::Arc;
+
+    fn low(free: u64) -> FreeSpace {
+        FreeSpace::new(NodeId(1), Room::Low { free, reserve: 80 })
+    }
+
+    #[test]
+    fn a_disk_that_is_already_full_at_startup_is_logged() {
+        let file = Arc::new(tempfile::tempfile().expect("a file"));
+        let logger = tracing_subscriber::fmt().with_writer(Arc::clone(&file));
+        tracing::subscriber::with_default(logger.finish(), || low(10));
+        let (mut file, mut log) = (&*file, String::new());
+        file.rewind().expect("a file can seek");
+        file.read_to_string(&mut log).expect("text");
+        assert!(log.contains("the disk is nearly full"), "{log}");
+    }
+
+    #[test]
+    fn deletes_stop_before_they_use_up_the_preallocated_space() {
+        assert!(
+            low(10)
+                .admission(Now::default())
+                .refusal(NodeId(1), || false)
+                .is_some()
+        );
+        assert!(
+            low(10)
+                .admission(Now::default())
+                .refusal(NodeId(1), || true)
+                .is_none()
+        );
+        assert!(
+            low(9)
+                .admission(Now::default())
+                .refusal(NodeId(1), || true)
+                .is_some()
+        );
+    }
+}

@@ -1,0 +1,112 @@
+//! Where a node keeps its cluster membership and its data.
+
+use replica::{Config, StorageError};
+
+use super::Disk;
+use super::loading::{Build, OpenError, Origin, open_file};
+use crate::cluster::{ClusterId, Offer};
+use crate::disk::{NodeDir, NodeDirError, Space, Standing, StoreSettings};
+
+/// The reason why a node could not join its cluster or load its data. The stored data is unchanged.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BeginError {
+    /// The data directory cannot be used.
+    #[error(transparent)]
+    NodeDir(#[from] NodeDirError),
+    /// The store holds data that does not fit the configuration, or cannot be written.
+    #[error("the node cannot start from its store: {0}")]
+    Store(#[from] StorageError),
+    /// The node was stopped while it was starting, or a thread failed.
+    #[error("startup was interrupted: {0}")]
+    Interrupted(String),
+}
+
+/// The durable state of a node: its cluster membership and its store. Every method may block.
+pub trait Home: Send {
+    /// Returns the cluster that the node has joined.
+    fn cluster(&self) -> Option<ClusterId>;
+
+    /// Returns the bootstrap proposal that the node has accepted.
+    fn offer(&self) -> Option<Offer>;
+
+    /// Durably records that the node accepts a bootstrap proposal, instead of any earlier one.
+    ///
+    /// # Errors
+    /// Fails if the record may not be durable.
+    fn keep_offer(&mut self, offer: Offer) -> Result<(), BeginError>;
+
+    /// Durably records the node's cluster.
+    ///
+    /// # Errors
+    /// Fails if the record may not be durable, or the node belongs to another cluster.
+    fn join(&mut self, cluster: ClusterId) -> Result<(), BeginError>;
+
+    /// Opens the store, calls `build` on its data, and commits the changes that `build` returns.
+    ///
+    /// The origin may be [`Origin::Bootstrap`] only if the node accepted the proposal for its cluster
+    /// and has never opened its store since.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be used.
+    fn open(&mut self, build: &mut Build<'_>) -> Result<Box<dyn Disk>, BeginError>;
+}
+
+/// A [`Home`] in a data directory.
+#[derive(Debug)]
+pub struct Directory {
+    dir: NodeDir,
+    settings: StoreSettings,
+    keyspaces: Vec<(Space, Config)>,
+}
+
+impl Directory {
+    /// Creates the home of a node with the given keyspaces.
+    pub const fn new(
+        dir: NodeDir,
+        settings: StoreSettings,
+        keyspaces: Vec<(Space, Config)>,
+    ) -> Self {
+        Self {
+            dir,
+            settings,
+            keyspaces,
+        }
+    }
+}
+
+impl Home for Directory {
+    fn cluster(&self) -> Option<ClusterId> {
+        self.dir.cluster()
+    }
+
+    fn offer(&self) -> Option<Offer> {
+        self.dir.offer()
+    }
+
+    fn keep_offer(&mut self, offer: Offer) -> Result<(), BeginError> {
+        Ok(self.dir.keep_offer(offer)?)
+    }
+
+    fn join(&mut self, cluster: ClusterId) -> Result<(), BeginError> {
+        Ok(self.dir.join(cluster)?)
+    }
+
+    fn open(&mut self, build: &mut Build<'_>) -> Result<Box<dyn Disk>, BeginError> {
+        let file = self
+            .dir
+            .store_file(|options| self.settings.apply(options))?;
+        let origin = |standing| match standing {
+            Standing::Intact => Origin::Store,
+            Standing::Empty if self.dir.may_bootstrap() => Origin::Bootstrap,
+            Standing::Empty | Standing::HeadStart(_) => Origin::Others,
+        };
+        let disk =
+            open_file(&file, &self.keyspaces, &origin, build).map_err(|error| match error {
+                OpenError::Store(error) => NodeDirError::from(error).into(),
+                OpenError::Restore(error) => BeginError::Store(error),
+            })?;
+        self.dir.note_started()?;
+        Ok(disk)
+    }
+}

@@ -1,0 +1,188 @@
+//! Builds a state machine from a node's stored data.
+
+use replica::{Config, Node, Now, PartitionId, Policy, Storage, StorageError};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Instant;
+
+use super::actor::now;
+use super::{Batches, Disk, Flush, Machine};
+use crate::disk::{PutAside, Space, Standing, StoreError, StoreFile};
+use crate::random;
+
+/// The most lost partitions that one log line names. A node can have thousands.
+const MAX_NAMED: usize = 64;
+
+/// Where the initial state of a node comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// The cluster has never held data, so the node starts empty.
+    Bootstrap,
+    /// The store has every write that the node acknowledged.
+    Store,
+    /// The node recovers from the other nodes. Its stored data shortens the recovery.
+    Others,
+}
+
+/// The stored data of a node that is starting.
+pub struct Source<'a> {
+    origin: Origin,
+    now: Now,
+    stored: &'a dyn Fn(Space, PartitionId) -> Option<Box<dyn Storage>>,
+}
+
+/// Builds a state machine from a [`Source`], and returns its initial changes. It is called again if
+/// the store turns out to be corrupt.
+pub type Build<'a> = dyn FnMut(&Source<'_>) -> Result<Batches, StorageError> + 'a;
+
+/// The reason why a node could not start from its store file.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The file cannot be used.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The file holds data that does not fit the configuration, or cannot be written.
+    #[error(transparent)]
+    Restore(#[from] StorageError),
+}
+
+impl<'a> Source<'a> {
+    /// Creates a source that reads each partition from the storage that `stored` returns.
+    pub fn new(
+        origin: Origin,
+        stored: &'a dyn Fn(Space, PartitionId) -> Option<Box<dyn Storage>>,
+    ) -> Self {
+        Self {
+            origin,
+            now: now(Instant::now()),
+            stored,
+        }
+    }
+
+    /// Starts the protocol for one keyspace.
+    ///
+    /// # Errors
+    /// Fails if the configuration is invalid, or the stored data is unreadable or does not fit it.
+    pub fn node<P: Policy>(&self, space: Space, config: &Config) -> Result<Node<P>, StorageError> {
+        let (config, random, now) = (config.clone(), random(), self.now);
+        let open = |id| Some((id, (self.stored)(space, id)?));
+        let stores: BTreeMap<_, _> = config.placement().partitions().filter_map(open).collect();
+        let stored = |id| stores.get(&id).map(|store| &**store);
+        match self.origin {
+            Origin::Bootstrap => Ok(Node::bootstrap(config, random, now)?),
+            Origin::Others if stores.is_empty() => Ok(Node::recover(config, random, now)?),
+            Origin::Others => Node::recover_with(config, stored, random, now),
+            Origin::Store => Node::restore(config, stored, random, now),
+        }
+    }
+}
+
+impl fmt::Debug for Source<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Source")
+            .field("origin", &self.origin)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Builds a machine with `build`, from the store that `open` opens. The machine's initial state is
+/// durable when this returns.
+///
+/// # Errors
+/// The error of `open`.
+///
+/// # Panics
+/// Panics if `open` succeeds without calling its argument.
+pub fn load<M: Machine, E>(
+    open: impl FnOnce(&mut Build<'_>) -> Result<Box<dyn Disk>, E>,
+    build: impl Fn(&Source<'_>) -> Result<M, StorageError>,
+) -> Result<(M, Box<dyn Disk>), E> {
+    let mut machine = None;
+    let disk = open(&mut |source| {
+        let mut changes = Vec::new();
+        machine
+            .insert(build(source)?)
+            .take_batches(Flush::All, &mut changes);
+        Ok(changes)
+    })?;
+    Ok((machine.expect("opening a store builds the machine"), disk))
+}
+
+/// Opens a store file for [`load`]. `keyspaces` lists the configuration of each keyspace in it.
+///
+/// A corrupt file is quarantined, even if the corruption only shows while it is read. The node then
+/// starts from the intact partitions and recovers the others from its peers.
+///
+/// # Errors
+/// Fails if the file cannot be used, or its data does not fit the configuration.
+pub fn open_file(
+    file: &StoreFile,
+    keyspaces: &[(Space, Config)],
+    origin: &dyn Fn(Standing) -> Origin,
+    build: &mut Build<'_>,
+) -> Result<Box<dyn Disk>, OpenError> {
+    let node = keyspaces.first().map_or(0, |(_, config)| config.node.0);
+    let mut lost = 0;
+    loop {
+        let opened = file.open()?;
+        let mut store = opened.store;
+        lost += opened
+            .put_aside
+            .map_or(0, |aside| report_lost(node, keyspaces, &aside));
+        let origin = origin(store.standing());
+        tracing::info!(node, ?origin, "the node begins");
+        if let Standing::HeadStart(why) = store.standing() {
+            tracing::warn!(
+                node,
+                ?why,
+                "the store may be missing writes that this node acknowledged, so the node will \
+                 serve only after catching up with enough other nodes. If those nodes are \
+                 waiting too, run `replicad node recover N --accept-loss` or call \
+                 `Node::accept_data_loss`"
+            );
+        }
+        let stored = |space, id| Some(Box::new(store.partition(space, id)) as Box<dyn Storage>);
+        let started = build(&Source::new(origin, &stored)).and_then(|changes| match origin {
+            Origin::Store | Origin::Others => store.start(&changes),
+            Origin::Bootstrap => store.start_empty(&changes),
+        });
+        if let Err(error) = started {
+            let cause = store.damage().map(str::to_owned).ok_or(error)?;
+            drop(store);
+            lost += report_lost(node, keyspaces, &file.put_aside(&cause)?);
+            continue;
+        }
+        store.reader().count_lost(lost);
+        return Ok(Box::new(store));
+    }
+}
+
+/// Logs the partitions that a corrupt store has lost, and returns their number.
+fn report_lost(node: u32, keyspaces: &[(Space, Config)], aside: &PutAside) -> u64 {
+    let owned = keyspaces.iter().flat_map(|(space, config)| {
+        let placement = config.placement();
+        let is_owned = move |id: &PartitionId| placement.owners(*id).contains(&config.node);
+        placement
+            .partitions()
+            .filter(is_owned)
+            .map(|id| (*space, id))
+    });
+    let lost: Vec<_> = owned.filter(|place| !aside.saved.contains(place)).collect();
+    let named = lost.iter().take(MAX_NAMED);
+    let mut names: Vec<String> = named
+        .map(|(space, id)| format!("{space}/{}", id.0))
+        .collect();
+    if lost.len() > MAX_NAMED {
+        names.push(format!("{} more", lost.len() - MAX_NAMED));
+    }
+    tracing::error!(
+        node,
+        aside = %aside.path.display(),
+        cause = aside.cause,
+        lost = names.join(", "),
+        saved = aside.saved.len(),
+        "the store is corrupt and was quarantined; fetching the lost partitions from the other \
+         nodes"
+    );
+    lost.len() as u64
+}

@@ -1,0 +1,212 @@
+//! The inbox of an actor, and read access to its state machine.
+
+use replica::{NodeId, RequestError};
+use std::fmt;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Instant;
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{mpsc, oneshot};
+
+use super::{Control, Machine};
+
+/// The capacity of a node's inbox.
+///
+/// A full inbox rejects clients as overloaded. It drops the messages of peers, which send them
+/// again, so that two full inboxes never wait for each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct InboxLimits {
+    /// The number of requests and messages. The maximum is 2^29.
+    pub inputs: usize,
+    /// The bytes of their values. An empty inbox accepts one larger value.
+    pub bytes: usize,
+}
+
+impl Default for InboxLimits {
+    fn default() -> Self {
+        Self {
+            inputs: 1 << 16,
+            bytes: 256 << 20,
+        }
+    }
+}
+
+/// A function that reads the machine once the preceding inputs are committed.
+pub(super) type Inspection<M> = Box<dyn FnOnce(&M) + Send>;
+
+pub(super) enum Input<M: Machine> {
+    Request {
+        request: M::Request,
+        client: M::Client,
+        /// The request's timeout starts here.
+        arrived: Instant,
+    },
+    Message(NodeId, M::Message),
+    Inspect(Inspection<M>),
+}
+
+/// An input and the bytes of its values.
+pub(super) type Weighed<M> = (Input<M>, usize);
+
+/// Sends requests and messages to an [`Actor`](super::Actor).
+pub struct Mailbox<M: Machine> {
+    pub(super) node: NodeId,
+    pub(super) inbox: mpsc::Sender<Weighed<M>>,
+    pub(super) limits: InboxLimits,
+    pub(super) shared: Arc<Shared<M>>,
+    pub(super) control: Control,
+}
+
+/// The state that an actor shares with its mailboxes.
+pub(super) struct Shared<M> {
+    /// Only the actor writes the machine, and it never holds the lock while it waits for the disk.
+    machine: RwLock<M>,
+    queued_bytes: AtomicUsize,
+    /// Whether everything in `machine` is durable.
+    is_durable: AtomicBool,
+}
+
+impl<M> Shared<M> {
+    pub(super) const fn new(machine: M) -> Self {
+        Self {
+            machine: RwLock::new(machine),
+            queued_bytes: AtomicUsize::new(0),
+            is_durable: AtomicBool::new(true),
+        }
+    }
+
+    pub(super) fn read(&self) -> RwLockReadGuard<'_, M> {
+        self.machine.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn write(&self) -> RwLockWriteGuard<'_, M> {
+        self.machine.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn dequeue(&self, bytes: usize) {
+        if bytes > 0 {
+            self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// The actor clears the flag while it holds the write lock, and readers check it while they hold
+    /// the read lock. The lock orders the two.
+    pub(super) fn set_durable(&self, is_durable: bool) {
+        self.is_durable.store(is_durable, Ordering::Release);
+    }
+}
+
+impl<M: Machine> Mailbox<M> {
+    /// Returns the actor's signal channel and health.
+    pub const fn control(&self) -> &Control {
+        &self.control
+    }
+
+    /// Queues a request whose values have `bytes` bytes. The actor starts requests in queue order.
+    ///
+    /// # Errors
+    /// Fails if the inbox is full or the actor has stopped. The request is not executed.
+    pub fn submit(
+        &self,
+        request: M::Request,
+        client: M::Client,
+        bytes: usize,
+    ) -> Result<(), RequestError> {
+        let arrived = Instant::now();
+        self.push(
+            Input::Request {
+                request,
+                client,
+                arrived,
+            },
+            bytes,
+        )
+    }
+
+    /// Queues a peer's message whose values have `bytes` bytes, or drops it if the inbox is full.
+    pub fn deliver(&self, from: NodeId, message: M::Message, bytes: usize) {
+        if let Err(cause) = self.push(Input::Message(from, message), bytes) {
+            tracing::debug!(node = self.node.0, %cause, "dropped a message");
+        }
+    }
+
+    /// Calls `read` on the actor's thread once all earlier inputs are committed. Returns `None` if the
+    /// actor has stopped.
+    ///
+    /// Waits while the inbox is full, so that a busy node is not mistaken for a failed one.
+    pub async fn inspect<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&M) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (reply, result) = oneshot::channel();
+        let inspection = Box::new(move |machine: &M| {
+            let _cancelled = reply.send(read(machine));
+        });
+        self.inbox
+            .send((Input::Inspect(inspection), 0))
+            .await
+            .ok()?;
+        result.await.ok()
+    }
+
+    /// Locks the machine for reading. The machine may hold changes that are not durable yet.
+    ///
+    /// The actor is blocked until the guard is dropped.
+    pub fn read(&self) -> RwLockReadGuard<'_, M> {
+        self.shared.read()
+    }
+
+    /// Locks the machine for reading if that needs no waiting, all its state is durable, and the actor
+    /// is running.
+    ///
+    /// One durable key would not be enough: the causal context of a read includes writes to other keys.
+    pub fn read_durable(&self) -> Option<RwLockReadGuard<'_, M>> {
+        let machine = self.shared.machine.try_read().ok()?;
+        let is_current = self.shared.is_durable.load(Ordering::Acquire) && !self.inbox.is_closed();
+        is_current.then_some(machine)
+    }
+
+    fn push(&self, input: Input<M>, bytes: usize) -> Result<(), RequestError> {
+        let InboxLimits {
+            inputs,
+            bytes: limit,
+        } = self.limits;
+        let slot = self.inbox.try_reserve().map_err(|error| match error {
+            TrySendError::Full(()) => RequestError::Overloaded {
+                pending: inputs,
+                limit: inputs,
+            },
+            TrySendError::Closed(()) => RequestError::NodeFailed(self.node),
+        })?;
+        if bytes > 0 {
+            let before = self.shared.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
+            let waiting = before.saturating_add(bytes);
+            if before > 0 && waiting > limit {
+                self.shared.dequeue(bytes);
+                return Err(RequestError::TooMuchWaiting { waiting, limit });
+            }
+        }
+        slot.send((input, bytes));
+        Ok(())
+    }
+}
+
+impl<M: Machine> Clone for Mailbox<M> {
+    fn clone(&self) -> Self {
+        Self {
+            node: self.node,
+            inbox: self.inbox.clone(),
+            limits: self.limits,
+            shared: Arc::clone(&self.shared),
+            control: self.control.clone(),
+        }
+    }
+}
+
+impl<M: Machine> fmt::Debug for Mailbox<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Mailbox")
+            .field("node", &self.node)
+            .finish_non_exhaustive()
+    }
+}

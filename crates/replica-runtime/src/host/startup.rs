@@ -1,0 +1,117 @@
+//! Takes a node from its first connections to a running actor.
+
+use replica::NodeId;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time;
+
+use super::actor::blocking;
+use super::{BeginError, Home, Host};
+use crate::cluster::{ClusterId, ClusterStanding, Formation, Step};
+
+/// How often a node without a cluster sends its bootstrap state to its peers.
+const REPEAT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// An event at a node that has no cluster yet.
+#[derive(Debug)]
+pub(super) enum Event {
+    /// A peer has become reachable.
+    Connected,
+    /// A peer has reported its bootstrap state.
+    Standing(NodeId, ClusterStanding),
+    /// The node is asked to propose a new cluster. The channel gets the ID once the node runs.
+    Bootstrap(oneshot::Sender<ClusterId>),
+}
+
+/// The state that only [`Host::start`] uses. The host keeps it so that stopping releases the home.
+pub(super) struct Startup {
+    pub(super) home: Box<dyn Home>,
+    pub(super) events: mpsc::Receiver<Event>,
+}
+
+impl Host {
+    /// Joins the cluster, loads the store and starts the actor. Call this once, after
+    /// [`connect`](Self::connect).
+    ///
+    /// A node whose home has no cluster waits until a peer reports one, or until all nodes have agreed
+    /// to create one. With `proposes`, this node proposes that.
+    ///
+    /// # Errors
+    /// Fails if the home cannot be used, or the host is stopped first.
+    pub async fn start(self: Arc<Self>, proposes: bool) -> Result<(), BeginError> {
+        let stopped = || BeginError::Interrupted("the node was stopped".into());
+        let mut guard = Arc::clone(&self.startup).lock_owned().await;
+        let startup = guard.as_mut().ok_or_else(stopped)?;
+        let mut waiting = Vec::new();
+        let cluster = match startup.home.cluster() {
+            Some(cluster) => cluster,
+            None => tokio::select! {
+                formed = self.form(startup, proposes, &mut waiting) => formed?,
+                () = self.stopping() => return Err(stopped()),
+            },
+        };
+        startup.events.close();
+        // The thread keeps the lock even if this future is dropped. `stop` therefore waits for the
+        // actor to start, and the store gets closed cleanly.
+        let open = move || {
+            let startup = guard.as_mut().ok_or_else(stopped)?;
+            let (control, store) = self.service.start(&self, cluster, &mut *startup.home)?;
+            self.run(cluster, control, store);
+            Ok::<(), BeginError>(())
+        };
+        let opened = tokio::task::spawn_blocking(open).await;
+        opened.map_err(|error| BeginError::Interrupted(error.to_string()))??;
+        for operator in waiting {
+            let _cancelled = operator.send(cluster);
+        }
+        Ok(())
+    }
+
+    /// Runs the bootstrap protocol until the node has joined a cluster.
+    async fn form(
+        &self,
+        Startup { home, events }: &mut Startup,
+        proposes: bool,
+        waiting: &mut Vec<oneshot::Sender<ClusterId>>,
+    ) -> Result<ClusterId, BeginError> {
+        let nodes = self.peers.len() as u32 + 1;
+        let mut formation = Formation::new(self.node, nodes, home.offer());
+        let mut step = if proposes {
+            formation.bootstrap(ClusterId::random())
+        } else {
+            Step::Wait
+        };
+        let mut interval = time::interval(REPEAT_INTERVAL);
+        loop {
+            match step {
+                Step::Wait => {}
+                Step::Keep(offer) => {
+                    blocking(|| home.keep_offer(offer))?;
+                    formation.note_kept(offer);
+                    self.broadcast(formation.standing());
+                }
+                Step::Begin(cluster) | Step::Recover(cluster) => {
+                    blocking(|| home.join(cluster))?;
+                    return Ok(cluster);
+                }
+            }
+            let event = tokio::select! {
+                _ = interval.tick() => Event::Connected,
+                Some(event) = events.recv() => event,
+            };
+            step = match event {
+                Event::Connected => {
+                    self.broadcast(formation.standing());
+                    Step::Wait
+                }
+                Event::Standing(from, standing) => formation.note(from, standing),
+                Event::Bootstrap(operator) => {
+                    waiting.retain(|operator| !operator.is_closed());
+                    waiting.push(operator);
+                    formation.bootstrap(ClusterId::random())
+                }
+            };
+        }
+    }
+}

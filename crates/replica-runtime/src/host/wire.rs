@@ -1,0 +1,168 @@
+//! Encodes messages with postcard, and copies a large value at most once on its way to a peer.
+//!
+//! | Value | Sender | Receiver |
+//! |---|---|---|
+//! | below 4 KiB ([`LEAST_PIECE_BYTES`]) | copies it into the frame | copies it out of the frame |
+//! | 4 KiB or more | makes it a piece of the [`Frame`] | copies it out of the frame |
+//! | over half of a frame of 64 KiB or more ([`OWN_BUFFER_BYTES`]) | makes it a piece | keeps a slice of the frame |
+//!
+//! A slice keeps its whole frame in memory, which is less than twice the size of the value. Keys and
+//! set members are always copied.
+
+mod pieces;
+mod slices;
+
+use bytes::Bytes;
+use replica::{Command, MessageOf, NodeMessage, Outcome, Policy, StoreListing};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::net::tcp::OWN_BUFFER_BYTES;
+use crate::net::{Frame, LEAST_PIECE_BYTES};
+
+/// The typical size of a message without its entries.
+const HEADER_BYTES: usize = 128;
+
+/// The error returned when a frame is not a message.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum InvalidMessage {
+    /// The frame cannot be decoded.
+    #[error("cannot decode the message: {0}")]
+    Malformed(String),
+    /// The frame has this many bytes after the message.
+    #[error("{0} unexpected bytes after the message")]
+    Rest(usize),
+}
+
+/// A message that may contain a protocol message with large values.
+pub trait WireFormat: Serialize + DeserializeOwned {
+    /// Returns the approximate bytes of the message's entries. See [`weight`].
+    fn weight(&self) -> usize;
+
+    /// Visits the values of at least `min_bytes`, in encoding order. See [`replica::visit_values`].
+    fn visit_values(&self, min_bytes: usize, visit: &mut dyn FnMut(&Bytes));
+
+    /// Replaces each value with the result of `map`, and returns whether the message is still valid.
+    /// See [`replica::map_values`].
+    fn map_values(&mut self, map: &mut dyn FnMut(Bytes) -> Bytes) -> bool;
+}
+
+/// Encodes a message without copying its large values.
+pub fn encode(message: &impl WireFormat) -> Frame {
+    encode_pieces(message, LEAST_PIECE_BYTES)
+}
+
+/// Encodes a message without copying its values of at least `min_bytes`.
+pub fn encode_pieces(message: &impl WireFormat, min_bytes: usize) -> Frame {
+    let (weight, mut large) = (message.weight(), Vec::new());
+    if weight >= min_bytes {
+        message.visit_values(min_bytes, &mut |value| large.push(value.clone()));
+    }
+    let in_pieces = large.iter().map(Bytes::len).sum();
+    pieces::encode(
+        message,
+        large,
+        HEADER_BYTES + weight.saturating_sub(in_pieces),
+    )
+}
+
+/// Decodes a received frame. A value that fills most of a large frame becomes a slice of it.
+///
+/// # Errors
+/// Fails if the frame is not exactly one message.
+pub fn decode<T: WireFormat>(frame: &Bytes) -> Result<T, InvalidMessage> {
+    let sliced = (frame.len() >= OWN_BUFFER_BYTES).then(|| decode_sliced(frame));
+    sliced.flatten().map_or_else(|| decode_copied(frame), Ok)
+}
+
+/// Decodes a frame of any size, and makes a value that fills most of it a slice. Returns `None` if the
+/// frame needs [`decode_copied`].
+pub fn decode_sliced<T: WireFormat>(frame: &Bytes) -> Option<T> {
+    slices::decode(frame)
+}
+
+/// Decodes a frame and copies all values out of it.
+///
+/// # Errors
+/// Fails if the frame is not exactly one message.
+pub fn decode_copied<T: DeserializeOwned>(frame: &[u8]) -> Result<T, InvalidMessage> {
+    match postcard::take_from_bytes(frame) {
+        Ok((message, [])) => Ok(message),
+        Ok((_, rest)) => Err(InvalidMessage::Rest(rest.len())),
+        Err(error) => Err(InvalidMessage::Malformed(error.to_string())),
+    }
+}
+
+/// Remembers the last frame. Most messages go to several peers in a row, and are then encoded once.
+#[derive(Debug)]
+pub struct LastFrame<T>(Option<(T, Frame)>);
+
+impl<T: WireFormat> LastFrame<T> {
+    /// Encodes `message`, or returns the last frame if `is_same` holds for the last message.
+    pub fn encode(&mut self, message: T, is_same: impl FnOnce(&T, &T) -> bool) -> Frame {
+        match &self.0 {
+            Some((last, frame)) if is_same(last, &message) => frame.clone(),
+            _ => {
+                let frame = encode(&message);
+                self.0 = Some((message, frame.clone()));
+                frame
+            }
+        }
+    }
+}
+
+impl<T> Default for LastFrame<T> {
+    fn default() -> Self {
+        Self(None)
+    }
+}
+
+/// Returns whether two messages are equal replication messages. Only those go to several peers.
+pub fn is_same<C: crdt::Cell, W>(a: &NodeMessage<C, W>, b: &NodeMessage<C, W>) -> bool {
+    match (a, b) {
+        (
+            NodeMessage::Partition {
+                partition: of_a,
+                envelope: a,
+            },
+            NodeMessage::Partition {
+                partition: of_b,
+                envelope: b,
+            },
+        ) => of_a == of_b && a == b,
+        _ => false,
+    }
+}
+
+/// Returns the approximate bytes of the entries in a protocol message.
+pub fn weight<P: Policy>(message: &MessageOf<P>) -> usize {
+    match message {
+        NodeMessage::Partition { envelope, .. } => envelope
+            .message
+            .listings()
+            .iter()
+            .map(listing_weight::<P>)
+            .sum(),
+        NodeMessage::Forward { request, .. } => match &request.command {
+            Command::Write { write, .. } => P::size(write),
+            _ => 0,
+        },
+        NodeMessage::Answer {
+            result: Ok(Outcome::Read { cell, .. }),
+            ..
+        } => P::weight(cell),
+        _ => 0,
+    }
+}
+
+fn listing_weight<P: Policy>(listing: &StoreListing<P::Cell>) -> usize {
+    match listing {
+        crdt::Listing::Key(listing) => P::weight(listing.cell()),
+        crdt::Listing::Interval(listing) => listing
+            .cells()
+            .iter()
+            .map(|(key, cell)| key.len() + P::weight(cell))
+            .sum(),
+    }
+}

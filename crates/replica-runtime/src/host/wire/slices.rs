@@ -1,0 +1,117 @@
+//! Reading a message without copying a value that is most of it: that becomes a slice of the frame.
+//!
+//! `Bytes` copies what it deserialises from. So the reader shows nothing where the large value is, notes where that was,
+//! and puts a slice of the frame in its place afterwards. It is the only value without bytes then: a frame with others is
+//! read again in the plain way. So is any in which what is large turns out to be no value.
+
+use bytes::Bytes;
+use postcard::de_flavors::Flavor;
+use std::ops::Range;
+
+use super::WireFormat;
+
+/// What is no longer may be a number.
+const LONGEST_NUMBER_BYTES: usize = 8;
+
+/// Reads a message. A value of more than half of the frame is a slice of it: whoever keeps that keeps less than as much
+/// again. `None` if it has to be read in the plain way, which says what is wrong if anything is.
+pub(super) fn decode<T: WireFormat>(frame: &Bytes) -> Option<T> {
+    let mut reader = postcard::Deserializer::from_flavor(Leaving::new(frame));
+    let mut message = T::deserialize(&mut reader).ok()?;
+    let read = reader.finalize().ok()?;
+    if read.at < frame.len() {
+        return None;
+    }
+    let Some(left) = read.left else {
+        return Some(message);
+    };
+    let is_put = read.empty == 0 && put(&mut message, frame.slice(left));
+    is_put.then_some(message)
+}
+
+/// Puts a value in the place of the only one without bytes. False if there is none.
+fn put(message: &mut impl WireFormat, value: Bytes) -> bool {
+    let mut value = Some(value);
+    let mut fill = |held: Bytes| match held.is_empty() {
+        true => value.take().unwrap_or(held),
+        false => held,
+    };
+    message.map_values(&mut fill) && value.is_none()
+}
+
+/// A frame that is being read.
+struct Leaving<'de> {
+    frame: &'de [u8],
+    /// How far it has been read.
+    at: usize,
+    /// What was left out.
+    left: Option<Range<usize>>,
+    /// How often nothing was taken where bytes could have been.
+    empty: usize,
+}
+
+impl<'de> Leaving<'de> {
+    const fn new(frame: &'de [u8]) -> Self {
+        Self {
+            frame,
+            at: 0,
+            left: None,
+            empty: 0,
+        }
+    }
+}
+
+impl<'de> Flavor<'de> for Leaving<'de> {
+    type Remainder = Self;
+    type Source = &'de [u8];
+
+    fn pop(&mut self) -> postcard::Result<u8> {
+        let byte = self.frame.get(self.at);
+        let byte = byte.ok_or(postcard::Error::DeserializeUnexpectedEnd)?;
+        self.at += 1;
+        Ok(*byte)
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.frame.len() - self.at)
+    }
+
+    fn try_take_n(&mut self, bytes: usize) -> postcard::Result<&'de [u8]> {
+        let taken = self.frame[self.at..].get(..bytes);
+        let taken = taken.ok_or(postcard::Error::DeserializeUnexpectedEnd)?;
+        self.at += bytes;
+        Ok(taken)
+    }
+
+    /// Values come this way: `Bytes` asks for bytes to be copied.
+    fn try_take_n_temp<'a>(&'a mut self, bytes: usize) -> postcard::Result<&'a [u8]>
+    where
+        'de: 'a,
+    {
+        let taken = self.try_take_n(bytes)?;
+        self.empty += usize::from(bytes == 0);
+        if bytes > LONGEST_NUMBER_BYTES.max(self.frame.len() / 2) {
+            self.left = Some(self.at - bytes..self.at);
+            return Ok(&[]);
+        }
+        Ok(taken)
+    }
+
+    fn finalize(self) -> postcard::Result<Self> {
+        Ok(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde::Deserialize as _;
+
+    #[test]
+    fn numbers_are_never_left_out() {
+        let bytes = postcard::to_stdvec(&(0.5f64, "t")).expect("it serialises");
+        let mut reader = postcard::Deserializer::from_flavor(Leaving::new(&bytes));
+        let read = <(f64, String)>::deserialize(&mut reader);
+        assert_eq!(read, Ok((0.5, "t".into())));
+    }
+}

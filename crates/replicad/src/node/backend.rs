@@ -1,0 +1,298 @@
+//! The [`Backend`] of a node, in either kind of cluster.
+
+use bytes::Bytes;
+use crdt::Timestamp;
+use replica::{Config, NodeId, Placement, RequestError};
+use replica_runtime::cluster::ClusterId;
+use replica_runtime::disk::{SnapshotReport, StoreReader};
+use replica_runtime::host::Signal;
+use std::future::ready;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+use tokio::sync::Semaphore;
+
+use super::inbox::{Inbox, rejected};
+use super::options::NetworkOptions;
+use super::snapshots::snapshot;
+use super::verifying::compare;
+use super::view::View;
+use crate::backend::{
+    AdminError, Backend, BoxFuture, ClusterStatus, HorizonReport, Impairment, NodeInfo, NodeState,
+    NodeStatus,
+};
+use crate::explanation::KeyExplanation;
+use crate::limits::Limits;
+use crate::metrics::RequestMetrics;
+use crate::store::{
+    ConflictPolicy, Contents, PendingAnswer, ScannedPage, Space, StoreAnswer, StoreRequest,
+};
+use crate::verification::{ClusterVerification, NodeVerification};
+
+/// The result of an administrative command.
+pub(super) type Admin<T> = BoxFuture<Result<T, AdminError>>;
+
+/// The operations that differ between a cluster in this process and a cluster of processes.
+pub(super) trait Cluster: Send + Sync + 'static {
+    /// Returns the cluster's ID, or `None` before the bootstrap.
+    fn id(&self) -> Option<ClusterId>;
+
+    /// Returns the inbox of a node in this process while it runs.
+    fn inbox(&self, node: NodeId) -> Option<Arc<dyn Inbox>>;
+
+    /// Returns the store of a node in this process while it runs.
+    fn store(&self, node: NodeId) -> Option<StoreReader>;
+
+    /// Collects the status of every node.
+    fn statuses(self: Arc<Self>) -> BoxFuture<Vec<NodeStatus>>;
+
+    /// Collects the checksums of every node. With `stores`, each node also reads its whole store.
+    fn verifications(self: Arc<Self>, stores: bool) -> Admin<Vec<NodeVerification>>;
+
+    fn bootstrap(self: Arc<Self>) -> Admin<String>;
+
+    fn raise_horizon(self: Arc<Self>, horizon: Timestamp) -> Admin<HorizonReport>;
+
+    fn fail(self: Arc<Self>, node: NodeId) -> Admin<()>;
+
+    fn recover(self: Arc<Self>, node: NodeId, accept_loss: bool) -> Admin<()>;
+}
+
+/// One node, as its front end sees it.
+pub(super) struct NodeBackend {
+    pub(super) cluster: Arc<dyn Cluster>,
+    pub(super) options: Arc<NetworkOptions>,
+    pub(super) started: Instant,
+    pub(super) metrics: Arc<RequestMetrics>,
+    /// Allows one snapshot at a time, because each reads the whole store.
+    pub(super) snapshotting: Arc<Semaphore>,
+    /// The longest key to which a write may add data, if that is below the protocol's limit.
+    pub(super) max_new_key_bytes: Option<usize>,
+}
+
+impl NodeBackend {
+    fn config(&self) -> &Config {
+        &self.options.configs.strings
+    }
+
+    fn inbox(&self) -> Result<Arc<dyn Inbox>, RequestError> {
+        let inbox = self.cluster.inbox(self.options.node());
+        inbox.ok_or_else(|| self.not_serving(self.state_without_inbox()))
+    }
+
+    fn state(&self) -> NodeState {
+        let inbox = self.cluster.inbox(self.options.node());
+        inbox.map_or_else(|| self.state_without_inbox(), |inbox| inbox.state())
+    }
+
+    fn state_without_inbox(&self) -> NodeState {
+        match self.has_cluster() {
+            true => NodeState::Failed,
+            false => NodeState::Waiting,
+        }
+    }
+
+    fn not_serving(&self, state: NodeState) -> RequestError {
+        let (node, needed) = (self.options.node(), self.config().sources_needed());
+        match state {
+            NodeState::Failed => RequestError::NodeFailed(node),
+            _ => RequestError::Recovering {
+                node,
+                reconciled: 0,
+                needed,
+            },
+        }
+    }
+
+    fn inspect<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(View<'_>) -> Result<T, RequestError> + Send + 'static,
+    ) -> BoxFuture<Result<T, RequestError>> {
+        let (inbox, stopped) = (self.inbox(), RequestError::NodeFailed(self.options.node()));
+        Box::pin(async move { inbox?.inspect(read).await.ok_or(stopped)? })
+    }
+}
+
+impl Backend for NodeBackend {
+    fn submit(&self, request: StoreRequest) -> PendingAnswer {
+        let size = request.key.len();
+        let adds_data = request.operation.is_write() && !request.operation.is_removal();
+        match (self.inbox(), self.max_new_key_bytes) {
+            (Err(error), _) => rejected(error),
+            (_, Some(limit)) if adds_data && size > limit => {
+                rejected(RequestError::KeyTooLarge { size, limit })
+            }
+            (Ok(inbox), _) => inbox.submit(request),
+        }
+    }
+
+    fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {
+        self.inbox().ok()?.read_here(request)
+    }
+
+    fn placement(&self, space: Space) -> Placement {
+        self.options.configs.of(space).placement()
+    }
+
+    fn owns_everything(&self) -> bool {
+        let configs = Space::ALL.map(|space| self.options.configs.of(space));
+        configs
+            .iter()
+            .all(|config| config.replication_factor == config.nodes)
+    }
+
+    fn owns(&self, key: &Bytes) -> bool {
+        // Both keyspaces have the same placement.
+        let placement = self.placement(Space::Strings);
+        self.owns_everything()
+            || placement
+                .owners(placement.partition_of(key))
+                .contains(&self.options.node())
+    }
+
+    fn has_cluster(&self) -> bool {
+        self.cluster.id().is_some()
+    }
+
+    fn cluster(&self) -> Option<ClusterId> {
+        self.cluster.id()
+    }
+
+    fn conflict(&self) -> ConflictPolicy {
+        self.options.conflict
+    }
+
+    fn peek(&self, space: Space, key: &Bytes) -> bool {
+        self.inbox()
+            .is_ok_and(|inbox| !inbox.contents(Some(space), key).is_empty())
+    }
+
+    fn contents(&self, key: &Bytes) -> Contents {
+        self.inbox()
+            .map(|inbox| inbox.contents(None, key))
+            .unwrap_or_default()
+    }
+
+    fn explain(&self, key: Bytes) -> BoxFuture<Result<Vec<KeyExplanation>, RequestError>> {
+        self.inspect(move |view| Ok(view.explain(&key)))
+    }
+
+    fn scan(
+        &self,
+        after: Option<Bytes>,
+        limit: usize,
+    ) -> BoxFuture<Result<ScannedPage, RequestError>> {
+        self.inspect(move |view| view.scan(after.as_ref(), limit))
+    }
+
+    fn key_count(&self) -> Result<usize, RequestError> {
+        let inbox = self.inbox()?;
+        match inbox.state() {
+            NodeState::Up => Ok(inbox.control().key_count()),
+            state => Err(self.not_serving(state)),
+        }
+    }
+
+    fn info(&self) -> NodeInfo {
+        let config = self.config();
+        NodeInfo {
+            node: config.node,
+            port: self.options.port,
+            state: self.state(),
+            keys: self.inbox().map_or(0, |inbox| inbox.control().key_count()),
+            nodes: config.nodes as usize,
+            write_quorum: config.write_quorum as usize,
+            read_quorum: config.read_quorum as usize,
+            uptime: self.started.elapsed(),
+        }
+    }
+
+    fn has_failed(&self) -> bool {
+        self.state() == NodeState::Failed
+    }
+
+    fn impairments(&self) -> Vec<Impairment> {
+        self.inbox()
+            .map(|inbox| inbox.impairments())
+            .unwrap_or_default()
+    }
+
+    fn limits(&self) -> &Limits {
+        &self.options.limits
+    }
+
+    fn metrics(&self) -> Arc<RequestMetrics> {
+        Arc::clone(&self.metrics)
+    }
+
+    fn status(&self) -> Admin<ClusterStatus> {
+        let (nodes, options) = (
+            Arc::clone(&self.cluster).statuses(),
+            Arc::clone(&self.options),
+        );
+        Box::pin(async move {
+            let mut nodes = nodes.await;
+            nodes.sort_by_key(|status| status.node);
+            let config = &options.configs.strings;
+            Ok(ClusterStatus {
+                version: env!("CARGO_PKG_VERSION").into(),
+                data_dir: options.data_dir.display().to_string(),
+                write_quorum: config.write_quorum as usize,
+                read_quorum: config.read_quorum as usize,
+                replication_factor: config.replication_factor,
+                partitions: config.partitions,
+                nodes,
+            })
+        })
+    }
+
+    fn verify(&self, stores: bool) -> Admin<ClusterVerification> {
+        let nodes = Arc::clone(&self.cluster).verifications(stores);
+        let options = Arc::clone(&self.options);
+        Box::pin(async move { Ok(compare(nodes.await?, &options.configs)) })
+    }
+
+    fn snapshot(&self, to: PathBuf) -> Admin<SnapshotReport> {
+        let (cluster, options) = (Arc::clone(&self.cluster), Arc::clone(&self.options));
+        let snapshotting = Arc::clone(&self.snapshotting);
+        Box::pin(async move {
+            let (node, allowed) = (options.node(), options.snapshot_dir.as_deref());
+            let saved = cluster.inbox(node).map(|inbox| async move {
+                // A node that has stopped has saved everything too.
+                inbox.control().apply(Signal::Save).await;
+            });
+            snapshot(
+                node,
+                cluster.store(node),
+                saved,
+                &snapshotting,
+                allowed,
+                &to,
+            )
+            .await
+        })
+    }
+
+    fn bootstrap(&self) -> Admin<String> {
+        Arc::clone(&self.cluster).bootstrap()
+    }
+
+    fn raise_horizon(&self, horizon: Timestamp) -> Admin<HorizonReport> {
+        match self.options.conflict {
+            ConflictPolicy::Caller => Arc::clone(&self.cluster).raise_horizon(horizon),
+            _ => refused(AdminError::NoHorizon),
+        }
+    }
+
+    fn fail(&self, node: NodeId) -> Admin<()> {
+        Arc::clone(&self.cluster).fail(node)
+    }
+
+    fn recover(&self, node: NodeId, accept_loss: bool) -> Admin<()> {
+        Arc::clone(&self.cluster).recover(node, accept_loss)
+    }
+}
+
+pub(super) fn refused<T: Send + 'static>(error: AdminError) -> Admin<T> {
+    Box::pin(ready(Err(error)))
+}

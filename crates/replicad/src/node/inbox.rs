@@ -1,0 +1,113 @@
+//! A running node without its policy, so that the code above it is compiled once.
+
+use bytes::Bytes;
+use replica::RequestError;
+use replica_runtime::host::{self, Control, Mailbox};
+use replica_runtime::net::BoxFuture;
+use tokio::sync::oneshot;
+
+use super::spaces::{Client, Spaces};
+use super::view::View;
+use crate::backend::{Impairment, NodeState};
+use crate::policies::StringPolicy;
+use crate::store::{Contents, Operation, PendingAnswer, Space, StoreAnswer, StoreRequest};
+
+type Inspection = Box<dyn FnOnce(View<'_>) + Send>;
+
+/// The mailbox of a running node.
+pub(super) trait Inbox: Send + Sync {
+    fn control(&self) -> &Control;
+
+    fn submit(&self, request: StoreRequest) -> PendingAnswer;
+
+    /// Executes a read at level `One` without the inbox, if all local state is durable.
+    fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer>;
+
+    /// Returns what the local replica holds under a key, in one keyspace or in both.
+    fn contents(&self, space: Option<Space>, key: &[u8]) -> Contents;
+
+    fn inspect_boxed(&self, inspection: Inspection) -> BoxFuture<'_, ()>;
+}
+
+impl dyn Inbox {
+    /// Reads the node once all earlier inputs are committed. Returns `None` if the node has stopped.
+    pub(super) async fn inspect<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(View<'_>) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (reply, result) = oneshot::channel();
+        self.inspect_boxed(Box::new(move |view| drop(reply.send(read(view)))))
+            .await;
+        result.await.ok()
+    }
+
+    pub(super) fn state(&self) -> NodeState {
+        match self.control().state() {
+            host::NodeState::Up => NodeState::Up,
+            host::NodeState::Recovering => NodeState::Recovering,
+            _ => NodeState::Failed,
+        }
+    }
+
+    /// Returns the conditions under which the node is rejecting writes.
+    pub(super) fn impairments(&self) -> Vec<Impairment> {
+        let control = self.control();
+        let disk = control.is_disk_full().then_some(Impairment::DiskFull);
+        let clock = control.is_clock_ahead().then_some(Impairment::ClockAhead);
+        disk.into_iter().chain(clock).collect()
+    }
+}
+
+impl<S: StringPolicy> Inbox for Mailbox<Spaces<S>> {
+    fn control(&self) -> &Control {
+        self.control()
+    }
+
+    fn submit(&self, mut request: StoreRequest) -> PendingAnswer {
+        let (reply, answer) = oneshot::channel();
+        let share = std::mem::take(&mut request.share);
+        let allowance = std::mem::take(&mut request.allowance);
+        let bytes = value_bytes(&request.operation);
+        let client = Client {
+            reply,
+            share,
+            allowance,
+        };
+        self.submit(request, client, bytes)
+            .map_or_else(rejected, |()| answer)
+    }
+
+    fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {
+        self.read_durable()?.view().read_one(request)
+    }
+
+    fn contents(&self, space: Option<Space>, key: &[u8]) -> Contents {
+        match space {
+            Some(space) => self.read().view().contents_in(space, key),
+            None => self.read().view().contents(key),
+        }
+    }
+
+    fn inspect_boxed(&self, inspection: Inspection) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            self.inspect(|spaces| inspection(spaces.view())).await;
+        })
+    }
+}
+
+/// Returns a reply channel that already holds an error.
+pub(super) fn rejected(error: RequestError) -> PendingAnswer {
+    let (reply, answer) = oneshot::channel();
+    let _open = reply.send(Err(error));
+    answer
+}
+
+fn value_bytes(operation: &Operation) -> usize {
+    match operation {
+        Operation::Put { value, .. } => value.len(),
+        Operation::Add { members } | Operation::Remove { members } => {
+            members.iter().map(Bytes::len).sum()
+        }
+        _ => 0,
+    }
+}

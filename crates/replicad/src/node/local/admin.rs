@@ -1,0 +1,162 @@
+//! The administrative commands of a cluster in this process.
+
+use crdt::Timestamp;
+use replica::NodeId;
+use replica_runtime::cluster::ClusterId;
+use replica_runtime::disk::StoreReader;
+use replica_runtime::host::{Origin, Signal};
+use std::sync::Arc;
+
+use super::{Shared, lock};
+use crate::backend::{AdminError, BoxFuture, HorizonReport, NodeState, NodeStatus};
+use crate::node::backend::{Admin, Cluster, refused};
+use crate::node::inbox::Inbox;
+use crate::node::status::status;
+use crate::node::verifying::verification;
+use crate::verification::NodeVerification;
+
+impl Cluster for Shared {
+    fn id(&self) -> Option<ClusterId> {
+        Some(self.dir.cluster())
+    }
+
+    fn inbox(&self, node: NodeId) -> Option<Arc<dyn Inbox>> {
+        Some(self.inboxes.get(node)?)
+    }
+
+    fn store(&self, node: NodeId) -> Option<StoreReader> {
+        lock(&self.readers).get(&node).cloned()
+    }
+
+    fn statuses(self: Arc<Self>) -> BoxFuture<Vec<NodeStatus>> {
+        Box::pin(async move {
+            let mut nodes = Vec::new();
+            for node in self.ids() {
+                let inbox = self.inbox(node).ok_or(NodeState::Failed);
+                nodes.push(status(node, self.address(node), inbox).await);
+            }
+            nodes
+        })
+    }
+
+    fn verifications(self: Arc<Self>, stores: bool) -> Admin<Vec<NodeVerification>> {
+        Box::pin(async move {
+            let Ok(_permit) = self.verifying.try_acquire() else {
+                return Err(other(
+                    "another verification of these nodes is in progress; retry when it has finished",
+                ));
+            };
+            let mut nodes = Vec::new();
+            for node in self.ids() {
+                let inbox = self.inbox(node).ok_or(NodeState::Failed);
+                nodes.push(verification(node, inbox, self.store(node).filter(|_| stores)).await);
+            }
+            Ok(nodes)
+        })
+    }
+
+    fn bootstrap(self: Arc<Self>) -> Admin<String> {
+        refused(other(
+            "this cluster runs in a single process and bootstraps itself; BOOTSTRAP is not needed",
+        ))
+    }
+
+    fn raise_horizon(self: Arc<Self>, _: Timestamp) -> Admin<HorizonReport> {
+        refused(AdminError::NoHorizon)
+    }
+
+    fn fail(self: Arc<Self>, node: NodeId) -> Admin<()> {
+        blocking(move || self.take_down(node))
+    }
+
+    fn recover(self: Arc<Self>, node: NodeId, accept_loss: bool) -> Admin<()> {
+        blocking(move || self.bring_back(node, accept_loss))
+    }
+}
+
+impl Shared {
+    fn state(&self, node: NodeId) -> NodeState {
+        self.inbox(node)
+            .map_or(NodeState::Failed, |mailbox| mailbox.state())
+    }
+
+    fn check_known(&self, node: NodeId) -> Result<(), AdminError> {
+        match (1..=self.nodes).contains(&node.0) {
+            true => Ok(()),
+            false => Err(AdminError::UnknownNode {
+                node,
+                nodes: self.nodes as usize,
+            }),
+        }
+    }
+
+    fn take_down(&self, node: NodeId) -> Result<(), AdminError> {
+        self.check_known(node)?;
+        let mut threads = lock(&self.threads);
+        if self.dir.is_failed(node) {
+            return Err(AdminError::AlreadyFailed(node));
+        }
+        self.dir.set_failed(node, true).map_err(other)?;
+        self.stop_actor(&mut threads, node);
+        self.announce(node, false);
+        self.dir.remove_store(node).map_err(other)
+    }
+
+    fn bring_back(&self, node: NodeId, accept_loss: bool) -> Result<(), AdminError> {
+        self.check_known(node)?;
+        let mut threads = lock(&self.threads);
+        if !self.dir.is_failed(node) {
+            return self.accept_loss(node, accept_loss);
+        }
+        let reconciled = self
+            .ids()
+            .filter(|other| self.state(*other) == NodeState::Up)
+            .count();
+        let needed = self.config(node).sources_needed();
+        if reconciled < needed && !accept_loss {
+            return Err(AdminError::TooFewReconciled {
+                node,
+                reconciled,
+                needed,
+            });
+        }
+        self.dir.remove_store(node).map_err(other)?;
+        let prepared = self.prepare(node, Origin::Others).map_err(other)?;
+        let control = prepared.1.control();
+        for down in self
+            .ids()
+            .filter(|id| *id != node && self.inbox(*id).is_none())
+        {
+            control.send(Signal::Reachable(down, false));
+        }
+        if accept_loss {
+            control.send(Signal::AcceptLoss);
+        }
+        self.dir.set_failed(node, false).map_err(other)?;
+        self.launch(&mut threads, node, prepared).map_err(other)?;
+        self.announce(node, true);
+        Ok(())
+    }
+
+    /// Handles `recover` for a node that is already running.
+    fn accept_loss(&self, node: NodeId, accept_loss: bool) -> Result<(), AdminError> {
+        match self.inbox(node) {
+            Some(mailbox) if accept_loss && mailbox.state() == NodeState::Recovering => {
+                mailbox.control().send(Signal::AcceptLoss);
+                Ok(())
+            }
+            // It has recovered from those at which the loss was accepted before.
+            Some(mailbox) if accept_loss && mailbox.state() == NodeState::Up => Ok(()),
+            _ => Err(AdminError::NotFailed(node)),
+        }
+    }
+}
+
+/// Runs work that waits for threads and files, away from the threads that serve clients.
+fn blocking(work: impl FnOnce() -> Result<(), AdminError> + Send + 'static) -> Admin<()> {
+    Box::pin(async move { tokio::task::spawn_blocking(work).await.map_err(other)? })
+}
+
+fn other(error: impl std::fmt::Display) -> AdminError {
+    AdminError::Other(error.to_string())
+}

@@ -1,0 +1,215 @@
+//! The administrative commands of a cluster of processes.
+
+use crdt::Timestamp;
+use replica::NodeId;
+use replica_runtime::cluster::ClusterId;
+use replica_runtime::disk::StoreReader;
+use replica_runtime::host::Signal;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time;
+
+use super::backend::{Admin, Cluster, refused};
+use super::inbox::Inbox;
+use super::network::Network;
+use super::status::without_data;
+use super::verifying::unsaid;
+use crate::backend::{AdminError, BoxFuture, HorizonReport, NodeState, NodeStatus};
+use crate::verification::{NodeVerification, StoreVerdict};
+
+/// How long another node may take to say how it is.
+const STATUS_PATIENCE: Duration = Duration::from_secs(2);
+
+/// How long another node may take to sum up what it holds.
+const SUMS_PATIENCE: Duration = Duration::from_secs(60);
+
+/// How long it may take with its store.
+const STORES_PATIENCE: Duration = Duration::from_secs(60 * 60);
+
+/// How often it is looked at whether a node that is waited for can still be reached.
+const REACHABLE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long an operator waits for a new cluster to begin.
+const BOOTSTRAP_PATIENCE: Duration = Duration::from_secs(30);
+
+/// How often the other nodes of a new cluster are asked whether they have begun.
+const BEGIN_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Cluster for Network {
+    fn id(&self) -> Option<ClusterId> {
+        self.host.cluster()
+    }
+
+    fn inbox(&self, _: NodeId) -> Option<Arc<dyn Inbox>> {
+        self.own_inbox().ok()
+    }
+
+    fn store(&self, _: NodeId) -> Option<StoreReader> {
+        self.host.store()
+    }
+
+    fn verifications(self: Arc<Self>, stores: bool) -> Admin<Vec<NodeVerification>> {
+        Box::pin(async move {
+            let asked: Vec<_> = self
+                .peers()
+                .map(|peer| (peer, self.ask_verification(peer, stores)))
+                .collect();
+            let patience = match stores {
+                true => STORES_PATIENCE,
+                false => SUMS_PATIENCE,
+            };
+            let deadline = time::Instant::now() + patience;
+            let mut nodes = vec![self.own_verification(stores).await];
+            for (peer, answer) in asked {
+                let answered = while_reachable(&self, peer, answer, deadline).await;
+                let silent = || unsaid(peer, NodeState::Unreachable, StoreVerdict::Unchecked);
+                nodes.push(answered.unwrap_or_else(silent));
+            }
+            Ok(nodes)
+        })
+    }
+
+    fn statuses(self: Arc<Self>) -> BoxFuture<Vec<NodeStatus>> {
+        Box::pin(async move {
+            let asked: Vec<_> = self
+                .peers()
+                .map(|peer| (peer, self.ask_status(peer)))
+                .collect();
+            let mut nodes = vec![self.own_status().await];
+            let deadline = time::Instant::now() + STATUS_PATIENCE;
+            for (peer, answer) in asked {
+                let answered = time::timeout_at(deadline, answer).await;
+                let silent = || {
+                    let address = self.options.address_of(peer);
+                    without_data(peer, address, NodeState::Unreachable)
+                };
+                nodes.push(answered.ok().and_then(Result::ok).unwrap_or_else(silent));
+            }
+            nodes
+        })
+    }
+
+    fn bootstrap(self: Arc<Self>) -> Admin<String> {
+        Box::pin(async move {
+            if let Some(cluster) = self.host.cluster() {
+                let cluster = cluster.to_string();
+                return Err(AdminError::HasCluster { cluster });
+            }
+            let busy = || AdminError::Other("the node is already starting; retry shortly".into());
+            match time::timeout(BOOTSTRAP_PATIENCE, self.host.bootstrap()).await {
+                Ok(Ok(cluster)) => {
+                    // The others begin by themselves; who asks for a cluster wants one that serves.
+                    let _late = time::timeout(BOOTSTRAP_PATIENCE, until_all_up(&self)).await;
+                    Ok(cluster.to_string())
+                }
+                Ok(Err(_)) => Err(busy()),
+                Err(_) => {
+                    let missing = self.peers().filter(|peer| !self.host.is_reachable(*peer));
+                    let missing: Vec<u32> = missing.map(|peer| peer.0).collect();
+                    Err(if missing.is_empty() {
+                        busy()
+                    } else {
+                        AdminError::NodesMissing(missing)
+                    })
+                }
+            }
+        })
+    }
+
+    fn raise_horizon(self: Arc<Self>, horizon: Timestamp) -> Admin<HorizonReport> {
+        Box::pin(async move {
+            let asked: Vec<_> = self
+                .peers()
+                .map(|peer| (peer, self.ask_for_horizon(peer, horizon)))
+                .collect();
+            let (mut raised, mut silent) = (Vec::new(), Vec::new());
+            let mut note = |node, is_raised| match is_raised {
+                true => raised.push(node),
+                false => silent.push(node),
+            };
+            let own = self.raise_own_horizon(horizon).await;
+            note(self.host.node(), own);
+            let deadline = time::Instant::now() + STATUS_PATIENCE;
+            for (peer, answer) in asked {
+                let answered = time::timeout_at(deadline, answer).await;
+                note(peer, matches!(answered, Ok(Ok(()))));
+            }
+            raised.sort();
+            Ok(HorizonReport {
+                horizon,
+                raised,
+                silent,
+            })
+        })
+    }
+
+    fn fail(self: Arc<Self>, _: NodeId) -> Admin<()> {
+        let refusal = "each node of this cluster is a separate process; to take a node down, stop its \
+             process";
+        refused(AdminError::Other(refusal.into()))
+    }
+
+    fn recover(self: Arc<Self>, node: NodeId, accept_loss: bool) -> Admin<()> {
+        Box::pin(async move {
+            let nodes = self.options.configs.strings.nodes as usize;
+            match self.own_inbox().ok() {
+                _ if node.0 == 0 || node.0 as usize > nodes => {
+                    Err(AdminError::UnknownNode { node, nodes })
+                }
+                _ if node != self.host.node() => Err(AdminError::Other(format!(
+                    "{node} is a separate process: start that process; to accept data loss, send \
+                     this command to that node instead of {}",
+                    self.host.node()
+                ))),
+                Some(inbox) if inbox.state() == NodeState::Recovering => {
+                    if accept_loss {
+                        inbox.control().send(Signal::AcceptLoss);
+                    }
+                    Ok(())
+                }
+                // It has recovered from those at which the loss was accepted before.
+                Some(inbox) if inbox.state() == NodeState::Up && accept_loss => Ok(()),
+                Some(inbox) if inbox.state() == NodeState::Up => Err(AdminError::NotFailed(node)),
+                Some(_) => Err(AdminError::Other(format!(
+                    "{node} has failed; check its log and restart its process"
+                ))),
+                None => Err(AdminError::Other(format!(
+                    "{node} has not started yet: it is still loading its store, or it has no \
+                     store and has not heard from a node that has one"
+                ))),
+            }
+        })
+    }
+}
+
+/// Waits for the answer of a node until it cannot be reached any more.
+async fn while_reachable<T>(
+    network: &Network,
+    node: NodeId,
+    mut answer: oneshot::Receiver<T>,
+    deadline: time::Instant,
+) -> Option<T> {
+    loop {
+        match time::timeout(REACHABLE_INTERVAL, &mut answer).await {
+            Ok(answered) => return answered.ok(),
+            Err(_) if time::Instant::now() >= deadline || !network.host.is_reachable(node) => {
+                return None;
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+/// Waits until every other node serves.
+async fn until_all_up(network: &Network) {
+    for peer in network.peers() {
+        loop {
+            let asked = time::timeout(BEGIN_INTERVAL, network.ask_status(peer)).await;
+            if matches!(asked, Ok(Ok(status)) if status.state == NodeState::Up) {
+                break;
+            }
+            time::sleep(BEGIN_INTERVAL).await;
+        }
+    }
+}
