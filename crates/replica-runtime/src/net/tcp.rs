@@ -33,6 +33,7 @@ mod handshake;
 mod lane;
 mod options;
 mod peer;
+mod peers;
 mod queue;
 mod receiving;
 mod resolver;
@@ -42,7 +43,6 @@ mod stream;
 mod tests;
 
 use replica::NodeId;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -63,6 +63,7 @@ pub use handshake::check_first_frame;
 pub use handshake::{Lane, VERSIONS, Versions};
 pub use options::{TransportLimits, TransportOptions, TransportTimeouts};
 use peer::Peer;
+use peers::Peers;
 pub use receiving::OWN_BUFFER_BYTES;
 use resolver::Resolver;
 
@@ -80,7 +81,10 @@ struct Shared {
     handler: Arc<dyn Handler>,
     resolver: Resolver,
     cluster: watch::Sender<Option<ClusterId>>,
-    peers: BTreeMap<NodeId, Peer>,
+    peers: Peers,
+    /// The address that this node gives to its peers, if it accepts unlisted nodes.
+    own_address: Option<String>,
+    stopped: watch::Receiver<bool>,
     counters: Counters,
     /// Tells this life of the process from others under the same number.
     process: u64,
@@ -94,6 +98,29 @@ impl Shared {
     fn may_warn(&self) -> bool {
         let now = self.started.elapsed().as_secs() + 1;
         self.last_warning.swap(now, Relaxed) != now
+    }
+
+    /// Adds an unlisted node as a peer and starts to dial it, or updates its address.
+    fn learn(self: &Arc<Self>, node: NodeId, address: String) {
+        let Some(slot) = self.peers.slot(node) else {
+            return;
+        };
+        let new = Peer::new(
+            address.clone(),
+            &self.options.limits,
+            self.options.versions.min,
+        );
+        if slot.set(Box::new(new)).is_err() {
+            return self.peers[&node].set_address(address);
+        }
+        for lane in Lane::ALL {
+            tokio::spawn(lane::run(
+                Arc::clone(self),
+                node,
+                lane,
+                self.stopped.clone(),
+            ));
+        }
     }
 
     /// Hands on whether a peer can be reached, which is new.
@@ -134,7 +161,31 @@ impl TcpTransport {
         options: TransportOptions,
         handler: Arc<dyn Handler>,
     ) -> Result<Self, TransportError> {
-        Self::start_with(listener, options, handler, Resolver::system())
+        Self::start_with(listener, options, handler, Resolver::system(), None)
+    }
+
+    /// Starts a transport like [`start_on`](Self::start_on) that also accepts nodes which are not in
+    /// `options.peers`. This suits gossip, where a node knows only some of the others.
+    ///
+    /// Both sides must be started this way. Each node sends its `address` in the handshake, and an
+    /// unlisted node is dialled back at its address. If the host is `0.0.0.0` or `[::]`, the receiver
+    /// uses the IP address that the connection came from.
+    ///
+    /// # Errors
+    /// The errors of [`start_on`](Self::start_on).
+    pub fn start_open(
+        listener: TcpListener,
+        options: TransportOptions,
+        handler: Arc<dyn Handler>,
+        address: String,
+    ) -> Result<Self, TransportError> {
+        Self::start_with(
+            listener,
+            options,
+            handler,
+            Resolver::system(),
+            Some(address),
+        )
     }
 
     fn start_with(
@@ -142,6 +193,7 @@ impl TcpTransport {
         options: TransportOptions,
         handler: Arc<dyn Handler>,
         resolver: Resolver,
+        own_address: Option<String>,
     ) -> Result<Self, TransportError> {
         options.validate()?;
         let process =
@@ -160,21 +212,23 @@ impl TcpTransport {
                 (*node, peer)
             })
             .collect();
+        let (stop, stopped) = watch::channel(false);
         let shared = Arc::new(Shared {
             cluster: watch::Sender::new(options.cluster),
             options,
             handler,
             resolver,
-            peers,
+            peers: Peers::new(peers, own_address.is_some()),
+            own_address,
+            stopped: stopped.clone(),
             counters: Counters::default(),
             process,
             started: Instant::now(),
             last_warning: AtomicU64::new(0),
         });
-        let (stop, stopped) = watch::channel(false);
         let mut tasks = JoinSet::new();
         tasks.spawn(accept::run(listener, Arc::clone(&shared), stopped.clone()));
-        for node in shared.peers.keys() {
+        for (node, _) in &shared.options.peers {
             for lane in Lane::ALL {
                 tasks.spawn(lane::run(Arc::clone(&shared), *node, lane, stopped.clone()));
             }
@@ -195,7 +249,7 @@ impl TcpTransport {
 
     fn send_frame(&self, to: NodeId, frame: Frame) {
         let limits = &self.shared.options.limits;
-        let Some(peer) = self.shared.peers.get(&to) else {
+        let Some(peer) = self.shared.peers.get(to) else {
             self.shared.counters.dropped_unknown.fetch_add(1, Relaxed);
             return;
         };
@@ -228,7 +282,7 @@ impl TcpTransport {
     /// older program is dropped with its connection, or counted there as no message.
     pub fn version(&self, node: NodeId) -> u16 {
         let earliest = self.shared.options.versions.min;
-        self.shared.peers.get(&node).map_or(earliest, Peer::version)
+        self.shared.peers.get(node).map_or(earliest, Peer::version)
     }
 
     /// Says which cluster this node belongs to, once it knows. Connections that were made without it are made
@@ -256,18 +310,18 @@ impl TcpTransport {
         self.shared
             .peers
             .iter()
-            .map(|(node, peer)| (*node, &peer.counters))
+            .map(|(node, peer)| (node, &peer.counters))
     }
 
     /// Whether messages go both ways between this node and `node`. What is sent is dropped only if the lanes to it are
     /// not connected.
     pub fn is_reachable(&self, node: NodeId) -> bool {
-        self.shared.peers.get(&node).is_some_and(Peer::is_reachable)
+        self.shared.peers.get(node).is_some_and(Peer::is_reachable)
     }
 
     /// Why `node` cannot be reached, in words; `None` while it can, or before the first attempt has ended.
     pub fn trouble(&self, node: NodeId) -> Option<String> {
-        self.shared.peers.get(&node).and_then(Peer::trouble)
+        self.shared.peers.get(node).and_then(Peer::trouble)
     }
 
     /// How long [`stop`](Self::stop) may take: [`TransportTimeouts::stop`].

@@ -70,7 +70,7 @@ pub(super) async fn run(
 ) {
     let mut handshakes = Handshakes::default();
     // All peers may come at once, each with both lanes.
-    let places = (2 * shared.peers.len()).max(shared.options.limits.max_handshakes);
+    let places = (2 * shared.options.peers.len()).max(shared.options.limits.max_handshakes);
     let current = Current::default();
     let mut connections = JoinSet::new();
     loop {
@@ -192,6 +192,9 @@ async fn greet(
             return Err(error);
         }
     };
+    if let Some(given) = hello.address_from(address.ip()) {
+        shared.learn(hello.node, given);
+    }
     if let Some(other) = shared.peers[&hello.node].greeted_by(hello.process, address) {
         tracing::warn!(peer = %hello.node, %address, %other, "two processes use the same node id and keep replacing each other's connection");
     }

@@ -8,6 +8,7 @@
 use replica::NodeId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::net::{IpAddr, SocketAddr};
 
 use super::Shared;
 use super::error::LinkError;
@@ -25,6 +26,9 @@ pub(super) const MAX_BYTES: usize = 1024;
 const MAX_REASON_BYTES: usize = 512;
 
 const MAGIC: [u8; 8] = *b"replicad";
+
+/// Precedes the optional address at the end of a [`Hello`].
+const ADDRESS_TAG: [u8; 4] = *b"addr";
 
 /// A range of versions, both ends included. Nodes that have some in common speak the latest of those.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +71,9 @@ pub(super) struct Hello {
     pub(super) process: u64,
     /// What it says of its store.
     pub(super) terms: Option<StoreTerms>,
+    /// Where a receiver that does not list this node can dial it. It is appended after [`ADDRESS_TAG`].
+    #[serde(skip)]
+    pub(super) address: Option<String>,
 }
 
 /// What the other says.
@@ -123,7 +130,21 @@ pub(super) enum Refusal {
 
 impl Hello {
     pub(super) fn encode(&self, versions: Versions) -> Vec<u8> {
-        encode(versions, self)
+        match &self.address {
+            Some(address) => encode(versions, &(self, ADDRESS_TAG, address)),
+            None => encode(versions, self),
+        }
+    }
+
+    /// Returns the sender's address, with `source` in place of an unspecified IP address.
+    pub(super) fn address_from(&self, source: IpAddr) -> Option<String> {
+        let address = self.address.as_ref()?;
+        Some(match address.parse::<SocketAddr>() {
+            Ok(given) if given.ip().is_unspecified() => {
+                SocketAddr::new(source, given.port()).to_string()
+            }
+            _ => address.clone(),
+        })
     }
 
     /// Reads a frame, or refuses its version.
@@ -132,9 +153,14 @@ impl Hello {
         if ours.common(theirs).is_none() {
             return Err(Refusal::Version { ours, theirs }.into());
         }
-        let (hello, _later) = postcard::take_from_bytes(rest)
+        let (hello, later) = postcard::take_from_bytes(rest)
             .map_err(|_| LinkError::Malformed("its handshake request cannot be decoded"))?;
-        Ok(hello)
+        let address = later
+            .strip_prefix(&ADDRESS_TAG)
+            .and_then(|bytes| postcard::from_bytes::<String>(bytes).ok());
+        // The address appears in log lines.
+        let address = address.filter(|address| address.bytes().all(|byte| byte.is_ascii_graphic()));
+        Ok(Self { address, ..hello })
     }
 
     /// Checks all but version and certificate.
@@ -143,7 +169,8 @@ impl Hello {
         if self.node == options.node {
             return Err(Refusal::OwnId(self.node));
         }
-        if !shared.peers.contains_key(&self.node) {
+        let is_welcome = self.address.is_some() && shared.peers.slot(self.node).is_some();
+        if shared.peers.get(self.node).is_none() && !is_welcome {
             return Err(Refusal::UnknownNode(self.node));
         }
         if self.to != options.node {
@@ -300,6 +327,7 @@ mod tests {
             cluster: Some(ClusterId(0x1234)),
             nonce: 5,
             process: 300,
+            address: None,
             terms: Some(StoreTerms {
                 conflict: ConflictPolicy::Caller,
                 nodes: 3,
@@ -312,6 +340,26 @@ mod tests {
     }
 
     const FOURTH: Versions = Versions { min: 4, max: 4 };
+
+    #[test]
+    fn unspecified_address_is_replaced_with_the_source_of_the_connection() {
+        let received = |address: &str| {
+            let sent = Hello {
+                address: Some(address.into()),
+                ..hello()
+            }
+            .encode(VERSIONS);
+            Hello::decode(&sent, VERSIONS)
+                .expect("a hello")
+                .address_from([192, 0, 2, 1].into())
+        };
+        assert_eq!(received("0.0.0.0:7").as_deref(), Some("192.0.2.1:7"));
+        assert_eq!(
+            received("node.example:7").as_deref(),
+            Some("node.example:7")
+        );
+        assert_eq!(received("node\n:7"), None);
+    }
 
     #[test]
     fn the_bytes_of_a_handshake_are_frozen() {

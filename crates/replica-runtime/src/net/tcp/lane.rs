@@ -143,7 +143,7 @@ impl Dialler {
     /// Looks up the peer and connects to it. If DNS fails, tries the last good address: the handshake
     /// detects if another process has that address by now.
     async fn connect(&mut self) -> Result<Stream, LinkError> {
-        let name = self.peer().address.clone();
+        let name = self.peer().address();
         let dns = match self.shared.resolver.resolve(&name).await {
             Ok(found) => return self.connect_to(&name, found).await,
             Err(dns) => dns,
@@ -198,6 +198,7 @@ impl Dialler {
             nonce: getrandom::u64().map_err(io::Error::other)?,
             process: self.shared.process,
             terms: options.terms,
+            address: self.shared.own_address.clone(),
         };
         accept::write_frame(&mut stream, &hello.encode(options.versions)).await?;
         let mut buffer = BytesMut::new();

@@ -18,7 +18,7 @@ const TWINS_INTERVAL: Duration = Duration::from_secs(60);
 /// A peer: its queues, what was counted, and whether it can be reached.
 #[derive(Debug)]
 pub(super) struct Peer {
-    pub(super) address: String,
+    address: Mutex<String>,
     pub(super) counters: PeerCounters,
     lanes: [LaneOfPeer; 2],
     link: Mutex<Link>,
@@ -60,12 +60,20 @@ impl Peer {
             version: AtomicU16::new(version),
         };
         Self {
-            address,
+            address: Mutex::new(address),
             counters: PeerCounters::default(),
             lanes: [lane(), lane()],
             link: Mutex::default(),
             greetings: Mutex::default(),
         }
+    }
+
+    pub(super) fn address(&self) -> String {
+        crate::lock(&self.address).clone()
+    }
+
+    pub(super) fn set_address(&self, address: String) {
+        *crate::lock(&self.address) = address;
     }
 
     pub(super) const fn queue(&self, lane: Lane) -> &Queue {

@@ -26,6 +26,7 @@ async fn node_one(
 
 fn hello() -> Hello {
     Hello {
+        address: None,
         node: NodeId(2),
         to: NodeId(1),
         lane: Lane::Small,
