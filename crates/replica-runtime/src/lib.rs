@@ -1,9 +1,64 @@
-//! Network and disk for the `replica` crate.
+//! A durable, networked replica of your own CRDT.
+//!
+//! This crate runs the sans-IO protocol of the [`replica`] crate on tokio. It adds a TCP transport with
+//! optional mutual TLS, a checksummed disk store, cluster bootstrap, and an async handle: [`Node`].
+//!
+//! ```no_run
+//! use replica_runtime::Node;
+//! use replica_runtime::crdt::SetUnion;
+//!
+//! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+//! let peers = [(1, "127.0.0.1:7101"), (2, "127.0.0.1:7102"), (3, "127.0.0.1:7103")];
+//! let builder = Node::builder(1).peers(peers).data_dir("./data");
+//! let node = builder.start::<SetUnion<String>>().await?;
+//! node.update("ada", |cart| cart.insert("milk".into())).await?; // on a majority's disks
+//! let cart = node.get("ada").await?;
+//! node.shutdown().await;
+//! # Ok(()) }
+//! ```
+//!
+//! # Value types
+//!
+//! All keys of a cluster hold one type, and that type decides what concurrent writes do.
+//!
+//! | Type | Concurrent writes | Write with |
+//! |---|---|---|
+//! | any [`Lattice`](crdt::Lattice), such as your own | are joined | [`update`](Node::update), [`update_as`](Node::update_as) |
+//! | [`Causal<S>`](crdt::Causal), for any causal type `S` | are joined | [`edit`](Node::edit) |
+//! | [`LastWriterWins<T>`], for any serde type | the highest timestamp wins | `put` |
+//! | [`Siblings<T>`], for any serde type | are all kept | `put`, `replace` |
+//! | [`Raw<P>`], for any [`Policy`](replica::Policy) | as the policy says | [`execute`](Node::execute) |
+//!
+//! # Finding the right API
+//!
+//! | Task | API |
+//! |---|---|
+//! | Choose peers, storage, TLS, sharding or gossip | [`Builder`] |
+//! | Set a request's level, timeout, session or idempotency key | [`Call`] |
+//! | Watch keys for changes | [`Node::subscribe`] |
+//! | Monitor a node | [`Node::status`], and [`tracing`] events |
+//! | Start a cluster in a test | [`testing::Cluster`] |
+//! | Use another network or storage | [`net::Transport`], [`replica::Storage`] |
+//! | Build a server with its own wire format | [`host`] |
 
 pub mod cluster;
 pub mod disk;
 pub mod host;
 pub mod net;
+mod node;
+pub mod testing;
+mod value;
+
+#[doc(no_inline)]
+pub use replica::{Bytes, Level, NodeId, RequestError, Session, SubscriptionError};
+pub use {crdt, replica};
+
+pub use host::NodeState;
+pub use node::{
+    Builder, Call, Error, IdempotencyKey, Mismatch, Node, PeerStatus, StartError, Status,
+    Subscription,
+};
+pub use value::{LastWriterWins, Raw, Siblings, Value, Versions};
 
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,3 +72,8 @@ fn random() -> u64 {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// Compiles the example in the README.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

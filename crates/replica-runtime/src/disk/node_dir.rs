@@ -105,6 +105,16 @@ pub enum NodeDirError {
         /// The first that differs. `theirs` is what the data was written under.
         difference: TermsDifference,
     },
+    /// The data has another value type than the node.
+    #[error("{path} holds {stored:?}, but this node stores {given:?}; use another directory")]
+    ValueType {
+        /// The manifest.
+        path: PathBuf,
+        /// The value type of the data.
+        stored: String,
+        /// The value type of the node.
+        given: String,
+    },
     /// Reads would ask so few nodes that they miss writes which were acknowledged before.
     #[error(
         "{path}: existing writes were acknowledged by {write_quorum} nodes, so a read quorum \
@@ -155,6 +165,9 @@ struct Manifest {
     /// What the data was written under; until its first start a restored node has those that its snapshot says, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     terms: Option<StoreTerms>,
+    /// The value type of a [`Node`](crate::Node). The Redis server has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    value_type: Option<String>,
 }
 
 /// The data directory of one node, locked for as long as this lives.
@@ -165,6 +178,7 @@ pub struct NodeDir {
     manifest: Option<Manifest>,
     /// What the node is told now.
     terms: Option<StoreTerms>,
+    value_type: Option<String>,
     offer: Option<Offer>,
     _lock: File,
 }
@@ -201,9 +215,18 @@ impl NodeDir {
             node,
             manifest,
             terms: None,
+            value_type: None,
             offer,
             _lock: lock,
         })
+    }
+
+    /// Sets the value type that [`keep_terms`](Self::keep_terms) checks and [`join`](Self::join) records.
+    pub(crate) fn with_value_type(self, value_type: String) -> Self {
+        Self {
+            value_type: Some(value_type),
+            ..self
+        }
     }
 
     /// Checks that the data was written under these terms, as far as they give it its meaning, and notes them
@@ -216,6 +239,15 @@ impl NodeDir {
         let Some(manifest) = &self.manifest else {
             return Ok(());
         };
+        if manifest.value_type != self.value_type {
+            let [stored, given] = [&manifest.value_type, &self.value_type]
+                .map(|name| name.clone().unwrap_or_else(|| "Redis data".into()));
+            return Err(NodeDirError::ValueType {
+                path: self.path.join(MANIFEST),
+                stored,
+                given,
+            });
+        }
         if let Some(kept) = &manifest.terms {
             let checked = terms.check_stored(kept);
             checked.map_err(|difference| NodeDirError::Terms {
@@ -298,6 +330,7 @@ impl NodeDir {
                 started: false,
                 restored: false,
                 terms: None,
+                value_type: self.value_type.clone(),
             }),
         }
     }
@@ -390,6 +423,7 @@ pub(super) fn write_restored(
         started: true,
         restored: true,
         terms,
+        value_type: None,
     };
     write_manifest(path, &manifest)
 }

@@ -1,0 +1,180 @@
+//! The async handle of a node that replicates one value type.
+
+mod builder;
+mod call;
+mod engine;
+mod error;
+mod identity;
+mod machine;
+mod service;
+mod status;
+mod storage;
+mod subscription;
+
+use bytes::Bytes;
+use crdt::{Cell as _, Cut, Interval, Timestamp};
+use replica::{Guarantees, Lww, NodeId, Session};
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+pub use builder::Builder;
+pub(crate) use call::Context;
+pub use call::{Call, IdempotencyKey};
+pub(crate) use engine::Engine;
+pub use error::{Error, StartError};
+pub use identity::Mismatch;
+#[cfg(test)]
+pub(crate) use machine::Single;
+pub use status::{PeerStatus, Status};
+pub use subscription::Subscription;
+
+use crate::host::Signal;
+use crate::value::{Raw, Value};
+
+/// A handle to one running node of a cluster whose keys hold values of type `V`.
+///
+/// The handle is cheap to clone and can be shared between tasks. Any node accepts requests for any
+/// key. Keys are byte strings.
+///
+/// Every request is a [`Call`], which runs when it is awaited. Dropping the future cancels the wait,
+/// but a write may still take effect.
+///
+/// Call [`shutdown`](Self::shutdown) to stop the node. Dropping the last handle stops it in the
+/// background.
+pub struct Node<V: Value = Raw<Lww>> {
+    pub(crate) engine: Arc<Engine<V::Policy>>,
+    value: PhantomData<fn() -> V>,
+}
+
+impl Node {
+    /// Returns a builder for the node with the given ID. The nodes of a cluster are numbered from 1.
+    pub fn builder(id: u32) -> Builder {
+        Builder::new(NodeId(id))
+    }
+}
+
+impl<V: Value> Node<V> {
+    /// Returns this node's ID.
+    pub fn id(&self) -> NodeId {
+        self.engine.config.node
+    }
+
+    /// Waits until this node serves requests and reaches a quorum of nodes.
+    ///
+    /// A request waits for that too, but only until its timeout. Use this method where the other nodes
+    /// may start much later.
+    ///
+    /// # Errors
+    /// Fails if the node has stopped or failed, or cannot join its peers because of a [`Mismatch`].
+    pub async fn ready(&self) -> Result<(), Error> {
+        self.engine.ready().await
+    }
+
+    /// Returns a snapshot of this node's state, without contacting its peers.
+    pub fn status(&self) -> Status {
+        Status::of(&self.engine)
+    }
+
+    /// Starts a session with read-your-writes, monotonic reads, monotonic writes and
+    /// writes-follow-reads. Pass it to [`Call::session`], on any node of the cluster.
+    ///
+    /// To continue a session in another process, send its [token](Session::token) there and
+    /// [join](replica::Token::join) it into a new session.
+    pub fn session(&self) -> Session {
+        Session::new(self.engine.config.placement(), Guarantees::default())
+    }
+
+    /// Returns a stream of the keys with the given prefix that change on this node.
+    pub fn subscribe(&self, prefix: impl AsRef<[u8]>) -> Subscription {
+        self.engine.service.subscribers.add(key(prefix))
+    }
+
+    /// Returns the keys with the given prefix that hold a value on this node, in ascending order.
+    ///
+    /// The node does not contact its peers, so the list can lack recent keys. In a sharded cluster it
+    /// has only the keys that this node replicates. The node is blocked while it collects the keys.
+    ///
+    /// # Errors
+    /// Fails if the node is not serving.
+    pub async fn local_keys(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<Bytes>, Error> {
+        let prefix = key(prefix);
+        let keys = self.engine.mailbox()?.inspect(move |machine| {
+            let mut keys = Vec::new();
+            let rest = Interval::new(Cut::Before(prefix.clone()), Cut::AboveAll);
+            for (_, partition) in machine.node.partitions() {
+                // Fails if the partition does not serve.
+                partition.cell_local(b"")?;
+                let entries = rest
+                    .iter()
+                    .flat_map(|rest| partition.replica().map().within(rest));
+                let entries = entries.take_while(|(key, _)| key.starts_with(&prefix));
+                keys.extend(
+                    entries
+                        .filter(|(_, cell)| cell.is_visible())
+                        .map(|(key, _)| key.clone()),
+                );
+            }
+            keys.sort_unstable();
+            Ok(keys)
+        });
+        keys.await.ok_or(Error::Stopped)?
+    }
+
+    /// Lets a recovering node finish from fewer replicas than is safe. Acknowledged writes that only
+    /// the missing replicas held are lost.
+    ///
+    /// A node that has lost its data recovers by itself. This is needed only after a majority of the
+    /// nodes has lost its data at once. Call it on those nodes, and only on an operator's decision.
+    ///
+    /// # Errors
+    /// Fails if the node is not running.
+    pub async fn accept_data_loss(&self) -> Result<(), Error> {
+        self.signal(Signal::AcceptLoss).await
+    }
+
+    /// Makes this node reject writes with a timestamp at or below `horizon`, in a cluster with
+    /// [caller-supplied timestamps](replica::ClockKind::Caller). Once all replicas have done so, they
+    /// remove the tombstones up to it.
+    ///
+    /// # Errors
+    /// Fails if the node is not running.
+    pub async fn raise_horizon(&self, horizon: u64) -> Result<(), Error> {
+        self.signal(Signal::RaiseHorizon(Timestamp(horizon))).await
+    }
+
+    /// Stops the node, for all of its handles.
+    ///
+    /// The node replies to the requests that its peers have forwarded, syncs and closes its store, and
+    /// releases its directory and its port. Its own requests that still wait for peers fail.
+    pub async fn shutdown(&self) {
+        // The task finishes even if this future is dropped.
+        let _runtime_stopped = self.engine.spawn_stop().await;
+    }
+
+    async fn signal(&self, signal: Signal) -> Result<(), Error> {
+        let is_applied = self.engine.mailbox()?.control().apply(signal).await;
+        is_applied.then_some(()).ok_or(Error::Stopped)
+    }
+}
+
+impl<V: Value> Clone for Node<V> {
+    fn clone(&self) -> Self {
+        Self {
+            engine: Arc::clone(&self.engine),
+            value: PhantomData,
+        }
+    }
+}
+
+impl<V: Value> fmt::Debug for Node<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node")
+            .field("id", &self.id())
+            .finish_non_exhaustive()
+    }
+}
+
+pub(crate) fn key(key: impl AsRef<[u8]>) -> Bytes {
+    Bytes::copy_from_slice(key.as_ref())
+}

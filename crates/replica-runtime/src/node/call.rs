@@ -1,0 +1,282 @@
+//! A request and its options.
+
+use bytes::Bytes;
+use replica::{
+    Command, Floor, Level, OperationId, Outcome, Policy, Request, RequestError, Session,
+};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{self, Instant};
+
+use super::{Engine, Error};
+use crate::net::BoxFuture;
+use crate::random;
+
+/// How long after its deadline a call stops waiting for a node that is blocked, for example on its disk.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// The longest timeout. Adding a longer one to the current time could overflow.
+const MAX_TIMEOUT: Duration = Duration::from_secs(1 << 30);
+
+/// A request that runs when it is awaited. Its methods set the request's options.
+///
+/// ```
+/// # use replica_runtime::{LastWriterWins, Level, testing::Cluster};
+/// # use std::time::Duration;
+/// # #[tokio::main] async fn main() -> Result<(), replica_runtime::Error> {
+/// let cluster = Cluster::<LastWriterWins<String>>::start(3).await;
+/// let mut session = cluster.node(1).session();
+/// let put = cluster.node(1).put("sky", &"blue".into());
+/// put.level(Level::One).session(&mut session).await?;
+/// // The session reads its own write through any node, even at level `One`.
+/// let get = cluster.node(3).get("sky").level(Level::One).session(&mut session);
+/// assert_eq!(get.timeout(Duration::from_secs(30)).await?.as_deref(), Some("blue"));
+/// # Ok(()) }
+/// ```
+///
+/// While the node is starting or recovering, or too few nodes are reachable, the request waits until
+/// its timeout. It then fails with the [`Error`] of its last attempt.
+#[must_use = "a request does nothing until it is awaited"]
+pub struct Call<'a, T> {
+    options: Options<'a>,
+    is_write: bool,
+    run: Run<'a, T>,
+}
+
+type Run<'a, T> =
+    Box<dyn FnOnce(Options<'a>, Instant) -> BoxFuture<'a, Result<T, Error>> + Send + 'a>;
+
+#[derive(Debug)]
+struct Options<'a> {
+    level: Level,
+    timeout: Duration,
+    session: Option<&'a mut Session>,
+    idempotency_key: Option<&'a mut IdempotencyKey>,
+}
+
+/// Makes one write execute at most once, however often and through whichever node it is retried.
+///
+/// Use one key for all attempts of one write, and never for another write. Gossip clusters and
+/// [`Level::Sloppy`] do not support idempotency keys.
+///
+/// A retry succeeds if a reachable replica knows an earlier attempt, or if all replicas confirm that
+/// there was none. See [`Request::retry_of`].
+#[derive(Debug)]
+pub struct IdempotencyKey {
+    id: OperationId,
+    /// Whether an earlier attempt may have taken effect.
+    is_used: bool,
+}
+
+impl IdempotencyKey {
+    /// Returns a new, random key.
+    pub fn random() -> Self {
+        let id = OperationId::new(u128::from(random()) << 64 | u128::from(random()));
+        Self { id, is_used: false }
+    }
+
+    /// Returns the key with the given ID, for a write that may have been attempted elsewhere or before
+    /// a restart. If it was not, the write needs all of its replicas to be reachable.
+    pub const fn resume(id: u128) -> Self {
+        Self {
+            id: OperationId::new(id),
+            is_used: true,
+        }
+    }
+
+    /// Returns the ID to pass to [`resume`](Self::resume).
+    pub const fn id(&self) -> u128 {
+        self.id.as_u128()
+    }
+}
+
+impl<'a, T: 'a> Call<'a, T> {
+    pub(crate) fn new<P, F>(
+        engine: &Arc<Engine<P>>,
+        is_write: bool,
+        run: impl FnOnce(Context<'a, P>) -> F + Send + 'a,
+    ) -> Self
+    where
+        P: Policy,
+        F: Future<Output = Result<T, Error>> + Send + 'a,
+    {
+        let options = Options {
+            level: if engine.config.gossip.is_some() {
+                Level::One
+            } else {
+                Level::Quorum
+            },
+            timeout: Duration::from_millis(engine.config.request_timeout_ms),
+            session: None,
+            idempotency_key: None,
+        };
+        let engine = Arc::clone(engine);
+        let run: Run<'a, T> = Box::new(|options, deadline| {
+            Box::pin(run(Context {
+                engine,
+                deadline,
+                options,
+            }))
+        });
+        Self {
+            options,
+            is_write,
+            run,
+        }
+    }
+
+    /// Sets the consistency level. The default is `Quorum`, or `One` in a gossip cluster.
+    pub const fn level(mut self, level: Level) -> Self {
+        self.options.level = level;
+        self
+    }
+
+    /// Sets the timeout. The default is [`request_timeout_ms`](replica::Config::request_timeout_ms).
+    ///
+    /// A longer timeout only extends the wait for enough nodes to be up. Once the request has started,
+    /// `request_timeout_ms` still limits it.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.options.timeout = timeout.min(MAX_TIMEOUT);
+        self
+    }
+
+    /// Runs the request in a [session](super::Node::session), and records its result there.
+    pub const fn session(mut self, session: &'a mut Session) -> Self {
+        self.options.session = Some(session);
+        self
+    }
+
+    /// Makes a write execute at most once across all calls with this key. Reads ignore the key.
+    ///
+    /// The closure of an update runs on every attempt, but only one attempt's change is stored.
+    pub const fn idempotent(mut self, key: &'a mut IdempotencyKey) -> Self {
+        self.options.idempotency_key = Some(key);
+        self
+    }
+}
+
+impl<'a, T: 'a> IntoFuture for Call<'a, T> {
+    type Output = Result<T, Error>;
+    type IntoFuture = BoxFuture<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move {
+            let deadline = Instant::now() + self.options.timeout;
+            let run = (self.run)(self.options, deadline);
+            let result = time::timeout_at(deadline + GRACE, run).await;
+            result.unwrap_or_else(|_| Err(timed_out(self.is_write)))
+        })
+    }
+}
+
+impl<T> fmt::Debug for Call<'_, T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Call")
+            .field("options", &self.options)
+            .finish_non_exhaustive()
+    }
+}
+
+fn timed_out(may_take_effect: bool) -> Error {
+    RequestError::Deadline {
+        answered: 0,
+        needed: 1,
+        may_take_effect,
+    }
+    .into()
+}
+
+/// A running call. It applies the call's options to each protocol request.
+pub(crate) struct Context<'a, P: Policy> {
+    pub(crate) engine: Arc<Engine<P>>,
+    pub(crate) deadline: Instant,
+    options: Options<'a>,
+}
+
+impl<P: Policy> Context<'_, P> {
+    /// Waits for a step that changes nothing, until the deadline.
+    pub(crate) async fn wait_for<T>(&self, step: impl Future<Output = T>) -> Result<T, Error> {
+        time::timeout_at(self.deadline, step)
+            .await
+            .map_err(|_| timed_out(false))
+    }
+
+    /// Returns the state of a key, and the writes that the read observed.
+    pub(crate) async fn read(
+        &mut self,
+        key: Bytes,
+        floor: &Floor,
+    ) -> Result<(P::Cell, Floor), Error> {
+        match self.execute(Command::get(key), floor).await? {
+            Outcome::Read { cell, seen, .. } => Ok((cell, seen)),
+            _ => Err(Error::Decode(
+                "a peer replied to a read with another outcome".into(),
+            )),
+        }
+    }
+
+    /// Executes a command that must observe the writes in `floor`.
+    pub(crate) async fn execute(
+        &mut self,
+        command: Command<P::Write>,
+        floor: &Floor,
+    ) -> Result<Outcome<P::Cell>, Error> {
+        let (engine, deadline) = (Arc::clone(&self.engine), self.deadline);
+        self.execute_with(command, floor, |request| async move {
+            engine.execute(&request, deadline).await
+        })
+        .await
+    }
+
+    /// Turns a command into a request, runs it with `execute`, and records the result.
+    pub(crate) async fn execute_with<F: Future<Output = Result<Outcome<P::Cell>, Error>>>(
+        &mut self,
+        command: Command<P::Write>,
+        floor: &Floor,
+        execute: impl FnOnce(Request<P::Write>) -> F,
+    ) -> Result<Outcome<P::Cell>, Error> {
+        let (key, is_write) = (command.key().clone(), command.is_write());
+        let mut request = match &mut self.options.session {
+            Some(session) => {
+                fit(session, &self.engine)?;
+                session.request(command, self.options.level)
+            }
+            None => Request::new(command, self.options.level),
+        };
+        request.floor.join(floor);
+        let mut idempotency_key = self
+            .options
+            .idempotency_key
+            .as_deref_mut()
+            .filter(|_| is_write);
+        let mut was_used = false;
+        if let Some(key) = &mut idempotency_key {
+            // The key must count as used if this future is dropped.
+            was_used = std::mem::replace(&mut key.is_used, true);
+            request = if was_used {
+                request.retry_of(key.id)
+            } else {
+                request.named(key.id)
+            };
+        }
+        let result = execute(request).await;
+        if let (Some(key), Err(error)) = (idempotency_key, &result) {
+            key.is_used = was_used || error.may_take_effect();
+        }
+        if let (Some(session), Ok(outcome)) = (&mut self.options.session, &result) {
+            let _checked_before_the_next_request = session.note(&key, outcome);
+        }
+        result
+    }
+}
+
+/// Checks the size of a session's token. If needed, first removes the writes that all replicas have.
+fn fit<P: Policy>(session: &mut Session, engine: &Engine<P>) -> Result<(), Error> {
+    if session.check_size().is_err() {
+        for (id, partition) in engine.mailbox()?.read().node.partitions() {
+            session.token_mut().prune(id, partition.stable());
+        }
+    }
+    Ok(session.check_size()?)
+}

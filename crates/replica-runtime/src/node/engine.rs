@@ -1,0 +1,181 @@
+//! The state that all handles of a node share, and the execution of one protocol request.
+
+use replica::{Command, Config, Level, NodeId, Outcome, Policy, Request, RequestError};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use tokio::time::{self, Instant};
+
+use super::Error;
+use super::machine::Single;
+use super::service::NodeService;
+use crate::host::{Host, Mailbox, NodeState, milliseconds};
+use crate::net::Transport;
+use crate::value::Writers;
+
+/// The first and the longest pause before a request that found too few nodes is tried again.
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+
+/// How long a node that shuts down waits to reply to forwarded requests.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A running node. Dropping it stops the node.
+pub(crate) struct Engine<P: Policy> {
+    pub(crate) config: Config,
+    pub(crate) runtime: Handle,
+    pub(crate) writers: Writers,
+    pub(super) host: Arc<Host>,
+    pub(super) service: Arc<NodeService<P>>,
+    pub(super) transport: OnceLock<Arc<dyn Transport>>,
+    /// Why the node could not start after it joined its cluster.
+    pub(super) start_error: Arc<OnceLock<String>>,
+}
+
+impl<P: Policy> Engine<P> {
+    /// Returns the mailbox, or the reason why the node takes no requests.
+    pub(crate) fn mailbox(&self) -> Result<&Mailbox<Single<P>>, Error> {
+        if let Some(cause) = self.start_error.get() {
+            return Err(Error::Failed(cause.clone()));
+        }
+        let peers = self.host.peers().iter().copied();
+        let mismatch = |peer| {
+            Some(Error::Mismatch {
+                peer,
+                cause: self.service.mismatch(peer)?,
+            })
+        };
+        match (self.host.state(), self.service.mailbox()) {
+            (NodeState::Stopped, _) => Err(Error::Stopped),
+            (NodeState::Starting, _) | (_, None) => {
+                Err(peers.clone().find_map(mismatch).unwrap_or_else(|| {
+                    let unreachable = peers
+                        .filter(|peer| !self.host.is_reachable(*peer))
+                        .collect();
+                    Error::NoCluster { unreachable }
+                }))
+            }
+            // A node that fits none of its peers would accept writes that never replicate.
+            (_, Some(mailbox)) => match peers
+                .map(mismatch)
+                .collect::<Option<Vec<_>>>()
+                .and_then(|mut all| all.pop())
+            {
+                Some(error) => Err(error),
+                None => Ok(mailbox),
+            },
+        }
+    }
+
+    pub(super) async fn ready(&self) -> Result<(), Error> {
+        let config = &self.config;
+        let quorum = config.write_quorum.max(config.read_quorum) as usize;
+        loop {
+            match self.mailbox().map(|mailbox| mailbox.control().state()) {
+                Ok(NodeState::Up)
+                    if config.gossip.is_some() || self.host.reachable_count() + 1 >= quorum =>
+                {
+                    return Ok(());
+                }
+                Ok(NodeState::Failed) => {
+                    return Err(Error::Failed("its storage has failed".into()));
+                }
+                Err(error) if !error.is_transient() => return Err(error),
+                _ => time::sleep(FIRST_PAUSE).await,
+            }
+        }
+    }
+
+    /// Executes a request. While too few nodes are up, tries again until the deadline.
+    pub(crate) async fn execute(
+        &self,
+        request: &Request<P::Write>,
+        deadline: Instant,
+    ) -> Result<Outcome<P::Cell>, Error> {
+        let mut pause = FIRST_PAUSE;
+        let mut result = self.attempt(request, deadline).await;
+        while result.as_ref().is_err_and(Error::is_transient) {
+            time::sleep_until(deadline.min(Instant::now() + pause)).await;
+            // An attempt without time would replace the cause with a mere timeout.
+            if Instant::now() + FIRST_PAUSE >= deadline {
+                break;
+            }
+            pause = LONGEST_PAUSE.min(2 * pause);
+            result = self.attempt(request, deadline).await;
+        }
+        let (node, command) = (self.config.node.0, &request.command);
+        tracing::debug!(
+            node,
+            key = %command.key()[..command.key().len().min(32)].escape_ascii(),
+            is_write = command.is_write(),
+            consistency = ?request.level,
+            error = result.as_ref().err().map(tracing::field::display),
+            "a request has completed"
+        );
+        result
+    }
+
+    async fn attempt(
+        &self,
+        request: &Request<P::Write>,
+        deadline: Instant,
+    ) -> Result<Outcome<P::Cell>, Error> {
+        let mailbox = self.mailbox()?;
+        if let Some(outcome) = read_locally(mailbox, request) {
+            return Ok(outcome);
+        }
+        let bytes = match &request.command {
+            Command::Write { write, .. } => P::size(write),
+            _ => 0,
+        };
+        let (client, reply) = oneshot::channel();
+        let timeout_ms = milliseconds(deadline.saturating_duration_since(Instant::now()));
+        mailbox.submit(request.clone().within(timeout_ms), client, bytes)?;
+        match reply.await {
+            Ok(result) => Ok(result?),
+            Err(_) if request.command.is_write() => {
+                Err(RequestError::NodeFailedUnderWrite(self.node()).into())
+            }
+            Err(_) => Err(Error::Stopped),
+        }
+    }
+
+    const fn node(&self) -> NodeId {
+        self.config.node
+    }
+
+    pub(super) fn spawn_stop(&self) -> JoinHandle<()> {
+        let (host, subscribers) = (
+            Arc::clone(&self.host),
+            Arc::clone(&self.service.subscribers),
+        );
+        self.runtime.spawn(async move {
+            host.stop(LEAVE_TIMEOUT).await;
+            subscribers.close();
+        })
+    }
+}
+
+impl<P: Policy> Drop for Engine<P> {
+    fn drop(&mut self) {
+        drop(self.spawn_stop());
+    }
+}
+
+/// Executes a read at level `One` without the inbox, if the durable local state satisfies it.
+fn read_locally<P: Policy>(
+    mailbox: &Mailbox<Single<P>>,
+    request: &Request<P::Write>,
+) -> Option<Outcome<P::Cell>> {
+    let (Command::Get { key }, Level::One) = (&request.command, request.level) else {
+        return None;
+    };
+    mailbox
+        .read_durable()?
+        .node
+        .partition_for(key)?
+        .read_one(key, &request.floor)
+        .ok()?
+}

@@ -1,0 +1,126 @@
+//! The errors of a node and of its builder.
+
+use replica::{ConfigError, NodeId, RequestError, TokenTooLarge};
+use std::io;
+
+use super::Mismatch;
+use crate::disk::NodeDirError;
+use crate::host::BeginError;
+use crate::net::tcp::TransportError;
+use crate::net::tls::TlsError;
+
+/// The reason why a request failed.
+///
+/// Nothing was changed unless [`may_take_effect`](Self::may_take_effect) returns `true`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The replication protocol rejected the request or could not complete it.
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    /// The node has not joined a cluster. A new cluster forms once all of its nodes are connected.
+    #[error(
+        "this node has not joined a cluster yet: a new cluster forms once all of its nodes run, \
+         and nodes {:?} are unreachable",
+        unreachable.iter().map(|node| node.0).collect::<Vec<_>>()
+    )]
+    NoCluster {
+        /// The peers that this node is not connected to.
+        unreachable: Vec<NodeId>,
+    },
+    /// The node cannot work with its peers.
+    #[error("this node cannot replicate with {peer}: {cause}")]
+    Mismatch {
+        /// One of the peers that differ.
+        peer: NodeId,
+        /// The difference.
+        cause: Mismatch,
+    },
+    /// The node could not load its store after it joined the cluster, or the store has failed since.
+    #[error("the node has failed and must be restarted: {0}")]
+    Failed(String),
+    /// The node was shut down.
+    #[error("the node has stopped")]
+    Stopped,
+    /// The value cannot be serialised.
+    #[error("the value cannot be encoded: {0}")]
+    Encode(String),
+    /// The stored value cannot be deserialised as the node's value type.
+    #[error("the stored value does not fit the value type: {0}; change the type or delete the key")]
+    Decode(String),
+    /// The closure of an update made the value smaller in the lattice order. A join with another
+    /// replica would undo that change.
+    #[error(
+        "the update removed or lowered part of the value, which a merge would undo; use a type \
+         that supports removal, or delete the key"
+    )]
+    NotMonotonic,
+    /// The session token is over its size limit, because its writes have not reached all replicas.
+    #[error(transparent)]
+    Session(#[from] TokenTooLarge),
+}
+
+impl Error {
+    /// Returns whether a write that failed with this error may still take effect.
+    pub const fn may_take_effect(&self) -> bool {
+        matches!(self, Self::Request(error) if error.may_take_effect())
+    }
+
+    /// Returns whether the request changed nothing, and can succeed once more nodes are up.
+    pub(super) const fn is_transient(&self) -> bool {
+        use RequestError::{NoMajority, Recovering, Unreachable};
+        let is_unavailable = matches!(
+            self,
+            Self::NoCluster { .. }
+                | Self::Request(Recovering { .. } | NoMajority { .. } | Unreachable { .. })
+        );
+        is_unavailable && !self.may_take_effect()
+    }
+}
+
+/// The reason why a node could not start. Its stored data is unchanged.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// The protocol settings are invalid.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The node IDs of the cluster are not 1, 2, 3 and so on.
+    #[error("the nodes must be numbered from 1 without gaps or duplicates, but they are {ids:?}")]
+    NodeIds {
+        /// The IDs of this node and its peers.
+        ids: Vec<u32>,
+    },
+    /// The builder was given no address for this node.
+    #[error("{0} has no address to listen on: call `listen`, or include it in `peers`")]
+    NoAddress(NodeId),
+    /// The TCP transport cannot start.
+    #[error(transparent)]
+    Tcp(#[from] TransportError),
+    /// The TLS certificate does not belong to this node.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// A custom transport cannot start.
+    #[error("the transport cannot start: {0}")]
+    Transport(#[source] io::Error),
+    /// The stored data was written with another value type or other settings.
+    #[error("this node cannot use its stored data: {0}")]
+    Mismatch(#[from] Mismatch),
+    /// The data directory or the storage cannot be used.
+    #[error(transparent)]
+    Storage(#[from] BeginError),
+}
+
+impl From<NodeDirError> for StartError {
+    fn from(error: NodeDirError) -> Self {
+        match error {
+            NodeDirError::ValueType { stored, given, .. } => Mismatch::ValueType {
+                ours: given,
+                theirs: stored,
+            }
+            .into(),
+            NodeDirError::Terms { difference, .. } => Mismatch::Setting(difference).into(),
+            error => BeginError::from(error).into(),
+        }
+    }
+}

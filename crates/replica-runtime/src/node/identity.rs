@@ -1,0 +1,94 @@
+//! What a node must have in common with its peers and with its stored data.
+
+use serde::{Deserialize, Serialize};
+use twox_hash::XxHash3_64;
+
+use crate::cluster::{ClusterId, StoreTerms, TermsDifference};
+
+/// A difference between this node and a peer, or between this node and its stored data.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Mismatch {
+    /// The value types differ. See [`Builder::value_name`](super::Builder::value_name).
+    #[error(
+        "the value type is {ours:?} here and {theirs:?} there; if the type was only renamed, pass \
+         its old name to `Builder::value_name`"
+    )]
+    ValueType {
+        /// The kind and name of this node's value type.
+        ours: String,
+        /// The kind and name of the other value type.
+        theirs: String,
+    },
+    /// A cluster-wide setting differs.
+    #[error(transparent)]
+    Setting(#[from] TermsDifference),
+    /// The nodes belong to different clusters.
+    #[error("the cluster is {ours} here and {theirs} there")]
+    Cluster {
+        /// This node's cluster.
+        ours: ClusterId,
+        /// The other cluster.
+        theirs: ClusterId,
+    },
+}
+
+/// The value type and the cluster-wide settings of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Identity {
+    pub(super) value_type: String,
+    pub(super) terms: StoreTerms,
+}
+
+/// A hash of an identity and a cluster ID. Every protocol message carries it.
+pub(super) type Stamp = [u8; 8];
+
+impl Identity {
+    pub(super) fn check_peer(&self, theirs: &Self) -> Result<(), Mismatch> {
+        self.check_value_type(theirs)?;
+        Ok(self.terms.check_peer(&theirs.terms)?)
+    }
+
+    /// Checks the identity under which the data was written. The quorums may change, unless reads would
+    /// then miss acknowledged writes.
+    pub(super) fn check_stored(&self, stored: &Self) -> Result<(), Mismatch> {
+        self.check_value_type(stored)?;
+        Ok(match self.terms.misses_writes_under(&stored.terms) {
+            true => self.terms.check_peer(&stored.terms),
+            false => self.terms.check_stored(&stored.terms),
+        }?)
+    }
+
+    pub(super) fn stamp(&self, cluster: ClusterId) -> Stamp {
+        let bytes = postcard::to_stdvec(&(self, cluster)).expect("plain data serialises");
+        XxHash3_64::oneshot(&bytes).to_le_bytes()
+    }
+
+    fn check_value_type(&self, theirs: &Self) -> Result<(), Mismatch> {
+        if self.value_type == theirs.value_type {
+            return Ok(());
+        }
+        let (ours, theirs) = (self.value_type.clone(), theirs.value_type.clone());
+        Err(Mismatch::ValueType { ours, theirs })
+    }
+}
+
+/// Removes the module paths from a type name, so that moving a type does not change its name.
+pub(super) fn without_paths(name: &str) -> String {
+    let is_in_path = |c: char| c.is_alphanumeric() || "_:{}".contains(c);
+    let parts = name.split_inclusive(|c| !is_in_path(c));
+    parts
+        .map(|part| part.rsplit("::").next().unwrap_or(part))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn type_name_keeps_its_parameters_and_loses_its_paths() {
+        let name = "a::b::Map<alloc::string::String, (u8, app::main::{{closure}}::Cart)>";
+        assert_eq!(without_paths(name), "Map<String, (u8, Cart)>");
+    }
+}

@@ -1,0 +1,93 @@
+//! The state machine of a node with one keyspace.
+
+use replica::{
+    MessageOf, NodeId, NodeOutput, Outcome, Policy, Request, RequestError, RequestId, StorageError,
+};
+use std::iter::once;
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+use super::subscription::Subscribers;
+use crate::disk::Space;
+use crate::host::{self, Admission, Batches, Flush, Keyspace, Machine, Output, Permit};
+
+/// The keyspace of the store that holds the node's data.
+pub(super) const SPACE: Space = Space::Strings;
+
+/// One [`replica::Node`] and its subscribers.
+pub(crate) struct Single<P: Policy> {
+    pub(crate) node: replica::Node<P>,
+    subscribers: Arc<Subscribers>,
+}
+
+impl<P: Policy> Single<P> {
+    pub(crate) fn new(mut node: replica::Node<P>, subscribers: Arc<Subscribers>) -> Self {
+        node.watch_changes(true);
+        Self { node, subscribers }
+    }
+}
+
+impl<P: Policy> Machine for Single<P> {
+    type Request = Request<P::Write>;
+    type Reply = Outcome<P::Cell>;
+    type Client = oneshot::Sender<Result<Self::Reply, RequestError>>;
+    type Message = MessageOf<P>;
+
+    fn keyspaces(&self) -> impl Iterator<Item = &dyn Keyspace> {
+        once(&self.node as &dyn Keyspace)
+    }
+
+    fn keyspaces_mut(&mut self) -> impl Iterator<Item = &mut dyn Keyspace> {
+        once(&mut self.node as &mut dyn Keyspace)
+    }
+
+    fn handle_request(
+        &mut self,
+        id: RequestId,
+        request: Self::Request,
+        admission: Admission,
+    ) -> Result<(), RequestError> {
+        admission.request(&mut self.node, id, request)
+    }
+
+    fn handle_message(&mut self, from: NodeId, message: Self::Message, admission: Admission) {
+        admission.message(&mut self.node, from, message);
+    }
+
+    fn take_outputs(&mut self, outputs: &mut Vec<Output<Self>>) {
+        let mut taken = Vec::new();
+        self.node.take_outputs(&mut taken);
+        outputs.extend(taken.into_iter().map(|output| match output {
+            NodeOutput::Send { to, message } => Output::Send(to, message),
+            NodeOutput::Reply { request, result } => Output::Reply(request, result),
+        }));
+        // A notification has no value. The read that follows it waits for the commit.
+        self.subscribers.notify(&self.node.take_changed());
+    }
+
+    fn take_batches(&mut self, flush: Flush, batches: &mut Batches) {
+        if flush == Flush::All {
+            let mut taken = Vec::new();
+            self.node.take_batches(&mut taken);
+            batches.extend(taken.into_iter().map(|(id, batch)| (SPACE, id, batch)));
+        }
+    }
+
+    fn handle_storage_failure(
+        &mut self,
+        error: &StorageError,
+        unsent: Vec<(NodeId, Self::Message)>,
+    ) {
+        host::fail(&mut self.node, error, unsent);
+    }
+
+    fn reply(
+        client: Self::Client,
+        _: NodeId,
+        _: RequestId,
+        result: Result<Self::Reply, RequestError>,
+    ) -> Option<Permit> {
+        let _cancelled = client.send(result);
+        None
+    }
+}

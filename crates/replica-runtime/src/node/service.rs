@@ -1,0 +1,211 @@
+//! The wire format of a node with one value type, and the start of its actor.
+//!
+//! A frame is a [`Hello`] or a [`Packet`] in postcard format. Its first byte tells which. A node checks
+//! its peers with these frames, so the checks work over any transport.
+
+use bytes::Bytes;
+use replica::{Config, MessageOf, NodeId, Policy, map_values, visit_values};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use super::identity::{Identity, Mismatch, Stamp};
+use super::machine::{SPACE, Single};
+use super::subscription::Subscribers;
+use crate::cluster::{ClusterId, ClusterStanding};
+use crate::disk::StoreReader;
+use crate::host::wire::{self, InvalidMessage, LastFrame, WireFormat};
+use crate::host::{
+    self, Actor, BeginError, Control, Home, Host, InboxLimits, Mailbox, Service, Source,
+};
+use crate::lock;
+use crate::net::Frame;
+
+/// The first bytes of the two kinds of frame. No frame of the Redis server starts with them.
+const HELLO: u8 = 0x70;
+const PACKET: u8 = 0x71;
+
+/// Introduces a node to a peer.
+#[derive(Serialize, Deserialize)]
+struct Hello {
+    kind: u8,
+    identity: Identity,
+    standing: ClusterStanding,
+}
+
+/// A protocol message between two nodes with the same stamp.
+#[derive(Serialize, Deserialize)]
+#[serde(bound = "")]
+struct Packet<P: Policy> {
+    kind: u8,
+    stamp: Stamp,
+    message: MessageOf<P>,
+}
+
+/// The [`Service`] of a node with one keyspace.
+pub(crate) struct NodeService<P: Policy> {
+    config: Config,
+    identity: Identity,
+    running: OnceLock<(Stamp, Mailbox<Single<P>>)>,
+    /// The peers whose latest frame did not fit this node.
+    mismatches: Mutex<BTreeMap<NodeId, Mismatch>>,
+    pub(super) subscribers: Arc<Subscribers>,
+}
+
+impl<P: Policy> NodeService<P> {
+    pub(super) fn new(config: Config, identity: Identity) -> Self {
+        Self {
+            subscribers: Arc::new(Subscribers::new(config.node)),
+            config,
+            identity,
+            running: OnceLock::new(),
+            mismatches: Mutex::default(),
+        }
+    }
+
+    pub(super) fn mailbox(&self) -> Option<&Mailbox<Single<P>>> {
+        self.running.get().map(|(_, mailbox)| mailbox)
+    }
+
+    pub(super) fn mismatch(&self, peer: NodeId) -> Option<Mismatch> {
+        lock(&self.mismatches).get(&peer).cloned()
+    }
+
+    fn handle_hello(&self, host: &Host, from: NodeId, hello: &Hello) {
+        let fits = self.identity.check_peer(&hello.identity);
+        let fits = fits.and(match (host.cluster(), hello.standing) {
+            (Some(ours), ClusterStanding::Member(theirs)) if ours != theirs => {
+                Err(Mismatch::Cluster { ours, theirs })
+            }
+            _ => Ok(()),
+        });
+        let Err(cause) = fits else {
+            lock(&self.mismatches).remove(&from);
+            return host.handle_standing(from, hello.standing);
+        };
+        if lock(&self.mismatches).insert(from, cause.clone()).as_ref() != Some(&cause) {
+            tracing::error!(node = host.node().0, peer = from.0, %cause, "cannot replicate with a peer");
+        }
+        // A member learns of the mismatch when its next packet is rejected.
+        if !matches!(hello.standing, ClusterStanding::Member(_)) {
+            host.announce_cluster(from);
+        }
+    }
+}
+
+impl<P: Policy> Service for NodeService<P> {
+    fn start(
+        &self,
+        host: &Arc<Host>,
+        cluster: ClusterId,
+        home: &mut dyn Home,
+    ) -> Result<(Control, Option<StoreReader>), BeginError> {
+        let build = |source: &Source<'_>| {
+            Ok(Single::new(
+                source.node(SPACE, &self.config)?,
+                Arc::clone(&self.subscribers),
+            ))
+        };
+        let (machine, disk) = host::load(|build| home.open(build), build)?;
+        let (store, stamp) = (disk.reader(), self.identity.stamp(cluster));
+        // A strong reference would keep the mailbox open, and the actor would never end by itself.
+        let (host, mut last) = (Arc::downgrade(host), LastFrame::default());
+        let router = move |to, message| {
+            if let Some(host) = host.upgrade() {
+                let packet = Packet::<P> {
+                    kind: PACKET,
+                    stamp,
+                    message,
+                };
+                host.send(
+                    to,
+                    last.encode(packet, |a, b| wire::is_same(&a.message, &b.message)),
+                );
+            }
+        };
+        let (actor, mailbox) = Actor::new(machine, disk, Box::new(router), InboxLimits::default());
+        actor
+            .spawn()
+            .map_err(|error| BeginError::Interrupted(error.to_string()))?;
+        let control = mailbox.control().clone();
+        self.running.get_or_init(|| (stamp, mailbox));
+        Ok((control, store))
+    }
+
+    fn receive(&self, host: &Host, from: NodeId, frame: Bytes) -> Result<(), InvalidMessage> {
+        match (frame.split_first(), self.running.get()) {
+            (Some((&HELLO, _)), _) => self.handle_hello(host, from, &wire::decode_copied(&frame)?),
+            (Some((&PACKET, rest)), Some((stamp, mailbox))) if rest.starts_with(stamp) => {
+                let packet: Packet<P> = wire::decode(&frame)?;
+                lock(&self.mismatches).remove(&from);
+                let bytes = packet.weight();
+                mailbox.deliver(from, packet.message, bytes);
+            }
+            (Some((&PACKET, _)), _) => host.announce_cluster(from),
+            _ => {
+                return Err(InvalidMessage::Malformed(
+                    "it is not from a `Node` of this version".into(),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn encode_standing(&self, standing: ClusterStanding) -> Frame {
+        let hello = Hello {
+            kind: HELLO,
+            identity: self.identity.clone(),
+            standing,
+        };
+        postcard::to_stdvec(&hello)
+            .expect("plain data serialises")
+            .into()
+    }
+}
+
+impl<P: Policy> WireFormat for Packet<P> {
+    fn weight(&self) -> usize {
+        wire::weight::<P>(&self.message)
+    }
+
+    fn visit_values(&self, min_bytes: usize, visit: &mut dyn FnMut(&Bytes)) {
+        visit_values::<P>(&self.message, min_bytes, visit);
+    }
+
+    fn map_values(&mut self, map: &mut dyn FnMut(Bytes) -> Bytes) -> bool {
+        map_values::<P>(&mut self.message, map).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::{ConflictPolicy, StoreTerms};
+    use replica::{Lww, NodeMessage};
+
+    #[test]
+    fn frames_keep_their_bytes() {
+        let config = Config::new(NodeId(1), 3);
+        let terms = StoreTerms::new(ConflictPolicy::Hybrid, &config);
+        let identity = Identity {
+            value_type: "lattice Cart".into(),
+            terms,
+        };
+        let stamp = identity.stamp(ClusterId(7));
+        let hello = NodeService::<Lww>::new(config, identity)
+            .encode_standing(ClusterStanding::Member(ClusterId(7)));
+        assert_eq!(
+            hello.into_bytes(),
+            &b"\x70\x0clattice Cart\x00\x03\x03\x01\x02\x02\x02\x07"[..]
+        );
+        let packet = Packet::<Lww> {
+            kind: PACKET,
+            stamp,
+            message: NodeMessage::Leaving,
+        };
+        assert_eq!(
+            wire::encode(&packet).into_bytes()[..],
+            [0x71, 0, 0, 0, 0, 0, 0, 0, 0, 4]
+        );
+    }
+}

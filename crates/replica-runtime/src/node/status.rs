@@ -1,0 +1,92 @@
+//! The state of a node as plain data.
+
+use replica::{NodeId, Policy};
+use serde::Serialize;
+
+use super::Engine;
+use crate::cluster::ClusterId;
+use crate::host::{Control, NodeState};
+
+/// A snapshot of one node, for monitoring. Returned by [`Node::status`](super::Node::status).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Status {
+    /// The node's ID.
+    pub node: NodeId,
+    /// The node's lifecycle state.
+    pub state: NodeState,
+    /// The node's cluster, once it has joined one.
+    pub cluster: Option<ClusterId>,
+    /// The number of keys that hold a value on this node.
+    pub keys: usize,
+    /// The number of deleted keys that are still stored as tombstones.
+    pub tombstones: usize,
+    /// The number of requests in flight that this node coordinates.
+    pub pending_requests: usize,
+    /// Whether the node rejects writes because its disk is nearly full.
+    pub is_disk_full: bool,
+    /// Whether the node rejects writes because its clock is ahead of most other nodes.
+    pub is_clock_ahead: bool,
+    /// The peers that the node was started with.
+    pub peers: Vec<PeerStatus>,
+}
+
+/// What a node knows about one of its peers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct PeerStatus {
+    /// The peer's ID.
+    pub node: NodeId,
+    /// Whether messages flow in both directions.
+    pub is_reachable: bool,
+    /// Whether the peer is connected but unresponsive, so that requests avoid it.
+    pub is_suspected: bool,
+    /// The number of writes that the peer has reported and this node has not received. Always 0 in a
+    /// gossip cluster.
+    pub missing_writes: u64,
+    /// Why the peer is unreachable or does not fit this node.
+    pub trouble: Option<String>,
+}
+
+impl Status {
+    pub(super) fn of<P: Policy>(engine: &Engine<P>) -> Self {
+        let (host, service) = (&engine.host, &engine.service);
+        let partitions: Vec<replica::Status> = service.mailbox().map_or_else(Vec::new, |mailbox| {
+            mailbox
+                .read()
+                .node
+                .partitions()
+                .map(|(_, partition)| partition.status())
+                .collect()
+        });
+        let peer = |&node: &NodeId| {
+            let lacks = partitions.iter().flat_map(|partition| &partition.lacks);
+            let lacks = lacks.filter(|(from, _)| *from == node);
+            let mismatch = service.mismatch(node).map(|mismatch| mismatch.to_string());
+            PeerStatus {
+                node,
+                is_reachable: host.is_reachable(node),
+                is_suspected: host.is_suspected(node),
+                missing_writes: lacks.fold(0, |sum, (_, writes)| sum.saturating_add(*writes)),
+                trouble: mismatch.or_else(|| engine.transport.get()?.trouble(node)),
+            }
+        };
+        Self {
+            node: host.node(),
+            state: engine
+                .start_error
+                .get()
+                .map_or_else(|| host.state(), |_| NodeState::Failed),
+            cluster: host.cluster(),
+            keys: host.control().map_or(0, Control::key_count),
+            tombstones: partitions
+                .iter()
+                .map(|partition| partition.tombstones)
+                .sum(),
+            pending_requests: partitions.iter().map(|partition| partition.pending).sum(),
+            is_disk_full: host.control().is_some_and(Control::is_disk_full),
+            is_clock_ahead: host.control().is_some_and(Control::is_clock_ahead),
+            peers: host.peers().iter().map(peer).collect(),
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Keeps a whole node in one [`Storage`], or nowhere.
+//!
+//! The key of each entry starts with its partition ID, as four big-endian bytes. One more entry in
+//! [`Table::Meta`] holds the node's [`Record`] as JSON.
+
+use replica::{MemoryStorage, NodeId, PartitionId, Storage, StorageError, Table, WriteBatch};
+use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use super::StartError;
+use super::identity::Identity;
+use crate::cluster::{ClusterId, Offer};
+use crate::host::{Batches, BeginError, Build, Disk, Home, Origin, Source};
+
+/// The key of the record. No partition ID starts with these bytes.
+const RECORD_KEY: &[u8] = b"node";
+
+/// The node's membership, and the identity under which its data was written.
+#[derive(Debug, Serialize, Deserialize)]
+struct Record {
+    node: NodeId,
+    identity: Identity,
+    offer: Option<Offer>,
+    cluster: Option<ClusterId>,
+    /// Whether the storage holds the node's state.
+    started: bool,
+}
+
+/// A [`Home`] in a [`Storage`].
+pub(super) struct StorageHome {
+    /// `None` for a node in memory, and after the actor has taken the storage.
+    storage: Option<Box<dyn Storage>>,
+    record: Record,
+}
+
+impl StorageHome {
+    pub(super) fn open(
+        storage: Option<Box<dyn Storage>>,
+        node: NodeId,
+        identity: Identity,
+    ) -> Result<Self, StartError> {
+        let stored = storage
+            .as_deref()
+            .map(|storage| read_record(storage, node))
+            .transpose();
+        let record = match stored.map_err(BeginError::from)?.flatten() {
+            Some(stored) if stored.cluster.is_some() => {
+                identity.check_stored(&stored.identity)?;
+                Record { identity, ..stored }
+            }
+            stored => Record {
+                node,
+                identity,
+                offer: stored.and_then(|stored| stored.offer),
+                cluster: None,
+                started: false,
+            },
+        };
+        Ok(Self { storage, record })
+    }
+
+    /// Commits `batch` together with the record.
+    fn commit(&mut self, mut batch: WriteBatch) -> Result<(), BeginError> {
+        let record = serde_json::to_vec(&self.record).expect("plain data serialises");
+        batch
+            .changes
+            .push((Table::Meta, RECORD_KEY.into(), Some(record)));
+        Ok(self
+            .storage
+            .iter_mut()
+            .try_for_each(|storage| storage.commit(&batch))?)
+    }
+}
+
+impl Home for StorageHome {
+    fn cluster(&self) -> Option<ClusterId> {
+        self.record.cluster
+    }
+
+    fn offer(&self) -> Option<Offer> {
+        self.record.offer
+    }
+
+    fn keep_offer(&mut self, offer: Offer) -> Result<(), BeginError> {
+        self.record.offer = Some(offer);
+        self.commit(WriteBatch::default())
+    }
+
+    fn join(&mut self, cluster: ClusterId) -> Result<(), BeginError> {
+        if let Some(found) = self.record.cluster.filter(|found| *found != cluster) {
+            return Err(
+                unusable(format!("it belongs to cluster {found}, not to {cluster}")).into(),
+            );
+        }
+        self.record.cluster = Some(cluster);
+        self.commit(WriteBatch::default())
+    }
+
+    fn open(&mut self, build: &mut Build<'_>) -> Result<Box<dyn Disk>, BeginError> {
+        let Record {
+            offer,
+            cluster,
+            started,
+            ..
+        } = self.record;
+        let origin = match started {
+            true => Origin::Store,
+            false if offer.is_some_and(|offer| Some(offer.cluster) == cluster) => Origin::Bootstrap,
+            false => Origin::Others,
+        };
+        let partitions = RefCell::new(
+            self.storage
+                .as_deref()
+                .map(split)
+                .transpose()?
+                .unwrap_or_default(),
+        );
+        let stored =
+            |_, id| Some(Box::new(partitions.borrow_mut().remove(&id)?) as Box<dyn Storage>);
+        let changes = build(&Source::new(origin, &stored))?;
+        self.record.started = true;
+        self.commit(merge(changes))?;
+        Ok(Box::new(StorageDisk(self.storage.take())))
+    }
+}
+
+struct StorageDisk(Option<Box<dyn Storage>>);
+
+impl Disk for StorageDisk {
+    fn commit(&mut self, batches: Batches) -> Result<(), StorageError> {
+        self.0
+            .as_mut()
+            .map_or(Ok(()), |storage| storage.commit(&merge(batches)))
+    }
+
+    fn waits(&self) -> bool {
+        self.0.is_some()
+    }
+}
+
+/// Returns the record, or `None` if the storage is empty.
+fn read_record(storage: &dyn Storage, node: NodeId) -> Result<Option<Record>, StorageError> {
+    let (mut record, mut is_empty) = (None::<Record>, true);
+    storage.scan(Table::Meta, &mut |key, value| {
+        is_empty = false;
+        if key == RECORD_KEY {
+            record = Some(serde_json::from_slice(value).map_err(unusable)?);
+        }
+        Ok(())
+    })?;
+    match record {
+        Some(record) if record.node != node => Err(unusable(format!(
+            "it belongs to {}, not to {node}",
+            record.node
+        ))),
+        None if !is_empty => Err(unusable("it holds data that no `Node` has written")),
+        record => Ok(record),
+    }
+}
+
+/// Reads the storage once, and returns a copy of each partition.
+fn split(storage: &dyn Storage) -> Result<BTreeMap<PartitionId, MemoryStorage>, StorageError> {
+    let mut partitions = BTreeMap::<_, MemoryStorage>::new();
+    for table in Table::ALL {
+        storage.scan(table, &mut |key, value| {
+            if key == RECORD_KEY {
+                return Ok(());
+            }
+            let (id, key) = key
+                .split_first_chunk()
+                .ok_or_else(|| unusable("a key has no partition ID"))?;
+            let changes = vec![(table, key.to_vec(), Some(value.to_vec()))];
+            partitions
+                .entry(PartitionId(u32::from_be_bytes(*id)))
+                .or_default()
+                .commit(&WriteBatch { changes })
+        })?;
+    }
+    Ok(partitions)
+}
+
+fn merge(batches: Batches) -> WriteBatch {
+    let changes = batches.into_iter().flat_map(|(_, id, batch)| {
+        let prefixed = move |(table, key, value): (_, Vec<u8>, _)| {
+            (table, [&id.0.to_be_bytes()[..], &key].concat(), value)
+        };
+        batch.changes.into_iter().map(prefixed)
+    });
+    WriteBatch {
+        changes: changes.collect(),
+    }
+}
+
+fn unusable(cause: impl std::fmt::Display) -> StorageError {
+    StorageError::new("reading the storage", cause)
+}

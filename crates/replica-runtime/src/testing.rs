@@ -1,0 +1,130 @@
+//! Clusters for tests.
+
+use std::fmt;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+
+use crate::{Builder, Node, Value};
+
+/// A cluster in this process whose nodes talk over TCP on loopback ports.
+///
+/// ```
+/// use replica_runtime::{LastWriterWins, testing::Cluster};
+///
+/// # #[tokio::main] async fn main() -> Result<(), replica_runtime::Error> {
+/// let mut cluster = Cluster::<LastWriterWins<u32>>::start(3).await;
+/// cluster.node(1).put("answer", &42).await?;
+/// cluster.stop(1).await;
+/// assert_eq!(cluster.node(2).get("answer").await?, Some(42));
+/// # Ok(()) }
+/// ```
+///
+/// The nodes keep their data in memory, so a restarted node recovers from the others. Give them
+/// directories with [`start_with`](Self::start_with).
+///
+/// # Panics
+/// The methods panic if a node cannot start, and if an ID is not in the cluster.
+pub struct Cluster<V: Value> {
+    /// The sockets stay open while a node is stopped, so that no other program takes its port.
+    listeners: Vec<TcpListener>,
+    nodes: Vec<Option<Node<V>>>,
+    configure: Box<dyn Fn(u32, Builder) -> Builder + Send + Sync>,
+}
+
+impl<V: Value> Cluster<V> {
+    /// Starts nodes with the IDs 1 to `nodes`, and waits until they are ready.
+    pub async fn start(nodes: u32) -> Self {
+        Self::start_with(nodes, |_, builder| builder).await
+    }
+
+    /// Starts a cluster like [`start`](Self::start). `configure` gets each node's ID and builder,
+    /// every time that the node starts.
+    pub async fn start_with(
+        nodes: u32,
+        configure: impl Fn(u32, Builder) -> Builder + Send + Sync + 'static,
+    ) -> Self {
+        let bind =
+            |_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a loopback port is free");
+        let mut cluster = Self {
+            listeners: (0..nodes).map(bind).collect(),
+            nodes: (0..nodes).map(|_| None).collect(),
+            configure: Box::new(configure),
+        };
+        for id in 1..=nodes {
+            cluster.restart(id).await;
+        }
+        for node in cluster.nodes() {
+            node.ready()
+                .await
+                .unwrap_or_else(|error| panic!("{} is not ready: {error}", node.id()));
+        }
+        cluster
+    }
+
+    /// Returns a running node. Panics if it is stopped.
+    pub fn node(&self, id: u32) -> &Node<V> {
+        self.nodes[self.index(id)]
+            .as_ref()
+            .unwrap_or_else(|| panic!("node {id} is stopped"))
+    }
+
+    /// Iterates over the running nodes.
+    pub fn nodes(&self) -> impl Iterator<Item = &Node<V>> {
+        self.nodes.iter().flatten()
+    }
+
+    /// Returns the address of a node.
+    pub fn address(&self, id: u32) -> SocketAddr {
+        self.listeners[self.index(id)]
+            .local_addr()
+            .expect("a bound socket has an address")
+    }
+
+    /// Returns the builder of a node, for example to start a stopped node with another value type.
+    pub fn builder(&self, id: u32) -> Builder {
+        let listener = self.listeners[self.index(id)]
+            .try_clone()
+            .expect("a socket can be shared");
+        let peers = (1..=self.nodes.len() as u32).map(|id| (id, self.address(id)));
+        (self.configure)(id, Node::builder(id).peers(peers).listener(listener))
+    }
+
+    /// Shuts a node down, if it runs.
+    pub async fn stop(&mut self, id: u32) {
+        let index = self.index(id);
+        if let Some(node) = self.nodes[index].take() {
+            node.shutdown().await;
+        }
+    }
+
+    /// Starts a node again, after stopping it if it runs. Does not wait until it is ready.
+    pub async fn restart(&mut self, id: u32) {
+        self.stop(id).await;
+        let (index, node) = (self.index(id), self.builder(id).start().await);
+        self.nodes[index] =
+            Some(node.unwrap_or_else(|error| panic!("node {id} cannot start: {error}")));
+    }
+
+    /// Shuts all nodes down.
+    pub async fn shutdown(self) {
+        for node in self.nodes() {
+            node.shutdown().await;
+        }
+    }
+
+    fn index(&self, id: u32) -> usize {
+        let nodes = self.nodes.len();
+        assert!(
+            (1..=nodes).contains(&(id as usize)),
+            "there is no node {id}; the nodes are 1 to {nodes}"
+        );
+        id as usize - 1
+    }
+}
+
+impl<V: Value> fmt::Debug for Cluster<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cluster")
+            .field("nodes", &self.nodes)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,86 @@
+//! The types that a node can replicate, and their encoding.
+
+mod last_writer_wins;
+mod lattice;
+mod siblings;
+mod writers;
+
+use bytes::Bytes;
+use replica::{Command, Floor, Outcome, Policy};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::marker::PhantomData;
+
+pub use last_writer_wins::LastWriterWins;
+pub use siblings::{Siblings, Versions};
+pub(crate) use writers::Writers;
+
+use crate::{Call, Error, Node};
+
+/// A type that a [`Node`] can replicate. See [the list of types](crate#value-types).
+///
+/// Values are stored as CBOR, which includes the names of fields. A newer version of a type can
+/// therefore add fields with `#[serde(default)]`. Upgrade all nodes before you write such fields,
+/// because an older node drops the fields that it does not know when it updates a value.
+#[diagnostic::on_unimplemented(
+    message = "a node cannot replicate `{Self}`",
+    note = "implement `Lattice`, `Serialize` and `Deserialize` for it, or use `LastWriterWins<{Self}>` or `Siblings<{Self}>`",
+    note = "wrap a causal type such as `AddWinsSet` in `Causal<_>`"
+)]
+pub trait Value: 'static {
+    /// The conflict resolution policy that stores the values.
+    #[doc(hidden)]
+    type Policy: Policy;
+
+    /// Identifies the representation in data directories and between peers.
+    #[doc(hidden)]
+    const KIND: &'static str;
+
+    /// Returns the Rust name of the application's type.
+    #[doc(hidden)]
+    fn name() -> &'static str;
+}
+
+/// Runs any [`Policy`] of the `replica` crate, with that crate's commands and outcomes.
+///
+/// Use `Raw<Lww>` or `Raw<MultiValue>` for plain bytes. Use `Raw<CausalValue<W>>` for a causal type with
+/// an enum of operations, which executes in one round trip on a replica of the key.
+#[derive(Debug)]
+pub struct Raw<P>(PhantomData<fn() -> P>);
+
+impl<P: Policy> Value for Raw<P> {
+    type Policy = P;
+    const KIND: &'static str = "policy";
+
+    fn name() -> &'static str {
+        std::any::type_name::<P>()
+    }
+}
+
+impl<P: Policy> Node<Raw<P>> {
+    /// Executes a read or a write.
+    pub fn execute<'a>(&self, command: Command<P::Write>) -> Call<'a, Outcome<P::Cell>> {
+        Call::new(&self.engine, command.is_write(), |mut call| async move {
+            call.execute(command, &Floor::default()).await
+        })
+    }
+}
+
+fn encode(value: &impl Serialize) -> Result<Bytes, Error> {
+    let mut bytes = Vec::new();
+    ciborium::into_writer(value, &mut bytes).map_err(|error| Error::Encode(error.to_string()))?;
+    Ok(bytes.into())
+}
+
+/// Encodes a value, and checks that readers will be able to decode it.
+fn encode_checked<T: Serialize + DeserializeOwned>(value: &T) -> Result<(Bytes, T), Error> {
+    let bytes = encode(value)?;
+    let decoded = ciborium::from_reader(&bytes[..]);
+    let decoded =
+        decoded.map_err(|error| Error::Encode(format!("it cannot be decoded again: {error}")))?;
+    Ok((bytes, decoded))
+}
+
+fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, Error> {
+    ciborium::from_reader(&bytes[..]).map_err(|error| Error::Decode(error.to_string()))
+}

@@ -1,0 +1,200 @@
+//! Any lattice as a value.
+//!
+//! An update reads the key, runs the application's closure and writes the new state. The closure
+//! therefore never crosses the network or blocks the actor. [`state`] defines what is stored.
+
+#[cfg(test)]
+mod simulation;
+mod state;
+
+use bytes::Bytes;
+use crdt::{Causal, CausalReplica, DotStore, Edit, Lattice, ObjectId, ReplicaId};
+use replica::{CausalValue, Floor, RequestError};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
+
+use super::Value;
+use crate::node::{Context, key as to_key};
+use crate::{Call, Error, Node};
+use state::{LatticeWrite, Plan, Read};
+
+type LatticePolicy = CausalValue<LatticeWrite>;
+
+impl<L: Lattice + Serialize + DeserializeOwned + 'static> Value for L {
+    type Policy = LatticePolicy;
+    const KIND: &'static str = "lattice";
+
+    fn name() -> &'static str {
+        std::any::type_name::<L>()
+    }
+}
+
+impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
+    /// Reads the value of a key. Returns `None` if the key is absent or deleted.
+    pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<L>> {
+        let key = to_key(key);
+        Call::new(&self.engine, false, |mut call| async move {
+            let (cell, _) = call.read(key, &Floor::default()).await?;
+            state::value(&cell)
+        })
+    }
+
+    /// Changes the value of a key, and returns the result of `change`.
+    ///
+    /// The node reads the key at the call's level, passes the value to `change`, and writes the whole
+    /// new value at that level. An absent key starts as `L::default()`. Concurrent updates through
+    /// other nodes are joined. The updates of one key through one node run one at a time.
+    ///
+    /// `change` may only move the value up in the lattice order. Otherwise the call fails with
+    /// [`Error::NotMonotonic`].
+    pub fn update<'a, R: Send + 'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        change: impl FnOnce(&mut L) -> R + Send + 'a,
+    ) -> Call<'a, R> {
+        self.modify(key, |read| read.update(|value| Ok(change(value))))
+    }
+
+    /// Changes the value of a key like [`update`](Self::update), for a type that needs a replica ID.
+    ///
+    /// ```
+    /// # use replica_runtime::{crdt::PnCounter, testing::Cluster};
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let cluster = Cluster::<PnCounter>::start(3).await;
+    /// for node in cluster.nodes() {
+    ///     node.update_as("visits", |visits, me| visits.increment(me, 1)).await??;
+    /// }
+    /// assert_eq!(cluster.node(1).get("visits").await?.map(|visits| visits.value()), Some(3));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// The value includes every change that was ever made under the given ID, and nobody else uses that
+    /// ID. A node keeps its ID for a key until the key is deleted or the node loses its data. A node
+    /// that is not a replica of the key also takes a new ID after a restart or a failed update.
+    pub fn update_as<'a, R: Send + 'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        change: impl FnOnce(&mut L, ReplicaId) -> R + Send + 'a,
+    ) -> Call<'a, R> {
+        self.modify(key, |read| {
+            read.update_as(|value, id| Ok(change(value, id)))
+        })
+    }
+
+    /// Deletes the value that a read at the call's level finds.
+    ///
+    /// A concurrent update wins, and keeps the whole value that it was based on. Once no such update is
+    /// left, the key takes no space.
+    pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
+        self.modify(key, |read| Ok((read.delete(), ())))
+    }
+
+    fn modify<'a, R: Send + 'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        plan: impl FnOnce(Read) -> Result<(Plan, R), Error> + Send + 'a,
+    ) -> Call<'a, R> {
+        let key = to_key(key);
+        Call::new(&self.engine, true, |call| read_and_write(call, key, plan))
+    }
+}
+
+impl<S: DotStore + 'static> Node<Causal<S>>
+where
+    Causal<S>: Serialize + DeserializeOwned,
+{
+    /// Changes a causal value with its mutators, like [`update_as`](Self::update_as).
+    ///
+    /// ```
+    /// # use replica_runtime::crdt::{AddWinsSet, Causal};
+    /// # use replica_runtime::testing::Cluster;
+    /// # #[tokio::main] async fn main() -> Result<(), replica_runtime::Error> {
+    /// let cluster = Cluster::<Causal<AddWinsSet<String>>>::start(3).await;
+    /// cluster.node(1).edit("ada", |cart| cart.add("milk".into())).await?;
+    /// cluster.node(2).edit("ada", |cart| cart.remove("milk")).await?;
+    /// assert!(cluster.node(3).get("ada").await?.is_some_and(|cart| cart.is_empty()));
+    /// # Ok(()) }
+    /// ```
+    pub fn edit<'a, R: Send + 'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        change: impl FnOnce(&mut Edit<'_, S>) -> R + Send + 'a,
+    ) -> Call<'a, R> {
+        self.modify(key, |read| {
+            read.update_as(|value: &mut Causal<S>, id| {
+                // The replica lives for one change and never syncs, so its object ID is irrelevant.
+                let replica = CausalReplica::restore(ObjectId(0), id, std::mem::take(value));
+                let mut replica = replica.map_err(|error| Error::Decode(error.to_string()))?;
+                let mut result = None;
+                let _delta = replica.change(|edit| result = Some(change(edit)));
+                value.clone_from(replica.state());
+                Ok(result.expect("a change runs its closure"))
+            })
+        })
+    }
+}
+
+/// Reads a key and executes the write that `plan` derives from it, under the key's lock.
+async fn read_and_write<R>(
+    mut call: Context<'_, LatticePolicy>,
+    key: Bytes,
+    plan: impl FnOnce(Read) -> Result<(Plan, R), Error>,
+) -> Result<R, Error> {
+    let (engine, deadline) = (Arc::clone(&call.engine), call.deadline);
+    let lock = call.wait_for(engine.writers.lock(&key)).await?;
+    let remote = engine.writers.remote(engine.config.node, &key);
+    let floor = remote
+        .as_ref()
+        .map(|(_, floor)| floor.clone())
+        .unwrap_or_default();
+    let remote = remote.map(|(epoch, _)| epoch);
+    let (cell, seen) = call.read(key.clone(), &floor).await.inspect_err(|error| {
+        if let (
+            Some(epoch),
+            Error::Request(RequestError::SessionUnmet { .. } | RequestError::SessionLost { .. }),
+        ) = (remote, error)
+        {
+            engine.writers.end_epoch(epoch);
+        }
+    })?;
+    // Taken after the read: a writer of this incarnation is only in a read that this incarnation made.
+    let incarnation = || {
+        engine
+            .mailbox()
+            .ok()?
+            .read()
+            .node
+            .partition_for(&key)?
+            .incarnation()
+    };
+    let epoch = remote
+        .or_else(|| incarnation().map(|id| id.0))
+        .unwrap_or_else(crate::random);
+    let (Plan { command, floor }, result) = plan(Read {
+        key: key.clone(),
+        cell,
+        seen,
+        epoch,
+    })?;
+    let runtime = engine.runtime.clone();
+    // The task holds the lock until the write has ended, even if the caller drops this future.
+    let execute = |request| async move {
+        let write = runtime.spawn(async move {
+            let result = engine.execute(&request, deadline).await;
+            if let Some(epoch) = remote {
+                engine.writers.record(epoch, &key, &result);
+            }
+            drop(lock);
+            result
+        });
+        let stopped = RequestError::Deadline {
+            answered: 0,
+            needed: 1,
+            may_take_effect: true,
+        };
+        write.await.map_err(|_| stopped)?
+    };
+    call.execute_with(command, &floor, execute).await?;
+    Ok(result)
+}

@@ -1,0 +1,97 @@
+//! Serde values of which all concurrent writes are kept.
+
+use bytes::Bytes;
+use replica::{Command, Floor, MultiValue, SiblingWrite};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::marker::PhantomData;
+
+use super::{Value, decode, encode_checked};
+use crate::node::{Context, key as to_key};
+use crate::{Call, Error, Node};
+
+/// Stores values of any serde type `T`, and keeps all that were written concurrently to a key.
+///
+/// A reader gets all of them as [`Versions`], merges them as it likes, and writes the result with
+/// [`replace`](Node::replace).
+#[doc(alias = "multi-value")]
+#[derive(Debug)]
+pub struct Siblings<T>(PhantomData<fn() -> T>);
+
+/// The concurrent values of one key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Versions<T> {
+    /// The values. The list is empty if the key is absent or deleted.
+    pub values: Vec<T>,
+    key: Bytes,
+    /// The writes that the read observed.
+    seen: Floor,
+}
+
+impl<T: Serialize + DeserializeOwned + 'static> Value for Siblings<T> {
+    type Policy = MultiValue;
+    const KIND: &'static str = "siblings";
+
+    fn name() -> &'static str {
+        std::any::type_name::<T>()
+    }
+}
+
+impl<T: Serialize + DeserializeOwned + 'static> Node<Siblings<T>> {
+    /// Reads all concurrent values of a key.
+    pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Versions<T>> {
+        let key = to_key(key);
+        Call::new(&self.engine, false, |mut call| async move {
+            let (cell, seen) = call.read(key.clone(), &Floor::default()).await?;
+            let values = cell.values().map(decode).collect::<Result<_, _>>()?;
+            Ok(Versions { values, key, seen })
+        })
+    }
+
+    /// Adds a value to a key, beside any values that the key has.
+    pub fn put<'a>(&self, key: impl AsRef<[u8]>, value: &T) -> Call<'a, ()> {
+        self.put_after(to_key(key), Floor::default(), value)
+    }
+
+    /// Replaces the values in `read` with one value, under the key that they were read from. Values that
+    /// the read did not see are kept.
+    pub fn replace<'a>(&self, read: &Versions<T>, value: &T) -> Call<'a, ()> {
+        self.put_after(read.key.clone(), read.seen.clone(), value)
+    }
+
+    /// Deletes the values that a read at the call's level finds. Concurrent writes are kept.
+    pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
+        let key = to_key(key);
+        Call::new(&self.engine, true, |mut call| async move {
+            let (_, seen) = call.read(key.clone(), &Floor::default()).await?;
+            write(call, key, seen, SiblingWrite::Delete).await
+        })
+    }
+
+    fn put_after<'a>(&self, key: Bytes, seen: Floor, value: &T) -> Call<'a, ()> {
+        let value = encode_checked(value).map(|(bytes, _)| bytes);
+        Call::new(&self.engine, true, |call| async {
+            write(call, key, seen, SiblingWrite::Put(value?)).await
+        })
+    }
+}
+
+async fn write(
+    mut call: Context<'_, MultiValue>,
+    key: Bytes,
+    seen: Floor,
+    write: SiblingWrite,
+) -> Result<(), Error> {
+    let context = Some(seen.context.clone());
+    call.execute(
+        Command::Write {
+            key,
+            write,
+            context,
+        },
+        &seen,
+    )
+    .await
+    .map(drop)
+}

@@ -1,0 +1,105 @@
+//! Orders a node's own updates of each key.
+
+use bytes::Bytes;
+use replica::{Floor, Guarantees, NodeId, Outcome, Placement, Session};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, Weak};
+use tokio::sync::OwnedMutexGuard;
+
+use crate::{Error, lock, random};
+
+/// The number of entries above which the locks that nobody holds are removed.
+const MIN_SWEPT: usize = 64;
+
+/// Makes each update of a key read the results of the node's earlier updates of it.
+pub(crate) struct Writers {
+    placement: Placement,
+    locks: Mutex<Locks>,
+    remote: Mutex<Remote>,
+}
+
+#[derive(Default)]
+struct Locks {
+    keys: HashMap<Bytes, Weak<tokio::sync::Mutex<()>>>,
+    /// The number of entries at which the next sweep happens.
+    sweep_at: usize,
+}
+
+/// The node's writes to keys that it does not replicate. A replica has its own writes locally.
+struct Remote {
+    /// Changes whenever `session` may lack a write that can still take effect.
+    epoch: u64,
+    session: Session,
+}
+
+impl Writers {
+    pub(crate) fn new(placement: Placement) -> Self {
+        Self {
+            placement,
+            locks: Mutex::default(),
+            remote: Mutex::new(Remote::new(placement)),
+        }
+    }
+
+    /// Waits until no other update of the key runs on this node.
+    pub(super) async fn lock(&self, key: &Bytes) -> OwnedMutexGuard<()> {
+        let mutex = lock(&self.locks).mutex_of(key);
+        mutex.lock_owned().await
+    }
+
+    /// Returns the current epoch and the writes that a read must observe, unless `node` replicates the key.
+    pub(super) fn remote(&self, node: NodeId, key: &[u8]) -> Option<(u64, Floor)> {
+        if self
+            .placement
+            .owners(self.placement.partition_of(key))
+            .contains(&node)
+        {
+            return None;
+        }
+        let remote = lock(&self.remote);
+        Some((remote.epoch, remote.session.floor_of_reads(key)))
+    }
+
+    /// Records the result of a write that was forwarded in `epoch`.
+    pub(super) fn record<C>(&self, epoch: u64, key: &[u8], result: &Result<Outcome<C>, Error>) {
+        let is_known = match result {
+            Ok(outcome) => lock(&self.remote).session.note(key, outcome).is_ok(),
+            Err(error) => !error.may_take_effect(),
+        };
+        if !is_known {
+            self.end_epoch(epoch);
+        }
+    }
+
+    /// Starts a new epoch, unless `epoch` has already ended.
+    pub(super) fn end_epoch(&self, epoch: u64) {
+        let mut remote = lock(&self.remote);
+        if remote.epoch == epoch {
+            *remote = Remote::new(self.placement);
+        }
+    }
+}
+
+impl Locks {
+    fn mutex_of(&mut self, key: &Bytes) -> Arc<tokio::sync::Mutex<()>> {
+        if let Some(mutex) = self.keys.get(key).and_then(Weak::upgrade) {
+            return mutex;
+        }
+        if self.keys.len() >= self.sweep_at {
+            self.keys.retain(|_, mutex| mutex.strong_count() > 0);
+            self.sweep_at = MIN_SWEPT.max(2 * self.keys.len());
+        }
+        let mutex = Arc::default();
+        self.keys.insert(key.clone(), Arc::downgrade(&mutex));
+        mutex
+    }
+}
+
+impl Remote {
+    fn new(placement: Placement) -> Self {
+        Self {
+            epoch: random(),
+            session: Session::new(placement, Guarantees::default()),
+        }
+    }
+}
