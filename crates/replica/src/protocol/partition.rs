@@ -1,67 +1,55 @@
 //! The protocol state machine of one partition on one node.
 //!
-//! The state machine has no clock, socket, thread or randomness of its own. A driver feeds it inputs
+//! The state machine has no clock, socket, thread or randomness of its own. A driver passes inputs
 //! with the current time, then takes what is [`Ready`]: first the changes to make durable, then the
-//! outputs to release.
+//! outputs to send.
+//!
+//! The state is split into parts. Each part keeps its fields private.
+//!
+//! | Part | Owns |
+//! |---|---|
+//! | [`LocalState`](local_state::LocalState) | the map and the clock; it is the only writer of the map |
+//! | [`Membership`](membership::Membership) | the view of incarnations, and what peers have reported |
+//! | [`Coordinator`] | requests in flight and idempotency keys |
+//! | [`AntiEntropy`] | periodic exchanges, full state transfers and audits |
+//! | [`Lifecycle`] | recovery, and whether the node serves |
+//! | [`TombstoneGc`] | the writers' low watermarks |
+//!
+//! The first two are in the [`Context`], which the other four borrow for each call. Those four
+//! never call each other. They return results, and [`Partition`] passes the results on.
 
-mod admission;
-mod asked;
-mod audit;
-mod behind;
-mod changes;
-mod clocks;
-mod due;
+mod anti_entropy;
+mod backoff;
+mod clock_skew;
+mod context;
+mod coordinator;
+mod dispatch;
 mod explain;
-mod gossip;
-mod journal;
-mod limits;
-mod old_disks;
-mod operations;
-mod overdue_reads;
-mod pace;
-mod peers;
-mod pending_reads;
-mod pending_writes;
-mod reads;
-mod recovery;
+mod gc;
+mod inspect;
+mod lifecycle;
+mod local_state;
+mod membership;
+mod persistence;
 mod report;
-mod sloppy;
-mod stable;
 mod starting;
-mod sync;
-mod tombstones;
-mod write_backs;
-mod writes;
 
 use bytes::Bytes;
-use crdt::{CausalContext, Change, Cut, MapReplica, OwnerView, Promises, ReplicaId};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use crate::api::policy::{Lww, Policy};
 use crate::protocol::clock::Clock;
-use crate::protocol::message::{Envelope, Message, StoreListing, StoredCell};
+use crate::protocol::message::{Envelope, Message, StoredCell};
 use crate::storage::{StorageError, WriteBatch};
-use crate::{
-    Command, Config, Met, NodeId, Now, Operation, Outcome, Request, RequestError, RequestId,
-};
+use crate::{NodeId, Now, Outcome, Request, RequestError, RequestId};
 
-use audit::Audits;
-use changes::Changes;
-use due::Due;
+use anti_entropy::AntiEntropy;
+use context::Context;
+use coordinator::Coordinator;
 pub use explain::{Explanation, TombstoneReport};
-use journal::Journal;
-use operations::Operations;
-use pace::Pace;
-use peers::Peers;
-use pending_reads::PendingReads;
-use pending_writes::PendingWrites;
-use recovery::Recovery;
+use gc::TombstoneGc;
+use lifecycle::Lifecycle;
 pub use report::{Counters, State, Status};
-use writes::Start;
-
-/// Room for outputs that is kept from turn to turn.
-const KEPT_OUTPUTS: usize = 256;
 
 /// The replication state machine of one partition on one node. It holds the node's copy of the
 /// partition's data.
@@ -89,57 +77,11 @@ const KEPT_OUTPUTS: usize = 256;
 /// start the node with [`recover_with`](Self::recover_with).
 #[derive(Debug)]
 pub struct Partition<P: Policy = Lww> {
-    config: Config,
-    replica: MapReplica<Bytes, P::Cell>,
-    clock: Clock,
-    view: Arc<OwnerView>,
-    promises: Promises,
-    /// For each owner, the incarnation whose predecessors are retired: nothing new can come from them.
-    retired: BTreeMap<u32, ReplicaId>,
-    phase: Phase,
-    /// Whether all that was acknowledged under the identity is surely here: this process has taken it, or others have
-    /// shown what they know of it since.
-    is_confirmed: bool,
-    /// When a name was last taken because of what others said.
-    named_ms: Option<u64>,
-    peers: Peers,
-    /// Unreachable nodes that are not replicas. Tracked only in stores with sloppy quorums.
-    unreachable_stand_ins: BTreeSet<NodeId>,
-    writes: PendingWrites<P::Write>,
-    reads: PendingReads<P>,
-    operations: Operations,
-    pace: Pace,
-    journal: Journal,
-    changes: Changes,
-    outputs: Vec<Output<P::Cell>>,
-    /// Tells this start of the node from its others, whose questions may still be answered.
-    life: u64,
-    random: u64,
-    next_tick_ms: u64,
-    /// The digest of what is known, until that grows.
-    digest: Option<u128>,
-    audits: Audits,
-    /// When a chunk of a transfer was last asked for while serving, and which: one transfer at a time.
-    asked_chunk: Option<(u64, Cut<Bytes>)>,
-    /// Whether the view has changed since [`take_stock_of_the_dead`](Self::take_stock_of_the_dead) did its work.
-    is_stock_due: bool,
-    /// What every owner has.
-    stable: Arc<CausalContext>,
-    now: Now,
-    /// A view that came with a message and holds nothing that `view` does not: it need not be compared again.
-    included: Arc<OwnerView>,
-    counters: Counters,
-}
-
-/// What the node may do.
-#[derive(Debug)]
-enum Phase {
-    /// Serves, acknowledges and counts.
-    Ready,
-    /// Joins what others send; serves nothing and counts in no quorum.
-    Recovering(Recovery),
-    /// Storage has failed: does nothing until it is restarted.
-    StorageFailed(StorageError),
+    cx: Context<P>,
+    coordinator: Coordinator<P>,
+    anti_entropy: AntiEntropy,
+    lifecycle: Lifecycle,
+    gc: TombstoneGc,
 }
 
 /// The pending work of a [`Partition`]. The driver commits `persist` first, and then sends
@@ -174,68 +116,25 @@ pub enum Output<C = StoredCell> {
 }
 
 impl<P: Policy> Partition<P> {
-    /// Returns the configuration that this partition was started with.
-    pub const fn config(&self) -> &Config {
-        &self.config
-    }
-
-    /// Returns the local CRDT replica: the key-value map, its causal context and its event log.
-    pub const fn replica(&self) -> &MapReplica<Bytes, P::Cell> {
-        &self.replica
-    }
-
-    /// Returns the membership view, which records the known incarnations of each replica of this
-    /// partition.
-    #[doc(alias = "membership view")]
-    pub fn view(&self) -> &OwnerView {
-        &self.view
-    }
-
-    /// Returns the counters of protocol events, such as read repairs and retransmissions.
-    pub const fn counters(&self) -> Counters {
-        self.counters
-    }
-
-    /// Returns the replica ID under which this node issues writes, or `None` if the node is
-    /// recovering and has not chosen an ID yet.
-    #[doc(alias = "replica ID")]
-    pub fn incarnation(&self) -> Option<ReplicaId> {
-        (self.replica.id() != ReplicaId(0)).then_some(self.replica.id())
-    }
-
-    /// Returns whether this partition is serving, recovering, rejoining or stopped by a storage
-    /// failure.
-    pub const fn state(&self) -> State {
-        match &self.phase {
-            Phase::Ready => State::Up,
-            Phase::Recovering(recovery) if recovery.is_returning() => State::Returning,
-            Phase::Recovering(_) => State::Recovering,
-            Phase::StorageFailed(_) => State::StorageFailed,
-        }
-    }
-
     /// Returns the time at which the driver must next call
     /// [`handle_timeout`](Self::handle_timeout), on the `Now::elapsed_ms` clock.
     ///
     /// Returns `None` after a storage failure.
     pub fn deadline(&self) -> Option<u64> {
-        if matches!(self.phase, Phase::StorageFailed(_)) {
+        if self.lifecycle.has_failed() {
             return None;
         }
-        let due = [self.writes.next_due(), self.reads.next_due()]
-            .into_iter()
-            .flatten()
-            .min();
-        Some(due.map_or(self.next_tick_ms, |due| due.min(self.next_tick_ms)))
+        let tick_ms = self.anti_entropy.next_tick_ms();
+        let due_ms = self.coordinator.next_due_ms();
+        Some(due_ms.map_or(tick_ms, |due_ms| due_ms.min(tick_ms)))
     }
 
     /// Takes the pending state changes and outputs. The driver must make the changes durable before
     /// it sends the outputs.
     pub fn take_ready(&mut self) -> Ready<P::Cell> {
-        let persist = self.take_batch();
         Ready {
-            persist,
-            outputs: std::mem::take(&mut self.outputs),
+            persist: self.take_batch(),
+            outputs: self.cx.take_outputs(),
         }
     }
 
@@ -245,58 +144,35 @@ impl<P: Policy> Partition<P> {
     /// [`take_batch`](Self::take_batch) to get the state changes that must be durable before the
     /// outputs are sent.
     pub fn take_outputs(&mut self, outputs: &mut Vec<Output<P::Cell>>) {
-        outputs.append(&mut self.outputs);
-        self.outputs.shrink_to(KEPT_OUTPUTS);
+        self.cx.move_outputs(outputs);
+    }
+
+    /// Turns the tracking of changed keys on or off. Tracking is off initially.
+    ///
+    /// Each call discards the keys tracked so far. Use [`take_changed`](Self::take_changed) to
+    /// collect them.
+    pub fn watch_changes(&mut self, is_watched: bool) {
+        self.cx.local.watch(is_watched);
+    }
+
+    /// Takes the set of keys whose visible entry has changed since the previous call.
+    ///
+    /// The set covers writes through any node, anti-entropy and state transfer. It may include a
+    /// key whose value is the same as before. Purging a tombstone does not count as a change. Each
+    /// key appears once, so the set cannot grow beyond the number of keys.
+    ///
+    /// The set is empty unless tracking was turned on with [`watch_changes`](Self::watch_changes).
+    pub fn take_changed(&mut self) -> BTreeSet<Bytes> {
+        self.cx.local.take_changed()
     }
 
     /// Starts a client request, with this node as its coordinator. The result arrives as an
     /// [`Output::Reply`] with the same `id`.
     pub fn handle_request(&mut self, id: RequestId, request: Request<P::Write>, now: Now) {
-        self.now = now;
-        let refused = self
-            .check_serves()
-            .and_then(|()| self.check_limits(&request));
-        if let Err(error) = refused {
-            if let RequestError::ClockAhead { bound_ms, .. } = error {
-                self.counters.refused_by_clock += 1;
-                self.ask_for_clocks(bound_ms);
-            }
-            return self.reply(id, Err(error));
-        }
-        let Request {
-            command,
-            level,
-            floor,
-            timeout_ms,
-            operation,
-        } = request;
-        let due = Due::new(now.elapsed_ms, &self.config, self.pace, timeout_ms);
-        match command {
-            Command::Get { key } => self.start_read(id, key, level, floor, due),
-            Command::Write {
-                key,
-                write,
-                context,
-            } => {
-                let operation = operation.map(|named| Operation {
-                    id: named.id.of_key(&key),
-                    ..named
-                });
-                let start = Start {
-                    request: id,
-                    operation,
-                    is_cleared: false,
-                    key,
-                    write,
-                    context,
-                    level,
-                    met: Met::asked(level, &floor),
-                    above: floor.time,
-                    asked_behind: None,
-                    due,
-                };
-                self.prepare_write(start, floor);
-            }
+        self.cx.now = now;
+        match self.check_serving() {
+            Ok(()) => self.coordinator.start(&mut self.cx, id, request),
+            Err(error) => self.cx.reply(id, Err(error)),
         }
     }
 
@@ -311,133 +187,46 @@ impl<P: Policy> Partition<P> {
     /// timestamps.
     #[doc(alias = "watermark")]
     pub fn handle_horizon(&mut self, horizon: crdt::Timestamp, now: Now) {
-        self.now = now;
-        if matches!(self.clock, Clock::Caller(held) if held < horizon) {
-            self.clock.resume(horizon);
-            self.journal.note_meta();
+        self.cx.now = now;
+        if matches!(self.cx.local.clock(), Clock::Caller(held) if *held < horizon) {
+            self.cx.local.resume_clock(horizon);
         }
     }
 
     /// Processes a message that the driver received from the peer `from`.
     pub fn handle_message(&mut self, from: NodeId, envelope: Envelope<P::Cell>, now: Now) {
-        self.now = now;
+        self.cx.now = now;
         if let Message::Hint(message) = envelope.message {
-            return self.handle_hint(from, message);
+            if self.lifecycle.is_ready() {
+                self.coordinator.handle_hint(&mut self.cx, from, message);
+            }
+            return;
         }
-        let is_known = self.config.gossip.is_some() || self.peers.contains(from);
-        if matches!(self.phase, Phase::StorageFailed(_)) || !is_known {
+        let is_known = self.cx.is_gossip() || self.cx.peers().contains(from);
+        if self.lifecycle.has_failed() || !is_known {
             return;
         }
         if !self.admit(from, &envelope) {
-            self.counters.fenced_messages += 1;
+            self.cx.counters.fenced_messages += 1;
             return;
         }
-        let sender = envelope.from;
-        match (envelope.message, sender) {
-            (Message::Hello { life, returning }, _) => self.answer_hello(from, life, returning),
-            (
-                Message::HelloAnswer {
-                    life,
-                    reconciled,
-                    returning,
-                },
-                _,
-            ) => {
-                if life == self.life {
-                    self.note_hello(from, reconciled, returning);
-                }
-            }
-            (
-                Message::Write {
-                    dot,
-                    listing,
-                    operations,
-                },
-                Some(_),
-            ) => self.join_write(from, dot, &listing, &operations),
-            (Message::Repair { listing }, Some(_)) => {
-                self.join_listing(&listing);
-            }
-            (Message::Acknowledged { dot, held }, Some(id)) => {
-                self.note_acknowledged(id, dot, held);
-            }
-            (Message::Superseded { dot, time }, Some(id)) => self.note_superseded(id, dot, time),
-            (
-                Message::Read {
-                    read,
-                    key,
-                    held,
-                    with_knowledge,
-                    operation,
-                },
-                Some(_),
-            ) => self.answer_read(from, read, key, held, with_knowledge, operation),
-            (Message::WriteBack { read, listing }, Some(_)) => {
-                self.join_write_back(from, read, &listing);
-            }
-            (Message::WrittenBack { read }, Some(id)) => self.note_written_back(id, read),
-            (
-                Message::ReadAnswer {
-                    read,
-                    listing,
-                    operation,
-                },
-                Some(_),
-            ) => {
-                let is_current = *envelope.view == *self.view;
-                let operation = operation.map(|answer| (answer, is_current));
-                self.note_read_answer(from, read, listing, operation);
-            }
-            (Message::Probe { digest }, Some(_)) => self.answer_probe(from, digest),
-            (Message::Audit { digest, checksum }, Some(id)) => {
-                self.note_audit(from, id, digest, checksum);
-            }
-            (
-                Message::SyncRequest {
-                    life,
-                    knowledge,
-                    want_entries,
-                },
-                Some(id),
-            ) => {
-                self.answer_sync(from, (id, life), &knowledge, want_entries);
-            }
-            (Message::SyncAnswer(answer), Some(id)) => {
-                self.note_sync_answer(from, id, &answer, envelope.clock, &envelope.view);
-            }
-            (Message::TransferRequest { from: cut }, Some(_)) => self.answer_transfer(from, cut),
-            (
-                Message::TransferAnswer {
-                    from: cut,
-                    listings,
-                    next,
-                    closed,
-                },
-                Some(_),
-            ) => {
-                self.note_transfer(from, &cut, &listings, next, &closed);
-            }
-            // A sender without an identity can only say hello, and that it is not reconciled.
-            (_, None) | (Message::Hint(_), _) => {}
-        }
-        self.check_reconciled();
+        self.dispatch(from, envelope);
+        self.lifecycle.check_reconciled(&mut self.cx);
     }
 
     /// Runs the timers that are due: request timeouts, retransmissions and periodic anti-entropy.
     ///
     /// Call this at the time that [`deadline`](Self::deadline) returns.
     pub fn handle_timeout(&mut self, now: Now) {
-        self.now = now;
-        if matches!(self.phase, Phase::StorageFailed(_)) {
+        self.cx.now = now;
+        if self.lifecycle.has_failed() {
             return;
         }
-        self.expire_writes();
-        self.expire_reads();
-        if now.elapsed_ms >= self.next_tick_ms {
-            self.next_tick_ms = now.elapsed_ms + self.config.sync_interval_ms;
+        self.coordinator.handle_timeout(&mut self.cx);
+        if self.anti_entropy.take_tick(&self.cx.config, now) {
             self.tick();
         }
-        self.check_reconciled();
+        self.lifecycle.check_reconciled(&mut self.cx);
     }
 
     /// Reports that the peer `node` has become reachable or unreachable.
@@ -445,16 +234,16 @@ impl<P: Policy> Partition<P> {
     /// Pending requests that can no longer reach enough replicas fail immediately. The report is a
     /// hint for routing requests: a wrong report cannot violate safety.
     pub fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
-        self.now = now;
-        self.note_stand_in_reachable(node, reachable);
-        if !self.peers.set_reachable(node, reachable) {
+        let cx = &mut self.cx;
+        cx.now = now;
+        if !cx.members.set_reachable(&cx.config, node, reachable) {
             return;
         }
         match reachable {
             true => self.greet(node),
-            false => self.fail_hopeless(),
+            false => self.coordinator.abort_unreachable(cx),
         }
-        self.check_reconciled();
+        self.lifecycle.check_reconciled(&mut self.cx);
     }
 
     /// Reports that a failure detector has started or stopped suspecting the connected peer `node`.
@@ -462,7 +251,7 @@ impl<P: Policy> Partition<P> {
     /// When a request can use any replica, this node prefers replicas that are not suspected.
     /// Suspicion never causes a request to fail.
     pub fn handle_suspected(&mut self, node: NodeId, suspected: bool) {
-        self.peers.set_suspected(node, suspected);
+        self.cx.members.peers_mut().set_suspected(node, suspected);
     }
 
     /// Lets a recovering node finish recovery from fewer replicas than normal, at the risk of
@@ -472,13 +261,11 @@ impl<P: Policy> Partition<P> {
     /// Recovery then needs no more replicas than are both up to date and reachable.
     #[doc(alias = "force recovery")]
     pub fn handle_accept_loss(&mut self, now: Now) {
-        self.now = now;
-        if let Phase::Recovering(recovery) = &mut self.phase {
-            recovery.stop_waiting();
-            recovery.accept_loss();
-            self.say_hello();
-            self.recover_step();
-            self.check_reconciled();
+        self.cx.now = now;
+        if let Some(recovery) = self.lifecycle.recovery_mut() {
+            recovery.accept_loss(&mut self.cx);
+            self.advance_recovery();
+            self.lifecycle.check_reconciled(&mut self.cx);
         }
     }
 
@@ -491,113 +278,24 @@ impl<P: Policy> Partition<P> {
     /// `dropped` is replaced by [`RequestError::StorageFailed`]. All pending requests fail with the
     /// same error.
     pub fn handle_storage_failure(&mut self, error: &StorageError, dropped: &[Output<P::Cell>]) {
-        let unanswered = dropped
+        let unsent = self.cx.take_outputs();
+        let replies = dropped
             .iter()
-            .chain(&self.outputs)
+            .chain(&unsent)
             .filter_map(|output| match output {
                 Output::Reply { request, .. } => Some(*request),
                 Output::Send { .. } => None,
             });
-        let unanswered: Vec<RequestId> = unanswered
-            .chain(self.writes.drain())
-            .chain(self.reads.drain())
-            .collect();
-        self.outputs.clear();
         let failed = RequestError::StorageFailed {
-            node: self.config.node,
+            node: self.cx.config.node,
             cause: error.to_string(),
         };
-        for request in unanswered {
-            self.reply(request, Err(failed.clone()));
+        for request in replies.chain(self.coordinator.drain()) {
+            self.cx.reply(request, Err(failed.clone()));
         }
-        self.journal.clear();
-        self.phase = Phase::StorageFailed(error.clone());
+        self.discard_unsaved();
+        self.lifecycle.fail(error.clone());
     }
-
-    /// Joins a listing from a peer into the map and notes what has to be made durable; true if it
-    /// brought anything new.
-    fn join_listing(&mut self, listing: &StoreListing<P::Cell>) -> bool {
-        self.join_and_see(listing, |_| ())
-    }
-
-    /// The same, and shows the cell of each key that it lists as it is then, bottom if nothing is there.
-    fn join_and_see(
-        &mut self,
-        listing: &StoreListing<P::Cell>,
-        mut see: impl FnMut(&P::Cell),
-    ) -> bool {
-        // The sign of a disk that was rolled back, or cloned.
-        if self.replica.check_identity(listing).is_err() {
-            self.give_up_identity();
-        }
-        let exceptions = self.replica.knowledge().exception_count();
-        let (clock, journal, changes) = (&mut self.clock, &mut self.journal, &mut self.changes);
-        let (now, times_ahead) = (self.now, &mut self.counters.times_ahead);
-        let joined = self.replica.join_and_see(listing, |key, change, cell| {
-            if let Some(timestamp) = P::time_of(cell) {
-                *times_ahead += u64::from(clock.observe(timestamp, now).is_err());
-            }
-            if let Some(change) = change {
-                journal.note_key(key);
-                if change != Change::Hidden {
-                    changes.note(key);
-                }
-            }
-            see(cell);
-        });
-        // Nobody writes without an identity, and a new one is unknown to all: the sender is wrong.
-        let Ok(joined) = joined else {
-            return false;
-        };
-        if self.replica.knowledge().exception_count() > exceptions {
-            self.counters.exceptions_left += 1;
-        }
-        for (dot, key) in joined.based {
-            self.journal.note_event(dot, key);
-        }
-        if joined.knowledge_grew {
-            self.digest = None;
-            self.journal.note_meta();
-        }
-        joined.knowledge_grew
-    }
-
-    fn send(&mut self, to: NodeId, message: Message<P::Cell>) {
-        let envelope = Envelope {
-            from: self.incarnation(),
-            view: self.view_to_send(),
-            clock: self.clock.last(),
-            message,
-        };
-        self.outputs.push(Output::Send { to, envelope });
-    }
-
-    fn reply(&mut self, request: RequestId, result: Result<Outcome<P::Cell>, RequestError>) {
-        self.outputs.push(Output::Reply { request, result });
-    }
-
-    fn is_ready(&self) -> bool {
-        matches!(self.phase, Phase::Ready)
-    }
-
-    /// The next 16 random bits.
-    fn random_bits(&mut self) -> u16 {
-        (self.random_number() >> 48) as u16
-    }
-
-    /// The next random number, from the seed that the driver passed in (splitmix64).
-    fn random_number(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-}
-
-/// The weight of a key with its cell in a message, in bytes.
-fn weight<P: Policy>(key: &Bytes, cell: &P::Cell) -> usize {
-    key.len() + P::weight(cell)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The stand-in's side of sloppy quorums. `partition/sloppy.rs` has the replica's side.
+//! The stand-in's side of sloppy quorums. The replica's side is in `partition/coordinator/sloppy.rs`.
 
 use bytes::Bytes;
 use crdt::{CausalContext, DotStore as _, Listing, Timestamp};

@@ -1,11 +1,12 @@
-//! Why a node shows what it shows, and why a tombstone is still there.
+//! Diagnostic reports on one key and on its tombstone.
 
-use bytes::Bytes;
-use crdt::{CausalContext, Cell as _, Dot, HeldBack, ReplicaId, Timestamp};
+use crdt::{CausalContext, Dot, HeldBack, ReplicaId, Timestamp};
 use std::fmt;
 
-use super::{Partition, State};
-use crate::{NodeId, PartitionId, Policy};
+#[cfg(doc)]
+use super::Partition;
+use super::State;
+use crate::{NodeId, PartitionId};
 
 /// A diagnostic report on the state of one key at one replica, returned by [`Partition::explain`].
 ///
@@ -75,30 +76,6 @@ impl TombstoneReport {
             && !self.no_horizon
             && !self.is_not_serving
             && !self.is_kept_for_good
-    }
-}
-
-impl<P: Policy> Partition<P> {
-    /// Returns a diagnostic report on `key` at this node: the stored state, the causal context, and
-    /// anything that blocks the purge of its tombstone.
-    ///
-    /// Takes time linear in the size of the key's causal context and in the number of incarnations.
-    pub fn explain(&self, key: &Bytes) -> Explanation<P::Cell> {
-        let cell = self.replica.map().get(key).cloned().unwrap_or_default();
-        let known = self.replica.knowledge().of_key(key);
-        let tombstone = cell.tombstone().map(|time| self.tombstone_report(time));
-        Explanation {
-            node: self.config.node,
-            state: self.state(),
-            partition: self.config.partition,
-            is_visible: cell.is_visible(),
-            live: crdt::DotStore::dots(&cell).collect(),
-            time: P::time_of(&cell),
-            known: self.replica.events_of_key(key),
-            beyond_base: known.beyond().cloned().unwrap_or_default(),
-            tombstone,
-            cell,
-        }
     }
 }
 
@@ -185,11 +162,11 @@ mod tests {
     use crdt::HeldBack;
 
     #[test]
-    fn who_holds_a_tombstone_back_is_named_until_it_goes() {
+    fn report_names_the_node_that_holds_a_tombstone_back_until_the_purge() {
         let node = Config::new(NodeId(1), 3);
         let mut simulation = Simulation::<crate::Lww>::new(SimConfig::new(node, 1));
         let key = Bytes::from_static(b"k");
-        // Everyone promises something before node 3 goes.
+        // Every node sends a promise before node 3 fails.
         simulation.run_for(5_000);
         simulation.fail(NodeId(3));
         for command in [Command::put(key.clone(), "v".into()), Command::delete(key)] {
@@ -222,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_explained_by_its_event() {
+    fn explanation_of_a_value_names_its_event() {
         let node = Config::new(NodeId(1), 3);
         let mut simulation = Simulation::<crate::Lww>::new(SimConfig::new(node, 2));
         let put = Command::put(Bytes::from_static(b"k"), "v".into());

@@ -1,10 +1,10 @@
-//! What a node says of itself without asking anyone: its state, its status, and what it holds.
+//! The types in which a partition reports its state and its counters.
 
-use bytes::Bytes;
-use crdt::{Cell as _, Cut, Interval, ReplicaId};
+use crdt::ReplicaId;
 
-use super::{Output, Partition, Phase};
-use crate::{NodeId, Policy, RequestError};
+#[cfg(doc)]
+use super::Partition;
+use crate::NodeId;
 
 /// Counts of the less common protocol events at one partition.
 ///
@@ -194,96 +194,12 @@ pub struct Status {
     pub counters: Counters,
 }
 
-impl Partition {
-    /// Returns this node's value for `key` without contacting other replicas, like a read at level
-    /// `One`.
-    ///
-    /// # Errors
-    /// Fails if the node is recovering or rejoining, or if its storage has failed.
-    pub fn read_local(&self, key: &[u8]) -> Result<Option<Bytes>, RequestError> {
-        let cell = self.cell_local(key)?;
-        Ok(cell.and_then(|cell| cell.value().cloned()))
-    }
-}
-
-impl<P: Policy> Partition<P> {
-    /// Counts the messages among the outputs since there were so many: they were sent again.
-    pub(super) fn count_sent_again(&mut self, before: usize) {
-        let is_message = |output: &&Output<P::Cell>| matches!(output, Output::Send { .. });
-        let sent = self.outputs[before..].iter().filter(is_message).count();
-        self.counters.messages_sent_again += sent as u64;
-    }
-
-    /// Returns this node's CRDT state for `key` without contacting other replicas, like a read at
-    /// level `One`.
-    ///
-    /// # Errors
-    /// Fails if the node is recovering or rejoining, or if its storage has failed.
-    pub fn cell_local(&self, key: &[u8]) -> Result<Option<&P::Cell>, RequestError> {
-        self.check_serves()?;
-        Ok(self.replica.map().get(key))
-    }
-
-    /// Returns up to `limit` keys that have a value at this node, in ascending order, starting
-    /// strictly after the key `after`.
-    ///
-    /// A result with fewer than `limit` keys is the last page. Like a read at level `One`, the scan
-    /// does not contact other replicas.
-    ///
-    /// # Errors
-    /// Fails if the node is recovering or rejoining, or if its storage has failed.
-    pub fn scan_local(
-        &self,
-        after: Option<&Bytes>,
-        limit: usize,
-    ) -> Result<Vec<Bytes>, RequestError> {
-        self.check_serves()?;
-        let from = after.map_or(Cut::BelowAll, |key| Cut::After(key.clone()));
-        let Some(rest) = Interval::new(from, Cut::AboveAll) else {
-            return Ok(Vec::new());
-        };
-        let visible = self
-            .replica
-            .map()
-            .within(&rest)
-            .filter(|(_, cell)| cell.is_visible());
-        Ok(visible.map(|(key, _)| key.clone()).take(limit).collect())
-    }
-
-    /// Returns a snapshot of this partition's state, sizes and counters, for monitoring.
-    pub fn status(&self) -> Status {
-        let recovery = match &self.phase {
-            Phase::Recovering(recovery) => Some((
-                recovery.covered(self.replica.knowledge()),
-                self.sources_needed(),
-            )),
-            _ => None,
-        };
-        Status {
-            node: self.config.node,
-            state: self.state(),
-            incarnation: self.incarnation(),
-            context: self.replica.knowledge().base().clone(),
-            stable: crdt::CausalContext::clone(self.stable()),
-            exceptions: self.replica.knowledge().exception_count(),
-            entries: self.replica.map().entry_count(),
-            tombstones: self.replica.tombstone_count(),
-            log_events: self.replica.log().len(),
-            lacks: self.lacking(),
-            disagreeing: self.disagreeing(),
-            pending: self.writes.len() + self.reads.len(),
-            recovery,
-            counters: self.counters,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn each_counter_is_added_to_its_own_kind() {
+    fn plus_adds_each_counter_to_the_same_counter() {
         let numbered = |by: u64| Counters {
             writes_minted_again: by,
             superseded_answers: 2 * by,

@@ -1,21 +1,8 @@
-//! The ways in which a node starts with a partition.
+//! Starting a partition, and starting over under a new replica ID.
 
-use bytes::Bytes;
-use crdt::{MapReplica, Promises, ReplicaId};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-
-use super::audit::Audits;
-use super::changes::Changes;
-use super::journal::{Identity, Journal};
-use super::operations::Operations;
-use super::pace::Pace;
-use super::peers::Peers;
-use super::pending_reads::PendingReads;
-use super::pending_writes::PendingWrites;
-use super::recovery::Recovery;
-use super::{Counters, Partition, Phase};
-use crate::protocol::clock::Clock;
+use super::lifecycle::RestartedAfterLoss;
+use super::persistence::Identity;
+use super::{AntiEntropy, Context, Coordinator, Lifecycle, Partition, TombstoneGc};
 use crate::storage::{Storage, StorageError};
 use crate::{ClockKind, Config, ConfigError, Now, Policy};
 
@@ -33,11 +20,7 @@ impl<P: Policy> Partition<P> {
     /// Fails if the configuration is invalid.
     pub fn bootstrap(config: Config, random: u64, now: Now) -> Result<Self, ConfigError> {
         let mut partition = Self::empty(config, random, now)?;
-        // A node that lost its data takes number 1 at least: it comes after this one even where none of
-        // its sources has heard of this one.
-        let id = crate::incarnation(partition.config.node, 0, partition.random_bits());
-        partition.adopt_identity(id);
-        partition.phase = Phase::Ready;
+        partition.lifecycle.bootstrap(&mut partition.cx);
         Ok(partition)
     }
 
@@ -50,10 +33,10 @@ impl<P: Policy> Partition<P> {
     /// Fails if the configuration is invalid.
     pub fn recover(config: Config, random: u64, now: Now) -> Result<Self, ConfigError> {
         let mut partition = Self::empty(config, random, now)?;
-        if partition.config.gossip.is_some() {
-            partition.join_gossip();
-        } else {
-            partition.say_hello();
+        if partition.cx.is_gossip() {
+            partition.lifecycle.join_gossip(&mut partition.cx);
+        } else if let Some(recovery) = partition.lifecycle.recovery() {
+            recovery.broadcast_hello(&mut partition.cx);
         }
         Ok(partition)
     }
@@ -71,8 +54,8 @@ impl<P: Policy> Partition<P> {
     /// this cluster.
     ///
     /// # Errors
-    /// Fails if the configuration is invalid or not [durable](Config::durable), or if the storage is
-    /// unreadable or holds invalid data.
+    /// Fails if the configuration is invalid or not [durable](Config::durable), or if the storage
+    /// is unreadable or holds invalid data.
     pub fn recover_with(
         config: Config,
         storage: &dyn Storage,
@@ -103,8 +86,8 @@ impl<P: Policy> Partition<P> {
     /// its peers.
     ///
     /// # Errors
-    /// Fails if the configuration is invalid or not [durable](Config::durable), or if the storage is
-    /// unreadable or holds invalid data.
+    /// Fails if the configuration is invalid or not [durable](Config::durable), or if the storage
+    /// is unreadable or holds invalid data.
     #[doc(alias = "restart")]
     pub fn restore(
         config: Config,
@@ -115,62 +98,71 @@ impl<P: Policy> Partition<P> {
         config.check_durable()?;
         let mut partition = Self::empty(config, random, now)?;
         let restored = partition.restore_from(storage, Identity::Kept)?;
-        partition.now = now;
-        partition.is_confirmed = false;
-        partition.ask_for_confirmation();
+        partition.request_confirmation();
         Ok(restored.then_some(partition))
     }
 
-    pub(super) fn empty(config: Config, random: u64, now: Now) -> Result<Self, ConfigError> {
+    fn empty(config: Config, random: u64, now: Now) -> Result<Self, ConfigError> {
         config.validate()?;
         if config.clock == ClockKind::Caller && !P::BY_TIME {
             return Err(ConfigError::TimestampsDecideNothing);
         }
         Ok(Self {
-            clock: Clock::new(&config),
-            replica: prepared(MapReplica::new(ReplicaId(0)), random),
-            view: Arc::default(),
-            included: Arc::default(),
-            promises: Promises::default(),
-            retired: BTreeMap::new(),
-            phase: Phase::Recovering(Recovery::nameless()),
-            is_confirmed: false,
-            named_ms: None,
-            peers: Peers::new(&config),
-            unreachable_stand_ins: BTreeSet::new(),
-            writes: PendingWrites::default(),
-            reads: PendingReads::new(random),
-            operations: Operations::new(match config.gossip {
-                Some(_) => 0,
-                None => config.operation_memory,
-            }),
-            pace: Pace::default(),
-            journal: Journal::new(config.durable),
-            changes: Changes::default(),
-            outputs: Vec::new(),
-            life: random,
-            random,
-            // Nodes that start together do not all compare knowledge in the same moment.
-            next_tick_ms: now.elapsed_ms
-                + config.sync_interval_ms * u64::from(config.node.0) / u64::from(config.nodes),
-            asked_chunk: None,
-            is_stock_due: true,
-            digest: None,
-            audits: Audits::default(),
-            stable: Arc::default(),
-            now,
-            counters: Counters::default(),
-            config,
+            coordinator: Coordinator::new(&config, random),
+            anti_entropy: AntiEntropy::new(&config, now),
+            lifecycle: Lifecycle::new(),
+            gc: TombstoneGc::default(),
+            cx: Context::new(config, random, now),
         })
     }
-}
 
-/// A replica whose look-ups know that keys are bytes, which strangers choose.
-pub(super) fn prepared<C: crdt::Cell>(
-    mut replica: MapReplica<Bytes, C>,
-    random: u64,
-) -> MapReplica<Bytes, C> {
-    replica.set_hash_seed(random);
-    replica.order_by_bytes(|key| key);
-    replica
+    /// Takes the next step of a recovery, if one is running.
+    pub(super) fn advance_recovery(&mut self) {
+        if let Some(RestartedAfterLoss) = self.lifecycle.advance(&mut self.cx) {
+            self.coordinator.operations_mut().note_data_loss();
+        }
+    }
+
+    /// Gives up the replica ID, because a message has an event of this node that the node did not
+    /// issue, or a later incarnation of it.
+    ///
+    /// Either the node has lost data, or another process has replaced it, or the message is wrong.
+    /// The node [rejoins](Lifecycle::may_rejoin) if it has lost nothing, and otherwise starts over.
+    pub(super) fn give_up_identity(&mut self) {
+        if !self.lifecycle.may_rejoin(&self.cx.config) {
+            return self.start_over();
+        }
+        self.forget_identity();
+        self.cx.counters.names_given_up += 1;
+        self.lifecycle.rejoin(&self.cx);
+        self.request_confirmation();
+    }
+
+    /// Discards all local data, and recovers like a node that has lost it.
+    pub(super) fn give_up_everything(&mut self) {
+        self.cx.local.reset(self.cx.hash_seed());
+        self.anti_entropy.reset();
+        self.start_over();
+    }
+
+    /// Recovers as a new incarnation, and keeps the local data to shorten the recovery.
+    fn start_over(&mut self) {
+        self.forget_identity();
+        self.lifecycle.start_over(&mut self.cx);
+    }
+
+    fn forget_identity(&mut self) {
+        self.coordinator.abort_all(&mut self.cx);
+        self.cx.local.set_id(None);
+        self.cx.members.forget_progress();
+    }
+
+    /// Asks the peers to confirm that the data of a rejoining node is current.
+    fn request_confirmation(&mut self) {
+        self.lifecycle.start_waiting(&self.cx);
+        if self.lifecycle.is_returning() {
+            self.advance_recovery();
+            self.lifecycle.check_reconciled(&mut self.cx);
+        }
+    }
 }

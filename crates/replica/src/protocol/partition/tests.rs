@@ -1,36 +1,37 @@
-//! Parts of a partition that show in no single message.
+//! Tests of behaviour that no single message reveals.
 
+use super::anti_entropy::weight;
 use super::*;
-use crate::{Gossip, Level, PartitionId};
-use crdt::{CausalContext, Dot, HeldBack};
-use std::collections::BTreeSet;
+use crate::{Command, Config, Gossip, Level, PartitionId};
+use crdt::{CausalContext, Dot, HeldBack, ReplicaId};
+use std::collections::BTreeMap;
 
 fn config(nodes: u32) -> Config {
     Config::new(NodeId(1), nodes)
 }
 
-fn empty(config: Config, random: u64) -> Partition {
-    Partition::empty(config, random, Now::default()).expect("a valid configuration")
+fn context(config: Config, random: u64) -> Context<Lww> {
+    Context::new(config, random, Now::default())
 }
 
-/// Identities, the numbers of reads and the choice of peers all come from here.
+/// Replica IDs and the choice of gossip peers depend on this sequence.
 #[test]
 fn random_numbers_are_those_of_splitmix64() {
-    let mut partition = empty(config(3), 1_234_567);
+    let mut cx = context(config(3), 1_234_567);
     let expected = [
         6_457_827_717_110_365_317,
         3_203_168_211_198_807_973,
         9_817_491_932_198_370_423,
     ];
     for number in expected {
-        assert_eq!(partition.random_number(), number);
+        assert_eq!(cx.random_number(), number);
     }
-    let mut bits = empty(config(3), 1_234_567);
+    let mut bits = context(config(3), 1_234_567);
     assert_eq!(bits.random_bits(), (expected[0] >> 48) as u16);
 }
 
 #[test]
-fn a_key_weighs_what_it_and_its_cell_take() {
+fn weight_of_an_entry_is_the_size_of_its_key_and_cell() {
     let dot = Dot::new(ReplicaId(1), 1);
     let cell = StoredCell::entry(dot, crdt::Timestamp(1), Some(Bytes::from("value")));
     assert_eq!(weight::<Lww>(&Bytes::from("key"), &cell), 3 + 16 + 5);
@@ -45,11 +46,11 @@ fn gossiping(nodes: u32, fanout: u32) -> Config {
 }
 
 #[test]
-fn gossip_goes_to_as_many_peers_as_the_fanout_says_and_to_each_as_often() {
-    let mut partition = empty(gossiping(10, 3), 7);
+fn gossip_chooses_fanout_distinct_peers_uniformly() {
+    let mut cx = context(gossiping(10, 3), 7);
     let mut chosen = BTreeMap::<NodeId, u32>::new();
     for _ in 0..300 {
-        let peers = partition.peers_to_tell();
+        let peers = cx.broadcast_targets();
         let distinct: BTreeSet<NodeId> = peers.iter().copied().collect();
         assert_eq!((peers.len(), distinct.len()), (3, 3));
         for peer in peers {
@@ -62,15 +63,15 @@ fn gossip_goes_to_as_many_peers_as_the_fanout_says_and_to_each_as_often() {
         chosen.values().all(|count| (70..130).contains(count)),
         "{chosen:?}"
     );
-    let mut all = empty(gossiping(4, 9), 7);
-    assert_eq!(all.peers_to_tell().len(), 3, "there are no more");
-    let mut owners = empty(config(4), 7);
-    assert_eq!(owners.peers_to_tell(), [2, 3, 4].map(NodeId));
+    let mut all = context(gossiping(4, 9), 7);
+    assert_eq!(all.broadcast_targets().len(), 3, "there are no more");
+    let mut owners = context(config(4), 7);
+    assert_eq!(owners.broadcast_targets(), [2, 3, 4].map(NodeId));
 }
 
-/// Where nobody can be asked which numbers were taken, a new writer takes one that no bootstrap takes.
+/// A gossip node cannot ask which numbers are taken, so it avoids the number that bootstrap uses.
 #[test]
-fn who_joins_a_gossip_has_an_odd_number() {
+fn joining_gossip_node_takes_an_odd_incarnation_number() {
     let numbers = (0..40).map(|random| {
         let partition = Partition::<Lww>::recover(gossiping(4, 1), random, Now::default());
         let id = partition.expect("valid").incarnation();
@@ -96,7 +97,7 @@ fn report(change: impl FnOnce(&mut TombstoneReport)) -> TombstoneReport {
 }
 
 #[test]
-fn a_tombstone_is_free_when_nothing_at_all_holds_it_back() {
+fn tombstone_is_free_only_if_nothing_holds_it_back() {
     let free = report(|_| ());
     assert!(free.is_free());
     assert!(free.to_string().contains("nothing holds it back"));
@@ -128,19 +129,19 @@ fn a_tombstone_is_free_when_nothing_at_all_holds_it_back() {
 }
 
 #[test]
-fn the_own_clock_holds_a_tombstone_back_until_it_has_come_as_far() {
+fn local_clock_holds_a_tombstone_back_until_it_reaches_the_timestamp() {
     let time = crdt::Timestamp(5);
     for (clock, held_back_at) in [(4, Some(4)), (5, None), (6, None)] {
-        let mut partition = empty(config(3), 1);
-        partition.clock.resume(crdt::Timestamp(clock));
-        let explained = partition.tombstone_report(time);
+        let mut cx = context(config(3), 1);
+        cx.local.resume_clock(crdt::Timestamp(clock));
+        let explained = TombstoneGc::default().report(&cx, time, false);
         assert_eq!(explained.own_clock, held_back_at.map(crdt::Timestamp));
         assert_eq!(explained.unheard_of, [2, 3].map(NodeId));
     }
 }
 
 #[test]
-fn an_explanation_tells_what_is_out_of_the_ordinary_and_nothing_else() {
+fn explanation_mentions_state_and_extra_context_only_if_unusual() {
     let dot = Dot::new(crate::incarnation(NodeId(2), 0, 1), 1);
     let ordinary = Explanation {
         node: NodeId(1),
@@ -169,7 +170,7 @@ fn an_explanation_tells_what_is_out_of_the_ordinary_and_nothing_else() {
 }
 
 #[test]
-fn keys_that_show_a_value_are_scanned_in_order_and_in_parts() {
+fn local_scan_returns_visible_keys_in_order_and_in_pages() {
     let mut partition = Partition::<Lww>::bootstrap(config(3), 1, Now::default()).expect("valid");
     let put = |key: &'static str| Command::put(key.into(), "v".into());
     let commands = ["c", "a", "d", "b"].map(put);
@@ -207,31 +208,4 @@ fn keys_that_show_a_value_are_scanned_in_order_and_in_parts() {
         cell.is_some_and(|cell| cell.value().is_none()),
         "a tombstone"
     );
-}
-
-#[test]
-fn of_a_write_that_is_given_up_nothing_is_kept() {
-    let mut partition = Partition::<Lww>::bootstrap(config(3), 1, Now::default()).expect("valid");
-    let request = Request::new(Command::put("k".into(), "v".into()), Level::Quorum);
-    partition.handle_request(RequestId(1), request, Now::default());
-    assert_eq!(partition.writes.by_key.len(), 1);
-    let now = Now {
-        elapsed_ms: partition.config.request_timeout_ms,
-        unix_ms: 0,
-    };
-    partition.handle_timeout(now);
-    assert!(partition.writes.by_key.is_empty());
-}
-
-/// A liar speaks of the next lives of a node, as if all their events were spent: the node takes the one after them.
-#[test]
-fn a_new_name_is_one_that_nobody_has_spoken_of() {
-    let mut partition = empty(config(3), 7);
-    let lives = (0..=u16::MAX).map(|random| crate::incarnation(NodeId(1), 1, random));
-    let spent: CausalContext = lives.map(|id| Dot::new(id, u64::MAX)).collect();
-    let listing = crdt::IntervalListing::new(crdt::Interval::all(), Vec::new(), spent.into());
-    let listing = crdt::Listing::Interval(listing.expect("it is valid"));
-    partition.replica.join(&listing).expect("another identity");
-    let id = partition.unused_identity(1);
-    assert_eq!(crate::incarnation_number(id), 2);
 }

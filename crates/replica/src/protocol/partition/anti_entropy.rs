@@ -1,0 +1,265 @@
+//! Anti-entropy: comparing causal contexts with peers and exchanging the missing entries.
+//!
+//! A replica asks one peer per sync interval for the entries that it lacks. If the peers' event
+//! logs no longer cover the gap, it falls back to a full state transfer.
+//!
+//! A gossip node does not know all members. In each interval it sends a digest of its causal
+//! context to a few random peers. A peer with the same digest stays silent. Any other peer sends
+//! its context, receives what it lacks, and is asked in turn: pull and push in one exchange. New
+//! writes also go to a few random peers at once. See Demers et al., *Epidemic Algorithms for
+//! Replicated Database Maintenance*, 1987.
+
+mod audit;
+
+use bytes::Bytes;
+use crdt::{Budget, CausalContext, Cut, Knowledge, Lattice as _, ReplicaId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::context::Context;
+use crate::protocol::message::{Extent, Message, StoreListing};
+use crate::{Config, NodeId, Now, Policy};
+use audit::Audits;
+pub(super) use audit::Corrupt;
+
+/// Approximate size of a range of events in a message.
+const BYTES_OF_RANGE: usize = 16;
+
+/// The periodic exchanges of a serving node.
+#[derive(Debug)]
+pub(super) struct AntiEntropy {
+    next_tick_ms: u64,
+    /// When the pending chunk of a full state transfer was requested, and where it starts. Only one
+    /// transfer runs at a time.
+    transfer: Option<(u64, Cut<Bytes>)>,
+    /// For each peer, the number of consecutive replies in which its log did not cover the gap.
+    truncations: BTreeMap<NodeId, u32>,
+    audits: Audits,
+}
+
+impl AntiEntropy {
+    pub(super) fn new(config: &Config, now: Now) -> Self {
+        // Nodes that start together must not all synchronise at the same moment.
+        let offset_ms =
+            config.sync_interval_ms * u64::from(config.node.0) / u64::from(config.nodes);
+        Self {
+            next_tick_ms: now.elapsed_ms + offset_ms,
+            transfer: None,
+            truncations: BTreeMap::new(),
+            audits: Audits::default(),
+        }
+    }
+
+    pub(super) const fn next_tick_ms(&self) -> u64 {
+        self.next_tick_ms
+    }
+
+    /// Returns whether a requested chunk of a full state transfer may still arrive.
+    pub(super) fn is_transferring<P: Policy>(&self, cx: &Context<P>) -> bool {
+        let timeout_ms = 4 * cx.config.sync_interval_ms;
+        let transfer = self.transfer.as_ref();
+        transfer.is_some_and(|(at, _)| cx.now.elapsed_ms < at.saturating_add(timeout_ms))
+    }
+
+    /// Returns the peers that have the same causal context as this node but different data.
+    pub(super) fn disagreeing<P: Policy>(&self, cx: &Context<P>) -> Vec<NodeId> {
+        self.audits.disagreeing(&cx.members)
+    }
+
+    /// Starts the next sync interval if it is due, and returns whether it was.
+    pub(super) const fn take_tick(&mut self, config: &Config, now: Now) -> bool {
+        let is_due = now.elapsed_ms >= self.next_tick_ms;
+        if is_due {
+            self.next_tick_ms = now.elapsed_ms + config.sync_interval_ms;
+        }
+        is_due
+    }
+
+    /// Starts the exchanges of one sync interval, and trims the event log.
+    pub(super) fn tick<P: Policy>(&mut self, cx: &mut Context<P>) {
+        if cx.is_gossip() {
+            let digest = cx.local.digest();
+            for peer in cx.broadcast_targets() {
+                cx.send(peer, Message::Probe { digest });
+            }
+        } else {
+            if let Some(peer) = cx.members.peers_mut().next_round_robin() {
+                cx.request_entries_unless_pending(peer);
+            }
+            if has_too_many_exceptions(cx.local.knowledge(), &cx.config)
+                && let Some(peer) = transfer_source(cx)
+            {
+                self.start_transfer(cx, peer);
+            }
+            self.audits.send_if_due(cx);
+            let known_to_all = cx.peers().known_to_all(cx.local.knowledge().base());
+            let closed = cx.local.replica().closed();
+            cx.members.update_stable(&known_to_all, closed);
+            cx.local.trim_log(&known_to_all);
+        }
+        cx.local.limit_log(cx.config.max_log_events);
+    }
+
+    /// Compares a peer's checksum with the local one.
+    pub(super) fn handle_audit<P: Policy>(
+        &mut self,
+        cx: &mut Context<P>,
+        sender: ReplicaId,
+        digest: u128,
+        checksum: u128,
+    ) -> Result<(), Corrupt> {
+        self.audits.compare(cx, sender, digest, checksum)
+    }
+
+    /// Records the extent of a peer's reply. Returns whether only a full state transfer can help.
+    ///
+    /// That is so after two truncated replies in a row from one peer, because all other peers were
+    /// asked in between. A node outside the rotation is not asked again, so one reply suffices.
+    pub(super) fn note_extent<P: Policy>(
+        &mut self,
+        cx: &Context<P>,
+        from: NodeId,
+        extent: Extent,
+    ) -> bool {
+        if extent != Extent::Truncated {
+            self.truncations.remove(&from);
+            return false;
+        }
+        if !cx.peers().contains(from) {
+            return true;
+        }
+        let count = self.truncations.entry(from).or_default();
+        *count = count.saturating_add(1);
+        *count >= 2
+    }
+
+    /// Starts a full state transfer from `peer`, unless one is running.
+    ///
+    /// A stalled transfer resumes where it stopped, because the earlier chunks are already merged.
+    pub(super) fn start_transfer<P: Policy>(&mut self, cx: &mut Context<P>, peer: NodeId) {
+        if !self.is_transferring(cx) {
+            let from = self.transfer.take().map_or(Cut::BelowAll, |(_, from)| from);
+            self.request_chunk(cx, peer, from);
+        }
+    }
+
+    /// Requests the chunk after the one that starts at `cut`, or compares again after the last one.
+    ///
+    /// A duplicate of a chunk has no effect.
+    pub(super) fn continue_transfer<P: Policy>(
+        &mut self,
+        cx: &mut Context<P>,
+        peer: NodeId,
+        cut: &Cut<Bytes>,
+        next: Option<Cut<Bytes>>,
+    ) {
+        if self.transfer.take_if(|(_, from)| from == cut).is_none() {
+            return;
+        }
+        match next {
+            Some(next) => self.request_chunk(cx, peer, next),
+            None => cx.request_entries(peer),
+        }
+    }
+
+    /// Forgets the transfer and the audits, because the node has discarded its data.
+    pub(super) fn reset(&mut self) {
+        self.transfer = None;
+        self.audits = Audits::default();
+    }
+
+    fn request_chunk<P: Policy>(&mut self, cx: &mut Context<P>, peer: NodeId, from: Cut<Bytes>) {
+        self.transfer = Some((cx.now.elapsed_ms, from.clone()));
+        cx.send(peer, Message::TransferRequest { from });
+    }
+}
+
+/// Starts an exchange with a gossip peer whose digest differs from the local one.
+pub(super) fn answer_probe<P: Policy>(cx: &mut Context<P>, from: NodeId, digest: u128) {
+    if digest != cx.local.digest() {
+        cx.counters.probes_differed += 1;
+        cx.request_entries(from);
+    }
+}
+
+/// Records a peer's base causal context. A gossip node has too many peers for that.
+pub(super) fn note_base<P: Policy>(cx: &mut Context<P>, sender: ReplicaId, base: &CausalContext) {
+    if !cx.is_gossip() {
+        let peers = cx.members.peers_mut();
+        peers.note_base(crate::node_of(sender), sender, base);
+    }
+}
+
+/// Returns the entries that a peer with the causal context `remote` lacks, as far as they fit into
+/// one message.
+pub(super) fn missing_entries<P: Policy>(
+    cx: &mut Context<P>,
+    remote: &Knowledge<Bytes>,
+) -> (Vec<StoreListing<P::Cell>>, Extent) {
+    let replica = cx.local.replica();
+    match replica.delta_since(remote, budget(&cx.config), weight::<P>) {
+        Ok(delta) if delta.complete => (delta.listings, Extent::Complete),
+        Ok(delta) => {
+            cx.counters.cut_answers += 1;
+            (delta.listings, Extent::Part)
+        }
+        Err(crdt::Truncated) => {
+            cx.counters.truncated_answers += 1;
+            (Vec::new(), Extent::Truncated)
+        }
+    }
+}
+
+/// Sends the chunk of a full state transfer that starts at `cut`.
+pub(super) fn send_chunk<P: Policy>(cx: &mut Context<P>, to: NodeId, cut: Cut<Bytes>) {
+    let replica = cx.local.replica();
+    let chunk = replica.transfer_chunk(&cut, budget(&cx.config), weight::<P>);
+    let message = Message::TransferAnswer {
+        from: cut,
+        listings: chunk.listings,
+        next: chunk.next,
+        closed: Arc::clone(replica.closed()),
+    };
+    cx.send(to, message);
+}
+
+/// Returns the size of an entry in a message, in bytes.
+pub(super) fn weight<P: Policy>(key: &Bytes, cell: &P::Cell) -> usize {
+    key.len() + P::weight(cell)
+}
+
+const fn budget(config: &Config) -> Budget {
+    Budget {
+        events: config.chunk_keys,
+        bytes: config.chunk_bytes,
+    }
+}
+
+/// Returns whether the additional causal contexts of key ranges (the *exceptions*) exceed their
+/// limits. Every comparison with a peer carries them.
+fn has_too_many_exceptions(knowledge: &Knowledge<Bytes>, config: &Config) -> bool {
+    let bytes = knowledge.exceptions().map(|(interval, beyond)| {
+        let key_bytes = [interval.start(), interval.end()].map(|cut| match cut {
+            Cut::Before(key) | Cut::After(key) => key.len(),
+            Cut::BelowAll | Cut::AboveAll => 0,
+        });
+        key_bytes[0] + key_bytes[1] + beyond.range_count() * BYTES_OF_RANGE
+    });
+    knowledge.exception_count() > config.max_exceptions
+        || bytes.sum::<usize>() > config.max_exception_bytes
+}
+
+/// Chooses the reachable peer whose base has the most events of the local exceptions.
+///
+/// A transfer cannot remove an exception whose events no peer has in its base.
+fn transfer_source<P: Policy>(cx: &Context<P>) -> Option<NodeId> {
+    let mut excepted = CausalContext::default();
+    for (_, beyond) in cx.local.knowledge().exceptions() {
+        excepted.join(beyond);
+    }
+    let bases = cx.peers().bases();
+    let helpful = bases
+        .map(|(node, base)| (base.intersection(&excepted).event_count(), node))
+        .filter(|(events, node)| *events > 0 && cx.peers().reachable().any(|n| n == *node));
+    helpful.max().map(|(_, node)| node)
+}

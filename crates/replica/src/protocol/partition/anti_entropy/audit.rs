@@ -1,0 +1,117 @@
+//! Audits: periodic checksum comparisons that detect a corrupt replica.
+//!
+//! Anti-entropy compares causal contexts, never content. An entry that is corrupted on disk or in
+//! memory is therefore never fetched again. So each replica periodically sends a checksum of its
+//! visible entries with a digest of its causal context. Equal digests imply equal checksums (I3).
+//!
+//! A replica that disagrees with a majority of all replicas is corrupt. It discards its data and
+//! recovers from the others. Without such a majority, each replica reports the peers that it
+//! disagrees with, and an operator decides.
+
+use crdt::ReplicaId;
+use std::collections::BTreeMap;
+
+use crate::protocol::message::Message;
+use crate::protocol::partition::context::Context;
+use crate::protocol::partition::membership::Membership;
+use crate::{NodeId, Policy, checksum};
+
+/// A majority of the replicas agree on a checksum that differs from this node's.
+#[derive(Debug)]
+pub(crate) struct Corrupt;
+
+#[derive(Debug, Default)]
+pub(super) struct Audits {
+    /// When the next audit is due. `None` until the first tick.
+    next_ms: Option<u64>,
+    /// The local digest and checksum, as last computed.
+    own: Option<(u128, u128)>,
+    /// The incarnation, digest and checksum that each peer reported last.
+    reported: BTreeMap<NodeId, (ReplicaId, u128, u128)>,
+}
+
+impl Audits {
+    pub(super) fn disagreeing(&self, members: &Membership) -> Vec<NodeId> {
+        let Some((digest, own)) = self.own else {
+            return Vec::new();
+        };
+        let others = self.reported_for(members, digest);
+        let others = others.filter(|(_, sum)| *sum != own);
+        others.map(|(node, _)| node).collect()
+    }
+
+    /// Sends the local checksum to all peers if an audit is due.
+    ///
+    /// The checksum takes time linear in the number of entries, so the audits of a node's
+    /// partitions are spread over the interval.
+    pub(super) fn send_if_due<P: Policy>(&mut self, cx: &mut Context<P>) {
+        let (interval_ms, now_ms) = (cx.config.audit_interval_ms, cx.now.elapsed_ms);
+        if interval_ms == 0 {
+            return;
+        }
+        let due_ms = *self.next_ms.get_or_insert_with(|| {
+            let index = u64::from(cx.config.partition.0);
+            now_ms + interval_ms.saturating_mul(index) / u64::from(cx.config.partitions)
+        });
+        if now_ms < due_ms {
+            return;
+        }
+        self.next_ms = Some(now_ms + interval_ms);
+        self.own = None;
+        let digest = cx.local.digest();
+        let checksum = self.own_checksum(cx, digest);
+        for peer in cx.peers().all() {
+            cx.send(peer, Message::Audit { digest, checksum });
+        }
+    }
+
+    pub(super) fn compare<P: Policy>(
+        &mut self,
+        cx: &mut Context<P>,
+        sender: ReplicaId,
+        digest: u128,
+        checksum: u128,
+    ) -> Result<(), Corrupt> {
+        if cx.config.audit_interval_ms == 0 {
+            return Ok(());
+        }
+        let from = crate::node_of(sender);
+        self.reported.insert(from, (sender, digest, checksum));
+        if digest != cx.local.digest() {
+            return Ok(());
+        }
+        if self.own_checksum(cx, digest) == checksum {
+            cx.counters.audits_passed += 1;
+            return Ok(());
+        }
+        cx.counters.audits_failed += 1;
+        let reported = self.reported_for(&cx.members, digest);
+        let agreeing = reported.filter(|(_, sum)| *sum == checksum).count();
+        match 2 * agreeing > cx.config.replication_factor as usize {
+            true => Err(Corrupt),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the checksums that current incarnations have reported with `digest`.
+    fn reported_for(
+        &self,
+        members: &Membership,
+        digest: u128,
+    ) -> impl Iterator<Item = (NodeId, u128)> {
+        let all = self.reported.iter();
+        all.filter(move |(_, (id, theirs, _))| *theirs == digest && !members.is_fenced(*id))
+            .map(|(node, (_, _, checksum))| (*node, *checksum))
+    }
+
+    fn own_checksum<P: Policy>(&mut self, cx: &Context<P>, digest: u128) -> u128 {
+        match self.own {
+            Some((of, checksum)) if of == digest => checksum,
+            _ => {
+                let checksum = checksum(cx.local.replica().map());
+                self.own = Some((digest, checksum));
+                checksum
+            }
+        }
+    }
+}

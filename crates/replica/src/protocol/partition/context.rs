@@ -1,0 +1,185 @@
+//! The state that the parts of a partition share, and the outputs that they produce.
+
+use crdt::{CausalContext, Timestamp};
+use std::sync::Arc;
+
+use super::local_state::LocalState;
+use super::membership::{Membership, Peers};
+use super::{Counters, Output};
+use crate::protocol::message::{Envelope, Message};
+use crate::{Config, NodeId, Now, Outcome, Policy, RequestError, RequestId};
+
+/// Capacity of the output buffer that is kept when the driver takes the outputs.
+const KEPT_OUTPUTS: usize = 256;
+
+/// What a part of a partition may use during a call, besides its own state.
+///
+/// The context holds the local state and the membership because the header of every message is
+/// built from both.
+#[derive(Debug)]
+pub(super) struct Context<P: Policy> {
+    pub(super) config: Config,
+    /// The time of the current input.
+    pub(super) now: Now,
+    pub(super) counters: Counters,
+    pub(super) local: LocalState<P>,
+    pub(super) members: Membership,
+    /// Distinguishes this start of the node from earlier ones, whose replies may still arrive.
+    boot_id: u64,
+    /// State of the random number generator.
+    random: u64,
+    outputs: Vec<Output<P::Cell>>,
+}
+
+impl<P: Policy> Context<P> {
+    pub(super) fn new(config: Config, random: u64, now: Now) -> Self {
+        Self {
+            now,
+            counters: Counters::default(),
+            local: LocalState::new(&config, random),
+            members: Membership::new(&config),
+            boot_id: random,
+            random,
+            outputs: Vec::new(),
+            config,
+        }
+    }
+
+    pub(super) const fn boot_id(&self) -> u64 {
+        self.boot_id
+    }
+
+    /// Returns a seed for hashing keys. Does not advance the random number generator.
+    pub(super) const fn hash_seed(&self) -> u64 {
+        self.random
+    }
+
+    pub(super) const fn is_gossip(&self) -> bool {
+        self.config.gossip.is_some()
+    }
+
+    pub(super) const fn peers(&self) -> &Peers {
+        self.members.peers()
+    }
+
+    /// Returns the number of reachable replicas, including this node.
+    pub(super) fn reachable_replicas(&self) -> usize {
+        self.peers().reachable().count() + 1
+    }
+
+    /// Returns the events of `context` that are permanently lost.
+    pub(super) fn lost_of(&self, context: &CausalContext) -> CausalContext {
+        self.members.lost_of(self.local.replica(), context)
+    }
+
+    /// Advances the local clock to a peer's, unless the peer is ahead by more than the drift bound.
+    pub(super) fn observe_clock(&mut self, clock: Timestamp) {
+        self.local.observe(clock, self.now, &mut self.counters);
+    }
+
+    pub(super) fn send(&mut self, to: NodeId, message: Message<P::Cell>) {
+        let envelope = Envelope {
+            from: self.local.incarnation(),
+            // No gossip node knows all members, so gossip messages carry no view.
+            view: match self.is_gossip() {
+                true => Arc::default(),
+                false => Arc::clone(self.members.view()),
+            },
+            clock: self.local.clock().last(),
+            message,
+        };
+        self.outputs.push(Output::Send { to, envelope });
+    }
+
+    pub(super) fn reply(
+        &mut self,
+        request: RequestId,
+        result: Result<Outcome<P::Cell>, RequestError>,
+    ) {
+        self.outputs.push(Output::Reply { request, result });
+    }
+
+    /// Runs `send`, and counts the messages that it sends as retransmissions.
+    pub(super) fn retransmit(&mut self, send: impl FnOnce(&mut Self)) {
+        let before = self.outputs.len();
+        send(self);
+        let is_message = |output: &&Output<P::Cell>| matches!(output, Output::Send { .. });
+        let sent = self.outputs[before..].iter().filter(is_message).count();
+        self.counters.messages_sent_again += sent as u64;
+    }
+
+    /// Sends the local causal context to a peer and asks for the entries that are missing here.
+    pub(super) fn request_entries(&mut self, node: NodeId) {
+        let now_ms = self.now.elapsed_ms;
+        self.members.peers_mut().note_entries_request(node, now_ms);
+        self.send_sync_request(node, true);
+    }
+
+    /// Requests entries from a peer, unless a reply is probably in flight.
+    ///
+    /// Otherwise two nodes that both lack entries would ask each other faster and faster.
+    pub(super) fn request_entries_unless_pending(&mut self, node: NodeId) {
+        let timeout_ms = self.config.sync_interval_ms.min(self.config.resend_ms);
+        let now_ms = self.now.elapsed_ms;
+        if !self.peers().awaits_entries(node, now_ms, timeout_ms) {
+            self.request_entries(node);
+        }
+    }
+
+    /// Asks a peer for its causal context, without any entries.
+    pub(super) fn request_knowledge(&mut self, node: NodeId) {
+        self.send_sync_request(node, false);
+    }
+
+    fn send_sync_request(&mut self, node: NodeId, want_entries: bool) {
+        if let Some(clock) = self.members.peers_mut().clock_mut(node) {
+            clock.note_request(self.now.elapsed_ms);
+        }
+        let request = Message::SyncRequest {
+            life: self.boot_id,
+            knowledge: Arc::new(self.local.knowledge().clone()),
+            want_entries,
+        };
+        self.send(node, request);
+    }
+
+    /// Chooses the recipients of a message that needs no reply: all peers, or `fanout` random peers
+    /// in a gossip store.
+    pub(super) fn broadcast_targets(&mut self) -> Vec<NodeId> {
+        let mut peers = self.peers().ids().to_vec();
+        let Some(gossip) = &self.config.gossip else {
+            return peers;
+        };
+        let count = peers.len().min(gossip.fanout as usize);
+        for chosen in 0..count {
+            let rest = (peers.len() - chosen) as u64;
+            let other = chosen + (self.random_number() % rest) as usize;
+            peers.swap(chosen, other);
+        }
+        peers.truncate(count);
+        peers
+    }
+
+    pub(super) fn take_outputs(&mut self) -> Vec<Output<P::Cell>> {
+        std::mem::take(&mut self.outputs)
+    }
+
+    /// Moves the outputs to the end of `outputs`, and keeps the buffer for reuse.
+    pub(super) fn move_outputs(&mut self, outputs: &mut Vec<Output<P::Cell>>) {
+        outputs.append(&mut self.outputs);
+        self.outputs.shrink_to(KEPT_OUTPUTS);
+    }
+
+    pub(super) fn random_bits(&mut self) -> u16 {
+        (self.random_number() >> 48) as u16
+    }
+
+    /// Returns the next number of the splitmix64 sequence that the driver seeded.
+    pub(super) fn random_number(&mut self) -> u64 {
+        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut z = self.random;
+        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        z ^ (z >> 31)
+    }
+}

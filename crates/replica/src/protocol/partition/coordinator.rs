@@ -1,0 +1,179 @@
+//! Client requests: coordinating reads and writes, and replying to other coordinators.
+//!
+//! Reads, writes and retries form one part because each can lead to another. A write may start with
+//! a query phase, and a retry queries the replicas before it writes.
+
+mod limits;
+mod operations;
+mod pending_reads;
+mod pending_writes;
+mod reads;
+mod responder;
+mod retries;
+pub(super) mod sessions;
+mod sloppy;
+#[cfg(test)]
+mod tests;
+mod timeouts;
+mod timer;
+mod write_backs;
+mod writes;
+
+use super::clock_skew;
+use super::context::Context;
+use crate::protocol::message::Message;
+use crate::{Command, Config, Level, Met, Operation, Policy, Request, RequestError, RequestId};
+pub(super) use operations::Operations;
+use pending_reads::PendingReads;
+use pending_writes::PendingWrites;
+pub(super) use responder::{Query, answer_write};
+use timer::{ResponseTime, Timer};
+use writes::NewWrite;
+
+/// The requests in flight at this node, and the idempotency keys that the node remembers.
+#[derive(Debug)]
+pub(super) struct Coordinator<P: Policy> {
+    writes: PendingWrites<P::Write>,
+    reads: PendingReads<P>,
+    operations: Operations,
+    response_time: ResponseTime,
+}
+
+impl<P: Policy> Coordinator<P> {
+    pub(super) fn new(config: &Config, random: u64) -> Self {
+        let remembered = match config.gossip {
+            Some(_) => 0,
+            None => config.operation_memory,
+        };
+        Self {
+            writes: PendingWrites::default(),
+            reads: PendingReads::new(random),
+            operations: Operations::new(remembered, config.durable),
+            response_time: ResponseTime::default(),
+        }
+    }
+
+    /// Returns the number of requests that have no reply yet.
+    pub(super) const fn pending(&self) -> usize {
+        self.writes.len() + self.reads.len()
+    }
+
+    /// Returns a time before which no request times out or needs a retransmission.
+    pub(super) fn next_due_ms(&self) -> Option<u64> {
+        let due = [self.writes.due_ms, self.reads.due_ms];
+        due.into_iter().flatten().min()
+    }
+
+    pub(super) const fn operations(&self) -> &Operations {
+        &self.operations
+    }
+
+    pub(super) const fn operations_mut(&mut self) -> &mut Operations {
+        &mut self.operations
+    }
+
+    /// Returns the pending request for which this node sends `message` to another replica.
+    ///
+    /// If one event completes several requests, the result is the one that it was issued for.
+    pub(super) fn request_behind_query(&self, message: &Message<P::Cell>) -> Option<RequestId> {
+        match message {
+            Message::Write { dot, .. } => self.writes.request_of(*dot),
+            Message::Read { read, .. } | Message::WriteBack { read, .. } => {
+                self.reads.request_of(*read)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the pending request that another replica replies to with `message`.
+    pub(super) fn request_behind_reply(&self, message: &Message<P::Cell>) -> Option<RequestId> {
+        match message {
+            Message::Acknowledged { dot, .. } | Message::Superseded { dot, .. } => {
+                self.writes.request_of(*dot)
+            }
+            Message::ReadAnswer { read, .. } | Message::WrittenBack { read } => {
+                self.reads.request_of(*read)
+            }
+            _ => None,
+        }
+    }
+
+    /// Starts a client request. The node must be serving.
+    pub(super) fn start(&mut self, cx: &mut Context<P>, id: RequestId, request: Request<P::Write>) {
+        if let Err(error) = self.check_limits(cx, &request) {
+            if let RequestError::ClockAhead { bound_ms, .. } = error {
+                cx.counters.refused_by_clock += 1;
+                clock_skew::refresh(cx, bound_ms);
+            }
+            return cx.reply(id, Err(error));
+        }
+        let Request {
+            command,
+            level,
+            floor,
+            timeout_ms,
+            operation,
+        } = request;
+        let timer = self.start_timer(cx, timeout_ms);
+        match command {
+            Command::Get { key } => self.start_read(cx, id, key, level, floor, timer),
+            Command::Write {
+                key,
+                write,
+                context,
+            } => {
+                let operation = operation.map(|operation| Operation {
+                    id: operation.id.of_key(&key),
+                    ..operation
+                });
+                let write = NewWrite {
+                    request: id,
+                    operation,
+                    context,
+                    level,
+                    met: Met::asked(level, &floor),
+                    above: floor.time,
+                    ..NewWrite::unawaited(key, write, timer)
+                };
+                self.prepare_write(cx, write, floor);
+            }
+        }
+    }
+
+    /// Discards the acknowledgements of incarnations that have lost their data since.
+    pub(super) fn forget_fenced(&mut self, cx: &mut Context<P>) {
+        cx.counters.acknowledgements_dropped +=
+            self.writes.forget_fenced(&cx.members) + self.reads.forget_fenced(&cx.members);
+    }
+
+    /// Removes all pending requests without replying, and returns their IDs.
+    pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<P> {
+        self.writes.drain().chain(self.reads.drain())
+    }
+
+    fn start_timer(&self, cx: &Context<P>, timeout_ms: Option<u64>) -> Timer {
+        Timer::new(cx.now, &cx.config, self.response_time, timeout_ms)
+    }
+}
+
+/// Returns how many replicas `level` requires, given the size of the read or write quorum.
+const fn replicas_needed(config: &Config, level: Level, quorum: u32) -> usize {
+    match level {
+        Level::One => 1,
+        Level::Quorum | Level::Linearizable | Level::Sloppy => quorum as usize,
+        Level::All => config.replication_factor as usize,
+    }
+}
+
+/// Rejects a request that cannot succeed because fewer than `needed` replicas are reachable.
+fn check_reachable<P: Policy>(cx: &Context<P>, needed: usize) -> Result<(), RequestError> {
+    if cx.reachable_replicas() >= needed {
+        return Ok(());
+    }
+    // No other replica was asked, so only this node knows of the request.
+    Err(RequestError::NoMajority {
+        acknowledged: 1,
+        needed,
+        may_take_effect: false,
+    })
+}

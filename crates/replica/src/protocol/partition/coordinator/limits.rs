@@ -1,0 +1,70 @@
+//! The checks that reject a request before it starts.
+
+use super::{Context, Coordinator, clock_skew};
+use crate::{ClockKind, Command, Config, Level, Policy, Request, RequestError};
+
+impl<P: Policy> Coordinator<P> {
+    pub(super) fn check_limits(
+        &self,
+        cx: &Context<P>,
+        request: &Request<P::Write>,
+    ) -> Result<(), RequestError> {
+        let (config, level) = (&cx.config, request.level);
+        let (size, limit) = (request.command.key().len(), config.max_key_bytes);
+        if size > limit {
+            return Err(RequestError::KeyTooLarge { size, limit });
+        }
+        if let Command::Write { write, .. } = &request.command {
+            let (size, limit) = (P::size(write), config.max_value_bytes);
+            if size > limit {
+                return Err(RequestError::ValueTooLarge { size, limit });
+            }
+            if request.operation.is_some() && !self.operations.is_enabled() {
+                return Err(RequestError::OperationsForgotten);
+            }
+            cx.local.check_timestamp(P::timestamp_of(write))?;
+            clock_skew::check(cx)?;
+        }
+        if config.clock == ClockKind::Lamport {
+            let last = cx.local.clock().last();
+            let lead = request.floor.time.0.saturating_sub(last.0);
+            let limit = config.max_token_lead;
+            if lead > limit {
+                return Err(RequestError::TokenAhead { lead, limit });
+            }
+        }
+        if cx.is_gossip() && level != Level::One {
+            return Err(RequestError::GossipsOnly { level });
+        }
+        if level == Level::Linearizable {
+            check_linearizable::<P>(config)?;
+        }
+        if level == Level::Sloppy
+            && (config.clock != ClockKind::Caller || request.operation.is_some())
+        {
+            return Err(RequestError::SloppyNotOffered);
+        }
+        let (pending, limit) = (self.pending(), config.max_pending);
+        if pending >= limit {
+            return Err(RequestError::Overloaded { pending, limit });
+        }
+        Ok(())
+    }
+}
+
+/// Checks that the store can be linearizable. The writes of a key must have a total order that
+/// follows real time, and the quorums must intersect.
+fn check_linearizable<P: Policy>(config: &Config) -> Result<(), RequestError> {
+    if !P::BY_TIME {
+        return Err(RequestError::WritesHaveNoOrder);
+    }
+    if config.clock == ClockKind::Caller {
+        return Err(RequestError::TimestampsAreNotMoments);
+    }
+    let k = config.replication_factor;
+    let (w, r) = (config.write_quorum, config.read_quorum);
+    match r + w <= k || 2 * w <= k {
+        true => Err(RequestError::LevelNotOffered { k, w, r }),
+        false => Ok(()),
+    }
+}

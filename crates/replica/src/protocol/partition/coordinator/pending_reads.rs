@@ -1,0 +1,210 @@
+//! The reads in flight at a coordinator: their purposes and the replies so far.
+
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+use super::retries::Retry;
+use super::sloppy::SloppyRead;
+use super::write_backs::WriteBack;
+use super::{NewWrite, Timer};
+use crate::protocol::message::Message;
+use crate::protocol::partition::membership::Membership;
+use crate::{Floor, Met, NodeId, OperationId, Policy, RequestId};
+
+/// The reads that this node coordinates, by number.
+///
+/// A completed read stays until every reachable replica has replied or the deadline has passed, so
+/// that late replicas are repaired too. Replicas may be silent for long, so at most
+/// [`max_pending`](crate::Config::max_pending) completed reads stay.
+#[derive(Debug)]
+pub(super) struct PendingReads<P: Policy> {
+    reads: BTreeMap<u64, PendingRead<P>>,
+    /// Number of reads that are not completed.
+    incomplete: usize,
+    next: u64,
+    /// No timer of a read fires before this time. It may be earlier than the first timer.
+    pub(super) due_ms: Option<u64>,
+}
+
+#[derive(Debug)]
+pub(super) struct PendingRead<P: Policy> {
+    /// `None` once the read is completed.
+    pub(super) purpose: Option<Purpose<P>>,
+    pub(super) key: Bytes,
+    /// Number of replicas whose state must be merged, including this node.
+    pub(super) needed: usize,
+    /// The session's dependencies, which must have arrived before the read completes.
+    pub(super) floor: Floor,
+    /// The guarantees to report to the client.
+    pub(super) met: Met,
+    /// The digest of the key's live events when the query was sent. A replica with the same digest
+    /// replies without its state, and that reply counts as this digest.
+    pub(super) queried_digest: u128,
+    /// Whether replicas must send their state and causal context even if their digest is the same.
+    pub(super) with_knowledge: bool,
+    /// The digest of the live events at each replica that has replied. A reply is merged at once,
+    /// so it still counts if its sender loses its data later.
+    pub(super) replies: BTreeMap<NodeId, u128>,
+    pub(super) sloppy: SloppyRead,
+    pub(super) timer: Timer,
+}
+
+/// What happens once enough replicas have replied to a read.
+#[derive(Debug)]
+pub(super) enum Purpose<P: Policy> {
+    /// Reply to the client.
+    Reply(RequestId),
+    /// Write the result back, and then reply to the client.
+    Linearize(RequestId),
+    /// The result is being written back. Reply once a write quorum holds it.
+    WriteBack(Box<WriteBack<P::Cell>>),
+    /// Issue a write.
+    Write(Box<NewWrite<P::Write>>),
+    /// Find out whether a write was executed, and complete or execute it.
+    Retry(Box<Retry<P::Write>>),
+}
+
+impl<P: Policy> Purpose<P> {
+    pub(super) fn request(&self) -> RequestId {
+        match self {
+            Self::Reply(request) | Self::Linearize(request) => *request,
+            Self::WriteBack(back) => back.request,
+            Self::Write(write) => write.request,
+            Self::Retry(retry) => retry.write.request,
+        }
+    }
+}
+
+impl<P: Policy> PendingReads<P> {
+    /// Creates an empty table whose numbers start at `random`, so that a reply to a read from
+    /// before a restart matches no new read.
+    pub(super) const fn new(random: u64) -> Self {
+        Self {
+            reads: BTreeMap::new(),
+            incomplete: 0,
+            next: random,
+            due_ms: None,
+        }
+    }
+
+    /// Returns the number of reads that are not completed.
+    pub(super) const fn len(&self) -> usize {
+        self.incomplete
+    }
+
+    /// Returns the number of completed reads that are kept for read repair.
+    pub(super) fn completed(&self) -> usize {
+        self.reads.len() - self.incomplete
+    }
+
+    pub(super) fn get(&self, read: u64) -> Option<&PendingRead<P>> {
+        self.reads.get(&read)
+    }
+
+    pub(super) fn purpose(&self, read: u64) -> Option<&Purpose<P>> {
+        self.get(read)?.purpose.as_ref()
+    }
+
+    /// Returns the request that a read belongs to, unless the read is completed.
+    pub(super) fn request_of(&self, read: u64) -> Option<RequestId> {
+        self.purpose(read).map(Purpose::request)
+    }
+
+    /// Returns the numbers of the reads that match `predicate`.
+    pub(super) fn select(&self, predicate: impl Fn(&PendingRead<P>) -> bool) -> Vec<u64> {
+        let selected = self.reads.iter().filter(|(_, read)| predicate(read));
+        selected.map(|(number, _)| *number).collect()
+    }
+
+    pub(super) fn get_mut(&mut self, read: u64) -> Option<&mut PendingRead<P>> {
+        self.reads.get_mut(&read)
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut PendingRead<P>)> {
+        self.reads.iter_mut().map(|(number, read)| (*number, read))
+    }
+
+    /// Adds a read, and returns its number and the query to send.
+    pub(super) fn insert(&mut self, pending: PendingRead<P>) -> (u64, Message<P::Cell>) {
+        let read = self.next;
+        self.next = read.wrapping_add(1);
+        self.incomplete += 1;
+        pending.timer.schedule(&mut self.due_ms);
+        let query = pending.query(read);
+        self.reads.insert(read, pending);
+        (read, query)
+    }
+
+    /// Marks a read as completed, and returns its purpose unless it was completed before.
+    ///
+    /// The read stays if `awaits_replies` and fewer than `limit` other completed reads are kept.
+    pub(super) fn complete(
+        &mut self,
+        read: u64,
+        awaits_replies: bool,
+        limit: usize,
+    ) -> Option<Purpose<P>> {
+        if !awaits_replies || self.completed() >= limit {
+            return self.remove(read)?.purpose;
+        }
+        let purpose = self.get_mut(read)?.purpose.take()?;
+        self.incomplete -= 1;
+        Some(purpose)
+    }
+
+    pub(super) fn remove(&mut self, read: u64) -> Option<PendingRead<P>> {
+        let pending = self.reads.remove(&read)?;
+        self.incomplete -= usize::from(pending.purpose.is_some());
+        Some(pending)
+    }
+
+    /// Removes all reads, and returns the requests of those that are not completed.
+    pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<P> {
+        self.incomplete = 0;
+        let all = std::mem::take(&mut self.reads).into_values();
+        all.filter_map(|read| Some(read.purpose?.request()))
+    }
+
+    /// Discards the write-back confirmations of fenced incarnations, and returns their number.
+    ///
+    /// Retries start collecting reports again.
+    pub(super) fn forget_fenced(&mut self, members: &Membership) -> u64 {
+        let mut dropped = 0;
+        for read in self.reads.values_mut() {
+            match &mut read.purpose {
+                Some(Purpose::Retry(retry)) => retry.forget_reports(),
+                Some(Purpose::WriteBack(back)) => dropped += back.forget_fenced(members),
+                _ => {}
+            }
+        }
+        dropped
+    }
+}
+
+impl<P: Policy> PendingRead<P> {
+    /// Returns the operation that a retry asks about.
+    pub(super) fn operation(&self) -> Option<OperationId> {
+        match &self.purpose {
+            Some(Purpose::Retry(retry)) => retry.id(),
+            _ => None,
+        }
+    }
+
+    /// Returns how many replicas have replied in the current phase, and how many must.
+    pub(super) fn progress(&self, write_quorum: u32) -> (usize, usize) {
+        match &self.purpose {
+            Some(Purpose::WriteBack(back)) => (back.holders(), write_quorum as usize),
+            _ => (self.replies.len() + 1, self.needed),
+        }
+    }
+
+    pub(super) fn query(&self, read: u64) -> Message<P::Cell> {
+        Message::Read {
+            read,
+            key: self.key.clone(),
+            held: self.queried_digest,
+            with_knowledge: self.with_knowledge,
+            operation: self.operation(),
+        }
+    }
+}

@@ -1,0 +1,410 @@
+//! The writes in flight at a coordinator, and the replicas that hold their events.
+
+use bytes::Bytes;
+use crdt::{Dot, ReplicaId, Timestamp};
+use smallvec::SmallVec;
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{NewWrite, Timer};
+use crate::protocol::partition::membership::Membership;
+use crate::{Level, Met, NodeId, Now, OperationId, RequestId};
+
+/// The writes that this node coordinates and has not completed.
+///
+/// A write completes when enough replicas hold one event of its key: its own event, or a later one
+/// of this node. A later event was issued with knowledge of the earlier one, so pipelined writes to
+/// one key keep their order. Acknowledgements of different events are never added up. A replica
+/// that holds the later event does not reveal what the earlier one would have lost to there.
+///
+/// A replica at which the event has lost also counts, if the winner was not complete when the
+/// request arrived (see [`Attempt::ordered_after`]), or if the write does not have to win.
+/// Otherwise the coordinator reissues the write, and only the new event can complete it. Only the
+/// latest pending write is reissued, and never a completed one.
+#[derive(Debug)]
+pub(super) struct PendingWrites<W> {
+    /// Boxed, because the map usually has at most one entry, and a tree node has room for eleven.
+    by_key: BTreeMap<Bytes, Box<KeyWrites<W>>>,
+    /// The key of each event that may complete requests.
+    keys: BTreeMap<Dot, Bytes>,
+    count: usize,
+    /// No timer of a write fires before this time. It may be earlier than the first timer.
+    pub(super) due_ms: Option<u64>,
+}
+
+/// The pending writes of one key.
+#[derive(Debug)]
+struct KeyWrites<W> {
+    /// In the order of arrival, which is usually the order of completion. There may be thousands.
+    /// Never empty: a key without requests is removed.
+    requests: VecDeque<PendingWrite<W>>,
+    attempts: SmallVec<[Attempt; 1]>,
+}
+
+/// A write that waits until enough replicas hold an event.
+#[derive(Debug)]
+pub(super) struct PendingWrite<W> {
+    pub(super) id: RequestId,
+    /// The event that was issued for the write, or the event that won over it.
+    pub(super) dot: Dot,
+    pub(super) timestamp: Timestamp,
+    pub(super) needed: usize,
+    pub(super) took_effect: bool,
+    /// The write to reissue if the event loses. `None` if the write does not have to win.
+    pub(super) reissue: Option<NewWrite<W>>,
+    /// Whether the write is reported as having had no effect if it loses at any replica.
+    pub(super) has_no_effect_if_lost: bool,
+    pub(super) operation: Option<OperationId>,
+    pub(super) met: Met,
+    pub(super) timer: Timer,
+}
+
+/// An event that may complete requests, and the replies to it.
+#[derive(Debug, Clone)]
+pub(super) struct Attempt {
+    pub(super) dot: Dot,
+    /// If set, the event is ordered after every write that was complete when this node issued its
+    /// event with this counter. A query phase before the event proves that, and so do enough
+    /// replicas that hold the event.
+    ///
+    /// A write that wins over the event was then not complete when the requests up to this counter
+    /// arrived.
+    ordered_after: Option<u64>,
+    replies: SmallVec<[(ReplicaId, EventStatus); 4]>,
+    /// Nodes that keep the write as a hint. They count only at [`Level::Sloppy`].
+    stand_ins: Vec<NodeId>,
+}
+
+/// The status of an event at a replica that has joined it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum EventStatus {
+    /// The event is live.
+    Held,
+    /// A later event of the same writer has replaced it.
+    Replaced,
+    /// Another write has won over it.
+    Lost,
+}
+
+/// The requests that an event has completed.
+pub(super) struct Completed<W> {
+    pub(super) key: Bytes,
+    /// Each request with the number of nodes that count for it.
+    pub(super) requests: SmallVec<[(PendingWrite<W>, usize); 1]>,
+    /// Whether the event has lost at any replica.
+    pub(super) has_lost: bool,
+}
+
+/// Returns whether `event` can complete a request that waits for `awaited`. It must be the same
+/// event or a later one of the same writer.
+const fn completes(event: Dot, awaited: Dot) -> bool {
+    event.replica.0 == awaited.replica.0 && event.counter >= awaited.counter
+}
+
+impl Attempt {
+    /// Creates an attempt with the status of the event at this node.
+    pub(super) fn new(dot: Dot, own: (ReplicaId, EventStatus), ordered_after: Option<u64>) -> Self {
+        Self {
+            dot,
+            ordered_after,
+            replies: SmallVec::from_slice(&[own]),
+            stand_ins: Vec::new(),
+        }
+    }
+
+    pub(super) fn has_reply_from(&self, node: NodeId) -> bool {
+        let mut replies = self.replies.iter();
+        replies.any(|(id, _)| crate::node_of(*id) == node)
+    }
+
+    fn with_status(&self, status: EventStatus) -> usize {
+        self.replies.iter().filter(|(_, s)| *s == status).count()
+    }
+
+    /// Returns how many nodes count for a request that this event can complete.
+    fn counted<W>(&self, request: &PendingWrite<W>) -> usize {
+        match self.may_lose(request) {
+            true if request.met.level == Level::Sloppy => self.replies.len() + self.stand_ins.len(),
+            true => self.replies.len(),
+            false => self.with_status(EventStatus::Held),
+        }
+    }
+
+    /// Returns whether a replica at which this event has lost counts for `request`.
+    fn may_lose<W>(&self, request: &PendingWrite<W>) -> bool {
+        let is_ordered = |counter| request.dot.counter <= counter;
+        request.reissue.is_none() || self.ordered_after.is_some_and(is_ordered)
+    }
+}
+
+impl<W> KeyWrites<W> {
+    /// Returns whether no later event of the same writer is pending.
+    ///
+    /// If clients supply the timestamps, requests may wait for events of several writers.
+    fn is_newest(&self, dot: Dot) -> bool {
+        let mut others = self.attempts.iter().filter(|other| other.dot != dot);
+        !others.any(|other| completes(other.dot, dot))
+    }
+}
+
+impl<W> Default for KeyWrites<W> {
+    fn default() -> Self {
+        Self {
+            requests: VecDeque::with_capacity(1),
+            attempts: SmallVec::new(),
+        }
+    }
+}
+
+impl<W> Default for PendingWrites<W> {
+    fn default() -> Self {
+        Self {
+            by_key: BTreeMap::new(),
+            keys: BTreeMap::new(),
+            count: 0,
+            due_ms: None,
+        }
+    }
+}
+
+impl<W> PendingWrites<W> {
+    pub(super) const fn len(&self) -> usize {
+        self.count
+    }
+
+    /// Returns the keys that have pending writes.
+    pub(super) fn keys(&self) -> Vec<Bytes> {
+        self.by_key.keys().cloned().collect()
+    }
+
+    pub(super) fn has_sloppy(&self, key: &Bytes) -> bool {
+        let mut requests = self.by_key.get(key).into_iter().flat_map(|w| &w.requests);
+        requests.any(|request| request.met.level == Level::Sloppy)
+    }
+
+    /// Returns the newest pending event of each writer of `key`.
+    pub(super) fn newest_attempts(&self, key: &Bytes) -> impl Iterator<Item = &Attempt> {
+        let writes = self.by_key.get(key).into_iter();
+        writes.flat_map(|w| w.attempts.iter().filter(|a| w.is_newest(a.dot)))
+    }
+
+    /// Returns the request that the event `dot` was issued for.
+    pub(super) fn request_of(&self, dot: Dot) -> Option<RequestId> {
+        let mut requests = self.of_event(dot)?.requests.iter();
+        requests.find(|r| r.dot == dot).map(|r| r.id)
+    }
+
+    /// Returns the idempotency keys of the writes that `dot` can complete, with their events.
+    pub(super) fn operations_completed_by(&self, dot: Dot) -> Vec<(OperationId, Dot)> {
+        let requests = self.of_event(dot).into_iter().flat_map(|w| &w.requests);
+        requests
+            .filter(|r| completes(dot, r.dot))
+            .filter_map(|r| Some((r.operation?, r.dot)))
+            .collect()
+    }
+
+    /// Returns whether a write with an idempotency key waits for an event after `dot`, up to
+    /// `held`.
+    pub(super) fn has_operation_between(&self, dot: Dot, held: Dot) -> bool {
+        let operations = self.operations_completed_by(held);
+        operations.iter().any(|(_, event)| !completes(dot, *event))
+    }
+
+    /// Returns the write to reissue now that `dot` has lost, with the event that it waits for.
+    ///
+    /// That is the latest write that `dot` would have completed and that has to win. There is none
+    /// while a later event may still complete it.
+    pub(super) fn to_reissue(&self, dot: Dot) -> Option<(Dot, &NewWrite<W>)> {
+        let writes = self.of_event(dot)?;
+        let attempt = writes.attempts.iter().find(|a| a.dot == dot)?;
+        let waiting = writes.requests.iter().filter(|r| completes(dot, r.dot));
+        let latest = waiting
+            .filter(|r| writes.is_newest(dot) && !attempt.may_lose(r))
+            .max_by_key(|r| r.dot.counter)?;
+        Some((latest.dot, latest.reissue.as_ref()?))
+    }
+
+    /// Adds a request that waits for the event of `attempt`.
+    pub(super) fn insert(&mut self, key: &Bytes, request: PendingWrite<W>, attempt: Attempt) {
+        request.timer.schedule(&mut self.due_ms);
+        self.count += 1;
+        self.keys.insert(attempt.dot, key.clone());
+        let writes = self.by_key.entry(key.clone()).or_default();
+        writes.requests.push_back(request);
+        if !writes.attempts.iter().any(|a| a.dot == attempt.dot) {
+            writes.attempts.push(attempt);
+        }
+    }
+
+    /// Records a new event of `key`, if the key has pending requests.
+    pub(super) fn note_attempt(&mut self, key: &Bytes, attempt: &Attempt) {
+        if let Some(writes) = self.by_key.get_mut(key) {
+            self.keys.insert(attempt.dot, key.clone());
+            writes.attempts.push(attempt.clone());
+        }
+    }
+
+    /// Makes the requests of the event `lost` wait for the `reissued` event instead.
+    ///
+    /// The lost event must not complete them. Otherwise a write that starts after the reply could
+    /// lose to the reissued event, which is not at a quorum yet.
+    pub(super) fn move_requests(
+        &mut self,
+        key: &Bytes,
+        lost: Dot,
+        reissued: Dot,
+        timestamp: Timestamp,
+    ) {
+        let requests = self.by_key.get_mut(key).map(|w| &mut w.requests);
+        for request in requests.into_iter().flatten().filter(|r| r.dot == lost) {
+            (request.dot, request.timestamp) = (reissued, timestamp);
+        }
+        self.forget_idle(key);
+    }
+
+    /// Records the status of `dot` at a replica, and removes the requests that this completes.
+    ///
+    /// Any `intersecting` replicas include a member of the quorum of every completed write.
+    pub(super) fn note_status(
+        &mut self,
+        (from, status): (ReplicaId, EventStatus),
+        dot: Dot,
+        intersecting: usize,
+    ) -> Option<Completed<W>> {
+        let key = self.keys.get(&dot)?.clone();
+        let writes = self.by_key.get_mut(&key)?;
+        let attempt = writes.attempts.iter_mut().find(|a| a.dot == dot)?;
+        if !attempt.replies.iter().any(|(id, _)| *id == from) {
+            attempt.replies.push((from, status));
+        }
+        if attempt.with_status(EventStatus::Held) >= intersecting {
+            attempt.ordered_after = Some(dot.counter);
+        }
+        self.take_completed(key, dot)
+    }
+
+    /// Records that a stand-in keeps the write `dot`, and removes the requests that this completes.
+    pub(super) fn note_kept(&mut self, from: NodeId, dot: Dot) -> Option<Completed<W>> {
+        let key = self.keys.get(&dot)?.clone();
+        let writes = self.by_key.get_mut(&key)?;
+        let attempt = writes.attempts.iter_mut().find(|a| a.dot == dot)?;
+        if !attempt.stand_ins.contains(&from) {
+            attempt.stand_ins.push(from);
+        }
+        self.take_completed(key, dot)
+    }
+
+    /// Advances all timers. Returns the keys with an expired request, and the keys to retransmit.
+    pub(super) fn run_timers(&mut self, now: Now) -> (Vec<Bytes>, Vec<Bytes>) {
+        let (mut expired, mut resend) = (Vec::new(), Vec::new());
+        self.due_ms = None;
+        for (key, writes) in &mut self.by_key {
+            let (mut has_expired, mut resends) = (false, false);
+            for PendingWrite { timer, .. } in &mut writes.requests {
+                if timer.has_expired(now) {
+                    has_expired = true;
+                } else {
+                    resends |= timer.take_resend(now);
+                    timer.schedule(&mut self.due_ms);
+                }
+            }
+            expired.extend(has_expired.then(|| key.clone()));
+            resend.extend(resends.then(|| key.clone()));
+        }
+        (expired, resend)
+    }
+
+    /// Removes the requests of `key` that match `predicate`.
+    ///
+    /// Returns each with the highest number of nodes that count for it under any one event.
+    pub(super) fn remove(
+        &mut self,
+        key: &Bytes,
+        predicate: impl Fn(&PendingWrite<W>) -> bool,
+    ) -> Vec<(PendingWrite<W>, usize)> {
+        let Some(writes) = self.by_key.get_mut(key) else {
+            return Vec::new();
+        };
+        let attempts = &writes.attempts;
+        let with_count = |request: PendingWrite<W>| {
+            let completing = attempts.iter().filter(|a| completes(a.dot, request.dot));
+            let most = completing.map(|a| a.counted(&request)).max();
+            (request, most.unwrap_or(0))
+        };
+        let all = std::mem::take(&mut writes.requests).into_iter();
+        let (removed, waiting): (Vec<_>, Vec<_>) = all.partition(predicate);
+        writes.requests = waiting.into();
+        let removed: Vec<_> = removed.into_iter().map(with_count).collect();
+        self.count -= removed.len();
+        self.forget_idle(key);
+        removed
+    }
+
+    /// Removes all requests, and returns their IDs.
+    pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<W> {
+        let all = std::mem::take(self).by_key.into_values();
+        all.flat_map(|writes| writes.requests).map(|r| r.id)
+    }
+
+    /// Discards the replies of fenced incarnations, and returns their number.
+    pub(super) fn forget_fenced(&mut self, members: &Membership) -> u64 {
+        let mut dropped = 0;
+        for attempt in self.by_key.values_mut().flat_map(|w| &mut w.attempts) {
+            let before = attempt.replies.len();
+            attempt.replies.retain(|(id, _)| !members.is_fenced(*id));
+            dropped += (before - attempt.replies.len()) as u64;
+        }
+        dropped
+    }
+
+    fn of_event(&self, dot: Dot) -> Option<&KeyWrites<W>> {
+        self.by_key.get(self.keys.get(&dot)?).map(Box::as_ref)
+    }
+
+    fn take_completed(&mut self, key: Bytes, dot: Dot) -> Option<Completed<W>> {
+        let writes = self.by_key.get_mut(&key)?;
+        let attempt = writes.attempts.iter().find(|a| a.dot == dot)?;
+        let has_lost = attempt.with_status(EventStatus::Lost) > 0;
+        let (waiting, mut completed) = (&mut writes.requests, Vec::new());
+        let is_complete =
+            |r: &PendingWrite<W>| completes(dot, r.dot) && r.needed <= attempt.counted(r);
+        while waiting.front().is_some_and(is_complete) {
+            completed.extend(waiting.pop_front());
+        }
+        if waiting.iter().any(is_complete) {
+            let (others, rest): (Vec<_>, Vec<_>) =
+                std::mem::take(waiting).into_iter().partition(is_complete);
+            *waiting = rest.into();
+            completed.extend(others);
+        }
+        let with_count = |request| {
+            let counted = attempt.counted(&request);
+            (request, counted)
+        };
+        let requests: SmallVec<[_; 1]> = completed.into_iter().map(with_count).collect();
+        self.count -= requests.len();
+        self.forget_idle(&key);
+        Some(Completed {
+            key,
+            requests,
+            has_lost,
+        })
+    }
+
+    /// Forgets the events of `key` that can no longer complete any request.
+    fn forget_idle(&mut self, key: &Bytes) {
+        let Some(writes) = self.by_key.get_mut(key) else {
+            return;
+        };
+        let (requests, keys) = (&writes.requests, &mut self.keys);
+        writes.attempts.retain(|attempt| {
+            let is_awaited = requests.iter().any(|r| completes(attempt.dot, r.dot));
+            if !is_awaited {
+                keys.remove(&attempt.dot);
+            }
+            is_awaited
+        });
+        if writes.requests.is_empty() {
+            self.by_key.remove(key);
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! The lifecycle of a replica: whether it serves, and under which replica ID.
+
+mod identity;
+pub(super) mod old_disks;
+mod recovery;
+
+use crdt::ReplicaId;
+
+use super::State;
+use super::context::Context;
+use crate::protocol::message::Message;
+use crate::storage::StorageError;
+use crate::{Config, NodeId, Policy, RequestError};
+use recovery::Recovery;
+
+/// Number of sync intervals for which a node keeps a replica ID that it took because of a peer's
+/// claim. Otherwise false claims could use up its IDs, and add one to the view with each message.
+const MIN_ID_INTERVALS: u64 = 10;
+
+/// Decides when the node may serve, and when it needs a new replica ID.
+#[derive(Debug)]
+pub(super) struct Lifecycle {
+    phase: Phase,
+    /// Whether the node certainly has everything that it acknowledged under its replica ID. That is
+    /// so if this process chose the ID, or if peers have confirmed the data since the restart.
+    is_confirmed: bool,
+    /// When the node last took a replica ID because of a peer's claim.
+    renamed_ms: Option<u64>,
+    /// Whether the phase changed since the last batch.
+    is_unsaved: bool,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// The node serves requests and counts in quorums.
+    Ready,
+    /// The node merges what peers send, but serves nothing and counts in no quorum.
+    Recovering(Recovery),
+    /// The node does nothing until it is restarted.
+    StorageFailed(StorageError),
+}
+
+/// The node has taken a new replica ID after a loss of data.
+#[derive(Debug)]
+pub(super) struct RestartedAfterLoss;
+
+impl Lifecycle {
+    /// Creates the lifecycle of a node that has no data and no replica ID.
+    pub(super) fn new() -> Self {
+        Self {
+            phase: Phase::Recovering(Recovery::after_loss()),
+            is_confirmed: false,
+            renamed_ms: None,
+            is_unsaved: false,
+        }
+    }
+
+    /// Creates the lifecycle of a node whose state was read from storage.
+    pub(super) fn restored<P: Policy>(cx: &Context<P>, was_reconciled: bool) -> Self {
+        let recovery = match was_reconciled {
+            true => Recovery::after_restart(),
+            false => Recovery::after_loss().with_old_data(cx.local.knowledge()),
+        };
+        Self {
+            phase: Phase::Recovering(recovery),
+            ..Self::new()
+        }
+    }
+
+    pub(super) const fn state(&self) -> State {
+        match &self.phase {
+            Phase::Ready => State::Up,
+            Phase::Recovering(recovery) if recovery.is_returning() => State::Returning,
+            Phase::Recovering(_) => State::Recovering,
+            Phase::StorageFailed(_) => State::StorageFailed,
+        }
+    }
+
+    pub(super) const fn is_ready(&self) -> bool {
+        matches!(self.phase, Phase::Ready)
+    }
+
+    /// Returns whether the node is rejoining with its data, and waits for peers to confirm the
+    /// data.
+    pub(super) const fn is_returning(&self) -> bool {
+        matches!(self.state(), State::Returning)
+    }
+
+    pub(super) const fn has_failed(&self) -> bool {
+        matches!(self.phase, Phase::StorageFailed(_))
+    }
+
+    pub(super) const fn is_confirmed(&self) -> bool {
+        self.is_confirmed
+    }
+
+    /// Returns whether the node must send no entries, because its data may be from an
+    /// [old disk](old_disks).
+    pub(super) fn is_quarantined<P: Policy>(&self, cx: &Context<P>) -> bool {
+        self.recovery().is_some_and(|r| r.is_quarantined(cx))
+    }
+
+    /// Returns whether the node may give up its replica ID without a full recovery.
+    ///
+    /// A node that certainly has all that it acknowledged rejoins as it does after a restart, and
+    /// needs no operator. That requires a configuration in which a restarted node waits for peers.
+    pub(super) const fn may_rejoin(&self, config: &Config) -> bool {
+        self.is_confirmed && (self.is_ready() || self.is_returning()) && waits_after_restart(config)
+    }
+
+    pub(super) const fn recovery(&self) -> Option<&Recovery> {
+        match &self.phase {
+            Phase::Recovering(recovery) => Some(recovery),
+            _ => None,
+        }
+    }
+
+    pub(super) const fn recovery_mut(&mut self) -> Option<&mut Recovery> {
+        match &mut self.phase {
+            Phase::Recovering(recovery) => Some(recovery),
+            _ => None,
+        }
+    }
+
+    /// Returns the error for clients if the node does not serve.
+    pub(super) fn check_serving<P: Policy>(&self, cx: &Context<P>) -> Result<(), RequestError> {
+        let node = cx.config.node;
+        match &self.phase {
+            Phase::Ready => Ok(()),
+            Phase::Recovering(recovery) => {
+                let (reconciled, needed) = recovery.progress(cx);
+                Err(RequestError::Recovering {
+                    node,
+                    reconciled,
+                    needed,
+                })
+            }
+            Phase::StorageFailed(error) => Err(RequestError::StorageFailed {
+                node,
+                cause: error.to_string(),
+            }),
+        }
+    }
+
+    /// Replies to a hello with this node's state.
+    ///
+    /// A hello from a node without data may be old. A rejoining node needs fewer confirmations if
+    /// the sender still has no data, so it asks in turn.
+    pub(super) fn answer_hello<P: Policy>(
+        &self,
+        cx: &mut Context<P>,
+        from: NodeId,
+        boot_id: u64,
+        is_sender_returning: bool,
+    ) {
+        let answer = Message::HelloAnswer {
+            life: boot_id,
+            reconciled: self.is_ready(),
+            returning: self.is_returning(),
+        };
+        cx.send(from, answer);
+        if let Some(recovery) = self.recovery()
+            && recovery.is_returning()
+            && !is_sender_returning
+        {
+            recovery.send_hello(cx, from);
+        }
+    }
+
+    /// Starts serving as a replica of a new cluster.
+    pub(super) fn bootstrap<P: Policy>(&mut self, cx: &mut Context<P>) {
+        let id = identity::first(cx);
+        self.adopt(cx, id);
+        self.enter(Phase::Ready);
+    }
+
+    /// Starts serving as a new writer of a gossip store.
+    ///
+    /// The node asks no peer first, because the gossip store has no guarantee that counts replicas.
+    pub(super) fn join_gossip<P: Policy>(&mut self, cx: &mut Context<P>) {
+        let id = identity::random(cx);
+        self.adopt(cx, id);
+        self.enter(Phase::Ready);
+    }
+
+    /// Starts a recovery as a new incarnation. The remaining local data shortens the recovery.
+    pub(super) fn start_over<P: Policy>(&mut self, cx: &mut Context<P>) {
+        self.is_confirmed = false;
+        if cx.is_gossip() {
+            return self.join_gossip(cx);
+        }
+        let mut recovery = Recovery::after_loss().with_old_data(cx.local.knowledge());
+        if cx.local.replica().map().entry_count() > 0 {
+            recovery.skip_transfer();
+        }
+        recovery.broadcast_hello(cx);
+        self.enter(Phase::Recovering(recovery));
+    }
+
+    /// Starts to rejoin with the local data, under a replica ID that is still to be chosen.
+    pub(super) fn rejoin<P: Policy>(&mut self, cx: &Context<P>) {
+        let recovery = Recovery::after_restart().with_old_data(cx.local.knowledge());
+        self.enter(Phase::Recovering(recovery));
+    }
+
+    /// Starts the timeout of a rejoining node, or serves at once if the node waits for no peers.
+    pub(super) fn start_waiting<P: Policy>(&mut self, cx: &Context<P>) {
+        let Some(recovery) = self.recovery_mut().filter(|r| r.is_returning()) else {
+            return;
+        };
+        let timeout_ms = cx.config.restart_patience_ms;
+        match waits_after_restart(&cx.config) {
+            true => recovery.wait_until(cx.now.elapsed_ms.saturating_add(timeout_ms)),
+            // Storage holds the same state for a rejoining node and a serving one.
+            false => self.phase = Phase::Ready,
+        }
+    }
+
+    /// Takes the next step of a recovery: chooses a replica ID if possible, then requests data.
+    #[must_use]
+    pub(super) fn advance<P: Policy>(&mut self, cx: &mut Context<P>) -> Option<RestartedAfterLoss> {
+        let recovery = self.recovery()?;
+        let mut event = None;
+        if cx.local.incarnation().is_none() {
+            if recovery.is_returning() {
+                let now_ms = cx.now.elapsed_ms;
+                let kept_ms = MIN_ID_INTERVALS * cx.config.sync_interval_ms;
+                if self.renamed_ms.is_some_and(|at| now_ms < at + kept_ms) {
+                    return None;
+                }
+                self.renamed_ms = Some(now_ms);
+            } else if recovery.has_enough_hellos(cx) {
+                event = Some(RestartedAfterLoss);
+            } else {
+                recovery.broadcast_hello(cx);
+                return None;
+            }
+            let id = identity::next(cx);
+            self.adopt(cx, id);
+        }
+        self.recovery_mut()?.request_missing(cx);
+        event
+    }
+
+    /// Ends the recovery if the node has caught up with enough sources.
+    ///
+    /// A rejoining node also serves once its timeout has passed.
+    pub(super) fn check_reconciled<P: Policy>(&mut self, cx: &mut Context<P>) {
+        let Phase::Recovering(recovery) = &self.phase else {
+            return;
+        };
+        if cx.local.incarnation().is_none() {
+            return;
+        }
+        match (recovery.is_returning(), recovery.has_caught_up(cx)) {
+            (false, true) => {}
+            (true, true) => {
+                self.is_confirmed = true;
+                cx.counters.returns_confirmed += 1;
+            }
+            (true, false) if recovery.has_timed_out(cx.now) => {
+                cx.counters.returns_unconfirmed += 1;
+            }
+            (_, false) => return,
+        }
+        self.enter(Phase::Ready);
+        for peer in cx.peers().all() {
+            cx.request_entries(peer);
+        }
+    }
+
+    /// Stops the node until it is restarted. This phase is never saved.
+    pub(super) fn fail(&mut self, error: StorageError) {
+        self.phase = Phase::StorageFailed(error);
+    }
+
+    /// Returns whether the phase changed since the previous call.
+    pub(super) fn take_unsaved(&mut self) -> bool {
+        std::mem::take(&mut self.is_unsaved)
+    }
+
+    fn enter(&mut self, phase: Phase) {
+        self.phase = phase;
+        self.is_unsaved = true;
+    }
+
+    fn adopt<P: Policy>(&mut self, cx: &mut Context<P>, id: ReplicaId) {
+        self.is_confirmed = true;
+        cx.local.set_id(Some(id));
+        cx.members.record_own(id);
+        cx.counters.incarnations += 1;
+    }
+}
+
+/// Returns whether a restarted node waits for peers to confirm its data. A gossip node does not
+/// know which peers it would have to ask.
+const fn waits_after_restart(config: &Config) -> bool {
+    config.restart_patience_ms > 0 && config.gossip.is_none()
+}

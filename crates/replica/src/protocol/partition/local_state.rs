@@ -1,0 +1,285 @@
+//! The node's copy of the partition's data, and the clock that orders its writes.
+
+mod journal;
+mod write;
+
+use bytes::Bytes;
+use crdt::{
+    CausalContext, Change, Closed, Dot, Horizon, Interval, Knowledge, MapReplica, ReplicaId,
+    Timestamp,
+};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use twox_hash::XxHash3_128;
+
+use super::Counters;
+use crate::protocol::clock::Clock;
+use crate::protocol::message::StoreListing;
+use crate::{Config, Now, Policy};
+use journal::Journal;
+pub(super) use journal::Unsaved;
+pub(super) use write::LocalWrite;
+
+/// The replica ID of a node that has none. No node writes under it.
+const NO_ID: ReplicaId = ReplicaId(0);
+
+/// The map, its clock, and everything that must follow a change of the map.
+///
+/// This type is the only writer of the map. Each method that changes the map also records the
+/// change for the next batch, invalidates the digest if the causal context grew, and notifies
+/// watchers.
+#[derive(Debug)]
+pub(super) struct LocalState<P: Policy> {
+    replica: MapReplica<Bytes, P::Cell>,
+    clock: Clock,
+    journal: Journal,
+    /// The keys whose visible entry changed since the driver last asked. `None` if nobody watches.
+    changed: Option<BTreeSet<Bytes>>,
+    /// Cached digest of the causal context.
+    digest: Option<u128>,
+}
+
+impl<P: Policy> LocalState<P> {
+    pub(super) fn new(config: &Config, hash_seed: u64) -> Self {
+        Self {
+            replica: with_byte_keys(MapReplica::new(NO_ID), hash_seed),
+            clock: Clock::new(config),
+            journal: Journal::new(config.durable),
+            changed: None,
+            digest: None,
+        }
+    }
+
+    pub(super) const fn replica(&self) -> &MapReplica<Bytes, P::Cell> {
+        &self.replica
+    }
+
+    pub(super) const fn clock(&self) -> &Clock {
+        &self.clock
+    }
+
+    pub(super) fn id(&self) -> ReplicaId {
+        self.replica.id()
+    }
+
+    /// Returns the replica ID, or `None` if the node has none.
+    pub(super) fn incarnation(&self) -> Option<ReplicaId> {
+        (self.id() != NO_ID).then_some(self.id())
+    }
+
+    pub(super) fn knowledge(&self) -> &Knowledge<Bytes> {
+        self.replica.knowledge()
+    }
+
+    pub(super) fn cell(&self, key: &[u8]) -> Option<&P::Cell> {
+        self.replica.map().get(key)
+    }
+
+    /// Returns a digest of the live events of `key`, including tombstones. It is 0 for no entry.
+    pub(super) fn live_digest(&self, key: &Bytes) -> u128 {
+        self.cell(key).map_or(0, crdt::live_digest)
+    }
+
+    /// Returns whether `remote` has an event with this node's replica ID that this node did not
+    /// issue.
+    pub(super) fn lacks_own_events_of(&self, remote: &Knowledge<Bytes>) -> bool {
+        let (own, last) = (self.id(), self.replica.own_counter());
+        let mut beyond = remote.exceptions().map(|(_, beyond)| beyond);
+        own != NO_ID
+            && (remote.base().last_counter(own) > last
+                || beyond.any(|events| events.last_counter(own) > last))
+    }
+
+    /// Returns a hash of the causal context.
+    pub(super) fn digest(&mut self) -> u128 {
+        *self.digest.get_or_insert_with(|| {
+            let bytes = postcard::to_stdvec(self.replica.knowledge());
+            XxHash3_128::oneshot(&bytes.expect("knowledge serialises into memory"))
+        })
+    }
+
+    /// Joins a delta from a peer, and returns whether the causal context grew.
+    ///
+    /// Calls `visit` with the resulting cell of each key in the delta. The cell of a key without an
+    /// entry is bottom.
+    pub(super) fn join(
+        &mut self,
+        listing: &StoreListing<P::Cell>,
+        now: Now,
+        counters: &mut Counters,
+        mut visit: impl FnMut(&P::Cell),
+    ) -> bool {
+        let exceptions = self.knowledge().exception_count();
+        let joined = self.replica.join_and_see(listing, |key, change, cell| {
+            if let Some(timestamp) = P::time_of(cell) {
+                counters.times_ahead += u64::from(self.clock.observe(timestamp, now).is_err());
+            }
+            if let Some(change) = change {
+                self.journal.note_key(key);
+                if change != Change::Hidden {
+                    notify(&mut self.changed, key);
+                }
+            }
+            visit(cell);
+        });
+        // The caller has already given up a replica ID that the delta conflicts with. No node
+        // writes without an ID, and no peer knows a new one yet, so the delta is invalid.
+        let Ok(joined) = joined else {
+            return false;
+        };
+        if self.knowledge().exception_count() > exceptions {
+            counters.exceptions_left += 1;
+        }
+        self.note_logged(joined.based);
+        if joined.knowledge_grew {
+            self.note_knowledge_changed();
+        }
+        joined.knowledge_grew
+    }
+
+    /// Advances the clock to `time`, unless `time` is ahead by more than the drift bound.
+    pub(super) fn observe(&mut self, time: Timestamp, now: Now, counters: &mut Counters) {
+        counters.times_ahead += u64::from(self.clock.observe(time, now).is_err());
+    }
+
+    /// Durably advances the clock to `time`, regardless of the drift bound.
+    pub(super) fn resume_clock(&mut self, time: Timestamp) {
+        self.clock.resume(time);
+        self.journal.note_metadata();
+    }
+
+    /// Sets the replica ID for future writes. With `None`, the node issues no writes.
+    pub(super) fn set_id(&mut self, id: Option<ReplicaId>) {
+        self.replica.set_id(id.unwrap_or(NO_ID));
+        self.journal.note_metadata();
+    }
+
+    /// Adds the live events of the selected writers to the causal context common to all keys.
+    pub(super) fn add_live_events_to_base(&mut self, is_selected: impl Fn(ReplicaId) -> bool) {
+        let based = self.replica.base_live_of(is_selected);
+        self.note_logged(based);
+        self.note_knowledge_changed();
+    }
+
+    /// Closes writers that every replica has retired. Returns how many were not closed before.
+    pub(super) fn close(&mut self, writers: &BTreeSet<ReplicaId>) -> u64 {
+        let based = self.replica.base_live_of(|id| writers.contains(&id));
+        self.note_logged(based);
+        let mut closed = 0;
+        for writer in writers {
+            if self.replica.close(*writer) {
+                closed += 1;
+                self.note_knowledge_changed();
+            }
+        }
+        closed
+    }
+
+    /// Merges a peer's record of the surviving events of closed writers. Returns whether it was
+    /// new.
+    pub(super) fn merge_closed(&mut self, closed: &Closed) -> bool {
+        let is_new = self.replica.note_closed(closed);
+        if is_new {
+            self.journal.note_metadata();
+        }
+        is_new
+    }
+
+    /// Removes the tombstones up to `horizon`, and returns how many there were.
+    pub(super) fn purge(&mut self, horizon: Horizon) -> u64 {
+        let purged = self.replica.purge(horizon);
+        for key in &purged {
+            self.journal.note_key(key);
+            // The horizon depends on the local clock. After a restart, this node must still write
+            // above the tombstones that it has purged.
+            self.journal.note_metadata();
+        }
+        purged.len() as u64
+    }
+
+    /// Removes `events` from the event log.
+    pub(super) fn trim_log(&mut self, events: &CausalContext) {
+        let trimmed = self.replica.log_mut().trim(events);
+        self.journal.note_trimmed(trimmed);
+    }
+
+    /// Removes the oldest events from the event log until at most `limit` remain.
+    pub(super) fn limit_log(&mut self, limit: usize) {
+        let trimmed = self.replica.log_mut().trim_to(limit);
+        self.journal.note_trimmed(trimmed);
+    }
+
+    /// Discards the entries, the causal context, the event log and the replica ID.
+    ///
+    /// Keeps the clock and the record of closed writers.
+    pub(super) fn reset(&mut self, hash_seed: u64) {
+        for (key, _) in self.replica.map().within(&Interval::all()) {
+            self.journal.note_key(key);
+            notify(&mut self.changed, key);
+        }
+        let logged = self.replica.log().iter().map(|(dot, _)| dot).collect();
+        self.journal.note_trimmed(logged);
+        let closed = Arc::clone(self.replica.closed());
+        self.replica = with_byte_keys(MapReplica::new(NO_ID), hash_seed);
+        self.replica.note_closed(&closed);
+        self.note_knowledge_changed();
+    }
+
+    /// Installs state that was read from storage, and is therefore already durable.
+    pub(super) fn restore(
+        &mut self,
+        replica: MapReplica<Bytes, P::Cell>,
+        closed: &Closed,
+        time: Timestamp,
+        hash_seed: u64,
+    ) {
+        self.replica = with_byte_keys(replica, hash_seed);
+        self.replica.note_closed(closed);
+        self.clock.resume(time);
+        self.digest = None;
+    }
+
+    /// Takes the record of the changes since the previous call.
+    pub(super) fn take_unsaved(&mut self) -> Unsaved {
+        self.journal.take()
+    }
+
+    /// Turns the tracking of changed keys on or off, and discards the keys tracked so far.
+    pub(super) fn watch(&mut self, is_watched: bool) {
+        self.changed = is_watched.then(BTreeSet::new);
+    }
+
+    pub(super) fn take_changed(&mut self) -> BTreeSet<Bytes> {
+        self.changed
+            .as_mut()
+            .map(std::mem::take)
+            .unwrap_or_default()
+    }
+
+    fn note_logged(&mut self, events: impl IntoIterator<Item = (Dot, Bytes)>) {
+        for (dot, key) in events {
+            self.journal.note_event(dot, key);
+        }
+    }
+
+    fn note_knowledge_changed(&mut self) {
+        self.digest = None;
+        self.journal.note_metadata();
+    }
+}
+
+fn notify(changed: &mut Option<BTreeSet<Bytes>>, key: &Bytes) {
+    if let Some(keys) = changed {
+        keys.insert(key.clone());
+    }
+}
+
+/// Sets up the indexes of `replica` for byte-string keys that untrusted clients choose.
+fn with_byte_keys<C: crdt::Cell>(
+    mut replica: MapReplica<Bytes, C>,
+    hash_seed: u64,
+) -> MapReplica<Bytes, C> {
+    replica.set_hash_seed(hash_seed);
+    replica.order_by_bytes(|key| key);
+    replica
+}

@@ -1,0 +1,183 @@
+//! Per-peer state: hints for routing requests, and each peer's latest reports.
+
+use crdt::{CausalContext, OwnerView, ReplicaId};
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::Retired;
+use crate::protocol::partition::backoff::Backoff;
+use crate::protocol::partition::clock_skew::PeerClock;
+use crate::{Config, NodeId};
+
+/// The other replicas, in the order of their IDs.
+#[derive(Debug)]
+pub(crate) struct Peers {
+    peers: BTreeMap<NodeId, Peer>,
+    ids: Arc<[NodeId]>,
+    /// The latest choice of [`next_round_robin`](Self::next_round_robin).
+    last_chosen: Option<NodeId>,
+}
+
+/// One peer. Each report is stored with the incarnation that sent it.
+#[derive(Debug, Clone, Default)]
+struct Peer {
+    is_reachable: bool,
+    /// Whether the peer is connected but does not reply.
+    is_suspected: bool,
+    /// The requests for entries that were sent to the peer.
+    requests: Backoff,
+    /// The causal context that is common to all of the peer's keys.
+    base: Option<(ReplicaId, CausalContext)>,
+    /// The peer's view when it last sent a complete anti-entropy reply.
+    complete: Option<(ReplicaId, Arc<OwnerView>)>,
+    retired: Option<(ReplicaId, Retired)>,
+    clock: PeerClock,
+}
+
+impl Peers {
+    pub(super) fn new(config: &Config) -> Self {
+        let peer = Peer {
+            is_reachable: true,
+            ..Peer::default()
+        };
+        Self {
+            peers: config.peers().map(|node| (node, peer.clone())).collect(),
+            ids: config.peers().collect(),
+            last_chosen: None,
+        }
+    }
+
+    pub(crate) fn contains(&self, node: NodeId) -> bool {
+        self.peers.contains_key(&node)
+    }
+
+    /// Returns all peers. The iterator does not borrow `self`, so the caller can send to each.
+    pub(crate) fn all(&self) -> impl Iterator<Item = NodeId> + use<> {
+        let ids = Arc::clone(&self.ids);
+        (0..ids.len()).map(move |i| ids[i])
+    }
+
+    /// Returns all peers as a slice, which is faster to copy: there may be thousands.
+    pub(crate) fn ids(&self) -> &[NodeId] {
+        &self.ids
+    }
+
+    /// Returns the peers that the driver has not reported as unreachable.
+    pub(crate) fn reachable(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let reachable = self.peers.iter().filter(|(_, peer)| peer.is_reachable);
+        reachable.map(|(node, _)| *node)
+    }
+
+    /// Returns whether a peer's reply with entries, or its next part, is probably in flight.
+    pub(crate) fn awaits_entries(&self, node: NodeId, now_ms: u64, timeout_ms: u64) -> bool {
+        let peer = self.peers.get(&node);
+        peer.is_some_and(|peer| peer.requests.is_pending(now_ms, timeout_ms))
+    }
+
+    pub(crate) fn clocks(&self) -> impl Iterator<Item = (NodeId, &PeerClock)> {
+        self.peers.iter().map(|(node, peer)| (*node, &peer.clock))
+    }
+
+    /// Returns the base causal context that each peer reported last.
+    pub(crate) fn bases(&self) -> impl Iterator<Item = (NodeId, &CausalContext)> {
+        let peers = self.peers.iter();
+        peers.filter_map(|(node, peer)| Some((*node, &peer.base.as_ref()?.1)))
+    }
+
+    /// Returns the events of `own` that every peer has reported. Empty until all have reported.
+    pub(crate) fn known_to_all(&self, own: &CausalContext) -> CausalContext {
+        let peers = self.peers.values();
+        peers.fold(own.clone(), |all, peer| match &peer.base {
+            Some((_, base)) => all.intersection(base),
+            None => CausalContext::default(),
+        })
+    }
+
+    /// Returns whether every peer has sent a complete reply while its view included `view`.
+    pub(super) fn all_complete_since(&self, view: &OwnerView) -> bool {
+        let mut complete = self.peers.values().map(|peer| &peer.complete);
+        complete.all(|given| given.as_ref().is_some_and(|(_, then)| **then >= *view))
+    }
+
+    /// Returns whether every peer has retired the incarnations before `first` at `position`.
+    pub(super) fn all_retired(&self, position: u32, first: ReplicaId) -> bool {
+        self.peers.values().all(|peer| {
+            let retired = peer.retired.as_ref();
+            let theirs = retired.and_then(|(_, all)| all.get(&position));
+            theirs.is_some_and(|theirs| *theirs >= first)
+        })
+    }
+
+    /// Records whether a peer is reachable, and returns whether that changed.
+    pub(super) fn set_reachable(&mut self, node: NodeId, reachable: bool) -> bool {
+        let peer = self.peers.get_mut(&node);
+        peer.is_some_and(|peer| std::mem::replace(&mut peer.is_reachable, reachable) != reachable)
+    }
+
+    pub(crate) fn set_suspected(&mut self, node: NodeId, suspected: bool) {
+        self.update(node, |peer| peer.is_suspected = suspected);
+    }
+
+    /// Chooses the next peer in rotation. Prefers reachable peers, and among those the ones that
+    /// are not suspected.
+    pub(crate) fn next_round_robin(&mut self) -> Option<NodeId> {
+        let rank = |peer: &Peer| (peer.is_reachable, peer.is_reachable && !peer.is_suspected);
+        let best = self.peers.values().map(rank).max();
+        let usable = |(node, peer): (&NodeId, &Peer)| (Some(rank(peer)) == best).then_some(*node);
+        let after = self.last_chosen.and_then(|last| {
+            let mut later = self.peers.range((Bound::Excluded(last), Bound::Unbounded));
+            later.find_map(usable)
+        });
+        self.last_chosen = after.or_else(|| self.peers.iter().find_map(usable));
+        self.last_chosen
+    }
+
+    pub(crate) fn note_entries_request(&mut self, node: NodeId, now_ms: u64) {
+        self.update(node, |peer| peer.requests.note_request(now_ms));
+    }
+
+    /// Resets the backoff of a peer that has replied with entries or has become reachable.
+    pub(crate) fn reset_backoff(&mut self, node: NodeId) {
+        self.update(node, |peer| peer.requests.note_reply());
+    }
+
+    pub(crate) fn clock_mut(&mut self, node: NodeId) -> Option<&mut PeerClock> {
+        self.peers.get_mut(&node).map(|peer| &mut peer.clock)
+    }
+
+    pub(crate) fn note_base(&mut self, node: NodeId, id: ReplicaId, base: &CausalContext) {
+        self.update(node, |peer| peer.base = Some((id, base.clone())));
+    }
+
+    /// Records a complete anti-entropy reply, with the view in its header.
+    pub(crate) fn note_complete(&mut self, node: NodeId, id: ReplicaId, view: &Arc<OwnerView>) {
+        self.update(node, |peer| peer.complete = Some((id, Arc::clone(view))));
+    }
+
+    pub(crate) fn note_retired(&mut self, node: NodeId, id: ReplicaId, retired: &Retired) {
+        self.update(node, |peer| peer.retired = Some((id, retired.clone())));
+    }
+
+    /// Forgets all complete replies, because their recipient has lost events since.
+    pub(super) fn forget_complete(&mut self) {
+        for peer in self.peers.values_mut() {
+            peer.complete = None;
+        }
+    }
+
+    /// Forgets the reports of fenced incarnations, because their nodes may have lost that data.
+    pub(super) fn forget_fenced(&mut self, view: &OwnerView) {
+        for (node, peer) in &mut self.peers {
+            peer.base.take_if(|(id, _)| view.is_fenced(node.0, *id));
+            peer.complete.take_if(|(id, _)| view.is_fenced(node.0, *id));
+            peer.retired.take_if(|(id, _)| view.is_fenced(node.0, *id));
+        }
+    }
+
+    fn update(&mut self, node: NodeId, change: impl FnOnce(&mut Peer)) {
+        if let Some(peer) = self.peers.get_mut(&node) {
+            change(peer);
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! The stored form of a partition: writing changes as batches, and reading the state back.
+
+use bytes::Bytes;
+use crdt::{Closed, Dot, Knowledge, MapReplica, OwnerView, Promises, ReplicaId};
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::local_state::Unsaved;
+use super::membership::Retired;
+use super::{Lifecycle, Partition, TombstoneGc};
+use crate::protocol::clock::Clock;
+use crate::storage::{Storage, StorageError, Table, WriteBatch};
+use crate::{OperationId, PartitionId, Policy};
+
+/// The key in [`Table::Meta`] of the [`Stored`] state.
+const STATE: &[u8] = b"state";
+
+/// The prefix of the keys of remembered operations in [`Table::Meta`]. The operation ID follows.
+const OPERATION: &[u8] = b"operation ";
+
+/// The encoded size of most cells, without their values.
+const CELL_BYTES: usize = 32;
+
+/// The encoded size of the state, unless key ranges have additional causal context.
+const STATE_BYTES: usize = 512;
+
+/// The current format: [`Stored`], followed by the number of partitions.
+const FORMAT: u32 = 6;
+
+/// The only other format that is read. It lacks the number of partitions.
+const FORMAT_WITHOUT_PARTITIONS: u32 = 5;
+
+/// Whether a node continues under the replica ID in the storage that it reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Identity {
+    Kept,
+    GivenUp,
+}
+
+/// The stored form of everything except the cells, the event log and the operations.
+#[derive(Serialize, Deserialize)]
+struct Stored<'p> {
+    format: u32,
+    node: u32,
+    nodes: u32,
+    replication_factor: u32,
+    partition: PartitionId,
+    id: ReplicaId,
+    reconciled: bool,
+    knowledge: Cow<'p, Knowledge<Bytes>>,
+    clock: Clock,
+    view: Cow<'p, OwnerView>,
+    promises: Cow<'p, Promises>,
+    retired: Cow<'p, Retired>,
+    closed: Arc<Closed>,
+    remembers_since: Option<u64>,
+}
+
+impl<P: Policy> Partition<P> {
+    /// Takes all state changes since the previous batch, as one batch for the driver to commit.
+    ///
+    /// A key that changed several times appears once, with its current state. Returns `None` if
+    /// nothing has changed or if [`Config::durable`](crate::Config::durable) is off.
+    #[must_use = "what is taken is not given out again"]
+    pub fn take_batch(&mut self) -> Option<WriteBatch> {
+        if !self.cx.config.durable {
+            return None;
+        }
+        let (unsaved, operations) = self.take_unsaved();
+        let mut changes = Vec::new();
+        for key in unsaved.keys {
+            let cell = self.cx.local.cell(&key);
+            let cell = cell.map(|cell| encode(cell, CELL_BYTES + P::weight(cell)));
+            changes.push((Table::Cells, key.to_vec(), cell));
+        }
+        for (dot, key) in unsaved.events {
+            changes.push((Table::Log, dot_to_bytes(dot), key.map(|key| key.to_vec())));
+        }
+        for id in operations {
+            let stored = self.coordinator.operations().stored(id);
+            let stored = stored.map(|stored| encode(&stored, 0));
+            changes.push((Table::Meta, operation_key(id), stored));
+        }
+        if unsaved.metadata {
+            changes.push((Table::Meta, STATE.to_vec(), Some(self.encode_state())));
+        }
+        (!changes.is_empty()).then_some(WriteBatch { changes })
+    }
+
+    /// Forgets the changes since the previous batch without saving them.
+    pub(super) fn discard_unsaved(&mut self) {
+        self.take_unsaved();
+    }
+
+    /// Collects the changes of all parts: the local state's, and the IDs of changed operations.
+    fn take_unsaved(&mut self) -> (Unsaved, BTreeSet<OperationId>) {
+        let mut unsaved = self.cx.local.take_unsaved();
+        unsaved.metadata |= self.cx.members.take_unsaved();
+        unsaved.metadata |= self.lifecycle.take_unsaved();
+        unsaved.metadata |= self.gc.take_unsaved();
+        (unsaved, self.coordinator.operations_mut().take_unsaved())
+    }
+
+    fn encode_state(&self) -> Vec<u8> {
+        let (cx, config) = (&self.cx, &self.cx.config);
+        let has_data = self.lifecycle.is_ready() || self.lifecycle.is_returning();
+        let stored = Stored {
+            format: FORMAT,
+            node: config.node.0,
+            nodes: config.nodes,
+            replication_factor: config.replication_factor,
+            partition: config.partition,
+            id: cx.local.id(),
+            reconciled: has_data && self.incarnation().is_some(),
+            knowledge: Cow::Borrowed(cx.local.knowledge()),
+            clock: cx.local.clock().clone(),
+            view: Cow::Borrowed(cx.members.view()),
+            promises: Cow::Borrowed(self.gc.promises()),
+            retired: Cow::Borrowed(cx.members.retired()),
+            closed: Arc::clone(cx.local.replica().closed()),
+            remembers_since: self.coordinator.operations().since(),
+        };
+        encode(&(stored, config.partitions), STATE_BYTES)
+    }
+
+    /// Reads the state from `storage`. Returns `false` if the storage holds none.
+    pub(super) fn restore_from(
+        &mut self,
+        storage: &dyn Storage,
+        identity: Identity,
+    ) -> Result<bool, StorageError> {
+        let mut stored = None;
+        let mut operations = Vec::new();
+        storage.scan(Table::Meta, &mut |name, bytes| {
+            if name == STATE {
+                stored = Some(self.decode_state(bytes)?);
+            } else if let Some(id) = operation_of(name) {
+                operations.push((id, decode("operation", bytes)?));
+            }
+            Ok(())
+        })?;
+        let Some((stored, partitions)) = stored else {
+            return Ok(false);
+        };
+        self.check_stored(&stored, partitions, identity)?;
+        let mut entries = Vec::new();
+        storage.scan(Table::Cells, &mut |key, bytes| {
+            entries.push((
+                Bytes::copy_from_slice(key),
+                decode::<P::Cell>("cell", bytes)?,
+            ));
+            Ok(())
+        })?;
+        let mut log = Vec::new();
+        storage.scan(Table::Log, &mut |dot, key| {
+            log.push((dot_from_bytes(dot)?, Bytes::copy_from_slice(key)));
+            Ok(())
+        })?;
+        let restored = MapReplica::restore(stored.id, entries, stored.knowledge.into_owned(), log)
+            .map_err(|e| StorageError::new("reading the stored map", e))?;
+        let cx = &mut self.cx;
+        let (time, hash_seed) = (stored.clock.last(), cx.hash_seed());
+        cx.local.restore(restored, &stored.closed, time, hash_seed);
+        cx.members
+            .restore(stored.view.into_owned(), stored.retired.into_owned());
+        self.gc = TombstoneGc::restored(stored.promises.into_owned());
+        let table = self.coordinator.operations_mut();
+        table.restore(operations, stored.remembers_since);
+        self.lifecycle = Lifecycle::restored(cx, stored.reconciled);
+        Ok(true)
+    }
+
+    /// Decodes the state and the number of partitions that it was written with.
+    fn decode_state(&self, bytes: &[u8]) -> Result<(Stored<'static>, u32), StorageError> {
+        match postcard::take_from_bytes(bytes) {
+            Ok((FORMAT_WITHOUT_PARTITIONS, _)) => {
+                Ok((decode("state", bytes)?, self.cx.config.partitions))
+            }
+            Ok((format, _)) if format != FORMAT => {
+                Err(differs("format of the store", format, FORMAT))
+            }
+            _ => decode("state", bytes),
+        }
+    }
+
+    fn check_stored(
+        &self,
+        stored: &Stored<'_>,
+        partitions: u32,
+        identity: Identity,
+    ) -> Result<(), StorageError> {
+        let checked = [
+            ("node of the store", stored.node, self.cx.config.node.0),
+            (
+                "number of nodes of the store",
+                stored.nodes,
+                self.cx.config.nodes,
+            ),
+            (
+                "owners of each key of the store",
+                stored.replication_factor,
+                self.cx.config.replication_factor,
+            ),
+            (
+                "partition of the store",
+                stored.partition.0,
+                self.cx.config.partition.0,
+            ),
+            (
+                "number of partitions of the store",
+                partitions,
+                self.cx.config.partitions,
+            ),
+        ];
+        // A node that takes a new replica ID may start from the storage of another node.
+        let skipped = usize::from(identity == Identity::GivenUp);
+        for (what, is, expected) in checked.into_iter().skip(skipped) {
+            if is != expected {
+                return Err(differs(what, is, expected));
+            }
+        }
+        if std::mem::discriminant(&stored.clock) != std::mem::discriminant(self.cx.local.clock()) {
+            return Err(StorageError::new(
+                "clock of the store",
+                "it is of another kind",
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn differs(what: &'static str, is: u32, expected: u32) -> StorageError {
+    StorageError::new(what, format!("the store says {is}, expected {expected}"))
+}
+
+/// Encodes `value` into a buffer with an initial capacity of `bytes`.
+fn encode<T: Serialize>(value: &T, bytes: usize) -> Vec<u8> {
+    postcard::to_extend(value, Vec::with_capacity(bytes))
+        .expect("these types serialise into memory without fail")
+}
+
+fn decode<T: for<'de> Deserialize<'de>>(
+    what: &'static str,
+    bytes: &[u8],
+) -> Result<T, StorageError> {
+    let (value, rest) = postcard::take_from_bytes(bytes)
+        .map_err(|e| StorageError::new("decoding", format!("{what}: {e}")))?;
+    if !rest.is_empty() {
+        return Err(StorageError::new(
+            "decoding",
+            format!("{what}: {} bytes too many", rest.len()),
+        ));
+    }
+    Ok(value)
+}
+
+fn operation_key(id: OperationId) -> Vec<u8> {
+    [OPERATION, &id.as_u128().to_be_bytes()].concat()
+}
+
+fn operation_of(name: &[u8]) -> Option<OperationId> {
+    let id = name.strip_prefix(OPERATION)?.try_into().ok()?;
+    Some(OperationId::new(u128::from_be_bytes(id)))
+}
+
+fn dot_to_bytes(dot: Dot) -> Vec<u8> {
+    [dot.replica.0.to_be_bytes(), dot.counter.to_be_bytes()].concat()
+}
+
+fn dot_from_bytes(bytes: &[u8]) -> Result<Dot, StorageError> {
+    let wrong = || StorageError::new("decoding", format!("an event of {} bytes", bytes.len()));
+    let (replica, counter) = bytes.split_first_chunk::<8>().ok_or_else(wrong)?;
+    let counter = counter.try_into().map_err(|_| wrong())?;
+    Ok(Dot::new(
+        ReplicaId(u64::from_be_bytes(*replica)),
+        u64::from_be_bytes(counter),
+    ))
+}
