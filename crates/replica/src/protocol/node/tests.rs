@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::storage::MemoryStorage;
-use crate::{ClockKind, Command, Floor, Level, Met, State};
+use crate::{ClockKind, Command, ConfigError, Floor, Level, Met, State, Storage};
 
 pub(super) fn refusal(node: NodeId) -> Answer<Lww> {
     Err(RequestError::NodeFailed(node))
