@@ -374,8 +374,8 @@ impl Nodes {
         origin: Option<(NodeState, Input)>,
     ) -> NodeState {
         let mut text = format!("{:?}", live.partition);
-        let history = text.rfind("included: OwnerView").expect("the last but one");
-        text.truncate(history);
+        remove_field(&mut text, "included: OwnerView");
+        remove_field(&mut text, "counters: Counters");
         text += &format!("{:?}{:?}", live.partition.replica().log(), live.disk);
         let digest = XxHash3_128::oneshot(text.as_bytes());
         let next = self.states.len() as NodeState;
@@ -507,4 +507,19 @@ impl Operation {
         };
         Request::new(command, level)
     }
+}
+
+/// Removes the field that starts with `start` from the `Debug` text of a struct.
+fn remove_field(text: &mut String, start: &str) {
+    let from = text.find(start).expect("the partition has this field");
+    let mut depth = 0;
+    let length = text[from..].find(|c| {
+        match c {
+            '(' | '[' | '{' => depth += 1,
+            ')' | ']' | '}' => depth -= 1,
+            _ => {}
+        }
+        depth < 0 || (depth == 0 && c == ',')
+    });
+    text.replace_range(from..from + length.expect("the field ends"), "");
 }
