@@ -199,7 +199,7 @@ pub enum Step {
 }
 
 /// A simulation run written as a list of steps, which can be replayed and
-/// [minimised](super::shrink).
+/// [minimised](super::shrink()).
 ///
 /// After the last step, the simulator ends all faults, restarts the crashed nodes and waits for the
 /// cluster to converge. It then checks all guarantees of the simulated store. The `Display`
