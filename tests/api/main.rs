@@ -35,12 +35,14 @@ fn listing(package: &str) -> String {
         ])
         .status();
     assert!(status.expect("cargo runs").success(), "rustdoc failed");
-    public_api::Builder::from_rustdoc_json(target.join(format!("doc/{package}.json")))
-        .omit_blanket_impls(true)
-        .omit_auto_trait_impls(true)
-        .build()
-        .expect("the `public-api` crate reads the JSON of this rustdoc version")
-        .to_string()
+    public_api::Builder::from_rustdoc_json(
+        target.join(format!("doc/{}.json", package.replace('-', "_"))),
+    )
+    .omit_blanket_impls(true)
+    .omit_auto_trait_impls(true)
+    .build()
+    .expect("the `public-api` crate reads the JSON of this rustdoc version")
+    .to_string()
 }
 
 /// Returns the type that a line is a field or variant of.
@@ -72,6 +74,37 @@ fn promises(listing: &str) -> BTreeSet<&str> {
     lines
 }
 
+/// Removes the module paths from a line. Rustdoc names a type by the module that defines it, which may
+/// be private and may change.
+fn without_paths(line: &str) -> String {
+    let is_in_path = |c: char| c.is_alphanumeric() || "_:".contains(c);
+    let shortened = line.split_inclusive(|c| !is_in_path(c)).map(|mut path| {
+        while let Some((module, rest)) = path.split_once("::")
+            && module.starts_with(char::is_lowercase)
+        {
+            path = rest;
+        }
+        path
+    });
+    shortened.collect()
+}
+
+/// Returns the path of the item that a line declares or re-exports.
+fn item_path(line: &str) -> Option<&str> {
+    const KINDS: [&str; 9] = [
+        "struct", "enum", "trait", "type", "fn", "const", "static", "mod", "use",
+    ];
+    let words = line
+        .trim_start_matches("#[non_exhaustive] ")
+        .strip_prefix("pub ")?;
+    let mut words = words
+        .split([' ', '(', '<'])
+        .skip_while(|word| *word == "async" || KINDS.contains(word));
+    let path = words.next()?.trim_end_matches(':');
+    let (module, _) = path.rsplit_once("::")?;
+    (!module.contains(char::is_uppercase)).then_some(path)
+}
+
 /// Returns the lines that disappeared, and the new fields and variants of exhaustive types.
 fn breaks(old: &str, new: &str) -> Vec<String> {
     let (old, new) = (promises(old), promises(new));
@@ -84,9 +117,18 @@ fn breaks(old: &str, new: &str) -> Vec<String> {
             exhaustive.remove(item.split([' ', '<', '(']).next().unwrap_or(item));
         }
     }
-    let removed = old.difference(&new).map(|line| format!("removed: {line}"));
+    let signatures: BTreeSet<String> = new.iter().map(|line| without_paths(line)).collect();
+    let paths: BTreeSet<&str> = new.iter().filter_map(|line| item_path(line)).collect();
+    let is_kept = |line: &str| {
+        signatures.contains(&without_paths(line))
+            && item_path(line).is_none_or(|path| paths.contains(path))
+    };
+    let removed = old.iter().filter(|line| !is_kept(line));
+    let removed = removed.map(|line| format!("removed: {line}"));
+    let known: BTreeSet<String> = old.iter().map(|line| without_paths(line)).collect();
     let extends = |line: &&&str| parent(line).is_some_and(|parent| exhaustive.contains(parent));
-    let extended = new.difference(&old).filter(extends);
+    let extended = new.iter().filter(extends);
+    let extended = extended.filter(|line| !known.contains(&without_paths(line)));
     let extended = extended.map(|line| format!("added to an exhaustive type: {line}"));
     removed.chain(extended).collect()
 }
@@ -122,6 +164,11 @@ fn replica_keeps_its_api() {
 }
 
 #[test]
+fn replica_runtime_keeps_its_api() {
+    check("replica-runtime");
+}
+
+#[test]
 fn replicad_keeps_its_api() {
     check("replicad");
 }
@@ -145,4 +192,16 @@ fn trait_implementation_may_be_rewritten_but_not_removed() {
     let old = "impl Default for a::T\npub fn a::T::default() -> a::T\npub fn a::free()\n";
     assert!(breaks(old, &old.replace("-> a::T", "-> Self")).is_empty());
     assert_eq!(breaks(old, "").len(), 2);
+}
+
+#[test]
+fn type_may_move_to_another_private_module_but_must_keep_its_public_path() {
+    let old = "pub struct a::T<X>\npub a::T::x: a::b::U\npub const fn a::f(a::b::U) -> a::T<u8>\n";
+    assert!(breaks(old, &old.replace("a::b::", "a::c::d::")).is_empty());
+    assert_eq!(
+        breaks(old, &old.replace("struct a::T", "struct a::b::T")).len(),
+        1
+    );
+    assert_eq!(breaks(old, &old.replace("a::f", "a::b::f")).len(), 1);
+    assert_eq!(breaks(old, &old.replace("::U)", "::V)")).len(), 1);
 }

@@ -16,6 +16,12 @@ pub struct Readme;
 #[derive(Debug)]
 pub struct LibraryGuide;
 
+/// The examples of the runtime guide.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/runtime.md")]
+#[derive(Debug)]
+pub struct RuntimeGuide;
+
 /// The example on the front page of `replica`.
 #[cfg(doctest)]
 #[doc = include_str!("../../crates/replica/README.md")]

@@ -24,10 +24,10 @@ pub use call::{Call, IdempotencyKey};
 pub(crate) use engine::Engine;
 pub use error::{Error, StartError};
 pub use identity::Mismatch;
-#[cfg(test)]
-pub(crate) use machine::Single;
 pub use status::{PeerStatus, Status};
 pub use subscription::Subscription;
+#[cfg(test)]
+pub(crate) use {machine::Single, subscription::Subscribers};
 
 use crate::host::Signal;
 use crate::value::{Raw, Value};

@@ -21,7 +21,7 @@ use crate::disk::Room;
 const INTERVAL: Duration = Duration::from_millis(20);
 
 /// How often the free space is checked while it is low.
-const LOW_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const LOW_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Deletes are accepted while at least the reserve divided by this number is free. That is half of
 /// the preallocated space.

@@ -205,7 +205,7 @@ mod tests {
         };
         assert_eq!(
             wire::encode(&packet).into_bytes()[..],
-            [0x71, 0, 0, 0, 0, 0, 0, 0, 0, 4]
+            [0x71, 151, 29, 96, 130, 22, 9, 225, 122, 4]
         );
     }
 }

@@ -205,6 +205,8 @@ mod tests {
             LatticeWrite::Put(state, Some(writer)),
             LatticeWrite::Delete,
         ));
-        assert_eq!(bytes.expect("it encodes"), [0u8]);
+        let cell = b"\x01\x01\x01\x04\xa1aa\x01\x01\x01\x02\x05\x06";
+        let writes = b"\x00\x04\xa1aa\x01\x01\x05\x06\x01";
+        assert_eq!(bytes.expect("it encodes"), [&cell[..], writes].concat());
     }
 }

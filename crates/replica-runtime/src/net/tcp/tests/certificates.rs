@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::net::certificates::{Authority, CertificateError, make_authority, revoke};
-use crate::net::tls::{PeerTls, TlsError, Trust};
+use crate::net::tls::{self, PeerTls, TlsError, Trust};
 use std::path::Path;
 use tempfile::TempDir;
 
