@@ -1,6 +1,10 @@
 //! The seam between the protocol front end and the node behind it.
 
+pub mod explanation;
+#[cfg(test)]
+pub(crate) mod fake;
 mod impairment;
+pub mod verification;
 
 use bytes::Bytes;
 use crdt::Timestamp;
@@ -12,14 +16,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::explanation::KeyExplanation;
+use crate::backend::explanation::KeyExplanation;
+use crate::backend::verification::ClusterVerification;
 use crate::limits::Limits;
-use crate::metrics::RequestMetrics;
-use crate::storage::{ClusterId, SnapshotReport};
-use crate::store::{
+use crate::model::store::{
     ConflictPolicy, Contents, PendingAnswer, ScannedPage, Space, StoreAnswer, StoreRequest,
 };
-use crate::verification::ClusterVerification;
+use crate::telemetry::metrics::RequestMetrics;
+use replica_runtime::cluster::ClusterId;
+use replica_runtime::disk::SnapshotReport;
 
 pub use impairment::Impairment;
 

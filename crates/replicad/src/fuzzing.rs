@@ -10,15 +10,15 @@ use tokio::sync::watch;
 
 use crate::backend::Backend;
 use crate::commands::Shared;
-use crate::connection;
+use crate::commands::password::Queue;
 use crate::limits::Limits;
+use crate::model::policies::{StorePolicy, StringPolicy, Types};
+use crate::model::store::{ConflictPolicy, Operation, StoreRequest};
 use crate::node::stepped::Stepped;
 use crate::node::wire::{SpaceMessage, WireMessage};
-use crate::password::Queue;
-use crate::policies::{StorePolicy, StringPolicy, Types};
 use crate::resp::admit::{Admitted, Admitter, ProtocolError};
 use crate::resp::reply::Protocol;
-use crate::store::{ConflictPolicy, Operation, StoreRequest};
+use crate::server::connection;
 use replica_runtime::net::tcp::check_first_frame;
 
 /// Bytes of a client: the commands that are admitted are the same however the bytes are cut into pieces, and

@@ -1,63 +1,60 @@
 //! A replicated key-value server that speaks the Redis protocol.
 //!
-//! This crate implements the `replicad` program. It adds networking, durable storage and a command
-//! line to the replication protocol of the [`replica`] crate. To operate a cluster, see
-//! `docs/operations.md` in the repository. For the supported commands, see `docs/commands.md`.
+//! This crate implements the `replicad` program: a Redis front end, a data model and a command line
+//! on top of [`replica_runtime`], which runs the replication protocol of [`replica`] over TCP and on
+//! disk. To operate a cluster, see `docs/operations.md` in the repository. For the supported
+//! commands, see `docs/commands.md`.
 //!
 //! # How a request is handled
 //!
 //! 1. [`server`] accepts client connections on one port per node and parses the commands.
-//! 2. The server passes each request to a [`backend::Backend`], the interface between the Redis
-//!    front end and a node. [`store`] defines the request and reply types.
-//! 3. [`node`] implements the backend by running the replication protocol. A node persists its data
-//!    through [`storage`] and reaches nodes in other processes through [`transport`].
+//! 2. A command sends requests to a [`backend::Backend`], the interface between the Redis front end
+//!    and a node. [`store`] defines the request and reply types.
+//! 3. [`node`] implements the backend. It runs two keyspaces on the runtime, and [`policies`]
+//!    resolves their conflicts.
 //!
-//! # Other modules
+//! # Layout
+//!
+//! The source has these top-level modules. Each imports only from the rows above it.
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | [`cli`] | The command line and its subcommands |
-//! | [`start`] | Runs one node of a multi-process cluster |
-//! | [`run`] | Runs a whole cluster in one process |
+//! | [`limits`] | Limits on client connections, commands and buffers |
+//! | `backpressure` | Memory budgets, and throttling of large values |
+//! | `model` | Requests and replies ([`store`]), and conflict resolution ([`policies`]) |
+//! | `resp` | Parses and encodes the Redis protocol |
 //! | [`client`] | The small Redis client that the subcommands use |
 //! | [`config`] | Reads and validates a node's settings |
-//! | [`terms`] | The cluster-wide settings that all nodes must share |
-//! | [`limits`] | Limits on client connections, commands and buffers |
-//! | [`policies`] | Conflict resolution for strings, counters and sets |
-//! | [`certificates`], [`password`] | TLS certificates and client authentication |
-//! | [`logs`], [`metrics`] | Logging, Prometheus metrics and health checks |
-//! | [`explanation`], [`verification`] | The reports of `replicad explain` and `replicad verify` |
+//! | `telemetry` | [`logs`], and Prometheus [`metrics`] with health checks |
+//! | [`backend`] | The interface to a node, and its reports ([`explanation`], [`verification`]) |
+//! | [`node`] | Runs the keyspaces on [`replica_runtime`] |
+//! | `commands` | One file per data type or group of commands, and [`password`] checks |
+//! | [`server`] | Accepts and serves client connections |
+//! | `program` | Runs one node of a cluster ([`start`]) or a whole cluster ([`run`]) as a process |
+//! | [`cli`] | The command line and its subcommands |
 //! | [`fuzzing`] | Entry points for the fuzz targets |
+//! | `compat` | Re-exports from the runtime: [`certificates`], [`storage`], [`terms`], [`transport`] |
 
 pub mod backend;
+mod backpressure;
 pub mod cli;
 pub mod client;
 mod commands;
 mod compat;
 pub mod config;
-mod connection;
-mod descriptors;
-pub mod explanation;
-#[cfg(test)]
-mod fake;
 pub mod fuzzing;
 pub mod limits;
-pub mod logs;
-mod memory;
-pub mod metrics;
+mod model;
 pub mod node;
-mod output;
-mod panics;
-pub mod password;
-pub mod policies;
+mod program;
 mod resp;
-mod rota;
-pub mod run;
 pub mod server;
-mod spool;
-pub mod start;
-pub mod store;
-mod throttle;
-pub mod verification;
+mod telemetry;
 
+#[doc(inline)]
+pub use backend::{explanation, verification};
+pub use commands::password;
 pub use compat::{certificates, storage, terms, transport};
+pub use model::{policies, store};
+pub use program::{run, start};
+pub use telemetry::{logs, metrics};

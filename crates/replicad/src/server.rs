@@ -1,5 +1,7 @@
 //! The port of one node: accepts connections, bounds their number, and closes them in order.
 
+pub(crate) mod connection;
+
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::BTreeMap;
 use std::io;
@@ -15,9 +17,8 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::backend::Backend;
 use crate::commands::Shared;
+use crate::commands::password::{Password, Queue};
 use crate::config::ClientOptions;
-use crate::connection;
-use crate::password::{Password, Queue};
 use crate::resp::reply::{Protocol, Reply};
 use replica_runtime::net::listen;
 

@@ -5,8 +5,8 @@ use replica::{MAX_NODES, NodeId};
 use std::path::PathBuf;
 
 use super::{CliError, say};
-use crate::certificates::{Authority, CertificateError, make_authority, revoke};
 use crate::config::is_label;
+use replica_runtime::net::certificates::{Authority, CertificateError, make_authority, revoke};
 
 #[derive(Debug, Args)]
 pub(super) struct CertOptions {

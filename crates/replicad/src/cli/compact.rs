@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::{CliError, print_json, say};
 use crate::config::ConfigArgs;
-use crate::storage::NodeDir;
+use replica_runtime::disk::NodeDir;
 
 #[derive(Debug, Args)]
 pub(super) struct CompactOptions {

@@ -14,8 +14,8 @@ use super::markers::Marker;
 use super::{CliError, Format, Target, info, tsv};
 use crate::client::{Client, Value, encode};
 use crate::commands::context_text;
-use crate::logs::shown;
-use crate::store::ConflictPolicy;
+use crate::model::store::ConflictPolicy;
+use crate::telemetry::logs::shown;
 
 /// Keys that are read at a time.
 const BATCH_KEYS: usize = 256;

@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::{CliError, Target, ask_json, print_json, say};
-use crate::explanation::KeyExplanation;
+use crate::backend::explanation::KeyExplanation;
 
 #[derive(Debug, Args)]
 pub(super) struct ExplainOptions {

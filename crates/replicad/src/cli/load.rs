@@ -14,8 +14,8 @@ use tokio::sync::mpsc;
 use super::rows::{Content, Decoded, ReadOptions, Row, Rows};
 use super::{CliError, Target, info, say};
 use crate::client::{Client, Value};
-use crate::logs::shown;
-use crate::store::ConflictPolicy;
+use crate::model::store::ConflictPolicy;
+use crate::telemetry::logs::shown;
 
 /// Rows that are sent and not answered. Enough to fill the nodes' group commits.
 const WINDOW_ROWS: usize = 512;

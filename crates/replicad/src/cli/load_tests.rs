@@ -1,7 +1,7 @@
 //! What `load` writes to a server, and what it refuses to write.
 
 use super::*;
-use crate::fake::Typed;
+use crate::backend::fake::Typed;
 use std::io::Write as _;
 
 const BEGIN: &str = "*2\r\n$4\r\nECHO\r\n$20\r\nreplicad dump begins\r\n";

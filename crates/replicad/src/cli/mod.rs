@@ -30,7 +30,8 @@ use std::fmt::Display;
 use std::process::ExitCode;
 
 use crate::client::{Client, ClientError, Value};
-use crate::{logs, output};
+use crate::program::output;
+use crate::telemetry::logs;
 
 pub use run::RunOptions;
 
@@ -187,7 +188,7 @@ async fn ask_json<T: serde::de::DeserializeOwned>(
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
     let Some(command) = cli.command else {
-        return match crate::run::run(cli.run) {
+        return match crate::program::run::run(cli.run) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => failure(error),
         };

@@ -5,9 +5,8 @@ use replica::NodeId;
 use std::path::PathBuf;
 
 use super::{CliError, Target, ask_json, print_json, say};
-use crate::storage::{
-    ClusterId, SnapshotReport, StoreOwner, read_snapshot_manifest, restore_snapshot,
-};
+use replica_runtime::cluster::ClusterId;
+use replica_runtime::disk::{SnapshotReport, StoreOwner, read_snapshot_manifest, restore_snapshot};
 
 #[derive(Debug, Args)]
 pub(super) struct SnapshotOptions {

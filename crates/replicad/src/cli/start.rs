@@ -8,15 +8,15 @@ use tokio_rustls::TlsAcceptor;
 
 use super::{CliError, Target, print_json, say};
 use crate::client::Value;
+use crate::commands::password::Password;
 use crate::config::{ConfigArgs, Conflict, Settings, SyncMode};
 use crate::limits::MAX_STORED_KEY_BYTES;
-use crate::logs;
+use crate::model::store::ConflictPolicy;
 use crate::node::{NetworkOptions, SpaceConfigs, StoreSettings};
-use crate::password::Password;
+use crate::program::start::{self, StartOptions};
 use crate::server::Access;
-use crate::start::{self, StartOptions};
-use crate::storage::SyncPolicy;
-use crate::store::ConflictPolicy;
+use crate::telemetry::logs;
+use replica_runtime::disk::SyncPolicy;
 
 #[derive(Debug, Args)]
 pub(super) struct StartArgs {

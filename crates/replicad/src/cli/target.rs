@@ -8,7 +8,7 @@ use tokio::time;
 
 use super::{CliError, DEFAULT_PORT};
 use crate::client::{Client, ClientError, Value};
-use crate::transport::tls;
+use replica_runtime::net::tls;
 
 /// The variable of the environment with the password.
 const PASSWORD: &str = "REPLICAD_PASSWORD";
@@ -64,7 +64,7 @@ impl Target {
 
     /// The same with another node. A name that `replicad cert` gives to one node becomes that of the other.
     pub(super) fn at(&self, node: NodeId, address: String) -> Self {
-        let of_node = |name: &String| match replica_runtime::net::tls::cluster_of(name) {
+        let of_node = |name: &String| match tls::cluster_of(name) {
             Some(cluster) => tls::node_name(node, cluster),
             None => name.clone(),
         };

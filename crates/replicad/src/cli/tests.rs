@@ -1,10 +1,10 @@
 use super::*;
+use crate::backend::fake::Fake;
 use crate::backend::{Backend, NodeState};
 use crate::client::Client;
-use crate::fake::Fake;
 use crate::limits::Limits;
+use crate::model::store::ConflictPolicy;
 use crate::server::{Access, bind, serve};
-use crate::store::ConflictPolicy;
 use bytes::Bytes;
 use clap::CommandFactory;
 use crdt::Timestamp;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::time;
 
 use super::{CliError, Target, ask_json, print_json, say};
-use crate::verification::{ClusterVerification, StoreVerdict, Verdict};
+use crate::backend::verification::{ClusterVerification, StoreVerdict, Verdict};
 
 /// How often nodes that are behind are asked again.
 const INTERVAL: Duration = Duration::from_millis(500);

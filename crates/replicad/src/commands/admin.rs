@@ -3,9 +3,9 @@
 //! | command | reply |
 //! |---|---|
 //! | `REPLICAD STATUS` | a [`ClusterStatus`](crate::backend::ClusterStatus) as JSON |
-//! | `REPLICAD EXPLAIN key` | a [`KeyExplanation`](crate::explanation::KeyExplanation) for each space, as JSON |
-//! | `REPLICAD VERIFY [STORES]` | a [`ClusterVerification`](crate::verification::ClusterVerification) as JSON |
-//! | `REPLICAD SNAPSHOT path` | a [`SnapshotReport`](crate::storage::SnapshotReport) as JSON, once it is made |
+//! | `REPLICAD EXPLAIN key` | a [`KeyExplanation`](crate::backend::explanation::KeyExplanation) for each space, as JSON |
+//! | `REPLICAD VERIFY [STORES]` | a [`ClusterVerification`](crate::backend::verification::ClusterVerification) as JSON |
+//! | `REPLICAD SNAPSHOT path` | a [`SnapshotReport`](replica_runtime::disk::SnapshotReport) as JSON, once it is made |
 //! | `REPLICAD HORIZON t` | a [`HorizonReport`](crate::backend::HorizonReport) as JSON |
 //! | `REPLICAD BOOTSTRAP` | the id of the new cluster, once this node has begun |
 //! | `REPLICAD FAIL n` | `OK` once node n is down |

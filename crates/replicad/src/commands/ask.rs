@@ -8,12 +8,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::Shared;
 use super::errors;
-use crate::logs::shown;
-use crate::resp::reply::Reply;
-use crate::store::{
-    Allowance, Effect, Operation, PendingAnswer, Record, Space, StoreAnswer, StoreRequest,
-    StoreSession, WeakShare,
+use crate::backpressure::share::{Allowance, WeakShare};
+use crate::model::store::{
+    Effect, Operation, PendingAnswer, Record, Space, StoreAnswer, StoreRequest, StoreSession,
 };
+use crate::resp::reply::Reply;
+use crate::telemetry::logs::shown;
 
 /// The session guarantees of one connection: what it has seen. Commands that are under way share it.
 pub(super) type Guarantees = Arc<Mutex<Seen>>;

@@ -11,8 +11,8 @@ use super::errors::{although, wrong_type};
 use super::keys::KeyRead;
 use super::table::{Keys, Spec, WRITE, command};
 use super::{Session, Started};
+use crate::model::store::{Contents, Operation, StoreRequest};
 use crate::resp::reply::Reply;
-use crate::store::{Contents, Operation, StoreRequest};
 
 pub(super) static COMMANDS: &[Spec] = &[
     command(

@@ -4,8 +4,8 @@ use replica::{NodeId, RequestError};
 use tokio::sync::oneshot::error::RecvError;
 
 use crate::backend::{Backend, Impairment};
+use crate::model::store::StoreAnswer;
 use crate::resp::reply::Reply;
-use crate::store::StoreAnswer;
 
 /// The code of every error after which data has changed or may still change. No client library
 /// retries it. Every other code means that the command changed nothing.

@@ -9,8 +9,10 @@ use super::options::{self, Kind, Options};
 use super::strings::{Put, stored};
 use super::table::{Keys, READ, READ_MUCH, Spec, TALK, WRITE, command};
 use super::{Session, Started, is, quoted, wrong_arity};
+use crate::model::store::{
+    ConflictPolicy, Operation, Space, StoreAnswer, StoreRequest, StoreSession,
+};
 use crate::resp::reply::Reply;
-use crate::store::{ConflictPolicy, Operation, Space, StoreAnswer, StoreRequest, StoreSession};
 
 const GROUP: &str = "replicad";
 

@@ -11,8 +11,8 @@ use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
 use super::errors::Writes;
 use super::table::{Keys, READ, Spec, WRITE, command};
 use super::{Session, Started};
+use crate::model::store::{ConflictPolicy, Contents, Operation, StoreAnswer};
 use crate::resp::reply::Reply;
-use crate::store::{ConflictPolicy, Contents, Operation, StoreAnswer};
 
 pub(super) static COMMANDS: &[Spec] = &[
     command(

@@ -11,8 +11,8 @@ use super::errors::request_error;
 use super::keys::type_name;
 use super::table::{Keys, READ, READ_MUCH, Spec, command};
 use super::{Session, Shared, Started, glob, is, number, quoted};
+use crate::model::store::{ScannedKey, ScannedPage};
 use crate::resp::reply::Reply;
-use crate::store::{ScannedKey, ScannedPage};
 
 pub(super) static COMMANDS: &[Spec] = &[
     command(

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use super::table::{self, ADMIN, Keys, READ, READ_MUCH, Spec, command};
 use super::{Session, Started, glob, is, order, refused, syntax, unknown_subcommand, wrong_arity};
 use crate::backend::{Impairment, NodeState};
-use crate::memory;
+use crate::backpressure::memory;
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[

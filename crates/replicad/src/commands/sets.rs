@@ -11,9 +11,9 @@ use super::errors::wrong_type;
 use super::strings::stored;
 use super::table::{Keys, READ, READ_MUCH, Spec, WRITE, command};
 use super::{Session, Started};
-use crate::policies::{MAX_SET_BYTES, MEMBER_BYTES, Members};
+use crate::model::policies::{MAX_SET_BYTES, MEMBER_BYTES, Members};
+use crate::model::store::{Operation, Record, StoreAnswer};
 use crate::resp::reply::Reply;
-use crate::store::{Operation, Record, StoreAnswer};
 
 pub(super) static COMMANDS: &[Spec] = &[
     command(

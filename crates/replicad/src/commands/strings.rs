@@ -10,8 +10,8 @@ use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
 use super::errors::{Writes, although, request_error, siblings, wrong_type};
 use super::table::{Keys, READ, Spec, WRITE, command};
 use super::{Session, Started, quoted, refused, wrong_arity};
+use crate::model::store::{ConflictPolicy, Operation, Record, Space, StoreAnswer};
 use crate::resp::reply::Reply;
-use crate::store::{ConflictPolicy, Operation, Record, Space, StoreAnswer};
 
 pub(super) static COMMANDS: &[Spec] = &[
     command(

@@ -5,9 +5,9 @@ mod retries;
 mod types;
 
 use super::*;
-use crate::fake::Fake;
+use crate::backend::fake::Fake;
 use crate::limits::Limits;
-use crate::store::{Operation, StoreRequest};
+use crate::model::store::{Operation, StoreRequest};
 use crdt::{Dot, ReplicaId, Timestamp};
 use replica::{Floor, NodeId, PartitionId, RequestError};
 use std::collections::BTreeSet;

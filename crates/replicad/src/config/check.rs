@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 use super::error::{SettingsError, SettingsErrors};
 use super::settings::{Conflict, Settings, SyncMode};
 use super::table;
-use crate::policies::MAX_SET_BYTES;
+use crate::model::policies::MAX_SET_BYTES;
 use replica_runtime::net::tls::expiry;
 
 /// Days before its end from which on a certificate is worth a word.

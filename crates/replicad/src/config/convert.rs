@@ -9,8 +9,8 @@ use tokio_rustls::rustls::ServerConfig;
 use super::settings::{Conflict, Settings};
 use crate::limits::Limits;
 use crate::node::InboxLimits;
-use crate::transport::tls::{PeerTls, TlsError, Trust, client_facing};
-use crate::transport::{TransportLimits, TransportOptions, TransportTimeouts, VERSIONS};
+use replica_runtime::net::tcp::{TransportLimits, TransportOptions, TransportTimeouts, VERSIONS};
+use replica_runtime::net::tls::{PeerTls, TlsError, Trust, client_facing};
 
 impl Settings {
     /// This node; node 1 if that is not set, which [`check`](Self::check) refuses.

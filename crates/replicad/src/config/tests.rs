@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::limits::Limits;
-use crate::transport::{TransportLimits, TransportTimeouts};
 use replica::{ClockKind, Config, NodeId};
+use replica_runtime::net::tcp::{TransportLimits, TransportTimeouts};
 use std::path::Path;
 use toml::Table;
 

@@ -17,17 +17,17 @@ use super::options::NetworkOptions;
 use super::snapshots::snapshot;
 use super::verifying::compare;
 use super::view::View;
+use crate::backend::explanation::KeyExplanation;
+use crate::backend::verification::{ClusterVerification, NodeVerification};
 use crate::backend::{
     AdminError, Backend, BoxFuture, ClusterStatus, HorizonReport, Impairment, NodeInfo, NodeState,
     NodeStatus,
 };
-use crate::explanation::KeyExplanation;
 use crate::limits::Limits;
-use crate::metrics::RequestMetrics;
-use crate::store::{
+use crate::model::store::{
     ConflictPolicy, Contents, PendingAnswer, ScannedPage, Space, StoreAnswer, StoreRequest,
 };
-use crate::verification::{ClusterVerification, NodeVerification};
+use crate::telemetry::metrics::RequestMetrics;
 
 /// The result of an administrative command.
 pub(super) type Admin<T> = BoxFuture<Result<T, AdminError>>;

@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 use super::spaces::{Client, Spaces};
 use super::view::View;
 use crate::backend::{Impairment, NodeState};
-use crate::policies::StringPolicy;
-use crate::store::{Contents, Operation, PendingAnswer, Space, StoreAnswer, StoreRequest};
+use crate::model::policies::StringPolicy;
+use crate::model::store::{Contents, Operation, PendingAnswer, Space, StoreAnswer, StoreRequest};
 
 type Inspection = Box<dyn FnOnce(View<'_>) + Send>;
 

@@ -20,7 +20,7 @@ use super::options::{NetworkOptions, SpaceConfigs};
 use super::spaces::{Spaces, Traced};
 use crate::backend::Backend;
 use crate::limits::{Limits, MAX_STORED_KEY_BYTES, REQUEST_TIMEOUT_MS};
-use crate::store::ConflictPolicy;
+use crate::model::store::ConflictPolicy;
 
 /// How far ahead of a node's physical clock a timestamp may lie, in milliseconds: more than clocks
 /// drift that are looked after, less than a day that was set wrongly.

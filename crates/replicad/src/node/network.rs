@@ -21,8 +21,8 @@ use super::questions::{Askers, Questions};
 use super::spaces::{Spaces, Traced};
 use super::wire::WireMessage;
 use crate::backend::NodeState;
-use crate::metrics::RequestMetrics;
-use crate::policies::StringPolicy;
+use crate::model::policies::StringPolicy;
+use crate::telemetry::metrics::RequestMetrics;
 
 /// One node of a cluster of processes.
 pub(super) struct Network {

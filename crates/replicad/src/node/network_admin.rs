@@ -15,8 +15,8 @@ use super::inbox::Inbox;
 use super::network::Network;
 use super::status::without_data;
 use super::verifying::unsaid;
+use crate::backend::verification::{NodeVerification, StoreVerdict};
 use crate::backend::{AdminError, BoxFuture, HorizonReport, NodeState, NodeStatus};
-use crate::verification::{NodeVerification, StoreVerdict};
 
 /// How long another node may take to say how it is.
 const STATUS_PATIENCE: Duration = Duration::from_secs(2);

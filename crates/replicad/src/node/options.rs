@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use crate::limits::Limits;
-use crate::store::{ConflictPolicy, Space};
+use crate::model::store::{ConflictPolicy, Space};
 
 /// The settings of one node.
 #[derive(Debug, Clone)]

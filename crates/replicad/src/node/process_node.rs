@@ -15,9 +15,9 @@ use super::network::Network;
 use super::options::NetworkOptions;
 use super::scrape::scrape;
 use crate::backend::{Backend, BoxFuture, NodeState};
-use crate::logs::shown;
-use crate::metrics::Watched;
-use crate::policies::StringPolicy;
+use crate::model::policies::StringPolicy;
+use crate::telemetry::logs::shown;
+use crate::telemetry::metrics::Watched;
 
 /// A node could not be started.
 #[derive(Debug, thiserror::Error)]

@@ -12,8 +12,8 @@ use super::network::Network;
 use super::status::{StatusMessage, status};
 use super::verifying::{unsaid, verification};
 use super::wire::WireMessage;
+use crate::backend::verification::{NodeVerification, StoreVerdict};
 use crate::backend::{BoxFuture, NodeStatus};
-use crate::verification::{NodeVerification, StoreVerdict};
 
 /// Questions to other nodes that are waited for at once.
 const STATUS_QUESTIONS: usize = 1 << 12;

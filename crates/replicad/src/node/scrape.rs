@@ -12,10 +12,12 @@ use super::network::Network;
 use super::status::lacks;
 use super::view::{SpaceView, View};
 use crate::backend::NodeState;
-use crate::metrics::{Figures, Labels};
-use crate::storage::{DAMAGED_STORES, Room};
-use crate::store::Space;
-use crate::transport::{Counters as Connections, LaneCounters, PeerCounters, Transport};
+use crate::model::store::Space;
+use crate::telemetry::metrics::{Figures, Labels};
+use replica_runtime::disk::{DAMAGED_STORES, Room};
+use replica_runtime::net::tcp::{
+    Counters as Connections, LaneCounters, PeerCounters, TcpTransport as Transport,
+};
 
 /// How long the actor may take to say how it is. Its figures are left out then.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -64,7 +66,7 @@ pub(super) async fn scrape(network: &Network) -> String {
     figures.gauge(
         "memory_resident_bytes",
         "Resident memory of the process",
-        crate::memory::resident_bytes(),
+        crate::backpressure::memory::resident_bytes(),
     );
     figures.counter(
         "invalid_messages",
@@ -74,7 +76,7 @@ pub(super) async fn scrape(network: &Network) -> String {
     figures.counter(
         "log_lines_dropped",
         "Log lines dropped because the log buffer was full or the write failed",
-        crate::logs::dropped_lines(),
+        crate::telemetry::logs::dropped_lines(),
     );
     let expiries = network.options.expiries.iter();
     figures.gauges(

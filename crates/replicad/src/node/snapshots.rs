@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 use tokio::sync::Semaphore;
 
 use crate::backend::AdminError;
-use crate::storage::{SnapshotReport, StoreReader};
+use replica_runtime::disk::{SnapshotReport, StoreReader};
 
 /// Copies the store of a node to a new directory, in `allowed` if that is set, once all that the node holds is `saved`.
 /// `turns` lets few copies of the node be made at a time.

@@ -15,8 +15,9 @@ use super::options::SpaceConfigs;
 use super::trails::{self, Trails};
 use super::view::View;
 use super::wire::{RequestName, SpaceMessage};
-use crate::policies::{StorePolicy, StringPolicy, Told, Types};
-use crate::store::{Allowance, Share, Space, StoreAnswer, StoreRequest};
+use crate::backpressure::share::{Allowance, Share};
+use crate::model::policies::{StorePolicy, StringPolicy, Told, Types};
+use crate::model::store::{Space, StoreAnswer, StoreRequest};
 
 /// A protocol message, and the name of its request if that is traced.
 pub(super) type Traced<S> = (SpaceMessage<S>, Option<RequestName>);

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use super::inbox::Inbox;
 use super::view::PartitionView;
+use crate::backend::verification::NodeVerification;
 use crate::backend::{Lack, NodeState, NodeStatus};
-use crate::store::Space;
-use crate::verification::NodeVerification;
+use crate::model::store::Space;
 
 /// A question of one node to another, or the answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

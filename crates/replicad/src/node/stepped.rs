@@ -11,15 +11,15 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::spaces::{Spaces, Traced};
+use crate::backend::explanation::KeyExplanation;
+use crate::backend::verification::ClusterVerification;
 use crate::backend::{AdminError, Backend, BoxFuture, ClusterStatus, NodeInfo, NodeState};
-use crate::explanation::KeyExplanation;
 use crate::limits::Limits;
-use crate::policies::{StringPolicy, Types};
-use crate::storage::SnapshotReport;
-use crate::store::{
+use crate::model::policies::{StringPolicy, Types};
+use crate::model::store::{
     ConflictPolicy, Contents, PendingAnswer, ScannedPage, Space, StoreAnswer, StoreRequest,
 };
-use crate::verification::ClusterVerification;
+use replica_runtime::disk::SnapshotReport;
 
 /// The nodes of a cluster.
 const NODES: u32 = 3;

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use super::inbox::Inbox;
 use super::spaces::Spaces;
-use crate::store::{Bound, Effect, Operation, Share, StoreAnswer, StoreRequest};
+use crate::backpressure::share::{Bound, Share};
+use crate::model::store::{Effect, Operation, StoreAnswer, StoreRequest};
 
 /// A store that syncs at an interval.
 #[derive(Default)]

@@ -9,9 +9,9 @@ use replica::{Message, NodeId, NodeMessage, RequestError, RequestId, Requester};
 use std::collections::BTreeMap;
 
 use super::wire::{RequestName, SpaceMessage};
-use crate::logs::shown;
-use crate::policies::StringPolicy;
-use crate::store::{Space, StoreAnswer, StoreRequest};
+use crate::model::policies::StringPolicy;
+use crate::model::store::{Space, StoreAnswer, StoreRequest};
+use crate::telemetry::logs::shown;
 
 /// Forwarded requests whose names are kept until they are answered. Of more than these the names end where they
 /// were forwarded.

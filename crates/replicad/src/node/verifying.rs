@@ -10,8 +10,10 @@ use super::inbox::Inbox;
 use super::options::SpaceConfigs;
 use super::view::PartitionView;
 use crate::backend::NodeState;
-use crate::store::Space;
-use crate::verification::{ClusterVerification, NodeVerification, PartitionSum, StoreVerdict};
+use crate::backend::verification::{
+    ClusterVerification, NodeVerification, PartitionSum, StoreVerdict,
+};
+use crate::model::store::Space;
 
 /// Returns the checksums of a node in this process, and reads every entry of `store`. `inbox` is the
 /// node's state if it is not running.

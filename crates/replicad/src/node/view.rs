@@ -7,9 +7,9 @@ use replica_runtime::host::Keyspace;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use crate::explanation::KeyExplanation;
-use crate::policies::StorePolicy;
-use crate::store::{Contents, ScannedKey, ScannedPage, Space, StoreAnswer, StoreRequest};
+use crate::backend::explanation::KeyExplanation;
+use crate::model::policies::StorePolicy;
+use crate::model::store::{Contents, ScannedKey, ScannedPage, Space, StoreAnswer, StoreRequest};
 
 /// The most keys, including deleted ones, that one page of a scan examines. The node is blocked
 /// meanwhile.

@@ -3,7 +3,7 @@
 //! A frame is exactly one [`WireMessage`] in postcard format. [`replica_runtime::host::wire`] describes
 //! how large values avoid being copied.
 //!
-//! The handshake agrees on a version for each connection ([`VERSIONS`](crate::transport::VERSIONS)). A
+//! The handshake agrees on a version for each connection ([`VERSIONS`](replica_runtime::net::tcp::VERSIONS)). A
 //! later version adds kinds of messages and changes none. One decoder therefore reads all versions, and
 //! the sender leaves out what the receiver's version lacks. Version 5 adds the error `CellTooLarge`.
 //! The golden tests freeze the bytes.
@@ -19,7 +19,7 @@ use replica_runtime::net::Frame;
 use serde::{Deserialize, Serialize};
 
 use super::status::StatusMessage;
-use crate::policies::{StringPolicy, Types};
+use crate::model::policies::{StringPolicy, Types};
 
 pub use replica_runtime::host::wire::InvalidMessage;
 

@@ -3,10 +3,10 @@ mod removals;
 mod secured;
 
 use super::*;
+use crate::backend::fake::Fake;
 use crate::client::{Client, ClientError, Value};
-use crate::fake::Fake;
 use crate::limits::Limits;
-use crate::store::{Operation, StoreRequest};
+use crate::model::store::{Operation, StoreRequest};
 use bytes::Bytes;
 use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -1,7 +1,7 @@
 //! The R. family: timestamps, siblings, levels and sessions.
 
 use super::*;
-use crate::store::ConflictPolicy;
+use crate::model::store::ConflictPolicy;
 use crdt::{Dot, ReplicaId, Timestamp};
 use replica::{Floor, Level};
 

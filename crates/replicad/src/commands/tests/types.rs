@@ -1,8 +1,8 @@
 //! Counters, sets, and keys of any type.
 
 use super::*;
-use crate::fake::Typed;
-use crate::store::ConflictPolicy;
+use crate::backend::fake::Typed;
+use crate::model::store::ConflictPolicy;
 use crdt::{Dot, ReplicaId, Timestamp};
 use replica::Floor;
 
@@ -338,7 +338,7 @@ fn a_string_that_another_node_deleted_does_not_hide_a_counter() {
         state.records.insert("k".into(), record);
         // The answer of a quorum that has the deletion.
         let (_, answer, ..) = &mut state.held[0];
-        let Ok(crate::store::StoreAnswer::Values { values, .. }) = answer else {
+        let Ok(crate::model::store::StoreAnswer::Values { values, .. }) = answer else {
             panic!("a read of strings")
         };
         values.clear();

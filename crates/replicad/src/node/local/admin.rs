@@ -8,12 +8,12 @@ use replica_runtime::host::{Origin, Signal};
 use std::sync::Arc;
 
 use super::{Shared, lock};
+use crate::backend::verification::NodeVerification;
 use crate::backend::{AdminError, BoxFuture, HorizonReport, NodeState, NodeStatus};
 use crate::node::backend::{Admin, Cluster, refused};
 use crate::node::inbox::Inbox;
 use crate::node::status::status;
 use crate::node::verifying::verification;
-use crate::verification::NodeVerification;
 
 impl Cluster for Shared {
     fn id(&self) -> Option<ClusterId> {

@@ -4,8 +4,8 @@ use super::*;
 use proptest::prelude::*;
 use replica::{Command, Level, Lww, MultiValue, Request};
 
-use crate::policies::StorePolicy;
-use crate::store::{Operation, StoreRequest};
+use crate::model::policies::StorePolicy;
+use crate::model::store::{Operation, StoreRequest};
 
 /// A forwarded request.
 fn forward<P: StorePolicy>(key: &Bytes, operation: Operation) -> MessageOf<P> {

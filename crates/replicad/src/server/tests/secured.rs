@@ -1,9 +1,9 @@
 //! TLS and the password, over the network.
 
 use super::*;
-use crate::certificates::{Authority, make_authority, revoke};
-use crate::password;
-use crate::transport::tls::{Trust, client_facing, for_clients};
+use crate::commands::password;
+use replica_runtime::net::certificates::{Authority, make_authority, revoke};
+use replica_runtime::net::tls::{Trust, client_facing, for_clients};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::backend::NodeState;
-use crate::store::Space;
+use crate::model::store::Space;
 
 /// What one node holds, partition by partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

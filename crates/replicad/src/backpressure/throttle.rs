@@ -114,10 +114,10 @@ impl Pauses {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backend::fake::Fake;
     use crate::commands::Shared;
-    use crate::fake::Fake;
+    use crate::commands::password::{self, Password, Queue};
     use crate::limits::Limits;
-    use crate::password::{self, Password, Queue};
     use std::sync::Arc;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
     use tokio::sync::watch;
@@ -217,7 +217,7 @@ mod tests {
         tokio::spawn(async move {
             let ((reader, writer), (_stop, stop)) =
                 (tokio::io::split(server), watch::channel(false));
-            crate::connection::run(reader, writer, shared, Queue::default(), stop).await
+            crate::server::connection::run(reader, writer, shared, Queue::default(), stop).await
         });
         client.write_all(command.as_bytes()).await.expect("sent");
         client

@@ -11,11 +11,11 @@ use tokio::sync::mpsc;
 use tokio::time::{self, Instant};
 
 use super::{LONG_BYTES, Pending, Replying};
+use crate::backpressure::share::Counted;
+use crate::backpressure::throttle::Throttle;
 use crate::commands::Shared;
-use crate::metrics::{RequestMetrics, Watch};
 use crate::resp::reply::{Protocol, Reply};
-use crate::store::Counted;
-use crate::throttle::Throttle;
+use crate::telemetry::metrics::{RequestMetrics, Watch};
 
 /// How long a client may read nothing of more than that, while the replies of all take too much room.
 const CROWDED_PATIENCE: Duration = Duration::from_secs(2);

@@ -7,8 +7,8 @@
 //! those of the commands, and counted for themselves those of the answers that have come and wait for their turn; an answer
 //! that finds no room is dropped, and asked for again at its turn.
 //! Long commands of all connections together are bounded too: where there is no room a connection waits and is not
-//! read, until the node has answered enough of those before. Those who read long commands take turns ([`crate::rota`]), and
-//! long commands and replies slow down for short ones ([`crate::throttle`]).
+//! read, until the node has answered enough of those before. Those who read long commands take turns ([`crate::backpressure::rota`]), and
+//! long commands and replies slow down for short ones ([`crate::backpressure::throttle`]).
 //!
 //! A connection that stands still in the middle of a command or of a reply is cut off after a while. Where the replies that
 //! clients have not read take too much room in all connections together, that while is short. Nobody waits for others to
@@ -27,11 +27,11 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::time;
 
 use crate::backend::BoxFuture;
+use crate::backpressure::share::Counted;
 use crate::commands::Shared;
-use crate::metrics::Watch;
-use crate::password::Queue;
+use crate::commands::password::Queue;
 use crate::resp::reply::{Protocol, Reply};
-use crate::store::Counted;
+use crate::telemetry::metrics::Watch;
 use reading::{Reading, skip_all};
 use writing::{Output, send_replies};
 

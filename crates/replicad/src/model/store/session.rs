@@ -143,7 +143,7 @@ mod tests {
     use replica::Floor;
     use std::sync::Arc;
 
-    use crate::store::Share;
+    use crate::backpressure::share::Share;
 
     fn placement() -> Placement {
         Placement::new(3, 3, 4)

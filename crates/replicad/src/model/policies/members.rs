@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-use crate::store::Aside;
+use crate::backpressure::Aside;
 
 /// What a member takes beside its own bytes, about.
 pub const MEMBER_BYTES: usize = 16;

@@ -10,13 +10,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{self, Instant};
 
 use super::{LONG_BYTES, Pending, Replying};
+use crate::backpressure::share::{Allowance, Share, Unread};
+use crate::commands::password::Queue;
 use crate::commands::{self, Lookahead, Session, Shared, Started};
-use crate::metrics::{RequestMetrics, Watch};
-use crate::password::Queue;
 use crate::resp::admit::{Admitted, Admitter};
 use crate::resp::reply::Reply;
 use crate::server::stopped;
-use crate::store::{Allowance, Share, Unread};
+use crate::telemetry::metrics::{RequestMetrics, Watch};
 
 /// Bytes read at a time when nothing is known about what comes.
 const READ_BYTES: usize = 16 * 1024;
@@ -477,7 +477,7 @@ pub(super) async fn skip_all(mut reader: impl AsyncRead + Unpin) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fake::Fake;
+    use crate::backend::fake::Fake;
     use crate::limits::Limits;
 
     #[tokio::test]

@@ -9,7 +9,7 @@ use crdt::CausalContext;
 use replica::{Command, Floor, Outcome, Policy, Request};
 use std::sync::Arc;
 
-use crate::store::{ConflictPolicy, Contents, Operation, Space, StoreAnswer, StoreRequest};
+use crate::model::store::{ConflictPolicy, Contents, Operation, Space, StoreAnswer, StoreRequest};
 
 pub use counter::{Count, Counter};
 pub use members::{MEMBER_BYTES, Members};

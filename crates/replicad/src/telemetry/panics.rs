@@ -12,7 +12,7 @@ pub(crate) fn log_panics() {
         if !is_panic_caught() {
             log(panic);
             // The process may end with it.
-            crate::logs::flush();
+            crate::telemetry::logs::flush();
         }
     }));
 }

@@ -13,8 +13,8 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::fmt::SubscriberBuilder;
 
 use crate::config::{Log, LogFormat, LogLevel};
-use crate::panics::log_panics;
-use crate::spool::{Spool, Stream};
+use crate::telemetry::panics::log_panics;
+use crate::telemetry::spool::{Spool, Stream};
 
 /// Bytes of a key that are shown.
 const SHOWN_BYTES: usize = 32;

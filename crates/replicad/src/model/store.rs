@@ -4,9 +4,7 @@
 //! the store's [`ConflictPolicy`], and [`Space::Types`], whose values merge by themselves. The words here
 //! are translated into those of `replica` by the policies.
 
-mod aside;
 mod session;
-mod share;
 
 use bytes::Bytes;
 use crdt::{CausalContext, Timestamp};
@@ -15,14 +13,12 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-use crate::policies::Members;
+use crate::model::policies::Members;
 
-pub(crate) use aside::Aside;
+pub use crate::backpressure::share::{Allowance, Refusal, Share};
 pub use replica_runtime::cluster::ConflictPolicy;
 pub use replica_runtime::disk::Space;
 pub use session::{InvalidSession, StoreSession};
-pub use share::{Allowance, Refusal, Share};
-pub(crate) use share::{Bound, Counted, Unread, WeakShare};
 
 /// One operation on one key, with what it is asked for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,7 +109,7 @@ pub enum Operation {
         by: i64,
     },
     /// Adds members to the set of a key. It does not take effect if that would take the set over
-    /// [`MAX_SET_BYTES`](crate::policies::MAX_SET_BYTES).
+    /// [`MAX_SET_BYTES`](crate::model::policies::MAX_SET_BYTES).
     Add {
         /// The members.
         members: Vec<Bytes>,
@@ -351,7 +347,8 @@ pub type PendingAnswer = oneshot::Receiver<Result<StoreAnswer, RequestError>>;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::policies::{StorePolicy as _, StoredRecord, Types};
+    use crate::backpressure::share::Unread;
+    use crate::model::policies::{StorePolicy as _, StoredRecord, Types};
     use crdt::{CausalReplica, ObjectId, ReplicaId};
     use replica::Policy as _;
 

@@ -5,7 +5,8 @@ use replica::{Floor, Lww, LwwWrite, MultiValue, SiblingWrite};
 use std::sync::Arc;
 
 use super::{StorePolicy, StringPolicy, string_contents};
-use crate::store::{ConflictPolicy, Contents, Operation, Share, Space, StoreAnswer};
+use crate::backpressure::share::Share;
+use crate::model::store::{ConflictPolicy, Contents, Operation, Space, StoreAnswer};
 
 impl StorePolicy for Lww {
     const SPACE: Space = Space::Strings;

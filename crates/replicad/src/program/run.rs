@@ -9,11 +9,11 @@ use tokio::task::JoinSet;
 
 use crate::cli::RunOptions;
 use crate::config::{Log, LogFormat, LogLevel};
-use crate::descriptors;
-use crate::logs;
-use crate::logs::tell;
 use crate::node::{LocalCluster, StartError};
+use crate::program::descriptors;
 use crate::server::{self, Access, BindError};
+use crate::telemetry::logs;
+use crate::telemetry::logs::tell;
 
 /// How long the process waits for what is not needed any more.
 const LEFTOVER_PATIENCE: Duration = Duration::from_secs(1);

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use replica::{Explanation, Node, NodeId, State, node_of};
 use serde::{Deserialize, Serialize};
 
-use crate::policies::StorePolicy;
-use crate::store::Space;
+use crate::model::policies::StorePolicy;
+use crate::model::store::Space;
 
 /// What a node knows of a key in one space, without asking others. It holds no values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,17 +10,17 @@ use tokio::time;
 
 use crate::backend::{Backend, NodeState};
 use crate::config::ClientOptions;
-use crate::descriptors;
-use crate::logs::tell;
-use crate::metrics;
+use crate::model::policies::StringPolicy;
+use crate::model::store::ConflictPolicy;
 use crate::node::{BeginError, NetworkOptions, ProcessNode, ProcessStartError};
-use crate::policies::StringPolicy;
-use crate::run::{run_to_the_end, wait_for_signal};
+use crate::program::descriptors;
+use crate::program::run::{run_to_the_end, wait_for_signal};
 use crate::server::{self, Access};
-use crate::storage::{NodeDir, NodeDirError};
-use crate::store::ConflictPolicy;
-use crate::transport::TransportOptions;
+use crate::telemetry::logs::tell;
+use crate::telemetry::metrics;
+use replica_runtime::disk::{NodeDir, NodeDirError};
 use replica_runtime::net::listen;
+use replica_runtime::net::tcp::TransportOptions;
 
 /// How long a node that comes back waits for a quorum before it takes clients all the same: they would be
 /// refused what could be answered a moment later. Together with the request timeout, it stays below the

@@ -10,7 +10,9 @@ use std::sync::{Arc, OnceLock};
 use super::StorePolicy;
 use super::counter::{self, Counter};
 use super::{MEMBER_BYTES, Members};
-use crate::store::{Aside, Contents, Effect, Operation, Record, Share, Space, StoreAnswer};
+use crate::backpressure::Aside;
+use crate::backpressure::share::Share;
+use crate::model::store::{Contents, Effect, Operation, Record, Space, StoreAnswer};
 
 /// What a key of [`Space::Types`] holds: a counter and a set, each on its own.
 pub type StoredRecord = (Counter, Members);

@@ -10,19 +10,20 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
+use crate::backend::explanation::KeyExplanation;
+use crate::backend::verification::ClusterVerification;
 use crate::backend::{
     AdminError, Backend, BoxFuture, ClusterStatus, Impairment, Lack, NodeInfo, NodeState,
     NodeStatus,
 };
-use crate::explanation::KeyExplanation;
+use crate::backpressure::share::{Allowance, Share};
 use crate::limits::Limits;
-use crate::policies::{MadeWrite, StoredRecord, TypedWrite};
-use crate::storage::SnapshotReport;
-use crate::store::{
-    Allowance, ConflictPolicy, Contents, Effect, Operation, PendingAnswer, Record, ScannedKey,
-    ScannedPage, Share, Space, StoreAnswer, StoreRequest,
+use crate::model::policies::{MadeWrite, StoredRecord, TypedWrite};
+use crate::model::store::{
+    ConflictPolicy, Contents, Effect, Operation, PendingAnswer, Record, ScannedKey, ScannedPage,
+    Space, StoreAnswer, StoreRequest,
 };
-use crate::verification::ClusterVerification;
+use replica_runtime::disk::SnapshotReport;
 
 type Answer = Result<StoreAnswer, RequestError>;
 

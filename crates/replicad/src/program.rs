@@ -1,0 +1,6 @@
+//! Runs nodes as a process: ports, threads, signals and shutdown.
+
+mod descriptors;
+pub(crate) mod output;
+pub mod run;
+pub mod start;
