@@ -10,9 +10,8 @@ use bytes::Bytes;
 use crdt::Timestamp;
 use replica::{NodeId, Placement, RequestError};
 use serde::{Deserialize, Serialize};
-use std::future::{Future, ready};
+use std::future::ready;
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,10 +25,8 @@ use crate::telemetry::metrics::RequestMetrics;
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::SnapshotReport;
 
+pub use crate::model::BoxFuture;
 pub use impairment::Impairment;
-
-/// A boxed future that may move between threads.
-pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
 
 /// One node as its front end sees it. No method blocks the calling thread for longer than a lock of
 /// bounded duration.

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::backend::Backend;
-use crate::commands::Shared;
 use crate::commands::password::Queue;
+use crate::commands::{Shared, may_be_stored_key};
 use crate::limits::Limits;
 use crate::model::policies::{StorePolicy, StringPolicy, Types};
 use crate::model::store::{ConflictPolicy, Operation, StoreRequest};
@@ -51,7 +51,7 @@ fn admitted(
     piece: usize,
     limits: &Limits,
 ) -> (Vec<Admitted>, Result<(), ProtocolError>) {
-    let (mut admitter, mut buffer) = (Admitter::new(limits), BytesMut::new());
+    let (mut admitter, mut buffer) = (Admitter::new(limits, may_be_stored_key), BytesMut::new());
     let mut commands = Vec::new();
     for piece in bytes.chunks(piece) {
         buffer.extend_from_slice(piece);

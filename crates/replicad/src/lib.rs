@@ -43,6 +43,8 @@ mod commands;
 mod compat;
 pub mod config;
 pub mod fuzzing;
+#[cfg(test)]
+mod layout_tests;
 pub mod limits;
 mod model;
 pub mod node;

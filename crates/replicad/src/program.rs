@@ -3,4 +3,5 @@
 mod descriptors;
 pub(crate) mod output;
 pub mod run;
+pub(crate) mod run_options;
 pub mod start;

@@ -15,7 +15,6 @@ mod markers;
 mod node;
 mod password;
 mod rows;
-mod run;
 mod snapshot;
 mod start;
 mod status;
@@ -33,10 +32,7 @@ use crate::client::{Client, ClientError, Value};
 use crate::program::output;
 use crate::telemetry::logs;
 
-pub use run::RunOptions;
-
-/// The first port of a cluster, and the one that subcommands ask.
-pub(crate) const DEFAULT_PORT: u16 = 7001;
+pub use crate::program::run_options::RunOptions;
 
 /// A replicated key-value store that speaks the Redis protocol.
 ///

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time;
 
-use super::{CliError, DEFAULT_PORT};
+use super::CliError;
 use crate::client::{Client, ClientError, Value};
+use crate::program::run_options::DEFAULT_PORT;
 use replica_runtime::net::tls;
 
 /// The variable of the environment with the password.

@@ -9,6 +9,7 @@ use super::options::{self, Kind, Options};
 use super::strings::{Put, stored};
 use super::table::{Keys, READ, READ_MUCH, Spec, TALK, WRITE, command};
 use super::{Session, Started, is, quoted, wrong_arity};
+use crate::model::levels::level_name;
 use crate::model::store::{
     ConflictPolicy, Operation, Space, StoreAnswer, StoreRequest, StoreSession,
 };
@@ -219,7 +220,7 @@ fn write(session: &Session, key: &Bytes, value: Option<&Bytes>, options: &Option
 /// `R.LEVEL [level]`
 fn level(session: &mut Session, arguments: &[Bytes]) -> Started {
     let reply = match arguments {
-        [] => Reply::Simple(options::level_name(session.level)),
+        [] => Reply::Simple(level_name(session.level)),
         [name] => match options::level(name) {
             Ok(level) => {
                 session.level = level;

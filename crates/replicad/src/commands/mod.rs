@@ -43,10 +43,10 @@ use crate::telemetry::metrics::RequestMetrics;
 use ask::{Asker, Guarantees};
 use cursors::Cursors;
 pub(crate) use lookahead::Lookahead;
-pub(crate) use options::{context_text, level_named};
+pub(crate) use options::context_text;
 use order::UnderWay;
 use table::Spec;
-pub(crate) use table::{name_of, number_of, numbers};
+pub(crate) use table::watch;
 
 /// What the connections of one node share.
 pub(crate) struct Shared {

@@ -8,6 +8,7 @@ use replica::{Floor, Level};
 use twox_hash::XxHash3_64;
 
 use super::{is, number, quoted};
+use crate::model::levels::level_named;
 use crate::resp::reply::Reply;
 
 /// Bytes of a context as text; no node gives a longer one.
@@ -87,31 +88,12 @@ fn timeout(word: &[u8]) -> Result<u64, Reply> {
         .ok_or_else(|| Reply::error("TIMEOUT must be a positive number of milliseconds"))
 }
 
-/// Returns the level with this name, in any case.
-pub(crate) fn level_named(word: &[u8]) -> Option<Level> {
-    let found = LEVELS.iter().find(|(name, _)| is(word, name));
-    found.map(|(_, level)| *level)
-}
-
 /// A level by its name.
 pub(super) fn level(word: &[u8]) -> Result<Level, Reply> {
     level_named(word).ok_or_else(|| {
         Reply::error("unknown consistency level; use ONE, QUORUM, ALL or LINEARIZABLE")
     })
 }
-
-/// The name of a level.
-pub(super) fn level_name(level: Level) -> &'static str {
-    let mut names = LEVELS.iter().filter(|(_, known)| *known == level);
-    names.next().map_or("unknown", |(name, _)| name)
-}
-
-const LEVELS: [(&str, Level); 4] = [
-    ("ONE", Level::One),
-    ("QUORUM", Level::Quorum),
-    ("ALL", Level::All),
-    ("LINEARIZABLE", Level::Linearizable),
-];
 
 /// What a read of a key has seen, as text for a client to hand back: URL-safe base64.
 ///
@@ -141,6 +123,7 @@ fn context(key: &[u8], text: &[u8]) -> Result<Floor, Reply> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::levels::{LEVELS, level_name};
     use crdt::{Dot, ReplicaId};
     use proptest::prelude::*;
 

@@ -4,9 +4,10 @@
 use bytes::Bytes;
 
 use super::{
-    Session, Started, admin, auth, connection, counters, extensions, keys, keyspace, server, sets,
-    strings, transactions,
+    Session, Started, admin, auth, connection, counters, extensions, is, keys, keyspace, server,
+    sets, strings, transactions,
 };
+use crate::telemetry::metrics::Watch;
 
 /// Which words of a command are keys, counted with its name as word 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -171,23 +172,15 @@ pub(super) fn all() -> impl Iterator<Item = &'static Spec> {
     GROUPS.iter().copied().flatten()
 }
 
-/// Numbers of commands: those of [`all`] in order, and one for all that are unknown.
-pub(crate) fn numbers() -> usize {
-    all().count() + 1
-}
-
-/// The number of a command, whatever the case of its name.
-pub(crate) fn number_of(name: &[u8]) -> usize {
-    let is_it = |spec: &Spec| name.eq_ignore_ascii_case(spec.name.as_bytes());
-    all().position(is_it).unwrap_or_else(|| all().count())
-}
-
-/// The name of the command with a number.
-pub(crate) fn name_of(number: usize) -> &'static str {
-    all().nth(number).map_or("UNKNOWN", |spec| spec.name)
+/// Starts timing the command with this name, in any case. Unknown commands are counted together.
+pub(crate) fn watch(name: &[u8]) -> Watch {
+    match all().zip(1..).find(|(spec, _)| is(name, spec.name)) {
+        Some((spec, number)) => Watch::begin(number, spec.name),
+        None => Watch::begin(0, "UNKNOWN"),
+    }
 }
 
 /// Looks a command up, whatever the case of its name.
 pub(super) fn find(name: &[u8]) -> Option<&'static Spec> {
-    all().find(|spec| name.eq_ignore_ascii_case(spec.name.as_bytes()))
+    all().find(|spec| is(name, spec.name))
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer};
 use super::args::ConfigArgs;
 use super::error::SettingsErrors;
 use super::settings::Settings;
-use crate::commands::level_named;
+use crate::model::levels::level_named;
 
 /// The keys of the settings that [`ClientOptions`] holds instead of [`Settings`]. The last part of
 /// each key is the name of its field.

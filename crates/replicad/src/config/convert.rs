@@ -8,7 +8,7 @@ use tokio_rustls::rustls::ServerConfig;
 
 use super::settings::{Conflict, Settings};
 use crate::limits::Limits;
-use crate::node::InboxLimits;
+use replica_runtime::host::InboxLimits;
 use replica_runtime::net::tcp::{TransportLimits, TransportOptions, TransportTimeouts, VERSIONS};
 use replica_runtime::net::tls::{PeerTls, TlsError, Trust, client_facing};
 

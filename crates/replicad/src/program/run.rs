@@ -7,7 +7,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::cli::RunOptions;
+use super::run_options::{DEFAULT_PORT, RunOptions};
 use crate::config::{Log, LogFormat, LogLevel};
 use crate::node::{LocalCluster, StartError};
 use crate::program::descriptors;
@@ -142,7 +142,7 @@ fn announce(cluster: &LocalCluster, data_dir: &str, first: u16, last: u16) {
     ));
     // Without it they would ask whatever cluster has the usual port.
     let port = match first {
-        crate::cli::DEFAULT_PORT => String::new(),
+        DEFAULT_PORT => String::new(),
         _ => format!(" --port {first}"),
     };
     tell(format_args!(

@@ -9,7 +9,6 @@ use bytes::{Buf, Bytes, BytesMut};
 use redis_protocol::resp2::{decode::decode_bytes, types::BytesFrame};
 
 use super::inline;
-use crate::commands::may_be_stored_key;
 use crate::limits::Limits;
 
 /// Bytes of an inline command, as in Redis.
@@ -68,6 +67,7 @@ pub(crate) struct Admitter {
     max_argument_bytes: usize,
     max_frame_bytes: usize,
     max_skipped_bytes: usize,
+    may_be_long: fn(&[u8], usize) -> bool,
     /// Whether the client has still to name the password: nothing long is read from it then.
     is_stranger: bool,
     /// The array being read, if its first line is known.
@@ -109,13 +109,15 @@ impl Frame {
 }
 
 impl Admitter {
-    /// An admitter at the start of a stream.
-    pub(crate) fn new(limits: &Limits) -> Self {
+    /// Creates an admitter at the start of a stream. `may_be_long` takes the name of a command and
+    /// the index of a word, and returns whether that word is exempt from the limit for arguments.
+    pub(crate) fn new(limits: &Limits, may_be_long: fn(&[u8], usize) -> bool) -> Self {
         Self {
             max_arguments: limits.max_arguments,
             max_argument_bytes: limits.max_argument_bytes(),
             max_frame_bytes: limits.max_frame_bytes,
             max_skipped_bytes: limits.max_skipped_bytes,
+            may_be_long,
             is_stranger: false,
             frame: None,
             searched: 0,
@@ -249,7 +251,7 @@ impl Admitter {
         frame.bulk = Some(length);
         if frame.refusal.is_none() {
             let is_exempt =
-                || frame.index > 0 && may_be_stored_key(&first_word(buffer), frame.index);
+                || frame.index > 0 && (self.may_be_long)(&first_word(buffer), frame.index);
             if length > self.max_argument_bytes && !is_exempt() {
                 let name = if frame.index == 0 {
                     Bytes::new()

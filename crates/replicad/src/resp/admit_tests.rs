@@ -1,4 +1,5 @@
 use super::*;
+use crate::commands::may_be_stored_key;
 use proptest::prelude::*;
 
 fn small() -> Limits {
@@ -27,7 +28,7 @@ fn feed<'a>(
     limits: &Limits,
     pieces: impl IntoIterator<Item = &'a [u8]>,
 ) -> (Vec<Admitted>, Option<ProtocolError>) {
-    let mut admitter = Admitter::new(limits);
+    let mut admitter = Admitter::new(limits, may_be_stored_key);
     let mut buffer = BytesMut::new();
     let mut admitted = Vec::new();
     for piece in pieces {
@@ -121,7 +122,7 @@ fn an_argument_over_the_limit_is_dropped_and_the_stream_goes_on() {
 #[test]
 fn a_refused_command_is_never_buffered() {
     let limits = small();
-    let mut admitter = Admitter::new(&limits);
+    let mut admitter = Admitter::new(&limits, may_be_stored_key);
     let mut buffer = BytesMut::from("*4\r\n$4\r\nMSET\r\n$1\r\na\r\n$9000\r\n");
     for _ in 0..90 {
         assert_eq!(admitter.next(&mut buffer), Ok(None));
@@ -236,7 +237,7 @@ fn many_skipped_arguments_together_are_a_protocol_error() {
 fn nothing_long_is_read_from_a_client_without_the_password() {
     let limits = Limits::default();
     let admit = |stream: &str, is_stranger| {
-        let mut admitter = Admitter::new(&limits);
+        let mut admitter = Admitter::new(&limits, may_be_stored_key);
         admitter.set_stranger(is_stranger);
         admitter.next(&mut BytesMut::from(stream))
     };
@@ -287,7 +288,7 @@ fn a_large_value_in_small_pieces_takes_linear_time() {
 
 #[test]
 fn the_missing_bytes_of_a_value_are_known() {
-    let mut admitter = Admitter::new(&small());
+    let mut admitter = Admitter::new(&small(), may_be_stored_key);
     let mut buffer = BytesMut::from("*2\r\n$3\r\nGET\r\n$9\r\nabc");
     assert_eq!(admitter.missing(&buffer), 0);
     assert_eq!(admitter.next(&mut buffer), Ok(None));
@@ -348,7 +349,7 @@ proptest! {
 fn a_command_that_is_crowded_out_anywhere_leaves_the_next_whole() {
     let command = b"*2\r\n$4\r\nECHO\r\n$12\r\nhello\r\nworld\r\n";
     for cut in 4..command.len() {
-        let mut admitter = Admitter::new(&Limits::default());
+        let mut admitter = Admitter::new(&Limits::default(), may_be_stored_key);
         let mut buffer = BytesMut::from(&command[..cut]);
         assert_eq!(admitter.next(&mut buffer), Ok(None));
         admitter.crowd_out(&mut buffer);

@@ -83,7 +83,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         Self {
             reader,
             shutdown,
-            admitter: Admitter::new(limits),
+            admitter: Admitter::new(limits, commands::may_be_stored_key),
             // A time too far to be reckoned with is none.
             introduction: Instant::now().checked_add(limits.handshake_timeout),
             session,
@@ -217,13 +217,13 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                 }
                 Ok(Some(Admitted::Refused(refusal))) => {
                     let reply = commands::not_admitted(&self.session, &refusal);
-                    let watch = Watch::begin(None);
+                    let watch = commands::watch(b"");
                     if !self.enqueue(Replying::Ready(reply), watch, None).await {
                         return false;
                     }
                 }
                 Err(error) => {
-                    let (reply, watch) = (Reply::error(error), Watch::begin(None));
+                    let (reply, watch) = (Reply::error(error), commands::watch(b""));
                     self.enqueue(Replying::Ready(reply), watch, None).await;
                     return false;
                 }
@@ -233,7 +233,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
 
     /// Starts a command, or adds it to the lookahead. False if no more commands are to be read.
     async fn admit(&mut self, words: Vec<Bytes>) -> bool {
-        let watch = Watch::begin(words.first().map(|name| &name[..]));
+        let watch = commands::watch(words.first().map_or(b"", |name| name));
         let is_small = size_of_command(&words) < LONG_BYTES;
         let can_wait = |this: &Self| is_small && this.lookahead.accepts(&this.session, &words);
         if !self.lookahead.is_empty() && !can_wait(self) && !self.catch_up().await {
@@ -408,7 +408,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
             return true;
         }
         let (encoded, permit) = (self.encoded.split(), self.encoded_permit.take());
-        self.send(Replying::Encoded(encoded), Watch::begin(None), permit)
+        self.send(Replying::Encoded(encoded), commands::watch(b""), permit)
             .await
     }
 

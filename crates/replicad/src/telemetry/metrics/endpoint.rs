@@ -17,8 +17,7 @@ use tokio::sync::watch;
 use tokio::task::{self, JoinHandle};
 use tokio::time;
 
-use crate::backend::BoxFuture;
-use crate::server::stopped;
+use crate::model::BoxFuture;
 
 /// Connections at a time. One more takes the place of the oldest that has asked nothing, or else of the oldest.
 const MAX_CONNECTIONS: usize = 16;
@@ -60,7 +59,7 @@ pub async fn serve(
     loop {
         let accepted = tokio::select! {
             biased;
-            () = stopped(&mut shutdown) => return,
+            () = async { drop(shutdown.wait_for(|&stop| stop).await) } => return,
             accepted = listener.accept() => accepted,
         };
         match accepted {

@@ -9,11 +9,13 @@ use std::sync::OnceLock;
 use std::time::Instant;
 
 use super::{Figures, Labels, durations};
-use crate::commands;
 use crate::resp::reply::Reply;
 
 /// Longest code of an error that is a label of its own; codes come from this program and are few.
 const MAX_CODE_BYTES: usize = 24;
+
+/// The number of commands that can be counted separately.
+const MAX_COMMANDS: usize = 256;
 
 /// What is counted of the clients of a node. Counting takes some atomic operations and no memory that
 /// clients can make grow.
@@ -47,14 +49,17 @@ struct CommandMetrics {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Watch {
     command: usize,
+    name: &'static str,
     started: Instant,
 }
 
 impl Watch {
-    /// Begins when the words of a command have been read.
-    pub(crate) fn begin(name: Option<&[u8]>) -> Self {
+    /// Starts timing a command. Each `name` must have its own small number, `command`.
+    pub(crate) fn begin(command: usize, name: &'static str) -> Self {
+        debug_assert!(command < MAX_COMMANDS, "{name} has no slot for its metrics");
         Self {
-            command: commands::number_of(name.unwrap_or_default()),
+            command,
+            name,
             started: Instant::now(),
         }
     }
@@ -67,7 +72,7 @@ impl RequestMetrics {
         let Some(slot) = self.commands.get(watch.command) else {
             return;
         };
-        let name = || commands::name_of(watch.command).to_lowercase();
+        let name = || watch.name.to_lowercase();
         let command = slot.get_or_init(|| CommandMetrics {
             succeeded: self.requests(name(), "ok"),
             duration: self
@@ -153,7 +158,7 @@ fn code(error: &str) -> String {
 impl Default for RequestMetrics {
     fn default() -> Self {
         let mut commands = Vec::new();
-        commands.resize_with(commands::numbers(), OnceLock::new);
+        commands.resize_with(MAX_COMMANDS, OnceLock::new);
         Self {
             requests: Family::default(),
             durations: Family::new_with_constructor(durations),
@@ -178,15 +183,16 @@ impl fmt::Debug for RequestMetrics {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::watch;
 
     #[test]
     fn replies_are_counted_by_command_and_outcome() {
         let metrics = RequestMetrics::default();
-        let get = Watch::begin(Some(b"get"));
+        let get = watch(b"get");
         metrics.answered(get, &Reply::Null);
         metrics.answered(get, &Reply::Null);
         metrics.answered(get, &Reply::Error("NOREPLICAS too few".into()));
-        metrics.answered(Watch::begin(Some(b"no such thing")), &Reply::error("what?"));
+        metrics.answered(watch(b"no such thing"), &Reply::error("what?"));
         let mut figures = Figures::new();
         metrics.show(&mut figures);
         let text = figures.encode();

@@ -1,10 +1,12 @@
-//! Running a cluster.
+//! The options of a cluster that runs in one process.
 
 use clap::{Args, value_parser};
 use std::path::PathBuf;
 
-use super::DEFAULT_PORT;
 use crate::limits::Limits;
+
+/// The first port of a cluster, and the one that subcommands ask.
+pub(crate) const DEFAULT_PORT: u16 = 7001;
 
 /// What a cluster on this machine looks like.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
