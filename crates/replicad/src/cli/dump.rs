@@ -13,7 +13,7 @@ use super::keys::Keys;
 use super::markers::Marker;
 use super::{CliError, Format, Target, info, tsv};
 use crate::client::{Client, Value, encode};
-use crate::commands::context_text;
+use crate::commands::{context_text, read_command};
 use crate::model::store::ConflictPolicy;
 use crate::telemetry::logs::shown;
 
@@ -125,16 +125,15 @@ async fn dump_types<W: Write>(
     let mut typed = Vec::new();
     for key in keys {
         let reply = client.receive().await?.accepted()?;
-        let is_set = match &reply {
-            Value::Bytes(name) if &name[..] == b"set" => true,
-            Value::Bytes(name) if &name[..] == b"string" => false,
+        let command = match &reply {
             Value::Bytes(name) if &name[..] == b"none" => continue,
-            other => return Err(other.unexpected("TYPE").into()),
+            Value::Bytes(name) => read_command(name),
+            _ => None,
         };
-        typed.push((key, is_set));
+        typed.push((key, command.ok_or_else(|| reply.unexpected("TYPE"))?));
     }
-    for (key, is_set) in &typed {
-        client.queue(&[if *is_set { b"SMEMBERS" } else { b"GET" }, key]);
+    for (key, command) in &typed {
+        client.queue(&[command.as_bytes(), key]);
     }
     for (key, _) in typed {
         let written = match client.receive().await?.accepted()? {

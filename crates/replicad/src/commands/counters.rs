@@ -10,11 +10,22 @@ use super::ask::Asker;
 use super::errors::{although, wrong_type};
 use super::keys::KeyRead;
 use super::table::{Keys, Spec, WRITE, command};
+use super::types::DataType;
 use super::{Session, Started};
-use crate::model::store::{Contents, Operation, StoreRequest};
+use crate::model::store::{Contents, Operation, Space, StoreRequest};
 use crate::resp::reply::Reply;
 
-pub(super) static COMMANDS: &[Spec] = &[
+pub(super) static TYPE: DataType = DataType {
+    name: "string",
+    noun: "a counter",
+    space: Space::Types,
+    is_in: |contents| contents.counter,
+    read_command: "GET",
+    counts_removals: false,
+    commands: COMMANDS,
+};
+
+static COMMANDS: &[Spec] = &[
     command(
         "INCR key",
         2,
@@ -23,7 +34,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "string",
         "Increments a counter by one and returns the new value.",
         |session, arguments| add(session, &arguments[0], Some(1)),
-    ),
+    )
+    .of(&TYPE),
     command(
         "DECR key",
         2,
@@ -32,7 +44,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "string",
         "Decrements a counter by one and returns the new value.",
         |session, arguments| add(session, &arguments[0], Some(-1)),
-    ),
+    )
+    .of(&TYPE),
     command(
         "INCRBY key increment",
         3,
@@ -41,7 +54,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "string",
         "Increments a counter by an integer and returns the new value.",
         |session, arguments| add(session, &arguments[0], integer(&arguments[1])),
-    ),
+    )
+    .of(&TYPE),
     command(
         "DECRBY key decrement",
         3,
@@ -50,7 +64,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "string",
         "Decrements a counter by an integer and returns the new value.",
         decrby,
-    ),
+    )
+    .of(&TYPE),
 ];
 
 fn decrby(session: &mut Session, arguments: &[Bytes]) -> Started {
@@ -87,11 +102,13 @@ fn add(session: &Session, key: &Bytes, by: Option<i64>) -> Started {
 
 /// The refusal of a key that holds something else.
 fn not_a_counter(contents: Contents) -> Option<Reply> {
-    if contents.string {
-        let what = "a string; only keys created by INCR, DECR, INCRBY or DECRBY are counters";
-        return Some(wrong_type(what));
-    }
-    (contents.set && !contents.counter).then(|| wrong_type("a set"))
+    let other = TYPE.conflict(contents)?;
+    Some(wrong_type(match other.space {
+        Space::Strings => {
+            "a string; only keys created by INCR, DECR, INCRBY or DECRBY are counters"
+        }
+        Space::Types => other.noun,
+    }))
 }
 
 fn increment(asker: Asker, key: Bytes, by: i64) -> Started {

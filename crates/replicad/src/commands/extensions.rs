@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::ask::{Asked, Seen, lock};
 use super::errors::request_error;
 use super::options::{self, Kind, Options};
-use super::strings::{Put, stored};
-use super::table::{Keys, READ, READ_MUCH, Spec, TALK, WRITE, command};
+use super::strings::{self, Put, stored};
+use super::table::{Keys, READ, READ_MUCH, Removal, Spec, TALK, Values, WRITE, command};
 use super::{Session, Started, is, quoted, wrong_arity};
 use crate::model::levels::level_name;
 use crate::model::store::{
@@ -37,7 +37,9 @@ pub(super) static COMMANDS: &[Spec] = &[
         "Writes a string, with a client timestamp if the store uses them. Returns 1 if the write \
          took effect.",
         put,
-    ),
+    )
+    .of(&strings::TYPE)
+    .with_values(Values::Second),
     command(
         "R.SET key value CONTEXT context [LEVEL level] [TIMEOUT ms]",
         -5,
@@ -47,7 +49,9 @@ pub(super) static COMMANDS: &[Spec] = &[
         "Writes a string that replaces the values an earlier R.GET returned. Concurrent values \
          are kept.",
         set,
-    ),
+    )
+    .of(&strings::TYPE)
+    .with_values(Values::Second),
     command(
         "R.DEL key [TIMESTAMP t] [CONTEXT context] [LEVEL level] [TIMEOUT ms]",
         -2,
@@ -57,7 +61,9 @@ pub(super) static COMMANDS: &[Spec] = &[
         "Deletes a string, optionally at a client timestamp or with a causal context. Returns 1 \
          if the delete took effect.",
         del,
-    ),
+    )
+    .of(&strings::TYPE)
+    .removes(Removal::Blind),
     command(
         "R.LEVEL [ONE|QUORUM|ALL|LINEARIZABLE]",
         -1,

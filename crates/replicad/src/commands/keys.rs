@@ -9,9 +9,10 @@ use std::collections::BTreeSet;
 
 use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
 use super::errors::Writes;
-use super::table::{Keys, READ, Spec, WRITE, command};
+use super::table::{Keys, READ, Removal, Spec, WRITE, command};
+use super::types::DataType;
 use super::{Session, Started};
-use crate::model::store::{ConflictPolicy, Contents, Operation, StoreAnswer};
+use crate::model::store::{ConflictPolicy, Contents, Operation, Space, StoreAnswer};
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[
@@ -23,7 +24,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "generic",
         "Deletes keys of any type and returns how many of them existed.",
         del,
-    ),
+    )
+    .removes(Removal::AfterRead),
     command(
         "UNLINK key [key ...]",
         -2,
@@ -32,7 +34,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "generic",
         "Deletes keys. An alias of DEL.",
         del,
-    ),
+    )
+    .removes(Removal::AfterRead),
     command(
         "EXISTS key [key ...]",
         -2,
@@ -62,15 +65,6 @@ pub(super) static COMMANDS: &[Spec] = &[
         type_of,
     ),
 ];
-
-/// The type of a key by what it holds; `None` if that is nothing. A string hides a set.
-pub(super) const fn type_name(contents: Contents) -> Option<&'static str> {
-    match contents {
-        Contents { string: true, .. } | Contents { counter: true, .. } => Some("string"),
-        Contents { set: true, .. } => Some("set"),
-        _ => None,
-    }
-}
 
 /// A read of both spaces.
 pub(super) struct KeyRead {
@@ -102,14 +96,12 @@ impl KeyRead {
     }
 
     pub(super) async fn found(self) -> Result<Found, Reply> {
-        let mut contents = Contents::default();
         let strings = self.strings.answer().await?;
+        let (record, types) = self.types.record().await?;
+        let mut contents = record.contents();
         if let StoreAnswer::Values { values, .. } = &strings {
             contents.string = !values.is_empty();
         }
-        let (record, types) = self.types.record().await?;
-        contents.counter = record.counter.is_some();
-        contents.set = !record.members.is_empty();
         Ok(Found {
             contents,
             strings: strings.seen().clone(),
@@ -129,8 +121,7 @@ async fn to_delete(asker: &Asker, key: &Bytes, read: KeyRead) -> Result<Found, R
     let contents = match (&strings, &types) {
         (StoreAnswer::Values { values, .. }, StoreAnswer::Record { record, .. }) => Contents {
             string: !values.is_empty(),
-            counter: record.counter.is_some(),
-            set: !record.members.is_empty(),
+            ..record.contents()
         },
         _ => backend.contents(key),
     };
@@ -201,7 +192,7 @@ fn delete(asker: &Asker, conflict: ConflictPolicy, key: &Bytes, found: Found) ->
             deletes.push(asker.ask(key, Operation::delete()));
         }
     }
-    if found.contents.counter || found.contents.set {
+    if DataType::all_in(found.contents).any(|it| it.space == Space::Types) {
         deletes.push(asker.ask_beside(key, Operation::Drop, found.types));
     }
     deletes
@@ -246,7 +237,7 @@ fn type_of(session: &mut Session, arguments: &[Bytes]) -> Started {
     let read = KeyRead::start(&session.asker(), &arguments[0]);
     Started::waiting(async move {
         match read.found().await {
-            Ok(found) => Reply::Simple(type_name(found.contents).unwrap_or("none")),
+            Ok(found) => Reply::Simple(DataType::of(found.contents).map_or("none", |it| it.name)),
             Err(error) => error,
         }
     })

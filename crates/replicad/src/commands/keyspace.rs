@@ -8,8 +8,8 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 use super::errors::request_error;
-use super::keys::type_name;
 use super::table::{Keys, READ, READ_MUCH, Spec, command};
+use super::types::DataType;
 use super::{Session, Shared, Started, glob, is, number, quoted};
 use crate::model::store::{ScannedKey, ScannedPage};
 use crate::resp::reply::Reply;
@@ -90,7 +90,7 @@ fn scan_reply(shared: &Shared, cursor: u64, options: &ScanOptions, mut page: Sca
             .is_none_or(|pattern| glob::matches(pattern, key))
     };
     let is_of_type = |found: &ScannedKey| {
-        let name = type_name(found.contents);
+        let name = DataType::of(found.contents).map(|it| it.name);
         let wanted = options.of_type.as_ref();
         wanted.is_none_or(|wanted| name.is_some_and(|name| is(wanted, name)))
     };

@@ -8,20 +8,25 @@
 
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use super::ask::KEYS_AT_A_TIME;
-use super::table::{self, Spec};
+use super::table::{self, Removal, Spec};
+use super::types::DataType;
 use super::{Session, Started, is, order, start};
 
 /// The commands that read a key and then remove what they have read.
-const REMOVALS: [&str; 3] = ["DEL", "UNLINK", "SREM"];
+static REMOVALS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+    let removals = table::all().filter(|spec| spec.removal == Some(Removal::AfterRead));
+    removals.map(|spec| spec.name).collect()
+});
 
 /// The commands of one connection that wait to be continued in order, each with a tag of type `T`.
 pub(crate) struct Lookahead<T> {
     /// The arguments of each command, and its state if it has been started.
     commands: Vec<(Vec<Bytes>, Option<Started>, T)>,
-    /// The keys of these commands, and whether only SADD and SREM use the key.
-    keys: BTreeMap<Bytes, bool>,
+    /// The keys of these commands, each with the [`counted_type`] that all its commands share.
+    keys: BTreeMap<Bytes, Option<usize>>,
     /// The number of keys, counting repetitions.
     key_count: usize,
     /// Whether the last command still waits for earlier ones. No command may overtake it.
@@ -61,9 +66,8 @@ impl<T> Lookahead<T> {
             return false;
         };
         let max_keys = KEYS_AT_A_TIME.min(backend.limits().max_pipeline);
-        // A replica counts the removed members when it applies SREM, so an early read does no harm.
         let may_read_early = |key| match self.keys.get(key) {
-            Some(only_members) => *only_members && changes_members(spec) && is_local,
+            Some(shared) => shared.is_some() && *shared == counted_type(spec) && is_local,
             None => true,
         };
         // A command without keys may change the connection, or wait for all earlier commands.
@@ -76,8 +80,10 @@ impl<T> Lookahead<T> {
     pub(crate) fn push(&mut self, session: &mut Session, words: Vec<Bytes>, tag: T) {
         if let Some((spec, keys)) = spec_and_keys(&words) {
             self.key_count += keys.len();
+            let own = counted_type(spec);
             for key in keys {
-                *self.keys.entry(key).or_insert(true) &= changes_members(spec);
+                let shared = self.keys.entry(key).or_insert(own);
+                *shared = own.filter(|_| *shared == own);
             }
         }
         let started = is_removal(&words).then(|| start(session, &words));
@@ -96,8 +102,12 @@ fn is_removal(words: &[Bytes]) -> bool {
     name.is_some_and(|name| REMOVALS.iter().any(|removal| is(name, removal)))
 }
 
-fn changes_members(spec: &Spec) -> bool {
-    matches!(spec.name, "SADD" | "SREM")
+/// Returns the index of the type that a command writes, if it [counts removals](DataType::counts_removals).
+fn counted_type(spec: &Spec) -> Option<usize> {
+    let counted = spec
+        .data_type
+        .filter(|it| it.counts_removals && spec.is_write());
+    counted.map(DataType::index)
 }
 
 fn spec_and_keys(words: &[Bytes]) -> Option<(&'static Spec, Vec<Bytes>)> {

@@ -22,6 +22,7 @@ mod strings;
 mod syntax;
 mod table;
 mod transactions;
+mod types;
 
 use bytes::Bytes;
 use replica::Level;
@@ -45,8 +46,9 @@ use cursors::Cursors;
 pub(crate) use lookahead::Lookahead;
 pub(crate) use options::context_text;
 use order::UnderWay;
-use table::Spec;
 pub(crate) use table::watch;
+use table::{Removal, Spec};
+pub(crate) use types::read_command;
 
 /// What the connections of one node share.
 pub(crate) struct Shared {
@@ -399,8 +401,8 @@ fn is_stored_key(backend: &dyn Backend, spec: &Spec, index: usize, word: &Bytes)
     may_be_stored_key(spec.name.as_bytes(), index)
         && match backend.owns(word) {
             true => !backend.contents(word).is_empty(),
-            // R.DEL does not read first, so it would store a tombstone for a key of any size.
-            false => spec.name != "R.DEL",
+            // A blind removal would store a tombstone for a key of any size.
+            false => spec.removal != Some(Removal::Blind),
         }
 }
 

@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 use super::table::Spec;
+use super::types::{DataType, TYPES};
 use super::{Session, Started};
 use crate::backend::BoxFuture;
 use crate::resp::reply::Reply;
@@ -29,23 +30,18 @@ pub(super) struct UnderWay {
 
 /// What a command does to its keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Read,
-    /// Refuses a key that holds anything else.
-    ReadsSets,
-    WritesStrings,
-    WritesCounters,
-    WritesSets,
-    WritesAll,
+struct Kind {
+    is_write: bool,
+    /// The position of its type in [`TYPES`], or `None` if it accepts several.
+    data_type: Option<usize>,
 }
 
 /// How many commands under way do what to a key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Touched {
     reads: usize,
-    strings: usize,
-    counters: usize,
-    sets: usize,
+    /// By data type.
+    writes: [usize; TYPES.len()],
 }
 
 /// A command that is under way, until this is dropped.
@@ -57,66 +53,27 @@ struct Entry {
 
 impl Kind {
     fn of(spec: &Spec) -> Self {
-        match spec.name {
-            "SMEMBERS" | "SISMEMBER" | "SMISMEMBER" | "SCARD" => Self::ReadsSets,
-            _ if !spec.is_write() => Self::Read,
-            "SET" | "MSET" | "R.PUT" | "R.SET" | "R.DEL" => Self::WritesStrings,
-            "INCR" | "DECR" | "INCRBY" | "DECRBY" => Self::WritesCounters,
-            "SADD" | "SREM" => Self::WritesSets,
-            _ => Self::WritesAll,
+        Self {
+            is_write: spec.is_write(),
+            data_type: spec.data_type.map(DataType::index),
         }
     }
 
-    /// Whether a command of this kind waits for those that do this to one of its keys.
-    const fn waits_for(self, touched: Touched) -> bool {
-        let Touched {
-            reads,
-            strings,
-            counters,
-            sets,
-        } = touched;
-        match self {
-            Self::Read => false,
-            Self::ReadsSets => strings + counters > 0,
-            Self::WritesStrings => reads + counters + sets > 0,
-            Self::WritesCounters => reads + strings + sets > 0,
-            Self::WritesSets => reads + strings + counters > 0,
-            // It reads what it removes, and waits for that.
-            Self::WritesAll => reads > 0,
-        }
-    }
-
-    /// Whether it is counted as a read, a write of strings, of counters, of sets.
-    const fn counts(self) -> [bool; 4] {
-        match self {
-            Self::Read | Self::ReadsSets => [true, false, false, false],
-            Self::WritesStrings => [false, true, false, false],
-            Self::WritesCounters => [false, false, true, false],
-            Self::WritesSets => [false, false, false, true],
-            Self::WritesAll => [false, true, true, true],
-        }
+    /// Returns whether a command of this kind waits for the commands that touch one of its keys. A
+    /// write waits for reads, and a command of one type waits for writes of other types.
+    fn waits_for(self, touched: Touched) -> bool {
+        let has_other_writes = |own| touched.writes.iter().sum::<usize>() > touched.writes[own];
+        self.is_write && touched.reads > 0 || self.data_type.is_some_and(has_other_writes)
     }
 }
 
 impl Touched {
-    fn each(&mut self) -> [&mut usize; 4] {
-        [
-            &mut self.reads,
-            &mut self.strings,
-            &mut self.counters,
-            &mut self.sets,
-        ]
-    }
-
-    fn add(&mut self, kind: Kind) {
-        for (counter, counts) in self.each().into_iter().zip(kind.counts()) {
-            *counter += usize::from(counts);
-        }
-    }
-
-    fn remove(&mut self, kind: Kind) {
-        for (counter, counts) in self.each().into_iter().zip(kind.counts()) {
-            *counter -= usize::from(counts);
+    /// Applies `change` to each count that includes a command of this kind.
+    fn count(&mut self, kind: Kind, change: impl Fn(usize) -> usize) {
+        match (kind.is_write, kind.data_type) {
+            (false, _) => self.reads = change(self.reads),
+            (true, Some(own)) => self.writes[own] = change(self.writes[own]),
+            (true, None) => self.writes = self.writes.map(change),
         }
     }
 }
@@ -125,7 +82,7 @@ impl UnderWay {
     fn begin(self: &Arc<Self>, kind: Kind, keys: Vec<Bytes>) -> Entry {
         let mut held = self.keys();
         for key in &keys {
-            held.entry(key.clone()).or_default().add(kind);
+            held.entry(key.clone()).or_default().count(kind, |n| n + 1);
         }
         drop(held);
         let under_way = Arc::clone(self);
@@ -184,7 +141,7 @@ impl Drop for Entry {
         let mut held = self.under_way.keys();
         for key in &self.keys {
             if let Some(touched) = held.get_mut(key) {
-                touched.remove(self.kind);
+                touched.count(self.kind, |n| n - 1);
                 if *touched == Touched::default() {
                     held.remove(key);
                 }

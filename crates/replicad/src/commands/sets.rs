@@ -8,14 +8,25 @@ use std::collections::BTreeSet;
 
 use super::ask::{Asked, Asker};
 use super::errors::wrong_type;
-use super::strings::stored;
-use super::table::{Keys, READ, READ_MUCH, Spec, WRITE, command};
+use super::strings::{self, stored};
+use super::table::{Keys, READ, READ_MUCH, Removal, Spec, Values, WRITE, command};
+use super::types::DataType;
 use super::{Session, Started};
 use crate::model::policies::{MAX_SET_BYTES, MEMBER_BYTES, Members};
-use crate::model::store::{Operation, Record, StoreAnswer};
+use crate::model::store::{Contents, Operation, Record, Space, StoreAnswer};
 use crate::resp::reply::Reply;
 
-pub(super) static COMMANDS: &[Spec] = &[
+pub(super) static TYPE: DataType = DataType {
+    name: "set",
+    noun: "a set",
+    space: Space::Types,
+    is_in: |contents| contents.set,
+    read_command: "SMEMBERS",
+    counts_removals: true,
+    commands: COMMANDS,
+};
+
+static COMMANDS: &[Spec] = &[
     command(
         "SADD key member [member ...]",
         -3,
@@ -24,7 +35,9 @@ pub(super) static COMMANDS: &[Spec] = &[
         "set",
         "Adds members to a set and returns how many were new.",
         sadd,
-    ),
+    )
+    .of(&TYPE)
+    .with_values(Values::Rest),
     command(
         "SREM key member [member ...]",
         -3,
@@ -33,7 +46,10 @@ pub(super) static COMMANDS: &[Spec] = &[
         "set",
         "Removes members from a set and returns how many were present.",
         srem,
-    ),
+    )
+    .of(&TYPE)
+    .with_values(Values::Rest)
+    .removes(Removal::AfterRead),
     command(
         "SMEMBERS key",
         2,
@@ -42,7 +58,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "set",
         "Returns the members of a set, sorted bytewise.",
         smembers,
-    ),
+    )
+    .of(&TYPE),
     command(
         "SISMEMBER key member",
         3,
@@ -51,7 +68,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "set",
         "Returns 1 if the member is in the set, otherwise 0.",
         sismember,
-    ),
+    )
+    .of(&TYPE),
     command(
         "SMISMEMBER key member [member ...]",
         -3,
@@ -60,7 +78,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "set",
         "Returns 1 or 0 for each given member, depending on whether it is in the set.",
         smismember,
-    ),
+    )
+    .of(&TYPE),
     command(
         "SCARD key",
         2,
@@ -69,7 +88,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "set",
         "Returns the number of members in a set.",
         scard,
-    ),
+    )
+    .of(&TYPE),
 ];
 
 /// The refusal of a key that the local replica shows to hold something else. Of a key that this node does not own an owner
@@ -78,14 +98,7 @@ fn not_a_set(session: &Session, key: &Bytes) -> Result<Option<Asked>, Reply> {
     if !session.backend().owns(key) {
         return Ok(Some(session.asker().ask_owner(key, Operation::Get)));
     }
-    let contents = session.backend().contents(key);
-    if contents.string {
-        Err(wrong_type("a string"))
-    } else if contents.counter && !contents.set {
-        Err(wrong_type("a counter"))
-    } else {
-        Ok(None)
-    }
+    check_type(session.backend().contents(key)).map(|()| None)
 }
 
 /// The refusal of a key of which an owner shows a string, if one was asked.
@@ -95,22 +108,20 @@ async fn no_string(asked: Option<Asked>) -> Result<(), Reply> {
     };
     match asked.values().await?.is_empty() {
         true => Ok(()),
-        false => Err(wrong_type("a string")),
+        false => Err(wrong_type(strings::TYPE.noun)),
     }
 }
 
 /// What was read of a key, unless that is a counter and no set.
 async fn looked_at(look: Asked) -> Result<(Record, Floor), Reply> {
     let (record, seen) = look.record().await?;
-    no_counter(&record)?;
+    check_type(record.contents())?;
     Ok((record, seen))
 }
 
-fn no_counter(record: &Record) -> Result<(), Reply> {
-    match record.members.is_empty() && record.counter.is_some() {
-        true => Err(wrong_type("a counter")),
-        false => Ok(()),
-    }
+fn check_type(contents: Contents) -> Result<(), Reply> {
+    let other = TYPE.conflict(contents);
+    other.map_or(Ok(()), |other| Err(wrong_type(other.noun)))
 }
 
 /// Awaits the read of a set, and returns its causal context and how many of `members` it found.
@@ -118,7 +129,7 @@ async fn to_remove(look: Asked, members: &[Bytes]) -> Result<(Floor, usize), Rep
     let answer = look.answer().await?;
     let mut present = BTreeSet::new();
     if let StoreAnswer::Record { record, .. } = &answer {
-        no_counter(record)?;
+        check_type(record.contents())?;
         present.extend(members.iter().filter(|m| record.members.contains(*m)));
     }
     Ok((answer.seen().clone(), present.len()))

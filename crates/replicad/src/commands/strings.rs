@@ -8,12 +8,23 @@ use replica::{Floor, Level, RequestError};
 
 use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
 use super::errors::{Writes, although, request_error, siblings, wrong_type};
-use super::table::{Keys, READ, Spec, WRITE, command};
+use super::table::{Keys, READ, Spec, Values, WRITE, command};
+use super::types::DataType;
 use super::{Session, Started, quoted, refused, wrong_arity};
 use crate::model::store::{ConflictPolicy, Operation, Record, Space, StoreAnswer};
 use crate::resp::reply::Reply;
 
-pub(super) static COMMANDS: &[Spec] = &[
+pub(super) static TYPE: DataType = DataType {
+    name: "string",
+    noun: "a string",
+    space: Space::Strings,
+    is_in: |contents| contents.string,
+    read_command: "GET",
+    counts_removals: false,
+    commands: COMMANDS,
+};
+
+static COMMANDS: &[Spec] = &[
     command(
         "GET key",
         2,
@@ -31,7 +42,9 @@ pub(super) static COMMANDS: &[Spec] = &[
         "string",
         "Writes the value of a key, to a quorum of replicas by default. Takes no options.",
         set,
-    ),
+    )
+    .of(&TYPE)
+    .with_values(Values::Second),
     command(
         "MGET key [key ...]",
         -2,
@@ -49,7 +62,9 @@ pub(super) static COMMANDS: &[Spec] = &[
         "string",
         "Writes several keys. Not atomic: each key is written independently.",
         mset,
-    ),
+    )
+    .of(&TYPE)
+    .with_values(Values::Rest),
     command(
         "STRLEN key",
         2,
@@ -70,7 +85,7 @@ enum Text {
     Absent,
     Value(Bytes),
     Siblings(usize),
-    Set,
+    Other(&'static DataType),
 }
 
 impl Text {
@@ -78,8 +93,7 @@ impl Text {
     fn of(record: &Record) -> Self {
         match record.counter {
             Some(sum) => Self::Value(sum.to_string().into()),
-            None if record.members.is_empty() => Self::Absent,
-            None => Self::Set,
+            None => DataType::of(record.contents()).map_or(Self::Absent, Self::Other),
         }
     }
 
@@ -89,7 +103,7 @@ impl Text {
             Self::Absent => Reply::Null,
             Self::Value(value) => Reply::Bulk(value),
             Self::Siblings(count) => siblings(count),
-            Self::Set => wrong_type("a set"),
+            Self::Other(other) => wrong_type(other.noun),
         }
     }
 }
@@ -181,7 +195,7 @@ fn strlen(session: &mut Session, arguments: &[Bytes]) -> Started {
             Ok(Text::Absent) => Reply::count(0),
             Ok(Text::Value(value)) => Reply::count(value.len()),
             Ok(Text::Siblings(count)) => siblings(count),
-            Ok(Text::Set) => wrong_type("a set"),
+            Ok(Text::Other(other)) => wrong_type(other.noun),
             Err(error) => error,
         }
     })
@@ -198,7 +212,7 @@ fn mget(session: &mut Session, arguments: &[Bytes]) -> Started {
         for read in reads {
             let value = match read.text().await {
                 // As in Redis, a key of another type has no value here.
-                Ok(Text::Absent | Text::Set) => {
+                Ok(Text::Absent | Text::Other(_)) => {
                     values.push(Reply::Null);
                     continue;
                 }
@@ -326,7 +340,7 @@ impl Replaced {
             }
             Self::Elsewhere(asker, key, look) => {
                 let (record, seen) = look.record().await?;
-                if record.counter.is_some() || !record.members.is_empty() {
+                if !record.contents().is_empty() {
                     let dropped = asker.ask_beside(&key, Operation::Drop, seen);
                     dropped.written().await?;
                 }

@@ -2,10 +2,11 @@
 //! themselves are listed in the file of their group.
 
 use bytes::Bytes;
+use std::sync::LazyLock;
 
+use super::types::{DataType, TYPES};
 use super::{
-    Session, Started, admin, auth, connection, counters, extensions, is, keys, keyspace, server,
-    sets, strings, transactions,
+    Session, Started, admin, auth, connection, extensions, is, keys, keyspace, server, transactions,
 };
 use crate::telemetry::metrics::Watch;
 
@@ -51,6 +52,25 @@ pub(super) const OPEN: Flags = &["noscript", "fast", "no_auth"];
 /// It is about the cluster or its settings.
 pub(super) const ADMIN: Flags = &["admin", "noscript"];
 
+/// Which arguments of a command are values or members of a set.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Values {
+    None,
+    /// The argument after the key.
+    Second,
+    /// All arguments that are not keys.
+    Rest,
+}
+
+/// How a command removes data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Removal {
+    /// It reads a key and then removes what it has read.
+    AfterRead,
+    /// It writes a tombstone without reading.
+    Blind,
+}
+
 /// One command.
 pub(super) struct Spec {
     /// Its name in upper case.
@@ -69,6 +89,11 @@ pub(super) struct Spec {
     pub(super) summary: &'static str,
     /// Starts it with the words behind its name.
     pub(super) start: fn(&mut Session, &[Bytes]) -> Started,
+    /// The only type that it reads or writes, or `None` if it accepts several.
+    pub(super) data_type: Option<&'static DataType>,
+    /// Set if it only removes data.
+    pub(super) removal: Option<Removal>,
+    values: Values,
 }
 
 /// A command; its name is the first word of the syntax.
@@ -90,6 +115,9 @@ pub(super) const fn command(
         group,
         summary,
         start,
+        data_type: None,
+        removal: None,
+        values: Values::None,
     }
 }
 
@@ -103,6 +131,24 @@ const fn first_word(text: &'static str) -> &'static str {
 }
 
 impl Spec {
+    /// Declares the only type that the command reads or writes.
+    pub(super) const fn of(mut self, data_type: &'static DataType) -> Self {
+        self.data_type = Some(data_type);
+        self
+    }
+
+    /// Declares that the command only removes data.
+    pub(super) const fn removes(mut self, removal: Removal) -> Self {
+        self.removal = Some(removal);
+        self
+    }
+
+    /// Declares the arguments that the limit for values applies to.
+    pub(super) const fn with_values(mut self, values: Values) -> Self {
+        self.values = values;
+        self
+    }
+
     /// Whether the command may have that many words.
     pub(super) fn accepts(&self, words: usize) -> bool {
         let words = i64::try_from(words).unwrap_or(i64::MAX);
@@ -124,10 +170,10 @@ impl Spec {
 
     /// Whether that word is stored: a value, or a member of a set.
     pub(super) fn is_value(&self, index: usize) -> bool {
-        match self.name {
-            "SET" | "R.PUT" | "R.SET" => index == 2,
-            "MSET" | "SADD" | "SREM" => index > 0 && !self.is_key(index),
-            _ => false,
+        match self.values {
+            Values::Second => index == 2,
+            Values::Rest => index > 0 && !self.is_key(index),
+            Values::None => false,
         }
     }
 
@@ -143,7 +189,7 @@ impl Spec {
 
     /// Returns whether the command can add data: it is a write and not a removal.
     pub(super) fn adds_data(&self) -> bool {
-        self.is_write() && !matches!(self.name, "DEL" | "UNLINK" | "SREM" | "R.DEL")
+        self.is_write() && self.removal.is_none()
     }
 
     /// Whether clients may send it before they have named the password.
@@ -152,12 +198,8 @@ impl Spec {
     }
 }
 
-/// The commands by group, the most frequent first.
+/// The commands that follow those of the data types, the most frequent first.
 static GROUPS: &[&[Spec]] = &[
-    strings::COMMANDS,
-    keys::COMMANDS,
-    counters::COMMANDS,
-    sets::COMMANDS,
     extensions::COMMANDS,
     keyspace::COMMANDS,
     connection::COMMANDS,
@@ -169,7 +211,13 @@ static GROUPS: &[&[Spec]] = &[
 
 /// Every command.
 pub(super) fn all() -> impl Iterator<Item = &'static Spec> {
-    GROUPS.iter().copied().flatten()
+    static ALL: LazyLock<Vec<&Spec>> = LazyLock::new(|| {
+        let mut groups: Vec<_> = TYPES.iter().map(|it| it.commands).collect();
+        // Look-ups are linear, and only strings are used more often than DEL and EXISTS.
+        groups.insert(1, keys::COMMANDS);
+        groups.iter().chain(GROUPS).copied().flatten().collect()
+    });
+    ALL.iter().copied()
 }
 
 /// Starts timing the command with this name, in any case. Unknown commands are counted together.

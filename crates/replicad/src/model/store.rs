@@ -283,6 +283,17 @@ pub struct Record {
     pub members: Members,
 }
 
+impl Record {
+    /// Returns the types that the record holds.
+    pub(crate) fn contents(&self) -> Contents {
+        Contents {
+            string: false,
+            counter: self.counter.is_some(),
+            set: !self.members.is_empty(),
+        }
+    }
+}
+
 /// What a write of [`Space::Types`] did at its coordinator. What happens elsewhere at the same time is not
 /// in it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

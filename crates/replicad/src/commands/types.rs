@@ -1,0 +1,56 @@
+//! The data types. Each is described in the file of its commands and registered in [`TYPES`].
+
+use super::table::Spec;
+use super::{counters, sets, strings};
+use crate::model::store::{Contents, Space};
+
+/// All data types. If concurrent writes leave several under one key, the first hides the others.
+pub(super) const TYPES: &[&DataType] = &[&strings::TYPE, &counters::TYPE, &sets::TYPE];
+
+/// What commands need to know about a type that is not their own.
+pub(super) struct DataType {
+    /// The name in `TYPE` and `SCAN`.
+    pub(super) name: &'static str,
+    /// The name in a `WRONGTYPE` error.
+    pub(super) noun: &'static str,
+    /// The keyspace that stores the values.
+    pub(super) space: Space,
+    /// Returns whether a key holds a value of this type.
+    pub(super) is_in: fn(Contents) -> bool,
+    /// The command that reads a whole value.
+    pub(super) read_command: &'static str,
+    /// Whether a replica computes the reply to a removal when it applies the removal. The removal's
+    /// read may then overtake earlier writes of this type.
+    pub(super) counts_removals: bool,
+    pub(super) commands: &'static [Spec],
+}
+
+impl DataType {
+    /// Returns the type that a key shows, or `None` if the key holds nothing.
+    pub(super) fn of(contents: Contents) -> Option<&'static Self> {
+        Self::all_in(contents).next()
+    }
+
+    /// Returns all types that a key holds.
+    pub(super) fn all_in(contents: Contents) -> impl Iterator<Item = &'static Self> {
+        TYPES.iter().copied().filter(move |it| (it.is_in)(contents))
+    }
+
+    /// Returns the type that makes the commands of this type fail on a key. Types in the same
+    /// keyspace remain usable if concurrent writes have left both.
+    pub(super) fn conflict(&self, contents: Contents) -> Option<&'static Self> {
+        Self::all_in(contents).find(|other| other.space != self.space || !(self.is_in)(contents))
+    }
+
+    /// Returns the position in [`TYPES`].
+    pub(super) fn index(&self) -> usize {
+        let found = TYPES.iter().position(|it| std::ptr::eq(*it, self));
+        found.expect("every data type is registered")
+    }
+}
+
+/// Returns the command that reads a whole value of the type that `TYPE` calls `name`.
+pub(crate) fn read_command(name: &[u8]) -> Option<&'static str> {
+    let found = TYPES.iter().find(|it| it.name.as_bytes() == name);
+    found.map(|it| it.read_command)
+}
