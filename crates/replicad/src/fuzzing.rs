@@ -1,5 +1,8 @@
 //! What the fuzz targets of this crate do with an input: ordinary functions, so that a test replays the
 //! committed inputs without the fuzzer. Each panics on a finding.
+//!
+//! Every function here is generic or `#[inline]`, so only a crate that calls it generates its code.
+//! Otherwise each release build would compile a second copy of the nodes and of the connection.
 
 use bytes::{Bytes, BytesMut};
 use redis_protocol::{resp2, resp3};
@@ -23,6 +26,7 @@ use replica_runtime::net::tcp::check_first_frame;
 
 /// Bytes of a client: the commands that are admitted are the same however the bytes are cut into pieces, and
 /// none is over the limits. The first byte says where the cuts are.
+#[inline]
 pub fn client(input: &[u8]) {
     let Some((piece, bytes)) = input.split_first() else {
         return;
@@ -46,6 +50,7 @@ pub fn client(input: &[u8]) {
 }
 
 /// The commands in a stream that arrives in pieces, and how it ends.
+#[inline]
 fn admitted(
     bytes: &[u8],
     piece: usize,
@@ -69,6 +74,7 @@ fn admitted(
 /// Bytes of a client of a cluster of three nodes: each command that is admitted gets one reply, in the form that was
 /// agreed on, and no replica breaks an invariant. The first byte chooses the conflict policy and how many nodes hold each
 /// key.
+#[inline]
 pub fn commands(input: &[u8]) {
     let Some((first, bytes)) = input.split_first() else {
         return;
@@ -127,6 +133,7 @@ fn commands_of<S: StringPolicy>(conflict: ConflictPolicy, owners: u32, bytes: &[
 }
 
 /// All that a node answers to these bytes.
+#[inline]
 fn replies(backend: Arc<dyn Backend>, bytes: &[u8]) -> Vec<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -143,6 +150,7 @@ fn replies(backend: Arc<dyn Backend>, bytes: &[u8]) -> Vec<u8> {
 }
 
 /// The form of the reply to a command, which may be what changes it.
+#[inline]
 fn protocol_behind(words: &[Bytes], before: Protocol, reply: &[u8]) -> Protocol {
     let is = |at: usize, text: &str| {
         let word = words.get(at);
@@ -162,6 +170,7 @@ fn protocol_behind(words: &[Bytes], before: Protocol, reply: &[u8]) -> Protocol 
 }
 
 /// What follows a reply, or why there is none at the head of the bytes.
+#[inline]
 fn after_reply(bytes: &[u8], protocol: Protocol) -> Result<&[u8], String> {
     let length = match protocol {
         Protocol::Resp2 => resp2::decode::decode(bytes).map(|read| read.map(|(_, length)| length)),
@@ -178,6 +187,7 @@ fn after_reply(bytes: &[u8], protocol: Protocol) -> Result<&[u8], String> {
 
 /// A frame of a peer: refused, or a message that comes back as it went and that no node minds, the same however much of
 /// it is copied. The first byte chooses the conflict policy. The same bytes are read as a handshake too.
+#[inline]
 pub fn peer(input: &[u8]) {
     check_first_frame(input.get(1..).unwrap_or_default());
     match input.split_first() {

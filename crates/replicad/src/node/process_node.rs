@@ -1,6 +1,6 @@
 //! One node of a cluster whose nodes are processes: its parts, from start to stop.
 
-use replica::NodeId;
+use replica::{Lww, MultiValue, NodeId};
 use replica_runtime::cluster::StoreTerms;
 use replica_runtime::disk::{NodeDir, NodeDirError};
 use replica_runtime::host::{BeginError, Directory};
@@ -37,6 +37,26 @@ pub struct ProcessNode<S: StringPolicy> {
     policy: PhantomData<fn() -> S>,
 }
 
+/// A node with either policy for strings. Only [`ProcessNode::start`] depends on the type parameter,
+/// so the code that runs a node is compiled once.
+pub(crate) type AnyProcessNode = ProcessNode<Lww>;
+
+impl AnyProcessNode {
+    /// Starts a node like [`ProcessNode::start`], with the policy that `options` name.
+    pub(crate) async fn start_configured(
+        options: NetworkOptions,
+        transport: TransportOptions,
+        dir: NodeDir,
+        bootstrap: bool,
+    ) -> Result<(Self, BoxFuture<Result<(), BeginError>>), ProcessStartError> {
+        let new_network = match MultiValue::serves(options.conflict) {
+            true => Network::new::<MultiValue>,
+            false => Network::new::<Lww>,
+        };
+        Self::start_with(new_network, options, transport, dir, bootstrap).await
+    }
+}
+
 impl<S: StringPolicy> ProcessNode<S> {
     /// Connects to the other nodes. The future beside it brings the node into its cluster and completes when
     /// the node has begun; until then it refuses what clients ask. `bootstrap` is an operator's word that
@@ -47,8 +67,8 @@ impl<S: StringPolicy> ProcessNode<S> {
     /// written under others.
     pub async fn start(
         options: NetworkOptions,
-        mut transport: TransportOptions,
-        mut dir: NodeDir,
+        transport: TransportOptions,
+        dir: NodeDir,
         bootstrap: bool,
     ) -> Result<
         (
@@ -57,16 +77,26 @@ impl<S: StringPolicy> ProcessNode<S> {
         ),
         ProcessStartError,
     > {
+        Self::start_with(Network::new::<S>, options, transport, dir, bootstrap).await
+    }
+
+    async fn start_with(
+        new_network: fn(NetworkOptions, Directory) -> Arc<Network>,
+        options: NetworkOptions,
+        mut transport: TransportOptions,
+        mut dir: NodeDir,
+        bootstrap: bool,
+    ) -> Result<(Self, BoxFuture<Result<(), BeginError>>), ProcessStartError> {
         let terms = StoreTerms::new(options.conflict, &options.configs.strings);
         dir.keep_terms(terms)?;
         transport.terms = Some(terms);
         let frame_bytes = transport.limits.max_frame_bytes;
         let home = Directory::new(dir, options.store, options.configs.keyspaces());
-        let network = Network::new::<S>(options, home);
+        let network = new_network(options, home);
         let transport = Arc::new(TcpTransport::start(transport, network.host.handler()).await?);
         network.transport.get_or_init(|| Arc::clone(&transport));
         network.host.connect(transport);
-        let begins = begin(Arc::clone(&network), bootstrap, frame_bytes);
+        let begins = Box::pin(begin(Arc::clone(&network), bootstrap, frame_bytes));
         Ok((
             Self {
                 network,

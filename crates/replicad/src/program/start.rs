@@ -1,6 +1,5 @@
 //! Runs one node of a cluster whose nodes are processes, until it is told to stop.
 
-use replica::{Lww, MultiValue};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -10,9 +9,7 @@ use tokio::time;
 
 use crate::backend::{Backend, NodeState};
 use crate::config::ClientOptions;
-use crate::model::policies::StringPolicy;
-use crate::model::store::ConflictPolicy;
-use crate::node::{BeginError, NetworkOptions, ProcessNode, ProcessStartError};
+use crate::node::{AnyProcessNode, BeginError, NetworkOptions, ProcessStartError};
 use crate::program::descriptors;
 use crate::program::run::{run_to_the_end, wait_for_signal};
 use crate::server::{self, Access};
@@ -107,19 +104,10 @@ pub fn start_with(options: StartOptions, clients: ClientOptions) -> Result<(), S
         .worker_threads(threads)
         .enable_all()
         .build()?;
-    run_to_the_end(runtime, async {
-        match options.network.conflict {
-            ConflictPolicy::Siblings => run::<MultiValue>(options, clients).await,
-            _ => run::<Lww>(options, clients).await,
-        }
-    })
+    run_to_the_end(runtime, run(options, clients))
 }
 
-async fn run<S: StringPolicy>(
-    options: StartOptions,
-    client_options: ClientOptions,
-) -> Result<(), StartNodeError> {
-    debug_assert!(S::serves(options.network.conflict));
+async fn run(options: StartOptions, client_options: ClientOptions) -> Result<(), StartNodeError> {
     let StartOptions {
         threads: _,
         mut network,
@@ -157,7 +145,8 @@ async fn run<S: StringPolicy>(
     };
     network.port = clients.local_addr()?.port();
     let peers = transport.listen.clone();
-    let (node, begins) = ProcessNode::<S>::start(network, transport, dir, bootstrap).await?;
+    let (node, begins) =
+        AnyProcessNode::start_configured(network, transport, dir, bootstrap).await?;
     announce(&node, &listen, &peers, is_member || bootstrap);
     for note in notes {
         tracing::info!("configuration note: {note}");
@@ -214,9 +203,9 @@ async fn bind(what: &'static str, address: &str) -> Result<TcpListener, StartNod
 
 /// Serves clients: at once if they are to be told that there is no cluster yet, otherwise as soon as what
 /// they ask can be answered.
-fn serve<S: StringPolicy>(
+fn serve(
     (clients, access, options): (TcpListener, Access, ClientOptions),
-    node: &ProcessNode<S>,
+    node: &AnyProcessNode,
     waits: bool,
     shutdown: watch::Receiver<bool>,
 ) -> JoinHandle<()> {
@@ -238,9 +227,9 @@ fn serve<S: StringPolicy>(
 }
 
 /// Completes when the node cannot begin, or has ended by itself.
-async fn failure<S: StringPolicy>(
+async fn failure(
     begins: JoinHandle<Result<(), BeginError>>,
-    node: &ProcessNode<S>,
+    node: &AnyProcessNode,
 ) -> StartNodeError {
     match begins.await {
         Ok(Ok(())) => {
@@ -252,7 +241,7 @@ async fn failure<S: StringPolicy>(
     }
 }
 
-fn announce<S: StringPolicy>(node: &ProcessNode<S>, clients: &str, peers: &str, begins: bool) {
+fn announce(node: &AnyProcessNode, clients: &str, peers: &str, begins: bool) {
     let version = env!("CARGO_PKG_VERSION");
     tell(format_args!(
         "replicad {version}: {} with data in {}",
