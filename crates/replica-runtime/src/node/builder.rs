@@ -379,7 +379,7 @@ impl Builder {
             Some(tls) => tls.check(self.node, &self.cluster_name)?,
             None if local.ip().is_loopback() => {}
             None => {
-                tracing::warn!(%local, "listening without TLS: anyone who can reach this port can change the data")
+                tracing::warn!(%local, "listening without TLS: anyone who can reach this port can change the data");
             }
         }
         options.tls = self.tls;
