@@ -1,22 +1,25 @@
-//! A node's storage: one file for all that it holds, and the directory around it.
+//! Disk storage: one file for all data of a node, and the data directory that contains it.
 //!
-//! [`Store`] is the file. It takes what one turn of the node has changed, in all partitions of both key
-//! spaces, as one transaction: that is the group commit. [`SyncPolicy`] says how much of it a crash may
-//! take. [`PartitionStore`] shows one partition of it as [`replica::Storage`], to start a node from.
+//! [`Store`] is the file. It commits one batch of changes, across all partitions of both keyspaces,
+//! in one transaction (group commit). [`SyncPolicy`] determines how much a crash can lose.
+//! [`PartitionStore`] exposes one partition as a [`replica::Storage`], from which a node can be
+//! restored.
 //!
-//! # What a store remembers of itself
+//! # Start-up state
 //!
-//! The store keeps, in the same transactions as the data, whose it is and how its last run ended.
-//! [`Store::standing`] draws the conclusion: whether the node may go on as the incarnation that it was, has
-//! to take a new one with the data as a head start, or has nothing. A stop that may have lost
-//! acknowledged writes and a restored snapshot are both recognised by it, whatever is configured now.
+//! The store records its owner and how its last run ended, in the same transactions as the data.
+//! From this record, [`Store::standing`] decides whether the node keeps its incarnation, needs a
+//! new incarnation and uses the data only to shorten recovery, or has no data. It detects a
+//! restored snapshot, and a shutdown that may have lost acknowledged writes, regardless of the
+//! current configuration.
 //!
-//! # Damage
+//! # Corruption
 //!
-//! Every page is checked when a store is opened, and every entry when it is read: its checksum covers key
-//! and value, and a scan checks number and order. A damaged store is an error that says so: [`StoreFile`]
-//! puts it aside and makes a new one of the partitions that are sound in it. The others come back as those that
-//! have lost their data.
+//! The store checks every page when it is opened, and every entry when it is read. An entry's
+//! checksum covers its key and value, and a scan also checks the number and order of entries.
+//! Corruption is reported as a distinct error. [`StoreFile`] then quarantines the file and builds a
+//! new store from the intact partitions. The other partitions recover as they do after any data
+//! loss.
 
 mod backend;
 mod changes;

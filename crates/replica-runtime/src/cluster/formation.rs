@@ -8,11 +8,11 @@
 //! all nodes have accepted, the proposer starts the cluster. The other nodes start when they see a
 //! cluster with the ID in their offer.
 //!
-//! **Safety.** A cluster exists only after every node has durably held nothing but the offer. A node
-//! that still has the offer when it meets the cluster has never held any of its data, so it may start
-//! empty at any time. A node that meets a cluster without having its offer has lost its data, and
-//! recovers. It cannot get the offer again: it accepts an offer only from the proposer, and the
-//! proposer stops sending it when the cluster starts.
+//! **Safety.** A cluster exists only after every node has durably held nothing but the offer. A
+//! node that still has the offer when it meets the cluster has never held any of its data, so it
+//! may start empty at any time. A node that meets a cluster without having its offer has lost its
+//! data, and recovers. It cannot get the offer again: it accepts an offer only from the proposer,
+//! and the proposer stops sending it when the cluster starts.
 //!
 //! If there are several proposers, the one with the lowest node ID wins.
 
@@ -22,42 +22,42 @@ use std::collections::BTreeSet;
 
 use super::ClusterId;
 
-/// A cluster that is to be, and whose word it is.
+/// A proposal to bootstrap a new cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
-    /// The node that was told to bootstrap.
+    /// The proposer: the node that received the bootstrap command.
     pub by: NodeId,
-    /// The id that the cluster will have.
+    /// The ID that the cluster will have.
     pub cluster: ClusterId,
 }
 
-/// What a node is to a cluster, as it shows others.
+/// The bootstrap state that a node reports to its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterStanding {
-    /// It has nothing.
+    /// The node has no cluster and no offer.
     Nothing,
-    /// It has taken up an offer, durably.
+    /// The node has durably accepted an offer.
     Offered(Offer),
-    /// It belongs to a cluster.
+    /// The node belongs to a cluster.
     Member(ClusterId),
 }
 
-/// A node that does not belong to a cluster yet.
+/// The bootstrap state machine of a node that does not belong to a cluster yet.
 #[derive(Debug)]
 pub(crate) struct Formation {
     node: NodeId,
     nodes: u32,
     offer: Option<Offer>,
-    /// The other nodes that have taken up this node's own offer.
+    /// The peers that have accepted this node's own offer.
     agreed: BTreeSet<NodeId>,
 }
 
-/// What follows for the node.
+/// The action that the node must take next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Nothing.
+    /// Do nothing.
     Wait,
-    /// Make the offer durable, then show it.
+    /// Make the offer durable, then report it.
     Keep(Offer),
     /// Start as an empty node of a new cluster.
     Begin(ClusterId),
@@ -66,7 +66,7 @@ pub(crate) enum Step {
 }
 
 impl Formation {
-    /// A node that has nothing, or an offer that it had taken up before.
+    /// Creates the state machine, with the offer that the node accepted before a restart, if any.
     pub(crate) const fn new(node: NodeId, nodes: u32, offer: Option<Offer>) -> Self {
         let agreed = BTreeSet::new();
         Self {
@@ -77,7 +77,7 @@ impl Formation {
         }
     }
 
-    /// An operator's word. A node that has an offer stays with it.
+    /// Handles an operator's bootstrap command. A node that already has an offer keeps it.
     pub(crate) fn bootstrap(&self, cluster: ClusterId) -> Step {
         match self.offer {
             Some(_) => Step::Wait,
@@ -88,26 +88,26 @@ impl Formation {
         }
     }
 
-    /// The offer that follows from [`Step::Keep`] is durable.
+    /// Records that the offer of a [`Step::Keep`] is durable.
     pub(crate) fn note_kept(&mut self, offer: Offer) {
         self.offer = Some(offer);
         self.agreed.clear();
     }
 
-    /// What to show the others.
+    /// Returns the state to report to peers.
     pub(crate) fn standing(&self) -> ClusterStanding {
         self.offer
             .map_or(ClusterStanding::Nothing, ClusterStanding::Offered)
     }
 
-    /// The nodes that have not taken up this node's offer; `None` if it has not made one.
+    /// Returns the nodes that have not accepted this node's offer, or `None` if it has made none.
     pub(crate) fn missing(&self) -> Option<Vec<NodeId>> {
         self.offer.filter(|offer| offer.by == self.node)?;
         let others = (1..=self.nodes).map(NodeId).filter(|id| *id != self.node);
         Some(others.filter(|id| !self.agreed.contains(id)).collect())
     }
 
-    /// What another node shows.
+    /// Handles the state that a peer has reported.
     pub(crate) fn note(&mut self, from: NodeId, theirs: ClusterStanding) -> Step {
         match theirs {
             ClusterStanding::Nothing => {

@@ -1,15 +1,16 @@
-//! The name of a cluster, so that nodes and stores of different ones are never mixed.
+//! The cluster ID, which keeps the nodes and stores of different clusters apart.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
 
-/// What tells one cluster from every other: random bits, drawn when the cluster is bootstrapped.
-/// For people it is written as 32 hexadecimal digits, in messages and stores as a number.
+/// The unique ID of a cluster: random bits that are generated at bootstrap.
+///
+/// Its text form has 32 hexadecimal digits. Messages and stores encode it as a number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub u128);
 
-/// Text that is no cluster id.
+/// The error for text that is not a valid cluster ID.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a cluster id must be 32 hexadecimal digits, but got {0:?}")]
 pub struct ParseClusterIdError(String);

@@ -1,4 +1,4 @@
-//! What all nodes of a cluster have to agree on, and what a data directory was written under.
+//! The settings that all nodes of a cluster must share, and that a data directory records.
 
 use replica::Config;
 use serde::{Deserialize, Serialize};
@@ -13,9 +13,9 @@ pub enum ConflictPolicy {
     Hybrid,
     /// The last writer wins, by Lamport time.
     Lamport,
-    /// The highest timestamp wins, and every write brings its own.
+    /// The highest timestamp wins, and the caller supplies the timestamp of each write.
     Caller,
-    /// All are kept, until a write has seen them.
+    /// All concurrent values are kept, until a write that has seen them replaces them.
     Siblings,
 }
 
@@ -31,41 +31,43 @@ impl ConflictPolicy {
     }
 }
 
-/// The settings of a store that change what its bytes mean, or what its nodes promise together.
+/// The cluster-wide settings (*terms*) that determine the meaning of stored data and the guarantees
+/// of the cluster.
 ///
-/// Nodes say them to each other before anything else, and a connection between nodes that differ is refused: one that
-/// places keys elsewhere, or waits for fewer nodes, would break promises of the others without an error anywhere. A
-/// data directory keeps them, and a node refuses to start with others.
+/// Nodes exchange their terms in the handshake, and reject a peer whose terms differ. A node that
+/// placed keys differently or waited for fewer replicas would silently break the guarantees of the
+/// others. A data directory also records its terms, and a node refuses to start with incompatible
+/// ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreTerms {
-    /// What strings do with concurrent writes.
+    /// How concurrent writes to a string are resolved.
     pub conflict: ConflictPolicy,
-    /// Nodes of the cluster.
+    /// The number of nodes in the cluster.
     pub nodes: u32,
-    /// Nodes that hold each key.
+    /// The number of replicas of each key.
     pub replication_factor: u32,
-    /// Parts of the key space.
+    /// The number of partitions of the key space.
     pub partitions: u32,
-    /// Nodes that must hold a write.
+    /// The number of replicas that must store a write.
     pub write_quorum: u32,
-    /// Nodes that a read joins.
+    /// The number of replicas whose replies a read merges.
     pub read_quorum: u32,
 }
 
-/// A setting that is not the same.
+/// A setting that differs between two [`StoreTerms`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{name} is {ours} here and {theirs} there")]
 pub struct TermsDifference {
-    /// Its name in the configuration.
+    /// The setting's name in the configuration.
     pub name: &'static str,
-    /// What it is here.
+    /// The value on this node.
     pub ours: String,
-    /// What it is there.
+    /// The value on the peer or in the stored data.
     pub theirs: String,
 }
 
 impl StoreTerms {
-    /// The terms of a node that is told so.
+    /// Returns the terms of a node with this conflict policy and configuration.
     pub const fn new(conflict: ConflictPolicy, config: &Config) -> Self {
         Self {
             conflict,
@@ -77,10 +79,10 @@ impl StoreTerms {
         }
     }
 
-    /// The first setting on which two nodes differ.
+    /// Checks that a peer has the same terms as this node.
     ///
     /// # Errors
-    /// If there is one.
+    /// Returns the first setting that differs.
     pub fn check_peer(&self, theirs: &Self) -> Result<(), TermsDifference> {
         self.check_stored(theirs)?;
         same(
@@ -91,11 +93,13 @@ impl StoreTerms {
         same("store.read_quorum", &self.read_quorum, &theirs.read_quorum)
     }
 
-    /// The first setting on which this node differs from what its data was written under. The quorums are not
-    /// looked at: with all nodes stopped they may be changed, unless reads [would miss](Self::misses_writes_under) writes then.
+    /// Checks that this node can use data that was written under the terms `theirs`.
+    ///
+    /// The quorums are not compared. They may change while all nodes are stopped, unless reads
+    /// [would then miss writes](Self::misses_writes_under).
     ///
     /// # Errors
-    /// If there is one.
+    /// Returns the first setting that differs.
     pub fn check_stored(&self, theirs: &Self) -> Result<(), TermsDifference> {
         let conflict = [self.conflict, theirs.conflict].map(ConflictPolicy::as_str);
         same("store.conflict", &conflict[0], &conflict[1])?;
@@ -108,8 +112,10 @@ impl StoreTerms {
         same("store.partitions", &self.partitions, &theirs.partitions)
     }
 
-    /// Whether reads ask fewer nodes than they did, and promise to meet every write, but need not meet one that was
-    /// acknowledged under the earlier terms.
+    /// Returns whether reads could miss a write that was acknowledged under the `earlier` terms.
+    ///
+    /// This is the case if the read quorum has shrunk, and overlaps the current write quorum but
+    /// not the earlier one.
     pub const fn misses_writes_under(&self, earlier: &Self) -> bool {
         let unasked = self.replication_factor.saturating_sub(self.read_quorum);
         self.read_quorum < earlier.read_quorum

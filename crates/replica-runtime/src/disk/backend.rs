@@ -1,4 +1,4 @@
-//! The file under the engine, with a sync that can be left out and writes that can be held back.
+//! The storage backend under redb, which can skip syncs and hold back writes.
 
 use redb::{BackendError, StorageBackend};
 use std::io;
@@ -10,7 +10,7 @@ use super::error::is_unreadable;
 use super::hold::Hold;
 use super::reserve::Reserve;
 
-/// Whether syncs reach the disk; shared by a store and its backend.
+/// Controls whether syncs reach the disk. A store and its backend share it.
 #[derive(Debug, Clone)]
 pub(super) struct SyncSwitch(Arc<AtomicBool>);
 
@@ -24,8 +24,8 @@ impl SyncSwitch {
     }
 }
 
-/// A medium whose syncs do nothing while the switch is off, which stays as it is while it is held, and which takes from
-/// what is put by where it has no room.
+/// A backend that skips syncs while the switch is off, buffers writes while they are held back, and
+/// uses the preallocated reserve when the disk is full.
 #[derive(Debug)]
 pub(super) struct SwitchedBackend {
     pub(super) medium: Arc<dyn StorageBackend>,

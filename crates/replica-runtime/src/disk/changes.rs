@@ -1,4 +1,4 @@
-//! Changes of rows that are held in memory.
+//! Row changes that are buffered in memory.
 
 use replica::{PartitionId, Table, WriteBatch};
 use smallvec::SmallVec;
@@ -6,16 +6,16 @@ use std::collections::BTreeMap;
 
 use super::Space;
 
-/// What a change costs in memory beside its bytes, about.
+/// The approximate memory overhead of one change, in bytes.
 const CHANGE_BYTES: usize = 96;
 
 /// A table of a partition.
 pub(super) type Place = (Space, PartitionId, Table);
 
-/// The key of a row. A short one lies in the map itself, where it is compared without a look elsewhere.
+/// The key of a row. A short key is stored inline, so that comparing it follows no pointer.
 pub(super) type RowKey = SmallVec<[u8; 23]>;
 
-/// What became of rows of a table: the new value of each, or `None` if it was removed.
+/// The changed rows of a table: the new value of each, or `None` if it was removed.
 pub(super) type Rows = BTreeMap<RowKey, Option<Vec<u8>>>;
 
 /// The last change of each row.
@@ -31,12 +31,12 @@ impl Changes {
         self.places.is_empty()
     }
 
-    /// Bytes that it takes in memory, about.
+    /// Returns the approximate memory use in bytes.
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Bytes of all changes that came, those that later ones replaced among them.
+    /// Returns the bytes of all changes received, including those that later changes replaced.
     pub(super) const fn came(&self) -> usize {
         self.came
     }
@@ -45,7 +45,7 @@ impl Changes {
         self.places.values().map(BTreeMap::len).sum()
     }
 
-    /// Each table with its changes, in the order of their keys.
+    /// Iterates over the tables, each with its changes in key order.
     pub(super) fn tables(&self) -> impl Iterator<Item = (Place, &Rows)> {
         self.places.iter().map(|(place, rows)| (*place, rows))
     }
@@ -75,7 +75,7 @@ impl Changes {
         }
     }
 
-    /// Forgets what became of a row.
+    /// Discards the change of one row.
     pub(super) fn forget(&mut self, place: Place, key: &[u8]) {
         self.came += size(key, None);
         let rows = self.places.get_mut(&place);
@@ -84,7 +84,7 @@ impl Changes {
         }
     }
 
-    /// Takes out the changes whose new value has so many bytes.
+    /// Removes and returns the changes whose new value has at least `bytes` bytes.
     pub(super) fn take_large(&mut self, bytes: usize) -> Self {
         let mut large = Self::default();
         for (place, rows) in &mut self.places {
@@ -100,7 +100,7 @@ impl Changes {
         large
     }
 
-    /// Takes out the first changes, until they have so many bytes or all are taken.
+    /// Removes and returns the first changes, until they add up to `bytes` or none are left.
     pub(super) fn take_first(&mut self, bytes: usize) -> Self {
         let mut taken = Self::default();
         while taken.bytes < bytes

@@ -10,8 +10,8 @@ use super::record::note_life;
 use super::state::Life;
 use super::{StoreError, StoreOptions};
 
-/// Makes an empty store at `path`. The name appears, durably, once the store is complete: what is found
-/// under it was a store once.
+/// Creates an empty store at `path`. The file gets its name, durably, only when it is complete. Any
+/// file with that name was therefore once a valid store.
 pub(super) fn create(path: &Path, options: &StoreOptions) -> Result<(), StoreError> {
     let partial = with_suffix(path, "new");
     let io = |e| StoreError::io(&partial, e);
@@ -46,7 +46,7 @@ pub(super) fn private_directory() -> DirBuilder {
 /// Creates a private file, or empties an existing file.
 ///
 /// # Errors
-/// The error of the operating system.
+/// Returns the operating system's error if the file cannot be opened.
 pub fn create_file(path: &Path) -> io::Result<File> {
     private_file().create(true).truncate(true).open(path)
 }
@@ -54,7 +54,7 @@ pub fn create_file(path: &Path) -> io::Result<File> {
 /// Creates a private directory and its missing parents, durably.
 ///
 /// # Errors
-/// The error of the operating system.
+/// Returns the operating system's error if a directory cannot be created or synced.
 pub fn create_directory(path: &Path) -> io::Result<()> {
     let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
     let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
@@ -65,7 +65,7 @@ pub fn create_directory(path: &Path) -> io::Result<()> {
         .try_for_each(sync_directory)
 }
 
-/// Whether a directory has no other names than these.
+/// Returns whether a directory has no entries other than `names`.
 pub(super) fn holds_only(path: &Path, names: &[&str]) -> io::Result<bool> {
     for entry in fs::read_dir(path)? {
         let found = entry?.file_name();
@@ -82,11 +82,12 @@ pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     sync_directory(directory(to))
 }
 
-/// Makes the names in a directory durable. Does nothing on platforms other than Unix, where
-/// [`File::open`] cannot open a directory.
+/// Makes the entries of a directory durable.
+///
+/// Does nothing on platforms other than Unix, where [`File::open`] cannot open a directory.
 ///
 /// # Errors
-/// The error of the operating system.
+/// Returns the operating system's error if the directory cannot be opened or synced.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
     if cfg!(unix) {
         File::open(path)?.sync_all()?;
@@ -94,7 +95,7 @@ pub fn sync_directory(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The directory that a file is in.
+/// Returns the directory that contains a file.
 pub(super) fn directory(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if parent != Path::new("") => parent,
@@ -102,9 +103,9 @@ pub(super) fn directory(path: &Path) -> &Path {
     }
 }
 
-/// A name beside `path`.
+/// Returns `path` with `suffix` appended to its file name.
 pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    // Not of the path: that may end with a slash.
+    // Append to the file name, because the path may end with a slash.
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".");
     name.push(suffix);

@@ -1,4 +1,4 @@
-//! What the store and its partitions share: the engine's database, and the transactions on it.
+//! The redb database and its transactions, which a store and its partitions share.
 
 use redb::WriteTransaction;
 use redb::{Database, ReadableDatabase as _, StorageBackend};
@@ -25,7 +25,7 @@ use super::state::Life;
 use super::tables::{ReadError, View, clear};
 use super::{Room, Space, StoreError, StoreMetrics, StoreOptions, SyncPolicy};
 
-/// The database and how it is kept.
+/// The database, its options and the state of the current run.
 pub(super) struct Engine {
     database: Database,
     medium: Arc<dyn StorageBackend>,
@@ -33,27 +33,28 @@ pub(super) struct Engine {
     switch: SyncSwitch,
     reserve: Arc<Reserve>,
     progress: Mutex<Progress>,
-    /// What is in the journal and not yet in the tables. Only who writes takes it, after `progress` if both.
+    /// The changes that are in the journal but not yet in the tables. Only a writer locks it. Lock
+    /// `progress` first if both are needed.
     backlog: Mutex<Backlog>,
     damage: OnceLock<String>,
     metrics: Mutex<StoreMetrics>,
     pub(super) path: PathBuf,
     pub(super) options: StoreOptions,
-    /// What the store said of its last run.
+    /// The state of the last run, as recorded in the store.
     pub(super) found: Life,
 }
 
-/// How far this run has come.
+/// The state of the current run.
 #[derive(Debug, Default)]
 struct Progress {
     started: bool,
-    /// A commit has failed: what the next one would build on is not known.
+    /// Whether a commit has failed, so that the state on disk is unknown.
     failed: bool,
-    /// Whether a commit is not on the disk yet, nor on its way.
+    /// Whether some commit is neither synced nor being synced.
     is_unsynced: bool,
-    /// Commits that the engine has not been given yet. Only under an interval.
+    /// Commits that have not been passed to redb yet. Only the interval policy buffers commits.
     waiting: Changes,
-    /// The thread that gives it earlier ones.
+    /// The background thread that writes earlier commits.
     writing: Option<JoinHandle<Result<(), StorageError>>>,
 }
 
@@ -89,7 +90,7 @@ impl Engine {
             hold: hold.clone(),
             reserve: Arc::clone(&reserve),
         };
-        // After an unclean stop the engine checks every page before it opens.
+        // After an unclean shutdown, redb checks every page while it opens the file.
         let was_checked = Arc::new(AtomicBool::new(false));
         let note = Arc::clone(&was_checked);
         let mut builder = Database::builder();
@@ -186,15 +187,15 @@ impl Engine {
         }
     }
 
-    /// Whether the next commit waits for the disk, or may.
+    /// Returns whether the next commit may wait for the disk.
     pub(super) fn waits(&self) -> bool {
         if !matches!(self.options.policy, SyncPolicy::Interval(_)) {
             return true;
         }
         match self.progress.try_lock() {
-            // A turn is far smaller than what may wait.
+            // One batch is much smaller than the buffer.
             Ok(progress) => progress.waiting.bytes() > self.options.waiting_bytes / 2,
-            // Whoever reads everything makes durable first what waits.
+            // A reader that holds the lock first syncs the buffered commits.
             Err(_) => true,
         }
     }
@@ -208,7 +209,8 @@ impl Engine {
         }
     }
 
-    /// Begins to make durable what was committed, and these changes, in a thread of its own, unless one is at work.
+    /// Commits the changes, and starts to sync all commits in a background thread unless one is
+    /// already running.
     pub(super) fn sync_soon(
         self: &Arc<Self>,
         batches: impl IntoIterator<Item = (Space, PartitionId, WriteBatch)>,
@@ -247,13 +249,13 @@ impl Engine {
         Ok(())
     }
 
-    /// Waits until nothing is under way, and forgets what was not begun: the store is dropped.
+    /// Waits for the background thread when the store is dropped. Buffered commits are discarded.
     pub(super) fn wait(&self) {
-        // Whoever drops a store without closing it does not ask what became of it.
+        // A caller that drops a store without closing it does not want the result.
         let _result = self.reap(&mut self.progress(), true);
     }
 
-    /// Makes durable what waits.
+    /// Makes the buffered commits durable.
     fn settle(&self, progress: &mut Progress) -> Result<(), StorageError> {
         self.reap(progress, true)?;
         let waiting = std::mem::take(&mut progress.waiting);
@@ -272,7 +274,8 @@ impl Engine {
         })
     }
 
-    /// Takes note of what became of the thread that writes, if it has ended or if it is to be waited for.
+    /// Collects the result of the background thread if it has finished, or waits for it if `waits`
+    /// is set.
     fn reap(&self, progress: &mut Progress, waits: bool) -> Result<(), StorageError> {
         let writing = progress
             .writing
@@ -304,19 +307,20 @@ impl Engine {
             backlog.write(transaction, waiting, self.options.waiting_bytes)
         });
         if closed.is_ok() && self.room() == Room::Enough {
-            // A page of the journal that is damaged while nobody looks would cost every partition. But it may stay where
-            // there is no room for more: nothing is lost with it.
+            // Empty the journal: a journal page that decays while the store is closed would lose
+            // every partition. If the disk is full, the journal can stay, because it holds the same
+            // data.
             let _tidied = self.write(&mut progress, true, |transaction, backlog| {
                 backlog.carry_all(transaction)
             });
         }
-        // Whoever still holds a partition commits nothing after this.
+        // Remaining partition handles must not commit after this.
         progress.failed = true;
         closed
     }
 
-    /// One transaction, whose `change` tells how many entries it has changed. `syncs` says whether it is on
-    /// the disk when this returns.
+    /// Runs one write transaction. `change` returns the number of changed entries. If `syncs` is
+    /// set, the transaction is durable on return.
     fn write(
         &self,
         progress: &mut Progress,
@@ -347,7 +351,7 @@ impl Engine {
             };
             write().map_err(|e| failure("writing to the store", &self.path, e))
         });
-        // What the engine does when it is closed reaches the disk.
+        // Sync the writes that redb makes when it closes.
         self.switch.set(true);
         match &written {
             Ok(changes) => self
@@ -373,8 +377,8 @@ impl Engine {
         self.read_beside(newest, |_, commit| commit?.check())
     }
 
-    /// Reads in one transaction all that was committed, and remembers damage. Nothing is written for it but what waits
-    /// to be synced, and commits go on meanwhile.
+    /// Reads all committed data in one transaction, and records any corruption. It writes only the
+    /// commits that wait for a sync, and does not block further commits.
     pub(super) fn read<T>(
         &self,
         read: impl FnOnce(&View) -> Result<T, ReadError>,
@@ -382,7 +386,8 @@ impl Engine {
         self.read_beside(|| (), |view, ()| read(view))
     }
 
-    /// The same, with what is found on the medium when it begins: the transaction is of the newest commit there.
+    /// Reads like `read`, and also calls `look` when the transaction begins. At that point, the
+    /// transaction sees the newest commit on the backend.
     fn read_beside<M, T>(
         &self,
         look: impl FnOnce() -> M,
@@ -395,7 +400,7 @@ impl Engine {
                 self.settle(&mut progress)?;
             }
         }
-        // A start reads each table by itself, and the journal is the same for all.
+        // Start-up reads each table separately, so reuse the journal that was already read.
         let as_read = (!progress.started && !progress.failed).then(|| self.backlog().as_read());
         let (transaction, found) = (self.database.begin_read(), look());
         drop(progress);
@@ -422,7 +427,7 @@ impl Engine {
         })
     }
 
-    /// Whether there is room, and puts some of it by.
+    /// Checks the free disk space, and refills the reserve if there is enough.
     pub(super) fn has_room(&self) -> Room {
         let room = self.room();
         if room == Room::Enough {
@@ -488,8 +493,8 @@ fn check_pages(database: &mut Database, path: &Path) -> Result<(), StoreError> {
     }
 }
 
-/// Runs what opens a file that may be damaged. The engine asserts some invariants of its pages; a file
-/// that breaks one must be an error of this store, not the end of the process.
+/// Runs an operation that opens a possibly corrupt file. redb asserts some invariants of its pages.
+/// A file that violates one must cause an error and must not end the process.
 pub(super) fn guarded_open<T>(
     path: &Path,
     open: impl FnOnce() -> Result<T, StoreError>,

@@ -1,8 +1,8 @@
-//! How the entries of a partition lie in the engine's tables.
+//! The layout of a partition's entries in redb tables.
 //!
-//! Each table of each partition is a table of the engine, named `space/partition/table`. The engine checks
-//! its pages only on request, so each value is followed by a checksum of the table's name, the key and the
-//! value: an entry that was altered, or that belongs somewhere else, is noticed when it is read.
+//! Each table of each partition is a redb table named `space/partition/table`. redb checks its
+//! pages only on request, so each value is followed by a checksum of the table name, the key and
+//! the value. A read therefore detects an altered or misplaced entry.
 
 use redb::TableDefinition;
 use replica::{PartitionId, Table};
@@ -10,21 +10,22 @@ use twox_hash::XxHash3_64;
 
 use super::Space;
 
-/// Bytes of the checksum behind each value.
+/// The size of the checksum that follows each value.
 const CHECKSUM_BYTES: usize = 8;
 
-/// A table of the engine.
+/// A redb table.
 pub(super) type Entries<'n> = TableDefinition<'n, &'static [u8], &'static [u8]>;
 
-/// What follows the name of a table in that of the table with the rests of its [long values](super::long_values).
+/// The name suffix of the companion table that holds the remainders of [large
+/// values](super::long_values).
 const RESTS: &str = "/rests";
 
-/// What a stored entry holds.
+/// The contents of a stored entry.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Piece<'v> {
-    /// The beginning of a value that goes on.
+    /// The first piece of a split value.
     Head(&'v [u8]),
-    /// A whole value, or the rest of one.
+    /// A whole value, or the remainder of a split value.
     Last(&'v [u8]),
 }
 
@@ -45,7 +46,7 @@ impl TableName {
         Self::of(format!("{space}/{}/{table}", partition.0))
     }
 
-    /// Which partition it is a table of; `None` if of none.
+    /// Returns the table's partition, or `None` if it belongs to no partition.
     pub(super) fn place(&self) -> Option<(Space, PartitionId)> {
         let (space, rest) = self.name.split_once('/')?;
         let (partition, _) = rest.split_once('/')?;
@@ -61,13 +62,13 @@ impl TableName {
             .then_some((space, partition))
     }
 
-    /// A table by its full name.
+    /// Wraps the full name of a table.
     pub(super) fn of(name: String) -> Self {
         let seed = XxHash3_64::oneshot(name.as_bytes());
         Self { name, seed }
     }
 
-    /// The table with the rests of its long values.
+    /// Returns the name of the companion table for the remainders of large values.
     pub(super) fn of_rests(&self) -> Self {
         Self::of(self.name.clone() + RESTS)
     }
@@ -84,17 +85,17 @@ impl TableName {
         TableDefinition::new(&self.name)
     }
 
-    /// A value as it is stored: with its checksum.
+    /// Returns the stored form of a value: the value and its checksum.
     pub(super) fn seal(&self, key: &[u8], value: &[u8]) -> Vec<u8> {
         [value, &self.checksum(key, value).to_le_bytes()].concat()
     }
 
-    /// The head of a value as it is stored: all bits of its checksum are inverted.
+    /// Returns the stored form of a split value's head. All bits of its checksum are inverted.
     pub(super) fn seal_head(&self, key: &[u8], head: &[u8]) -> Vec<u8> {
         [head, &(!self.checksum(key, head)).to_le_bytes()].concat()
     }
 
-    /// The whole value in a stored entry; `None` if it is not what was stored.
+    /// Returns the whole value in a stored entry, or `None` if the checksum does not match.
     pub(super) fn open<'v>(&self, key: &[u8], stored: &'v [u8]) -> Option<&'v [u8]> {
         match self.open_piece(key, stored)? {
             Piece::Last(value) => Some(value),
@@ -102,7 +103,7 @@ impl TableName {
         }
     }
 
-    /// What is in a stored entry; `None` if it is not what was stored.
+    /// Returns the contents of a stored entry, or `None` if the checksum does not match.
     pub(super) fn open_piece<'v>(&self, key: &[u8], stored: &'v [u8]) -> Option<Piece<'v>> {
         let (bytes, checksum) = stored.split_last_chunk::<CHECKSUM_BYTES>()?;
         match u64::from_le_bytes(*checksum) ^ self.checksum(key, bytes) {

@@ -1,4 +1,4 @@
-//! Why a store cannot be used.
+//! The errors of a store.
 
 use redb::DatabaseError;
 use std::fmt::Display;
@@ -8,49 +8,49 @@ use std::path::{Path, PathBuf};
 use super::{DAMAGED_STORES, StoreOwner};
 use replica::StorageError;
 
-/// Why a store cannot be opened, copied or put aside. What it held is still there.
+/// An error from opening, copying or quarantining a store. The store's data is preserved.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// The system refused.
+    /// An I/O operation failed.
     #[error("{path}: {cause}")]
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         cause: io::Error,
     },
-    /// Another process has it open.
+    /// Another process has the store open.
     #[error("{path} is in use by another process")]
     InUse {
         /// The file.
         path: PathBuf,
     },
-    /// Its bytes are not those that were written: it can only be put aside.
+    /// The store is corrupt, and can only be quarantined.
     #[error("{path} is corrupt: {cause}")]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// How that shows.
+        /// A description of the corruption.
         cause: String,
     },
-    /// It was made by another version.
+    /// The store has a format that this version does not support.
     #[error("{path} has format {found}; this program reads format {expected}")]
     Format {
         /// The file.
         path: PathBuf,
-        /// Its format.
+        /// The format version of the file.
         found: u32,
-        /// The format of this program.
+        /// The format version of this program.
         expected: u32,
     },
-    /// It is sound and no store of this program, or one of a version before the first release.
+    /// The file is intact but is not a store, or it predates the first release.
     #[error("{path} is not a store that this version can open; the file was not modified")]
     Foreign {
         /// The file.
         path: PathBuf,
     },
-    /// It belongs to another node or another cluster.
+    /// The store belongs to another node or another cluster.
     #[error(
         "{path} belongs to {} of cluster {}, not to {} of cluster {}",
         found.node, found.cluster, expected.node, expected.cluster
@@ -58,12 +58,12 @@ pub enum StoreError {
     Owner {
         /// The file.
         path: PathBuf,
-        /// Whose it is.
+        /// The owner recorded in the store.
         found: StoreOwner,
-        /// Whose it was expected to be.
+        /// The expected owner.
         expected: StoreOwner,
     },
-    /// It is damaged, and too many damaged stores lie beside it already.
+    /// The store is corrupt, and the limit on quarantined stores has been reached.
     #[error(
         "{path} is corrupt ({cause}) and cannot be quarantined, because {DAMAGED_STORES} \
          quarantined stores already exist: check the disk, remove the store.damaged-* files, and \
@@ -72,18 +72,18 @@ pub enum StoreError {
     DamagedAgain {
         /// The file.
         path: PathBuf,
-        /// How the damage shows.
+        /// A description of the corruption.
         cause: String,
     },
-    /// The store was open and failed.
+    /// An operation on the open store failed.
     #[error("{path}: {cause}")]
     Failed {
         /// The file.
         path: PathBuf,
-        /// What failed.
+        /// The underlying error.
         cause: StorageError,
     },
-    /// It has a file format that this program's version of redb cannot read.
+    /// The store has a file format that this program's version of redb cannot read.
     #[error(
         "{path} has redb file format {found}, which this version cannot read; run the \
          version that wrote the file, or move the file away so that the node fetches its data \
@@ -92,14 +92,14 @@ pub enum StoreError {
     EngineFormat {
         /// The file.
         path: PathBuf,
-        /// The version of its format.
+        /// The version of redb's format in the file.
         found: u8,
     },
 }
 
 impl StoreError {
-    /// What the engine said about a file that it opened. What can only come from wrong bytes is damage;
-    /// what the system refuses is not.
+    /// Converts an error that redb returned while it opened a file. An error that only wrong bytes
+    /// can cause counts as corruption. Other I/O errors do not.
     pub(super) fn opening(path: &Path, error: DatabaseError) -> Self {
         let path = path.to_owned();
         match error {
@@ -127,7 +127,7 @@ impl StoreError {
         }
     }
 
-    /// What the engine said later.
+    /// Converts an error that redb returned after it opened the file.
     pub(super) fn engine(path: &Path, error: redb::Error) -> Self {
         let path = path.to_owned();
         match error {
@@ -165,20 +165,21 @@ impl StoreError {
     }
 }
 
-/// Returns the error of an operation on an open store or a snapshot, with the path that it concerns.
+/// Returns the error of an operation on an open store or a snapshot, with the path that it
+/// concerns.
 pub(super) fn failure(operation: &'static str, path: &Path, cause: impl Display) -> StorageError {
     StorageError::new(operation, format!("{}: {cause}", path.display()))
 }
 
-/// Whether the system's error says that a file is not what it should be, rather than out of reach.
+/// Returns whether an I/O error means that a file is corrupt, as opposed to inaccessible.
 pub(super) fn is_damage(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput, UnexpectedEof};
     matches!(error.kind(), InvalidData | InvalidInput | UnexpectedEof)
 }
 
-/// Whether the error of a read means that the disk or the file system has lost these bytes.
+/// Returns whether a read error means that the disk or the file system has lost the bytes.
 ///
-/// The same error of a write or an fsync says nothing about the data in the file.
+/// The same error from a write or an fsync says nothing about the data in the file.
 pub(super) fn is_unreadable(error: &io::Error) -> bool {
     #[cfg(unix)]
     use rustix::io::Errno;

@@ -1,7 +1,8 @@
-//! Writes that wait until a file has proved sound.
+//! Holds back redb's writes until a file has been checked.
 //!
-//! The engine writes to a file as soon as it opens it: that it is open, and what it makes of damage. Until every page has been
-//! checked these writes stay in memory, so that a damaged file is left as it was found.
+//! redb writes to a file as soon as it opens it, to mark it as open and to repair corruption. These
+//! writes stay in memory until every page has been checked, so that a corrupt file remains
+//! unmodified.
 
 use redb::StorageBackend;
 use std::fmt;
@@ -9,11 +10,11 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Most bytes that are held. The engine writes a page or two to a sound file; to a damaged one what it believes to be
-/// free, and that is not to be kept anyway.
+/// The limit on buffered bytes. redb writes a page or two to an intact file. To a corrupt file it
+/// writes its list of free pages, which is discarded anyway.
 const MAX_HELD_BYTES: usize = 64 << 20;
 
-/// What the engine did to the medium, in order.
+/// One buffered operation on the backend.
 #[derive(Debug)]
 enum Step {
     Write(u64, Vec<u8>),
@@ -27,17 +28,17 @@ struct Steps {
     bytes: usize,
 }
 
-/// Whether writes are held, and those that are; shared by a store and its backend.
+/// The buffered operations, and whether buffering is on. A store and its backend share it.
 #[derive(Clone)]
 pub(super) struct Hold {
     is_holding: Arc<AtomicBool>,
-    /// Bytes of the medium as it was found.
+    /// The original length of the backend.
     found: u64,
     steps: Arc<Mutex<Steps>>,
 }
 
 impl Hold {
-    /// Holds from now on what is done to a medium of so many bytes.
+    /// Starts to buffer the operations on a backend whose length is `found`.
     pub(super) fn new(found: u64) -> Self {
         Self {
             is_holding: Arc::new(AtomicBool::new(true)),
@@ -46,12 +47,12 @@ impl Hold {
         }
     }
 
-    /// Whether what is done to the medium has to pass through here.
+    /// Returns whether operations on the backend must be buffered.
     pub(super) fn is_holding(&self) -> bool {
         self.is_holding.load(Ordering::Acquire)
     }
 
-    /// Does to the medium what was held, and holds nothing more. After an error it goes on holding.
+    /// Applies the buffered operations and stops buffering. After an error, buffering continues.
     pub(super) fn release(&self, medium: &dyn StorageBackend) -> io::Result<()> {
         let mut held = self.steps();
         for step in &held.steps {
@@ -66,7 +67,7 @@ impl Hold {
         Ok(())
     }
 
-    /// The length of the medium as the engine has left it.
+    /// Returns the length that the backend has after the buffered operations.
     pub(super) fn length(&self) -> u64 {
         let held = self.steps();
         let resized = held.steps.iter().rev().find_map(|step| match step {
@@ -95,7 +96,7 @@ impl Hold {
         Ok(())
     }
 
-    /// What the engine would read if nothing were held.
+    /// Reads from the backend as if the buffered operations had been applied.
     pub(super) fn read(
         &self,
         medium: &dyn StorageBackend,
@@ -119,7 +120,7 @@ impl Hold {
                         out[range.clone()].copy_from_slice(&data[from..from + range.len()]);
                     }
                 }
-                // What is beyond a cut is gone, also if the medium grows again.
+                // Truncated bytes are gone, even if the backend grows again.
                 Step::Length(length) => {
                     let range = within(offset, out.len(), *length, u64::MAX);
                     out[range].fill(0);
@@ -135,7 +136,7 @@ impl Hold {
     }
 }
 
-/// The part of `length` bytes at `offset` that lies from `start` to `end`, as positions among these bytes.
+/// Intersects the `length` bytes at `offset` with `start..end`. The result is relative to `offset`.
 fn within(offset: u64, length: usize, start: u64, end: u64) -> std::ops::Range<usize> {
     let place = |at: u64| usize::try_from(at.saturating_sub(offset)).unwrap_or(length);
     let (start, end) = (place(start).min(length), place(end).min(length));

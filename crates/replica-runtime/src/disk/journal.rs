@@ -1,14 +1,17 @@
-//! Commits on their way to the tables of their partitions.
+//! The journal: commits that have not reached the tables of their partitions yet.
 //!
-//! The rows that a commit changes lie all over the file, and the engine copies a page for nearly each of them. So a
-//! commit is written as one row of a table of its own, the *journal*, and its changes are kept in memory as well. Later
-//! commits take them along to their tables in long runs, in the order of keys: many share a page then, and a row that was
-//! changed again meanwhile is written once. When all changes of a row of the journal have arrived, it goes.
+//! The rows that a commit changes are scattered across the file, and redb would copy a page for
+//! nearly each of them. A commit is therefore written as one row of a separate table, the
+//! *journal*, and its changes are also kept in memory. Later commits flush the changes to their
+//! tables in long runs, in key order. Many changes then share a page, and a row that changed
+//! several times is written once. A journal row is deleted when all of its changes are flushed.
 //!
-//! The store is what its tables hold with the journal's rows applied to them in order. That stays so while changes are
-//! carried over: a row that is applied again puts what is there already, or what a later one replaces. A value of
-//! a page or more gains nothing by waiting. It goes to its table at once, and the journal says so, since an earlier
-//! value of that row may still be in it.
+//! The contents of the store are its tables with the journal rows applied in order. This also holds
+//! during a flush: a replayed change writes either the value that is already there or a value that
+//! a later journal row replaces.
+//!
+//! A value of a page or more gains nothing from the journal, and goes directly to its table. The
+//! journal records this, because it may still hold an earlier value of the same row.
 
 use redb::{ReadTransaction, ReadableTable as _, TableDefinition, TableError, WriteTransaction};
 use replica::{PartitionId, Table};
@@ -27,46 +30,49 @@ pub(super) const JOURNAL_TABLE: &str = "journal";
 const JOURNAL: TableDefinition<'static, &'static [u8], &'static [u8]> =
     TableDefinition::new(JOURNAL_TABLE);
 
-/// Bytes from which on a value goes to its table at once.
+/// The size from which a value bypasses the journal.
 const LARGE_BYTES: usize = 4 << 10;
 
-/// Bytes after which a row of the journal ends. The engine gives a row a page of twice its size at worst.
+/// The size at which a journal row ends. At worst, redb gives a row a page of twice its size.
 const ROW_BYTES: usize = 256 << 10;
 
-/// Bytes of changes that are carried over together at least: opening a table and closing it again costs as much as many
-/// rows.
+/// The minimum size of a flush. Opening and closing a table costs as much as writing many rows.
 const RUN_BYTES: usize = 512 << 10;
 
-/// Rows that are removed from the journal together at most: more than can come between two times.
+/// The maximum number of journal rows removed at once. It exceeds the number that can be added
+/// between two removals.
 const ROWS: u64 = 4 << 10;
 
-/// What is in the journal and not yet in the tables.
+/// The changes that are in the journal but not yet in the tables.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    /// Changes that are being carried over.
+    /// The generation of changes that is being flushed.
     older: Changes,
-    /// Changes that came since `older` was closed.
+    /// The changes that arrived after `older` was closed.
     younger: Arc<Changes>,
     /// The first row of the journal, if there is any.
     first: u64,
-    /// The first row of which a change may not be in its table yet.
+    /// The first row that may have an unflushed change.
     needed: u64,
     /// The first row whose changes are in `younger`.
     younger_from: u64,
-    /// The row that comes next.
+    /// The number of the next row.
     next: u64,
-    /// Bytes of changes to be carried over for those that came.
+    /// The bytes that must be flushed to make up for the changes received.
     owed: usize,
-    /// A row as it is written, used again for the next: memory that grows anew for each row costs more than the row.
+    /// The reused buffer for encoding a row. Growing a new buffer costs more than encoding the row.
     written: Vec<u8>,
-    /// Whether some of it is from a run that did not end as it should.
+    /// Whether part of the backlog is left over from an unclean shutdown.
     is_left_over: bool,
 }
 
 impl Backlog {
-    /// Writes changes, and takes some of the earlier ones along. `limit` is how many bytes come before those that came are
-    /// carried over. For each byte two are carried over, so `older` is empty before `younger` has come to the limit:
-    /// neither memory nor the journal holds more than two generations. Tells how many rows were changed.
+    /// Writes changes to the journal and flushes some earlier ones. Returns the number of changed
+    /// rows.
+    ///
+    /// A generation is closed after `limit` bytes. Two bytes are flushed for each byte received, so
+    /// `older` is empty before `younger` reaches the limit. Memory and the journal therefore hold
+    /// at most two generations.
     pub(super) fn write(
         &mut self,
         transaction: &WriteTransaction,
@@ -102,8 +108,8 @@ impl Backlog {
         }
         younger.append(changes);
         self.owed += 2 * (younger.came() - before);
-        // The next run may end in the same way, and would begin with all that is not through by then: each commit takes
-        // a part along, whatever it brings itself.
+        // This run may crash too, and the next would inherit the unflushed backlog. Each commit
+        // therefore flushes part of it, however small the commit is.
         if self.is_left_over && (!self.older.is_empty() || younger.came() >= limit) {
             self.owed = self.owed.max(RUN_BYTES);
         }
@@ -137,8 +143,8 @@ impl Backlog {
         Ok(())
     }
 
-    /// Carries over so many bytes of the earlier changes, once there are enough of them, and removes rows of the journal that
-    /// are needed no more.
+    /// Flushes the given number of bytes of earlier changes once enough have accumulated, and
+    /// removes the journal rows that are no longer needed.
     fn carry(
         &mut self,
         transaction: &WriteTransaction,
@@ -166,7 +172,7 @@ impl Backlog {
         Ok(())
     }
 
-    /// Carries everything over, and leaves no journal.
+    /// Flushes all changes and empties the journal.
     pub(super) fn carry_all(
         &mut self,
         transaction: &WriteTransaction,
@@ -179,12 +185,13 @@ impl Backlog {
         Ok(count)
     }
 
-    /// All changes in the journal, if none was written since it was [read](Self::read).
+    /// Returns all changes in the journal. Valid only if nothing was written since it was
+    /// [read](Self::read).
     pub(super) fn as_read(&self) -> Arc<Changes> {
         Arc::clone(&self.younger)
     }
 
-    /// Reads the journal, or says that it is damaged.
+    /// Reads the journal, or reports that it is corrupt.
     pub(super) fn read(transaction: &ReadTransaction) -> Result<Self, ReadError> {
         let (mut backlog, mut changes) = (Self::default(), Changes::default());
         let journal = match transaction.open_table(JOURNAL) {
@@ -210,7 +217,7 @@ impl Backlog {
     }
 }
 
-/// Applies a row of the journal, and tells its number; `None` if it is not what was written.
+/// Applies a journal row and returns its number, or `None` if the row is corrupt.
 pub(super) fn replay(key: &[u8], stored: &[u8], into: &mut Changes) -> Option<u64> {
     let bytes = TableName::of(JOURNAL_TABLE.to_owned()).open(key, stored)?;
     let parts: Vec<Part<'_>> = postcard::from_bytes(bytes).ok()?;
@@ -231,7 +238,7 @@ pub(super) fn replay(key: &[u8], stored: &[u8], into: &mut Changes) -> Option<u6
     Some(u64::from_be_bytes(key.try_into().ok()?))
 }
 
-/// A row of the journal that is being made.
+/// A journal row under construction.
 #[derive(Default)]
 struct Row<'c> {
     parts: Vec<Part<'c>>,
@@ -269,19 +276,19 @@ impl<'c> Row<'c> {
 struct Part<'c> {
     space: Space,
     partition: PartitionId,
-    /// Its place in [`Table::ALL`].
+    /// The table's index in [`Table::ALL`].
     table: u8,
     #[serde(borrow)]
     rows: Vec<(Raw<'c>, Fate<'c>)>,
 }
 
-/// What became of a row.
+/// The change to one row.
 #[derive(Serialize, Deserialize)]
 enum Fate<'c> {
     Removed,
     #[serde(borrow)]
     Put(Raw<'c>),
-    /// It was replaced in its table at once.
+    /// The new value was written directly to its table.
     InTable,
 }
 

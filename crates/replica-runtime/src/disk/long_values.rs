@@ -1,23 +1,26 @@
-//! Long values lie in two pieces.
+//! Stores large values in two pieces.
 //!
-//! The engine gives a long entry a page of its own, whose size is a power of two, and fills, writes and reads all of that: 2 MiB for
-//! a value of 1 MiB with its key. So a value that is less than half above such a size is cut. Its *head* fills the smaller
-//! page, and its checksum says that it goes on. Its *rest* is an entry under the same key in a table beside it.
+//! redb gives a large entry a page of its own, whose size is a power of two, and always fills,
+//! writes and reads the whole page. A 1 MiB value plus its key would take 2 MiB. A value that
+//! exceeds such a size by less than half is therefore split. Its *head* fills the smaller page, and
+//! the head's checksum marks it as incomplete. The *rest* is stored under the same key in a
+//! companion table.
 
 use redb::{ReadTransaction, TableError, WriteTransaction};
 
 use super::entry::{Piece, TableName};
 use super::tables::ReadError;
 
-/// The smallest page that a head fills. Below it a second entry costs more than it saves.
+/// The smallest page that a head fills. Below this size, a second entry costs more than it saves.
 const LEAST_PAGE_BYTES: usize = 16 << 10;
 
-/// What a page holds beside key and value, at most: the engine's header and lengths, and the checksum.
+/// The maximum overhead of a page beyond key and value: redb's header and lengths, and the
+/// checksum.
 const FRAME_BYTES: usize = 32;
 
 type Table<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
 
-/// The length of the head of a value, if it takes less room in two pieces.
+/// Returns the length of a value's head, if splitting the value saves space.
 fn head_bytes(key: usize, value: usize) -> Option<usize> {
     let around = key + FRAME_BYTES;
     let page = (around + value).next_power_of_two() / 2;
@@ -45,7 +48,7 @@ impl<'t> TableWriter<'t> {
         })
     }
 
-    /// Puts a value in the place of what is there, or with `None` removes that.
+    /// Sets the value of a key, or removes the key if `value` is `None`.
     pub(super) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), redb::Error> {
         let cut = value.and_then(|value| Some(value.split_at(head_bytes(key.len(), value.len())?)));
         let replaced = match (cut, value) {
@@ -68,7 +71,7 @@ impl<'t> TableWriter<'t> {
     }
 }
 
-/// The value of which this is the head.
+/// Reads the rest of a split value and returns the whole value.
 pub(super) fn with_rest(
     transaction: &ReadTransaction,
     name: &TableName,

@@ -16,11 +16,11 @@ pub struct StoreMetrics {
     pub commit_seconds: Histogram,
     /// The number of entries that each commit wrote or removed.
     pub commit_changes: Histogram,
-    /// Commits that failed.
+    /// The number of commits that failed.
     pub commits_failed: u64,
-    /// Commits that were synced to disk before they completed.
+    /// The number of commits that were synced to disk before they completed.
     pub syncs: u64,
-    /// Partitions that were lost from a corrupt store when the node started.
+    /// The number of partitions that were lost from a corrupt store when the node started.
     pub partitions_lost: u64,
 }
 

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //! data/
-//!   node.json         whose directory it is
-//!   offer.json        the new cluster that the node has agreed to, before it is part of one
-//!   lock              held by the process that uses it
+//!   node.json         the manifest, which identifies the node and its cluster
+//!   offer.json        the bootstrap proposal that the node accepted before it had a cluster
+//!   lock              locked by the process that uses the directory
 //!   store             the store
-//!   store.partial     the store of a snapshot, while it is restored
-//!   store.reserve     room that is put by for when the disk is full
-//!   store.damaged-1   a damaged store that was put aside; what was sound in it is in the store
+//!   store.partial     the store of a snapshot, while it is being restored
+//!   store.reserve     preallocated space for when the disk is full
+//!   store.damaged-1   a quarantined corrupt store, whose intact partitions are in `store`
 //! ```
 
 use replica::NodeId;
@@ -22,7 +22,7 @@ use super::{ClusterId, OpenedStore, Store, StoreError, StoreFile, StoreOptions, 
 use crate::cluster::Offer;
 use crate::cluster::{StoreTerms, TermsDifference};
 
-/// Version of the layout; another one is refused.
+/// The version of the directory layout. Other versions are rejected.
 const FORMAT: u32 = 1;
 
 /// The name of the manifest.
@@ -37,64 +37,65 @@ pub(super) const LOCK: &str = "lock";
 /// The name of the store.
 pub(super) const STORE: &str = "store";
 
-/// Longest manifest that is read, in bytes.
+/// The maximum size of a manifest, in bytes.
 const MAX_MANIFEST_BYTES: u64 = 1 << 16;
 
-/// Why a data directory cannot be used. Nothing in it was changed.
+/// An error from using a data directory. The directory is unchanged.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeDirError {
-    /// The system refused.
+    /// An I/O operation failed.
     #[error("{path}: {cause}")]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         cause: io::Error,
     },
-    /// Another process uses it.
+    /// Another process is using the directory.
     #[error("{path} is in use by another process")]
     InUse {
         /// The directory.
         path: PathBuf,
     },
-    /// The manifest cannot be read.
+    /// The manifest is corrupt.
     #[error("{path} is corrupt: {cause}")]
     Manifest {
         /// The manifest.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the corruption.
         cause: String,
     },
-    /// The directory was made by another version.
+    /// The directory has a format that this version does not support.
     #[error("{path} has format {found}; this program reads format {FORMAT}")]
     Format {
         /// The manifest.
         path: PathBuf,
-        /// Its format.
+        /// The format version of the directory.
         found: u32,
     },
-    /// It is the directory of another node.
+    /// The directory belongs to another node.
     #[error("{path} belongs to {found}, not to {expected}")]
     Node {
         /// The manifest.
         path: PathBuf,
-        /// Whose it is.
+        /// The node recorded in the manifest.
         found: NodeId,
-        /// Whose it was expected to be.
+        /// The expected node.
         expected: NodeId,
     },
-    /// It is the directory of a node of another cluster.
+    /// The directory belongs to another cluster.
     #[error("{path} belongs to cluster {found}, not to {expected}")]
     Cluster {
         /// The manifest.
         path: PathBuf,
-        /// Whose it is.
+        /// The cluster recorded in the manifest.
         found: ClusterId,
-        /// Whose it was expected to be.
+        /// The expected cluster.
         expected: ClusterId,
     },
-    /// The data was written under other settings, and means something else under those of now.
+    /// The data was written under different cluster-wide settings, and the current ones would
+    /// misinterpret it.
     #[error(
         "{path} was written with different settings: {difference}; restore the old setting, or \
          start a new cluster and load the data into it"
@@ -102,7 +103,7 @@ pub enum NodeDirError {
     Terms {
         /// The manifest.
         path: PathBuf,
-        /// The first that differs. `theirs` is what the data was written under.
+        /// The first setting that differs. `theirs` is the value under which the data was written.
         difference: TermsDifference,
     },
     /// The data has another value type than the node.
@@ -115,7 +116,7 @@ pub enum NodeDirError {
         /// The value type of the node.
         given: String,
     },
-    /// Reads would ask so few nodes that they miss writes which were acknowledged before.
+    /// The new read quorum is so small that reads could miss writes that were already acknowledged.
     #[error(
         "{path}: existing writes were acknowledged by {write_quorum} nodes, so a read quorum \
          below {read_quorum} may miss them. Change the quorums in two steps: start all nodes \
@@ -127,12 +128,13 @@ pub enum NodeDirError {
     Quorums {
         /// The manifest.
         path: PathBuf,
-        /// The write quorum so far.
+        /// The previous write quorum.
         write_quorum: u32,
-        /// The read quorum so far.
+        /// The previous read quorum.
         read_quorum: u32,
     },
-    /// The directory holds something else, or a node whose manifest is gone.
+    /// The directory is not empty and has no manifest. It holds other files, or a node whose
+    /// manifest was lost.
     #[error(
         "{path} is not empty but has no {name}: either it is not a data directory or its {name} \
          was lost; the directory was not modified",
@@ -159,10 +161,11 @@ struct Manifest {
     #[serde(flatten)]
     owner: StoreOwner,
     started: bool,
-    /// Whether it was restored and has not been started since.
+    /// Whether the directory was restored and the node has not started since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     restored: bool,
-    /// What the data was written under; until its first start a restored node has those that its snapshot says, if any.
+    /// The terms under which the data was written. Until its first start, a restored node has the
+    /// terms of its snapshot, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     terms: Option<StoreTerms>,
     /// The value type of a [`Node`](crate::Node). The Redis server has none.
@@ -170,13 +173,13 @@ struct Manifest {
     value_type: Option<String>,
 }
 
-/// The data directory of one node, locked for as long as this lives.
+/// The data directory of one node. It stays locked until this value is dropped.
 #[derive(Debug)]
 pub struct NodeDir {
     path: PathBuf,
     node: NodeId,
     manifest: Option<Manifest>,
-    /// What the node is told now.
+    /// The terms that the node is configured with.
     terms: Option<StoreTerms>,
     value_type: Option<String>,
     offer: Option<Offer>,
@@ -184,10 +187,11 @@ pub struct NodeDir {
 }
 
 impl NodeDir {
-    /// Opens and locks the directory of a node; makes it if it is not there.
+    /// Opens and locks the data directory of a node, and creates the directory if it is missing.
     ///
     /// # Errors
-    /// If it is in use, belongs to somebody else, cannot be read, or the system refuses.
+    /// Fails if the directory is in use, belongs to another node or has no valid manifest although
+    /// it holds files, or if an I/O operation fails.
     pub fn open(path: &Path, node: NodeId) -> Result<Self, NodeDirError> {
         create_directory(path).map_err(|e| io_error(path, e))?;
         let manifest = read_manifest(path)?;
@@ -207,7 +211,7 @@ impl NodeDir {
             _ => {}
         }
         let lock = lock(path)?;
-        // Whoever held the lock until now may have written it.
+        // The previous holder of the lock may have written the manifest.
         let manifest = read_manifest(path)?;
         let offer = read_json(&path.join(OFFER))?;
         Ok(Self {
@@ -221,7 +225,8 @@ impl NodeDir {
         })
     }
 
-    /// Sets the value type that [`keep_terms`](Self::keep_terms) checks and [`join`](Self::join) records.
+    /// Sets the value type that [`keep_terms`](Self::keep_terms) checks and [`join`](Self::join)
+    /// records.
     pub(crate) fn with_value_type(self, value_type: String) -> Self {
         Self {
             value_type: Some(value_type),
@@ -229,11 +234,11 @@ impl NodeDir {
         }
     }
 
-    /// Checks that the data was written under these terms, as far as they give it its meaning, and notes them
-    /// durably.
+    /// Checks that the stored data is compatible with `terms`, and records them durably.
     ///
     /// # Errors
-    /// If it was written under others, or they cannot be written.
+    /// Fails if the data was written under incompatible terms, or if the manifest cannot be
+    /// written.
     pub fn keep_terms(&mut self, terms: StoreTerms) -> Result<(), NodeDirError> {
         self.terms = Some(terms);
         let Some(manifest) = &self.manifest else {
@@ -254,7 +259,7 @@ impl NodeDir {
                 path: self.path.join(MANIFEST),
                 difference,
             })?;
-            // What is restored is a head start, and the quorums of its time promise nothing.
+            // Restored data only shortens recovery, so its old quorums guarantee nothing.
             if terms.misses_writes_under(kept) && !manifest.restored {
                 return Err(NodeDirError::Quorums {
                     path: self.path.join(MANIFEST),
@@ -272,47 +277,51 @@ impl NodeDir {
         })
     }
 
-    /// The cluster that the node is part of; `None` in a new directory.
+    /// Returns the node's cluster, or `None` for a new directory.
     pub fn cluster(&self) -> Option<ClusterId> {
         self.manifest
             .as_ref()
             .map(|manifest| manifest.owner.cluster)
     }
 
-    /// Whether the node has ever started in this cluster. A node that has must not be bootstrapped, however
-    /// empty its store is: it has lost what it held.
+    /// Returns whether the node has ever started in its cluster.
+    ///
+    /// Such a node must not be bootstrapped even if its store is empty, because it has lost its
+    /// data.
     pub fn has_started(&self) -> bool {
         self.manifest
             .as_ref()
             .is_some_and(|manifest| manifest.started)
     }
 
-    /// The new cluster that the node has agreed to.
+    /// Returns the bootstrap proposal that the node has accepted.
     pub const fn offer(&self) -> Option<Offer> {
         self.offer
     }
 
-    /// Notes durably to which new cluster the node agrees, in place of an earlier one.
+    /// Durably records the bootstrap proposal that the node accepts, replacing any earlier one.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// Fails if the file cannot be written.
     pub fn keep_offer(&mut self, offer: Offer) -> Result<(), NodeDirError> {
         write_json(&self.path.join(OFFER), &offer)?;
         self.offer = Some(offer);
         Ok(())
     }
 
-    /// Whether the node is one of a new cluster that has not started in it yet: it agreed to the cluster
-    /// when it held nothing, so it has never held any of its data.
+    /// Returns whether the node may start empty as a founding member of its cluster.
+    ///
+    /// This is the case if the node accepted the cluster's offer while it had no data, and has not
+    /// started since. It has then never held any of the cluster's data.
     pub fn may_bootstrap(&self) -> bool {
         let agreed = self.offer.map(|offer| offer.cluster);
         agreed.is_some() && agreed == self.cluster() && !self.has_started()
     }
 
-    /// Notes durably which cluster the node is part of, once and for all.
+    /// Durably and permanently records the cluster that the node belongs to.
     ///
     /// # Errors
-    /// If it is part of another one, or it cannot be written.
+    /// Fails if the node belongs to another cluster, or if the manifest cannot be written.
     pub fn join(&mut self, cluster: ClusterId) -> Result<(), NodeDirError> {
         match self.cluster() {
             Some(found) if found == cluster => Ok(()),
@@ -335,10 +344,10 @@ impl NodeDir {
         }
     }
 
-    /// Notes durably that the node has started: to be called once the store holds its first state.
+    /// Durably records that the node has started. Call this once the store holds its initial state.
     ///
     /// # Errors
-    /// If the node is part of no cluster, or it cannot be written.
+    /// Fails if the node has no cluster yet, or if the manifest cannot be written.
     pub fn note_started(&mut self) -> Result<(), NodeDirError> {
         let mut manifest = self.known()?.clone();
         if manifest.started {
@@ -348,10 +357,10 @@ impl NodeDir {
         self.write(manifest)
     }
 
-    /// The store. `configure` is given the defaults and says how it is kept.
+    /// Returns the node's store file. `configure` receives the default options and can change them.
     ///
     /// # Errors
-    /// If the node is part of no cluster yet.
+    /// Fails if the node has no cluster yet.
     pub fn store_file(
         &self,
         configure: impl FnOnce(StoreOptions) -> StoreOptions,
@@ -363,10 +372,10 @@ impl NodeDir {
         Ok(StoreFile::new(&self.path.join(STORE), options))
     }
 
-    /// Opens the store, or makes one: [`StoreFile::open`].
+    /// Opens or creates the node's store with [`StoreFile::open`].
     ///
     /// # Errors
-    /// If the node is part of no cluster yet, or the store cannot be used.
+    /// Fails if the node has no cluster yet, or if the store cannot be opened.
     pub fn open_store(
         &self,
         configure: impl FnOnce(StoreOptions) -> StoreOptions,
@@ -374,10 +383,10 @@ impl NodeDir {
         Ok(self.store_file(configure)?.open()?)
     }
 
-    /// [Compacts](Store::compact) the store, and tells its bytes before and after.
+    /// [Compacts](Store::compact) the store, and returns its size in bytes before and after.
     ///
     /// # Errors
-    /// If there is no store, or it cannot be used.
+    /// Fails if there is no store, or if the store cannot be opened or compacted.
     pub fn compact_store(&self) -> Result<(u64, u64), NodeDirError> {
         let (path, owner) = (self.path.join(STORE), self.known()?.owner);
         let bytes = || {
@@ -390,7 +399,7 @@ impl NodeDir {
         Ok((before, bytes()?))
     }
 
-    /// The directory itself.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -432,7 +441,7 @@ fn write_manifest(directory: &Path, manifest: &Manifest) -> Result<(), NodeDirEr
     write_json(&directory.join(MANIFEST), manifest)
 }
 
-/// Writes a small file as a whole, durably.
+/// Writes a small JSON file atomically and durably.
 fn write_json(path: &Path, contents: &impl Serialize) -> Result<(), NodeDirError> {
     let partial = with_suffix(path, "new");
     let write = || {
@@ -477,7 +486,7 @@ fn read_manifest(directory: &Path) -> Result<Option<Manifest>, NodeDirError> {
         cause: e.to_string(),
     };
     let value: serde_json::Value = serde_json::from_str(&text).map_err(damaged)?;
-    // A later layout may have other fields; its number says so.
+    // Check the version first, because a later layout may have different fields.
     if let Some(found) = value.get("format").and_then(serde_json::Value::as_u64)
         && found != u64::from(FORMAT)
     {
@@ -487,7 +496,7 @@ fn read_manifest(directory: &Path) -> Result<Option<Manifest>, NodeDirError> {
     serde_json::from_value(value).map(Some).map_err(damaged)
 }
 
-/// Whether a directory holds nothing, or what a start that was interrupted at once has left.
+/// Returns whether a directory is empty, apart from files left by an interrupted first start.
 fn holds_nothing(path: &Path) -> Result<bool, NodeDirError> {
     let passing = [LOCK, OFFER, "offer.json.new", "node.json.new", "lost+found"];
     holds_only(path, &passing).map_err(|e| io_error(path, e))

@@ -1,4 +1,4 @@
-//! How a store is kept.
+//! The options of a store.
 
 use replica::NodeId;
 use serde::{Deserialize, Serialize};
@@ -7,30 +7,36 @@ use std::time::Duration;
 use super::ClusterId;
 use crate::cluster::StoreTerms;
 
-/// When what is committed reaches the disk.
+/// Determines when commits are synced to disk.
 ///
-/// | | before the reply | an ended process loses | lost power loses | after an unclean stop the node |
+/// | | Before the reply, a write is | A process crash loses | A power loss loses | After an unclean shutdown, the node |
 /// |---|---|---|---|---|
-/// | `Always` | synced | nothing | nothing | goes on as it was |
-/// | `Interval` | in this process's memory | what came since the last sync | the same | takes a new incarnation, its data a head start |
-/// | `None` | with the operating system | nothing | all that the node held, possibly | takes a new incarnation, its data a head start |
+/// | `Always` | synced | nothing | nothing | keeps its incarnation |
+/// | `Interval` | in the process's memory | the writes since the last sync | the writes since the last sync | starts a new incarnation |
+/// | `None` | passed to the operating system | nothing | possibly all of the node's data | starts a new incarnation |
 ///
-/// What a node loses is still at the other nodes that acknowledged it, and comes back from them. An
-/// acknowledged write is lost for good if all nodes that acknowledged it lose it: under `Always` their
-/// disks must break; under `Interval` their processes must end within the same interval; under `None` they
-/// must lose power before their systems have written it.
+/// A node that starts a new incarnation uses its remaining data to shorten recovery. It fetches
+/// lost writes from the other nodes that acknowledged them. An acknowledged write is permanently
+/// lost only if all nodes that acknowledged it lose it:
+///
+/// - under `Always`, if their disks fail;
+/// - under `Interval`, if their processes crash within the same interval;
+/// - under `None`, if they lose power before the operating system has flushed the write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SyncPolicy {
-    /// Every commit is on the disk when it returns.
+    /// Every commit is synced before it returns.
     Always,
-    /// Commits are synced together, at most this long after they were made, if whoever runs the store asks for it in time
-    /// ([`Store::sync_soon`](super::Store::sync_soon)). The store is consistent after every crash.
+    /// Commits are synced in batches, at most this long after they were made.
+    ///
+    /// The caller must call [`Store::sync_soon`](super::Store::sync_soon) in time. The store is
+    /// consistent after any crash.
     Interval(Duration),
-    /// Commits are written and never synced. After lost power the store may be damaged, which is noticed.
+    /// Commits are written but never synced. A power loss can corrupt the store, and the store
+    /// detects this.
     None,
 }
 
-/// Whose store it is. A store of somebody else is refused.
+/// The cluster and node that a store belongs to. Opening another owner's store fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreOwner {
     /// The cluster.
@@ -39,22 +45,24 @@ pub struct StoreOwner {
     pub node: NodeId,
 }
 
-/// How a store is kept.
+/// The options for opening a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoreOptions {
-    /// Whose it is.
+    /// The owner of the store.
     pub owner: StoreOwner,
-    /// What its data is written under, for its snapshots to say.
+    /// The cluster-wide settings under which the data is written. Snapshots record them.
     pub terms: Option<StoreTerms>,
-    /// When commits reach the disk.
+    /// When commits are synced to disk.
     pub policy: SyncPolicy,
-    /// Bytes of the file that are kept in memory, beside what the operating system keeps.
+    /// The size of the file cache in bytes, in addition to the operating system's page cache.
     pub cache_bytes: usize,
-    /// Bytes of commits that are held in memory until they are carried over from the journal to their tables; up to
-    /// twice as many are. With [`SyncPolicy::Interval`] also of those that have to be synced: above it, a
-    /// commit waits until all are on the disk.
+    /// The bytes of commits that are buffered in memory before they move from the journal to their
+    /// tables. Up to twice this amount can be buffered.
+    ///
+    /// Under [`SyncPolicy::Interval`], it also limits the commits that wait for a sync. Above the
+    /// limit, a commit waits until all of them are on disk.
     pub waiting_bytes: usize,
-    /// Bytes that have to be free on the file system for [`Store::has_room`](super::Store::has_room).
+    /// The free disk space in bytes that [`Store::has_room`](super::Store::has_room) requires.
     pub reserve_bytes: u64,
 }
 
@@ -81,7 +89,7 @@ impl StoreOptions {
 /// The tunable part of [`StoreOptions`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoreSettings {
-    /// When commits reach the disk.
+    /// When commits are synced to disk.
     pub policy: SyncPolicy,
     /// The size of the file cache in bytes.
     pub cache_bytes: usize,
@@ -92,7 +100,8 @@ pub struct StoreSettings {
 }
 
 impl StoreSettings {
-    /// Syncs every commit, with 64 MiB of cache, 64 MiB of waiting commits and a reserve of 256 MiB.
+    /// Syncs every commit, with 64 MiB of cache, 64 MiB of waiting commits and a reserve of 256
+    /// MiB.
     pub const DEFAULT: Self = Self {
         policy: SyncPolicy::Always,
         cache_bytes: 64 << 20,

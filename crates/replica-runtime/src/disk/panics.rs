@@ -5,11 +5,12 @@ use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
 
 thread_local! {
-    /// Whether a panic of this thread comes out of [`caught`] as an error.
+    /// Whether [`caught`] will turn a panic of this thread into an error.
     static IS_CAUGHT: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs what may panic. Whatever `work` was about must not be used after an error, which is what the panic said.
+/// Runs `work` and returns the message of a panic as an error. After an error, the caller must not
+/// use the state that `work` touched.
 pub(super) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     let was_caught = IS_CAUGHT.replace(true);
     let result = panic::catch_unwind(AssertUnwindSafe(work));

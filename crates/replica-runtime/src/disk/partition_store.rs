@@ -1,4 +1,4 @@
-//! One partition of a store, as the library sees storage.
+//! One partition of a store, as a [`Storage`].
 
 use replica::{PartitionId, Storage, StorageError, Table, Visitor, WriteBatch};
 use std::sync::Arc;
@@ -6,11 +6,11 @@ use std::sync::Arc;
 use super::Space;
 use super::engine::Engine;
 
-/// The tables of one partition in a [`Store`](super::Store): what a node is restored from.
+/// The tables of one partition of a [`Store`](super::Store), from which a node can be restored.
 ///
-/// Under [`SyncPolicy::Always`](super::SyncPolicy::Always) it keeps every rule of [`Storage`]; under the
-/// others every rule but S2, durable. The store's own [`commit`](super::Store::commit) does the same for
-/// many partitions at once.
+/// Under [`SyncPolicy::Always`](super::SyncPolicy::Always), it satisfies every rule of [`Storage`].
+/// Under the other policies, it satisfies every rule except S2 (durability). To commit to many
+/// partitions at once, use [`Store::commit`](super::Store::commit).
 pub struct PartitionStore {
     engine: Arc<Engine>,
     space: Space,

@@ -1,4 +1,4 @@
-//! A store as other threads see it while its node runs.
+//! Read access to a store from other threads.
 
 use replica::StorageError;
 use std::fmt;
@@ -10,8 +10,10 @@ use super::SnapshotReport;
 use super::engine::Engine;
 use super::{StoreMetrics, create};
 
-/// Reads a store beside the thread that writes it. It sees the store as it was when a call began; what is
-/// written meanwhile takes room in the file of its own until the call ends.
+/// A handle that reads a store while another thread writes to it.
+///
+/// Each call sees the store as it was when the call began. Concurrent writes take additional space
+/// in the file until the call ends.
 #[derive(Clone)]
 pub struct StoreReader {
     engine: Arc<Engine>,
@@ -22,10 +24,10 @@ impl StoreReader {
         Self { engine }
     }
 
-    /// What [`Store::verify`](super::Store::verify) does.
+    /// Checks the whole store for corruption, like [`Store::verify`](super::Store::verify).
     ///
     /// # Errors
-    /// If an entry is damaged or cannot be read.
+    /// Fails if an entry is corrupt or cannot be read.
     pub fn verify(&self) -> Result<(), StorageError> {
         self.engine.verify()
     }
@@ -40,30 +42,31 @@ impl StoreReader {
         self.engine.metrics().partitions_lost += partitions;
     }
 
-    /// Bytes that are free on the file system of the store; `None` where that cannot be asked.
+    /// Returns the free bytes on the store's file system, or `None` if they cannot be determined.
     pub fn free_bytes(&self) -> Option<u64> {
         fs4::available_space(create::directory(&self.engine.path)).ok()
     }
 
-    /// What [`Store::has_room`](super::Store::has_room) does.
+    /// Checks the free disk space, like [`Store::has_room`](super::Store::has_room).
     pub fn has_room(&self) -> super::Room {
         self.engine.has_room()
     }
 
-    /// Bytes of the file of the store.
+    /// Returns the size of the store's file in bytes.
     ///
     /// # Errors
-    /// If the system does not say.
+    /// Fails if the file's metadata cannot be read.
     pub fn file_bytes(&self) -> io::Result<u64> {
         let path = &self.engine.path;
         let named = |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", path.display()));
         Ok(std::fs::metadata(path).map_err(named)?.len())
     }
 
-    /// What [`Store::snapshot`](super::Store::snapshot) does.
+    /// Copies the store to a new directory, like [`Store::snapshot`](super::Store::snapshot).
     ///
     /// # Errors
-    /// If the store cannot be read, or the copy not be written. Nothing is left at `to` then.
+    /// Fails if the store cannot be read or the copy cannot be written. Nothing is then left at
+    /// `to`.
     pub fn snapshot(&self, to: &Path) -> Result<SnapshotReport, StorageError> {
         self.engine.snapshot(to)
     }

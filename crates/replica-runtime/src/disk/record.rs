@@ -1,4 +1,4 @@
-//! The store's record of itself, in a table of its own.
+//! The store's state record, which has a table of its own.
 
 use redb::{Database, ReadableDatabase as _, TableDefinition, TableError, WriteTransaction};
 use std::path::Path;
@@ -16,7 +16,7 @@ pub(super) const STATE_KEY: &[u8] = b"state";
 const RECORD: TableDefinition<'static, &'static [u8], &'static [u8]> =
     TableDefinition::new(RECORD_TABLE);
 
-/// Writes the record of the store in a transaction of its own.
+/// Writes the state record in a separate transaction.
 pub(super) fn note_life(
     database: &Database,
     owner: StoreOwner,
@@ -46,7 +46,7 @@ pub(super) fn put_state(
     Ok(())
 }
 
-/// Reads the record of the store; makes one in a database that holds nothing.
+/// Reads the state record, or creates one if the database is empty.
 pub(super) fn find_life(
     database: &Database,
     path: &Path,
@@ -71,7 +71,7 @@ pub(super) fn find_life(
     read_life(path, stored.value(), owner)
 }
 
-/// Reads a stored record.
+/// Decodes and checks a state record.
 pub(super) fn read_life(path: &Path, stored: &[u8], owner: StoreOwner) -> Result<Life, StoreError> {
     let bytes = TableName::of(RECORD_TABLE.to_owned());
     let bytes = bytes.open(STATE_KEY, stored).ok_or_else(|| {

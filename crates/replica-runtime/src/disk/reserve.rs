@@ -1,8 +1,10 @@
-//! Room that is put by for the time when others have filled the disk.
+//! Preallocated disk space for when other programs fill the disk.
 //!
-//! A node that takes no writes still commits: what its reads bring, and what it promises to others. These commits must not
-//! fail, or the node would serve nothing any more. So blocks of the disk are kept in a file beside the store. When a write finds
-//! no room, as many are given up as it needs, and it takes them in the same moment: whoever goes on filling the disk finds none.
+//! A node that rejects writes still commits the data that it learns from reads and the low
+//! watermarks that it sends to peers. If these commits failed, the node would stop serving. A file
+//! next to the store therefore reserves disk blocks. When a write finds the disk full, the reserve
+//! releases as many blocks as the write needs. The write takes them immediately, so a program that
+//! keeps filling the disk does not get them.
 
 use fs4::FileExt as _;
 use std::fs::File;
@@ -12,23 +14,23 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::create::create_file;
 
-/// The part of the bytes that have to be free which is put by: a large commit fits into it.
+/// The reserve is the required free space divided by this number. A large commit fits into it.
 const PART: u64 = 4;
 
-/// Bytes that are given up at least: a block of most file systems.
+/// The minimum number of bytes to release: one block on most file systems.
 const BLOCK_BYTES: u64 = 4 << 10;
 
-/// What is put by, shared by a store and its backend.
+/// The preallocated space. A store and its backend share it.
 #[derive(Debug, Default)]
 pub(super) struct Reserve {
-    /// Where; `None` for a store that is no file.
+    /// The reserve file, or `None` if the store is not a file.
     path: Option<PathBuf>,
-    /// How much, as long as there is room.
+    /// The size of the reserve when the disk has enough space.
     full_bytes: u64,
     held: Mutex<Held>,
 }
 
-/// What is left of it.
+/// The remaining part of the reserve.
 #[derive(Debug, Default)]
 struct Held {
     file: Option<File>,
@@ -36,7 +38,8 @@ struct Held {
 }
 
 impl Reserve {
-    /// What earlier runs have left in the file at `path`. It is [filled](Self::fill) up to a part of `reserve_bytes`.
+    /// Opens the reserve that earlier runs left at `path`. [`fill`](Self::fill) grows it to a
+    /// fraction of `reserve_bytes`.
     pub(super) fn open(path: PathBuf, reserve_bytes: u64) -> Self {
         let file = File::options().write(true).open(&path).ok();
         let found = file.as_ref().and_then(|file| file.metadata().ok());
@@ -48,12 +51,12 @@ impl Reserve {
         }
     }
 
-    /// Bytes that are put by.
+    /// Returns the number of preallocated bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.held().bytes
     }
 
-    /// Puts by what is missing, if the file system can do that.
+    /// Grows the reserve to its full size, if the file system can allocate the space.
     pub(super) fn fill(&self) {
         let mut held = self.held();
         let Some(path) = self.path.as_ref().filter(|_| held.bytes < self.full_bytes) else {
@@ -66,13 +69,14 @@ impl Reserve {
         if let Some(file) = file {
             match file.allocate(self.full_bytes) {
                 Ok(()) => *bytes = self.full_bytes,
-                // A part may have been taken.
+                // The allocation may have partly succeeded.
                 Err(_) => drop(file.set_len(*bytes)),
             }
         }
     }
 
-    /// Writes so many bytes; again and again, as long as there is no room and something to be given up for it.
+    /// Runs a write. While the disk is full and the reserve is not empty, releases space and
+    /// retries.
     pub(super) fn make_room(
         &self,
         bytes: usize,

@@ -1,4 +1,4 @@
-//! Making a data directory of a snapshot.
+//! Creates a data directory from a snapshot.
 
 use redb::Database;
 use replica::NodeId;
@@ -14,39 +14,40 @@ use super::snapshot::{SnapshotManifest, copy_bytes, read_snapshot_manifest};
 use super::state::Life;
 use super::{Standing, Store, StoreError, StoreOptions, StoreOwner};
 
-/// Where in a data directory its store is until it is complete.
+/// The name of the store in a data directory until the copy is complete.
 const PARTIAL: &str = "store.partial";
 
-/// Why a snapshot cannot be restored. The snapshot is as it was, and the target fit for another attempt.
+/// An error from restoring a snapshot. The snapshot is unchanged, and the restore can be retried
+/// with the same target.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
-    /// There is something where the data directory is to be made.
+    /// The target exists and is not an empty directory.
     #[error("{path} is not an empty directory; restore the snapshot into a new or empty directory")]
     NotEmpty {
         /// The target.
         path: PathBuf,
     },
-    /// The node that it is meant for owns other keys than the one that it was made of.
+    /// The target node holds different keys than the node from which the snapshot was taken.
     #[error(
         "the snapshot has only the keys of {made_of}, but {meant_for} stores different keys; \
          restore that node's own snapshot, or start it without a snapshot"
     )]
     OtherKeys {
-        /// Whose snapshot it is.
+        /// The node from which the snapshot was taken.
         made_of: NodeId,
-        /// Whose it was to become.
+        /// The target node.
         meant_for: NodeId,
     },
-    /// The node that it is meant for is none of its cluster.
+    /// The target node is not a member of the snapshot's cluster.
     #[error("there is no {meant_for}: the snapshot's cluster has nodes 1 to {nodes}")]
     NoSuchNode {
-        /// Whose it was to become.
+        /// The target node.
         meant_for: NodeId,
-        /// How many nodes there are.
+        /// The number of nodes in the cluster.
         nodes: u32,
     },
-    /// The snapshot cannot be used, or not be copied.
+    /// The snapshot is invalid or cannot be copied.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The data directory cannot be written.
@@ -54,24 +55,30 @@ pub enum RestoreError {
     NodeDir(#[from] NodeDirError),
 }
 
-/// Restores a snapshot into a new data directory, for the node that it was made of, or for `owner`: another
-/// node, or a node of a new cluster. The store gets its name once it is complete, and the manifest comes last.
+/// Restores a snapshot into a new data directory.
 ///
-/// The node does not go on as the incarnation that it was: it has shown others what the snapshot does not
-/// hold. The snapshot is a head start, and the rest comes from the other nodes:
+/// The directory belongs to the snapshot's node, unless `owner` names another node or a node of a
+/// new cluster. The store gets its final name once it is complete, and the manifest is written
+/// last.
 ///
-/// - **Some nodes are restored, enough others run.** A restored node takes a new incarnation, catches up, and
-///   serves. Nothing is lost, nothing that was deleted comes back, however old the snapshot is.
-/// - **No node is left but restored ones.** They wait, since none of them can know what was acknowledged.
-///   An operator accepts the loss at one after the other, at the newest snapshot first. Then the cluster
-///   holds what any of the restored snapshots held, less what another of them knows to be deleted or
-///   overwritten. What was written after the snapshots is lost. A write is there if `K - W + 1` of the `K` owners of its
-///   key began their snapshots after it was acknowledged by `W`.
-/// - **As a new cluster.** The same, under a new cluster id, so that nodes of the old cluster that turn up
-///   later are refused. Where every node holds every key one snapshot may be restored for each of them. The number of nodes stays.
+/// The restored node starts a new incarnation, because the old one may have sent peers writes that
+/// the snapshot lacks. The snapshot shortens recovery, and the other nodes supply the rest:
+///
+/// - **Enough other nodes are running.** The restored node catches up and then serves. No write is
+///   lost and no deleted key reappears, however old the snapshot is.
+/// - **Only restored nodes are left.** They wait, because none of them knows which writes were
+///   acknowledged. An operator accepts the loss on one node at a time, starting with the newest
+///   snapshot. The cluster then holds the data of all snapshots, except values that one of them
+///   records as deleted or overwritten. Writes made after the snapshots are lost. A write that `W`
+///   replicas acknowledged survives if `K - W + 1` of its key's `K` replicas began their snapshots
+///   afterwards.
+/// - **The nodes form a new cluster.** This works like the previous case, but the new cluster ID
+///   makes the nodes reject members of the old cluster. If every node holds every key, one snapshot
+///   can be restored for all nodes. The number of nodes cannot change.
 ///
 /// # Errors
-/// If the target holds anything, the snapshot is damaged or lacks keys of the node, or the system refuses.
+/// Fails if the target is not empty, if the snapshot is corrupt or lacks keys of the target node,
+/// or if an I/O operation fails.
 pub fn restore_snapshot(
     snapshot: &Path,
     data_dir: &Path,
@@ -84,16 +91,17 @@ pub fn restore_snapshot(
     let is_new = !data_dir.exists();
     create_directory(data_dir).map_err(|e| StoreError::io(data_dir, e))?;
     let _lock = node_dir::lock(data_dir)?;
-    // Whoever held the lock until now may have filled it.
+    // The previous holder of the lock may have filled the directory.
     check_empty(data_dir)?;
-    // Within the directory: it may be a disk of its own, in whose place nothing can be put.
+    // Stage the copy inside the directory, which may be a mount point and cannot be replaced.
     let (partial, store) = (data_dir.join(PARTIAL), data_dir.join(STORE));
     let restored = copy_store(&partial, snapshot, &manifest, owner).and_then(|()| {
         rename(&partial, &store).map_err(|e| StoreError::io(&store, e))?;
         Ok(node_dir::write_restored(data_dir, owner, manifest.terms)?)
     });
     if restored.is_err() {
-        // What cannot be removed does no harm. The manifest is there if only the sync of its name has failed.
+        // Files that cannot be removed are harmless. The manifest exists if only the directory sync
+        // failed.
         let _left = [data_dir.join(MANIFEST), partial, store].map(fs::remove_file);
         if is_new {
             let _left =
@@ -103,7 +111,7 @@ pub fn restore_snapshot(
     restored.map(|()| manifest)
 }
 
-/// Copies the store of a snapshot, checks it, and gives it to its owner.
+/// Copies the store of a snapshot, checks the copy, and assigns it to its owner.
 fn copy_store(
     to: &Path,
     snapshot: &Path,
@@ -142,7 +150,7 @@ fn copy_store(
     Ok(())
 }
 
-/// Makes the copy of a store the copy of somebody else's.
+/// Changes the owner recorded in a copied store.
 fn give_to(path: &Path, owner: StoreOwner) -> Result<(), StoreError> {
     guarded_open(path, || {
         let database = Database::open(path).map_err(|e| StoreError::opening(path, e))?;
@@ -165,7 +173,7 @@ fn check_fits(manifest: &SnapshotManifest, meant_for: NodeId) -> Result<(), Rest
     }
 }
 
-/// Checks that nothing is there but what a new file system has, or a restore has left that was cut short.
+/// Checks that the target holds only the entries of a new file system or of an interrupted restore.
 fn check_empty(path: &Path) -> Result<(), RestoreError> {
     match holds_only(path, &["lost+found", LOCK, PARTIAL, "node.json.new"]) {
         Ok(true) => Ok(()),

@@ -1,12 +1,14 @@
-//! What is sound in a damaged store.
+//! Salvages the intact partitions of a corrupt store.
 //!
-//! A partition is saved if each of its tables reads back as the newest commit left it: every page has the checksum that
-//! its parent names ([`pages`]), every entry its own, and there are as many entries as there should be. What is saved
-//! is then exactly what that commit held, and the partition goes on under its identity. Of all others nothing is
-//! saved: a partition that lacks a part of what it has shown must not go on as the one that it was.
+//! A partition is salvaged if each of its tables is exactly as the newest commit left it. Every
+//! page must match the checksum in its parent ([`pages`]), every entry must match its own checksum,
+//! and the number of entries must be correct. Such a partition keeps its replica ID. Nothing is
+//! salvaged from the other partitions, because a replica that lacks writes that it has reported
+//! must not keep its incarnation.
 //!
-//! The store's record of itself and the journal are read in the same way. Without the record nothing is saved, since nobody
-//! knows how the last run ended; without the journal neither, since it may have later changes of any partition.
+//! The state record and the journal are checked in the same way, and nothing is salvaged if either
+//! is corrupt. Without the record, it is unknown how the last run ended. The journal may hold later
+//! changes of any partition.
 
 mod check;
 mod pages;
@@ -31,25 +33,25 @@ pub(super) use check::Commit;
 pub(super) use pages::other_version;
 use pages::{Pages, Tree, Visit, table_of};
 
-/// Bytes of the new store that are kept in memory while it is made.
+/// The cache size in bytes for building the new store.
 const CACHE_BYTES: usize = 16 << 20;
 
-/// A partition of a space.
+/// A partition of a keyspace.
 pub(super) type Place = (Space, PartitionId);
 
-/// A damaged store whose record of itself is sound.
+/// A corrupt store whose state record is intact.
 pub(super) struct Salvage<'p, F> {
     pages: Pages<F>,
     path: &'p Path,
     owner: StoreOwner,
     life: Life,
     tables: BTreeMap<Place, Vec<(TableName, Option<Tree>)>>,
-    /// What has not reached the tables.
+    /// The journalled changes that have not reached the tables.
     later: Changes,
     gaps: Vec<Gap>,
 }
 
-/// Names of tables that are not known: those above the first and up to the second.
+/// A range of unreadable table names, which excludes the first bound and includes the second.
 struct Gap(Option<String>, Option<String>);
 
 impl Gap {
@@ -62,11 +64,11 @@ impl Gap {
 
 /// Why a visit ended.
 enum Stop {
-    /// Something is not what was written.
+    /// The data is corrupt.
     Damaged,
-    /// The system refuses to read.
+    /// Reading the corrupt store failed.
     Source(io::Error),
-    /// The new store refuses to be written.
+    /// Writing the new store failed.
     Target(redb::Error),
 }
 
@@ -77,10 +79,11 @@ impl From<io::Error> for Stop {
 }
 
 impl<'p, F: Read + Seek> Salvage<'p, F> {
-    /// Looks into a damaged store, which `path` names in errors; `None` if nothing of it can be saved.
+    /// Inspects a corrupt store, and returns `None` if nothing can be salvaged. `path` is used in
+    /// errors.
     ///
     /// # Errors
-    /// If the file cannot be read, or is somebody else's.
+    /// Fails if the file cannot be read or has another owner.
     pub(super) fn of(
         file: F,
         path: &'p Path,
@@ -102,7 +105,7 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
                 (Some(tree), Some(place)) => tables.entry(place).or_default().push((name, tree)),
                 (Some(tree), None) if name.as_str() == RECORD_TABLE => record = tree,
                 (Some(tree), None) if name.as_str() == JOURNAL_TABLE => journal = tree,
-                // What a table of no known use holds would be lost in silence.
+                // The contents of an unknown table would be lost silently.
                 _ => return Ok(None),
             }
         }
@@ -142,11 +145,11 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
         }))
     }
 
-    /// Makes a store of what is sound, durably, and says which partitions are in it: exactly as they were. `to` names it
-    /// in errors.
+    /// Durably builds a store from the intact partitions, and returns them. They are copied
+    /// exactly. `to` is used in errors.
     ///
     /// # Errors
-    /// If the damaged store cannot be read, or the new one not be written.
+    /// Fails if the corrupt store cannot be read or the new store cannot be written.
     pub(super) fn save(
         mut self,
         medium: impl StorageBackend,
@@ -196,7 +199,7 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
         Ok(saved)
     }
 
-    /// Whether the name of a table of this partition may be among those that are not known.
+    /// Returns whether a table of this partition may lie in a range of unreadable names.
     fn may_have_more_tables(&self, (space, partition): Place) -> bool {
         let names = Table::ALL.map(|table| TableName::new(space, partition, table));
         let mut names = names.into_iter().flat_map(|name| [name.of_rests(), name]);
@@ -227,7 +230,7 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
     }
 }
 
-/// The names of tables and what is said of each.
+/// The names and definitions of the tables.
 #[derive(Default)]
 struct TableList {
     found: Vec<(TableName, Vec<u8>)>,
@@ -244,7 +247,7 @@ impl Visit for TableList {
     }
 
     fn gap(&mut self, after: Option<&[u8]>, until: Option<&[u8]>) -> io::Result<()> {
-        // What is between two names may be no text: then the gap is taken to be wider.
+        // A separator between two names may be invalid UTF-8. The gap is then widened.
         let text = |name: &[u8]| std::str::from_utf8(name).ok().map(str::to_owned);
         self.gaps
             .push(Gap(after.and_then(text), until.and_then(text)));
@@ -252,7 +255,7 @@ impl Visit for TableList {
     }
 }
 
-/// The only entry of the store's record of itself.
+/// Reads the only entry of the state record's table.
 fn read_record<F: Read + Seek>(pages: &mut Pages<F>, tree: Tree) -> io::Result<Option<Vec<u8>>> {
     struct Record(Vec<u8>);
     impl Visit for Record {
@@ -263,7 +266,7 @@ fn read_record<F: Read + Seek>(pages: &mut Pages<F>, tree: Tree) -> io::Result<O
             }
             Ok(())
         }
-        // A record that was not found has no checksum either.
+        // A missing record fails the checksum test later.
         fn gap(&mut self, _: Option<&[u8]>, _: Option<&[u8]>) -> io::Result<()> {
             Ok(())
         }
@@ -273,7 +276,7 @@ fn read_record<F: Read + Seek>(pages: &mut Pages<F>, tree: Tree) -> io::Result<O
     Ok((!record.0.is_empty()).then_some(record.0))
 }
 
-/// The changes in the journal; `None` if it is damaged.
+/// Reads the changes in the journal, or returns `None` if the journal is corrupt.
 fn read_journal<F: Read + Seek>(
     pages: &mut Pages<F>,
     tree: Option<Tree>,

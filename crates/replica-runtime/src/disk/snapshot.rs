@@ -1,8 +1,8 @@
-//! Snapshots: a copy of a store as it was at one moment, made while the node serves.
+//! Snapshots: point-in-time copies of a store, taken while the node serves requests.
 //!
 //! ```text
 //! snapshot/
-//!   snapshot.json   what it is: format, cluster, node, terms, time, size and checksum
+//!   snapshot.json   the manifest: format, cluster, node, terms, time, size and checksum
 //!   store           a store that is marked as a copy
 //! ```
 
@@ -28,7 +28,7 @@ use super::tables::{ReadError, View};
 use super::{StoreError, StoreOwner};
 use crate::cluster::StoreTerms;
 
-/// Version of the form of snapshots; another one is refused.
+/// The version of the snapshot format. Other versions are rejected.
 pub(super) const SNAPSHOT_FORMAT: u32 = 1;
 
 /// The name of the manifest in a snapshot.
@@ -37,44 +37,45 @@ const MANIFEST: &str = "snapshot.json";
 /// The name of the store in a snapshot.
 pub(super) const STORE: &str = "store";
 
-/// Longest manifest that is read, in bytes.
+/// The maximum size of a manifest, in bytes.
 const MAX_MANIFEST_BYTES: u64 = 1 << 16;
 
-/// What a snapshot is.
+/// The metadata of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotManifest {
-    /// Version of the form.
+    /// The version of the snapshot format.
     pub format: u32,
-    /// Whose store it was made of.
+    /// The owner of the store from which the snapshot was taken.
     #[serde(flatten)]
     pub owner: StoreOwner,
-    /// What its data was written under. Not known of early snapshots, nor of those of a cluster in one process.
+    /// The cluster-wide settings under which the data was written. Early snapshots and snapshots of
+    /// a single-process cluster lack them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terms: Option<StoreTerms>,
-    /// When it was made, in milliseconds since 1970.
+    /// When the snapshot was taken, in milliseconds since the Unix epoch.
     pub taken_unix_ms: u64,
-    /// Entries of all tables.
+    /// The number of entries in all tables.
     pub entries: u64,
-    /// Bytes of the file.
+    /// The size of the store file in bytes.
     pub bytes: u64,
-    /// XXH3 of the file, 128 bits in hexadecimal digits.
+    /// The 128-bit XXH3 hash of the store file, in hexadecimal.
     pub checksum: String,
 }
 
-/// A snapshot that was made.
+/// The location and metadata of a completed snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotReport {
-    /// Where it is.
+    /// The snapshot's directory.
     pub path: PathBuf,
-    /// What it is.
+    /// The snapshot's metadata.
     #[serde(flatten)]
     pub manifest: SnapshotManifest,
 }
 
-/// Reads what a snapshot says of itself.
+/// Reads the manifest of a snapshot.
 ///
 /// # Errors
-/// If there is none, it cannot be read, or has another format.
+/// Fails if the manifest is missing, cannot be read, or has an unsupported format.
 pub fn read_snapshot_manifest(snapshot: &Path) -> Result<SnapshotManifest, StoreError> {
     let path = snapshot.join(MANIFEST);
     let io = |e| StoreError::io(&path, e);
@@ -85,7 +86,7 @@ pub fn read_snapshot_manifest(snapshot: &Path) -> Result<SnapshotManifest, Store
         .map_err(io)?;
     let damaged = |e: serde_json::Error| StoreError::damaged(&path, e.to_string());
     let value: serde_json::Value = serde_json::from_str(&text).map_err(damaged)?;
-    // A later form may have other fields; its number says so.
+    // Check the version first, because a later format may have different fields.
     let format = value.get("format").and_then(serde_json::Value::as_u64);
     match format {
         Some(found) if found != u64::from(SNAPSHOT_FORMAT) => Err(StoreError::Format {
@@ -98,8 +99,8 @@ pub fn read_snapshot_manifest(snapshot: &Path) -> Result<SnapshotManifest, Store
 }
 
 impl Engine {
-    /// Copies what the store holds at this moment to a new directory. The directory appears, durably,
-    /// once it is complete.
+    /// Copies the current contents of the store to a new directory. The directory gets its name,
+    /// durably, once it is complete.
     pub(super) fn snapshot(&self, to: &Path) -> Result<SnapshotReport, StorageError> {
         let failed = |cause: &dyn std::fmt::Display| failure("snapshot", to, cause);
         if to.extension().is_some_and(|end| end == "partial") {
@@ -125,7 +126,7 @@ impl Engine {
                 manifest,
             }),
             Err(error) => {
-                // What cannot be removed now is removed by the next snapshot of this name.
+                // If this fails, the next snapshot with the same name removes the leftovers.
                 let _left = remove_leftover(&partial);
                 Err(error)
             }
@@ -140,7 +141,8 @@ impl Engine {
         let store = directory.join(STORE);
         let entries = self.read(|from| {
             copy(from, &store, self.options.owner).map_err(|error| match error {
-                // The copy ran out of room, say: nothing is wrong with what is copied.
+                // A failure of the target, such as a full disk, does not mean that the source is
+                // corrupt.
                 CopyError::Target(error) => ReadError::Visitor(failed(&error)),
                 CopyError::Source(error) => error,
             })
@@ -176,7 +178,7 @@ enum CopyError {
     Target(redb::Error),
 }
 
-/// Copies all entries, each checked, to a new store that is marked as a copy; returns their number.
+/// Checks and copies all entries to a new store that is marked as a copy. Returns their number.
 fn copy(from: &View, to: &Path, owner: StoreOwner) -> Result<u64, CopyError> {
     let target = |e: redb::Error| CopyError::Target(e);
     let file = private_file()
@@ -198,7 +200,7 @@ fn copy(from: &View, to: &Path, owner: StoreOwner) -> Result<u64, CopyError> {
     Ok(entries)
 }
 
-/// Bytes of a copy that are kept in memory while it is made.
+/// The cache size in bytes for building a copy.
 const COPY_CACHE_BYTES: usize = 16 << 20;
 
 fn copy_table(from: &View, to: &WriteTransaction, name: &TableName) -> Result<u64, CopyError> {
@@ -219,7 +221,7 @@ fn copy_table(from: &View, to: &WriteTransaction, name: &TableName) -> Result<u6
     }
 }
 
-/// Copies all bytes; returns their number and checksum.
+/// Copies all bytes, and returns their number and checksum.
 pub(super) fn copy_bytes(
     from: &mut impl io::Read,
     to: &mut impl io::Write,
@@ -241,7 +243,8 @@ pub(super) fn copy_bytes(
     Ok((bytes, format!("{:032x}", hasher.finish_128())))
 }
 
-/// Removes what an interrupted run has left, and nothing else: clients choose the name.
+/// Removes only the files that an interrupted snapshot leaves, because clients choose the directory
+/// name.
 fn remove_leftover(directory: &Path) -> io::Result<()> {
     match holds_only(directory, &[STORE, MANIFEST]) {
         Ok(true) => fs::remove_dir_all(directory),

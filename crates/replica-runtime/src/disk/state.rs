@@ -1,33 +1,35 @@
-//! What a store remembers of itself, and what follows from it.
+//! The store's state record, and the start-up state that follows from it.
 
 use serde::{Deserialize, Serialize};
 
 use super::{StoreOwner, SyncPolicy};
 
-/// Version of the layout of the tables. Later ones are refused; version 1 had no journal, and 2 no values in pieces.
+/// The version of the table layout. Later versions are rejected. Version 1 has no journal, and
+/// version 2 has no split values.
 pub(super) const FORMAT: u32 = 3;
 
-/// What the node may make of what its store holds.
+/// The start-up state of a store, which determines how a node may use the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// Nothing: the store is new. The node is bootstrapped on an operator's word, or recovers.
+    /// The store is new. The node recovers, or an operator bootstraps it.
     Empty,
-    /// All that the node has shown to anyone: it goes on as the incarnation that it was.
+    /// The store holds everything that the node has ever reported. The node keeps its incarnation.
     Intact,
-    /// Possibly less than that: the node has to take a new incarnation. What is there is a head start.
+    /// The store may lack writes that the node has reported. The node must start a new incarnation,
+    /// and the data only shortens its recovery.
     HeadStart(HeadStart),
 }
 
-/// Why a store is not trusted with the node's identity.
+/// The reason why a node cannot keep its incarnation although its store has data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HeadStart {
-    /// The last run had a weak sync policy and was not closed.
+    /// The last run had a weak sync policy and did not shut down cleanly.
     UncleanStop,
-    /// It is a restored snapshot.
+    /// The store was restored from a snapshot.
     Restored,
 }
 
-/// The store's record of itself.
+/// The store's state record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StoreState {
     pub(super) format: u32,
@@ -35,10 +37,10 @@ pub(super) struct StoreState {
     pub(super) life: Life,
 }
 
-/// Where a store is in its life.
+/// The lifecycle state of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Life {
-    /// It was made and never started.
+    /// The store was created and never started.
     New,
     /// A run under `Always` has not been closed.
     RunningSynced,
@@ -46,7 +48,7 @@ pub(super) enum Life {
     RunningUnsynced,
     /// The last run was closed.
     Closed,
-    /// It is a copy made by a snapshot.
+    /// The store is a snapshot's copy.
     Snapshot,
 }
 

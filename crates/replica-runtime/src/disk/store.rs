@@ -18,35 +18,43 @@ use super::{
     PartitionStore, SnapshotReport, Space, StoreError, StoreOptions, StoreReader, SyncPolicy,
 };
 
-/// The store of a node.
+/// The file that holds all data of a node.
 ///
-/// Calls are made in this order: [`open`](Self::open); look at the [`standing`](Self::standing) and read what
-/// is there through [`partition`](Self::partition); [`start`](Self::start) once, with the node's first state;
-/// then [`commit`](Self::commit); [`close`](Self::close) at the end. Commits before `start` are refused.
+/// Use a store in this order:
+///
+/// 1. Call [`open`](Self::open).
+/// 2. Check the [`standing`](Self::standing), and read the data through
+/// [`partition`](Self::partition).
+/// 3. Call [`start`](Self::start) once, with the node's initial state. Earlier commits are
+/// rejected.
+/// 4. Call [`commit`](Self::commit) for each batch of changes.
+/// 5. Call [`close`](Self::close).
 pub struct Store {
     engine: Arc<Engine>,
 }
 
-/// Whether there is room for writes.
+/// Whether the disk has enough free space for writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Room {
-    /// There is.
+    /// There is enough free space.
     Enough,
-    /// Less is free than has to be.
+    /// The free space is below the required amount.
     Low {
-        /// Bytes that are free on the file system, with those that are put by.
+        /// The free bytes on the file system, including the store's preallocated reserve.
         free: u64,
-        /// Bytes that have to be.
+        /// The required number of free bytes.
         reserve: u64,
     },
 }
 
 impl Store {
-    /// Opens the store at `path`, or makes an empty one where there is none, and checks every page of it.
-    /// What the store holds and remembers of itself is not changed.
+    /// Opens the store at `path` and checks every page, or creates an empty store if there is none.
+    ///
+    /// Opening changes neither the data nor the record of the last run.
     ///
     /// # Errors
-    /// If the file is in use, damaged, of another version or of another owner, or the system refuses it.
+    /// Fails if the file is in use, is corrupt, has an unsupported format or has another owner, or
+    /// if an I/O operation fails.
     pub fn open(path: &Path, options: StoreOptions) -> Result<Self, StoreError> {
         if !path.try_exists().map_err(|e| StoreError::io(path, e))? {
             create::create(path, &options)?;
@@ -55,7 +63,7 @@ impl Store {
         let file = file.map_err(|e| StoreError::io(path, e))?;
         let length = file.metadata().map_err(|e| StoreError::io(path, e))?.len();
         if length == 0 {
-            // The engine would make a new store of it.
+            // redb would silently turn an empty file into a new store.
             return Err(StoreError::damaged(path, "the file is empty"));
         }
         let medium = FileBackend::new(file).map_err(|e| StoreError::opening(path, e))?;
@@ -65,11 +73,13 @@ impl Store {
         Ok(Self { engine })
     }
 
-    /// Opens the store on a medium of the caller's, which holds a store or nothing at all. `path` names it
-    /// in errors, and is where [`has_room`](Self::has_room) looks.
+    /// Opens a store on a custom backend, which must hold a store or be empty.
+    ///
+    /// `path` appears in errors, and selects the file system that [`has_room`](Self::has_room)
+    /// checks.
     ///
     /// # Errors
-    /// Those of [`open`](Self::open).
+    /// Fails in the same cases as [`open`](Self::open).
     pub fn open_medium(
         path: &Path,
         medium: impl StorageBackend,
@@ -80,39 +90,42 @@ impl Store {
         Ok(Self { engine })
     }
 
-    /// Gives back to the file system the room that the store at `path` does not use. It holds and vouches for the same
-    /// afterwards. Linear in the file.
+    /// Returns the unused space of the store at `path` to the file system.
+    ///
+    /// The data and the start-up state do not change. The time is linear in the size of the file.
     ///
     /// # Errors
-    /// Those of [`open`](Self::open).
+    /// Fails in the same cases as [`open`](Self::open).
     pub fn compact(path: &Path, options: StoreOptions) -> Result<(), StoreError> {
         let mut store = Self::open(path, options)?;
         let engine = Arc::get_mut(&mut store.engine).expect("it was shared with nobody yet");
         engine.compact()
     }
 
-    /// What the node may make of what the store held when it was opened.
+    /// Returns the start-up state that the store had when it was opened.
     #[must_use = "a node that keeps an identity which its store does not vouch for loses acknowledged writes"]
     pub fn standing(&self) -> Standing {
         self.engine.found.standing()
     }
 
-    /// Whether the last run was closed, or there was none.
+    /// Returns whether the last run shut down cleanly, or the store has never run.
     pub fn was_closed_properly(&self) -> bool {
         !self.engine.found.is_running()
     }
 
-    /// The tables of one partition.
+    /// Returns the tables of one partition.
     pub fn partition(&self, space: Space, partition: PartitionId) -> PartitionStore {
         PartitionStore::new(Arc::clone(&self.engine), space, partition)
     }
 
-    /// Begins a run: makes the first state of *all* partitions of both spaces durable, whatever the sync
-    /// policy, and notes in the same transaction that a run has begun. Until it returns, an unclean stop
-    /// leaves the store as it was found; after it, the store vouches for the identities in this state.
+    /// Begins a run by making the initial state of *all* partitions of both keyspaces durable.
+    ///
+    /// The transaction is synced under every policy, and also records that a run has begun. A crash
+    /// before it completes leaves the store unchanged. Afterwards, the store is authoritative for
+    /// the replica IDs in this state.
     ///
     /// # Errors
-    /// If it is not durable.
+    /// Fails if the state could not be made durable.
     pub fn start(
         &mut self,
         batches: &[(Space, PartitionId, WriteBatch)],
@@ -120,11 +133,11 @@ impl Store {
         self.engine.start(batches, false)
     }
 
-    /// [`start`](Self::start), with everything removed that the store held: for a node that makes no use
-    /// of it.
+    /// Removes all stored data and begins a run like [`start`](Self::start). This is for a node
+    /// that does not use the existing data.
     ///
     /// # Errors
-    /// If it is not durable.
+    /// Fails if the state could not be made durable.
     pub fn start_empty(
         &mut self,
         batches: &[(Space, PartitionId, WriteBatch)],
@@ -132,11 +145,11 @@ impl Store {
         self.engine.start(batches, true)
     }
 
-    /// Makes changes of any number of partitions in one transaction, as durable as the sync policy says.
-    /// After an error the store takes no more commits until it is opened again.
+    /// Commits changes to any number of partitions in one transaction, under the sync policy.
     ///
     /// # Errors
-    /// If the changes were not made, or not surely.
+    /// Fails if the changes were not committed or the outcome is unknown. The store then accepts no
+    /// more commits until it is reopened.
     pub fn commit(
         &mut self,
         batches: impl IntoIterator<Item = (Space, PartitionId, WriteBatch)>,
@@ -144,22 +157,25 @@ impl Store {
         self.engine.commit(batches)
     }
 
-    /// Whether the next [`commit`](Self::commit) waits for the disk, or may: not where it is kept in memory, as far as
-    /// there is room for it.
+    /// Returns whether the next [`commit`](Self::commit) may wait for the disk.
+    ///
+    /// A commit does not wait if the policy buffers it in memory and the buffer has enough space.
     pub fn waits(&self) -> bool {
         self.engine.waits()
     }
 
-    /// Makes everything durable that was committed.
+    /// Makes all commits durable.
     ///
     /// # Errors
-    /// If it is not.
+    /// Fails if the commits could not be made durable.
     pub fn sync(&mut self) -> Result<(), StorageError> {
         self.engine.sync()
     }
 
-    /// How long what is committed may stay in memory: the interval of the sync policy. The caller keeps it, by
-    /// [`sync_soon`](Self::sync_soon).
+    /// Returns the sync interval, if the policy has one: the time for which a commit may stay in
+    /// memory.
+    ///
+    /// The caller must enforce it by calling [`sync_soon`](Self::sync_soon).
     pub fn interval(&self) -> Option<Duration> {
         match self.engine.options.policy {
             SyncPolicy::Interval(interval) => Some(interval),
@@ -167,11 +183,14 @@ impl Store {
         }
     }
 
-    /// Commits, and begins to make everything durable that was committed, without waiting for it: further commits are
-    /// taken meanwhile. While an earlier one is under way, nothing more is begun. If it fails, the next commit says so.
+    /// Commits changes, and starts to sync all commits in the background.
+    ///
+    /// The store accepts further commits during the sync. No new sync starts while an earlier one
+    /// is running. If the sync fails, the next commit returns the error.
     ///
     /// # Errors
-    /// If an earlier one has failed, or the changes had to wait for the disk and were not made.
+    /// Fails if an earlier sync has failed, or if the changes had to wait for the disk and could
+    /// not be written.
     pub fn sync_soon(
         &mut self,
         batches: impl IntoIterator<Item = (Space, PartitionId, WriteBatch)>,
@@ -179,47 +198,54 @@ impl Store {
         self.engine.sync_soon(batches)
     }
 
-    /// Reads every entry and checks it, to find damage that has come since the store was opened.
+    /// Reads and checks every entry, to find corruption that occurred after the store was opened.
     ///
     /// On Linux, this first syncs the file and drops it from the page cache.
     ///
     /// # Errors
-    /// If an entry is damaged or cannot be read.
+    /// Fails if an entry is corrupt or cannot be read.
     pub fn verify(&mut self) -> Result<(), StorageError> {
         self.engine.verify()
     }
 
-    /// Copies what the store holds at this moment, commits that are not synced included, to a new
-    /// directory at `to`, which appears once it is complete and durable. Every entry is checked on the
-    /// way. [`reader`](Self::reader) does the same beside a running node.
+    /// Copies the current contents of the store, including unsynced commits, to a new directory.
+    ///
+    /// Every entry is checked, and `to` appears only when the copy is complete and durable. To take
+    /// a snapshot while the node runs, use [`reader`](Self::reader).
     ///
     /// # Errors
-    /// If the store cannot be read, or the copy not be written. Nothing is left at `to` then.
+    /// Fails if the store cannot be read or the copy cannot be written. Nothing is then left at
+    /// `to`.
     pub fn snapshot(&self, to: &Path) -> Result<SnapshotReport, StorageError> {
         self.engine.snapshot(to)
     }
 
-    /// The store as another thread may read it meanwhile.
+    /// Returns a handle through which other threads can read the store concurrently.
     pub fn reader(&self) -> StoreReader {
         StoreReader::new(Arc::clone(&self.engine))
     }
 
-    /// What was found to be damaged since the store was opened. An error of reading may come from the
-    /// disk, the store or the reader; this says whether the store has to be put aside.
+    /// Returns a description of any corruption found since the store was opened.
+    ///
+    /// A read error can come from the disk, the store or the caller's visitor. Use this method to
+    /// decide whether the store must be quarantined.
     pub fn damage(&self) -> Option<&str> {
         self.engine.damage()
     }
 
-    /// Whether the file system has room for writes. Where that cannot be asked, there is: a commit that
-    /// then fails says so.
+    /// Checks whether the file system has enough free space for writes.
+    ///
+    /// If the free space cannot be determined, it counts as enough. A full disk then shows up as a
+    /// failed commit.
     pub fn has_room(&self) -> Room {
         self.engine.has_room()
     }
 
-    /// Ends a run: makes everything durable, and notes that nothing is missing.
+    /// Ends a run: makes all commits durable and records a clean shutdown.
     ///
     /// # Errors
-    /// If it is not durable. The store is closed all the same, as one that was not closed properly.
+    /// Fails if the data could not be made durable. The store is still closed, and the shutdown
+    /// counts as unclean.
     pub fn close(self) -> Result<(), StorageError> {
         self.engine.close()
     }

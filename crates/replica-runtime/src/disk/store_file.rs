@@ -1,6 +1,7 @@
-//! The file of a store: opening it, and what becomes of it when it is damaged.
+//! Opens a store file and handles corruption.
 //!
-//! A damaged store is put aside under another name, and what is sound in it goes on in a new one.
+//! A corrupt store is quarantined under another name, and its intact partitions move to a new
+//! store.
 
 use redb::backends::FileBackend;
 use replica::PartitionId;
@@ -12,38 +13,39 @@ use super::create::{create_file, rename, with_suffix};
 use super::salvage::{Place, Salvage};
 use super::{Space, Store, StoreError, StoreOptions};
 
-/// Damaged stores that are kept. A disk that has damaged so many needs somebody who looks at it.
+/// The maximum number of quarantined stores. A disk that has corrupted this many needs an
+/// operator's attention.
 pub const DAMAGED_STORES: u32 = 4;
 
-/// The file of a store, and how it is kept.
+/// The path and options of a store, with methods to open or quarantine it.
 #[derive(Debug, Clone)]
 pub struct StoreFile {
     path: PathBuf,
     options: StoreOptions,
 }
 
-/// A store that was opened.
+/// An open store, and the result of any quarantine.
 #[derive(Debug)]
 pub struct OpenedStore {
-    /// The store; a new one if there was none, or a damaged one.
+    /// The store. It is new if the file was missing or corrupt.
     pub store: Store,
-    /// What became of a damaged one.
+    /// The quarantined file, if the store was corrupt.
     pub put_aside: Option<PutAside>,
 }
 
-/// A damaged store that was put aside.
+/// A corrupt store that was quarantined.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutAside {
-    /// Where it is now.
+    /// The new path of the corrupt file.
     pub path: PathBuf,
-    /// How the damage shows.
+    /// A description of the corruption.
     pub cause: String,
-    /// The partitions that are in the new store as they were in this one. All others have lost their data.
+    /// The partitions that were copied unchanged to the new store. All others have lost their data.
     pub saved: BTreeSet<(Space, PartitionId)>,
 }
 
 impl StoreFile {
-    /// The file of a store, which need not exist.
+    /// Creates a handle for the store at `path`. The file need not exist.
     pub fn new(path: &Path, options: StoreOptions) -> Self {
         Self {
             path: path.to_owned(),
@@ -51,10 +53,11 @@ impl StoreFile {
         }
     }
 
-    /// Opens the store, or makes one. A damaged store is [put aside](Self::put_aside).
+    /// Opens or creates the store. A corrupt store is [quarantined](Self::put_aside) first.
     ///
     /// # Errors
-    /// If the store cannot be used and is not damaged, or cannot be put aside.
+    /// Fails if the store cannot be opened for a reason other than corruption, or cannot be
+    /// quarantined.
     pub fn open(&self) -> Result<OpenedStore, StoreError> {
         match Store::open(&self.path, self.options) {
             Ok(store) => Ok(OpenedStore {
@@ -72,14 +75,17 @@ impl StoreFile {
         }
     }
 
-    /// Puts a damaged store aside, because opening it or [`Store::damage`] says so; it must have been dropped. Each partition
-    /// that is sound in it is in the store that is there afterwards, and that remembers of its last run what this
-    /// one did. If nothing is sound, no store is there.
+    /// Quarantines a corrupt store and salvages its intact partitions.
     ///
-    /// Until it returns, an unclean stop leaves the damaged store where it was, or no store.
+    /// Call this if opening the store or [`Store::damage`] reports corruption, and drop the store
+    /// first. The new store holds every intact partition and the same record of the last run. If
+    /// nothing is intact, no store is left.
+    ///
+    /// A crash during this call leaves either the corrupt store in place or no store.
     ///
     /// # Errors
-    /// If too many lie there already, there is no room for what is sound, or the system refuses.
+    /// Fails if [`DAMAGED_STORES`] files are already quarantined, if the disk has no space for the
+    /// intact partitions, or if an I/O operation fails.
     pub fn put_aside(&self, cause: &str) -> Result<PutAside, StoreError> {
         let aside = self.free_name(cause)?;
         let partial = with_suffix(&self.path, "saved");
@@ -108,7 +114,7 @@ impl StoreFile {
         })
     }
 
-    /// Makes a store of what is sound, if anything is.
+    /// Builds a store from the intact partitions, if there are any.
     fn save(&self, to: &Path) -> Result<Option<BTreeSet<Place>>, StoreError> {
         let damaged = File::open(&self.path).map_err(|e| StoreError::io(&self.path, e))?;
         let Some(salvage) = Salvage::of(damaged, &self.path, self.options.owner)? else {

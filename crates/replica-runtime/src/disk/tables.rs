@@ -1,4 +1,4 @@
-//! Reading and writing the tables of partitions in a transaction of the engine.
+//! Reads and writes the tables of partitions in a redb transaction.
 
 use redb::{ReadTransaction, ReadableTable as _, ReadableTableMetadata as _, TableError};
 use redb::{TableHandle as _, WriteTransaction};
@@ -16,11 +16,11 @@ use super::record::RECORD_TABLE;
 /// Why a read ended early.
 #[derive(Debug)]
 pub(super) enum ReadError {
-    /// What is there is not what was written.
+    /// The data is corrupt.
     Damaged(String),
-    /// The engine or the system refused.
+    /// redb or the operating system returned an error.
     Engine(redb::Error),
-    /// The reader had enough.
+    /// The visitor returned an error.
     Visitor(StorageError),
 }
 
@@ -34,7 +34,7 @@ impl<E: Into<redb::Error>> From<E> for ReadError {
     }
 }
 
-/// What a store held at one moment.
+/// A point-in-time view of a store.
 pub(super) struct View {
     pub(super) transaction: ReadTransaction,
     /// Changes that have not reached the tables.
@@ -42,7 +42,7 @@ pub(super) struct View {
 }
 
 impl View {
-    /// The tables that hold entries of partitions, ascending by name.
+    /// Returns the tables that hold entries of partitions, sorted by name.
     pub(super) fn tables(&self) -> Result<Vec<TableName>, ReadError> {
         let tables = self.transaction.list_tables()?;
         let names = tables.map(|table| table.name().to_owned());
@@ -56,7 +56,7 @@ impl View {
         Ok(names.filter(|name| !name.is_of_rests()).collect())
     }
 
-    /// Visits the entries of a table; checks each, their order and their number.
+    /// Visits the entries of a table, and checks their checksums, order and number.
     pub(super) fn scan(&self, name: &TableName, visit: &mut Visitor<'_>) -> Result<(), ReadError> {
         let mut tables = self.later.tables();
         let later = tables.find(|(place, _)| name_of(*place) == *name);

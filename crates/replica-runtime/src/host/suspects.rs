@@ -1,32 +1,32 @@
-//! Peers that are connected and yet silent: stopped, or cut off without a word.
+//! Detects peers that are connected but silent, because they are paused or unreachable.
 //!
-//! The transport gives a connection up when nothing has been heard of it for long, and says so. Until then a failure
-//! detector of `replica` judges from all that arrives, heartbeats included, how likely the silence is. Requests go
-//! around a suspect; nothing else follows, so a suspicion that is wrong costs a detour. Peers that have nothing to say
-//! to each other exchange heartbeats all the same, and are not suspected.
+//! The transport closes and reports a connection only after a long silence. Until then, a failure
+//! detector from `replica` estimates from all received traffic, including heartbeats, how likely
+//! the silence is. Suspicion only routes requests around a peer, so a false suspicion costs a
+//! detour. Idle peers still exchange heartbeats and are not suspected.
 
 use replica::NodeId;
 use replica::liveness::{FailureDetector, PhiAccrual};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How often silences are looked at.
+/// The interval between checks for silent peers.
 pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Most time that counts between two looks, in milliseconds. What is more this node itself was stopped, or had no
-/// processor: nobody is suspected for that.
+/// The maximum time that counts between two checks, in milliseconds. A longer gap means that this
+/// node was paused or starved of CPU, which must not make a peer suspect.
 const MAX_STEP_MS: u64 = 200;
 
-/// Who is connected, and who of these is silent for longer than is likely.
+/// The connected peers, and those among them whose silence is improbably long.
 #[derive(Debug)]
 pub(super) struct Suspects {
-    /// Without one nobody is suspected.
+    /// The failure detector. Without one, no peer is suspected.
     detector: Option<PhiAccrual>,
     connected: BTreeSet<NodeId>,
     suspected: BTreeSet<NodeId>,
     /// How long this node has run, in milliseconds.
     awake_ms: u64,
-    /// When it last looked, on a clock that also counts while it is stopped.
+    /// The time of the last check, on a clock that also advances while this node is paused.
     looked_ms: Option<u64>,
 }
 
@@ -45,8 +45,9 @@ impl Suspects {
         self.suspected.contains(&node)
     }
 
-    /// A peer is connected, or is not any more. True if it was suspected: a new connection is a new start, and of
-    /// one that has none the transport has said all there is to say.
+    /// Records that a peer has connected or disconnected, and returns whether it was suspected.
+    /// Both events end the suspicion: a new connection starts afresh, and the transport itself
+    /// reports a lost one.
     pub(super) fn note_connected(&mut self, node: NodeId, is_connected: bool) -> bool {
         if let Some(detector) = &mut self.detector {
             detector.forget(node);
@@ -61,7 +62,7 @@ impl Suspects {
         self.suspected.remove(&node)
     }
 
-    /// Something of a peer has arrived. True if it was suspected until now.
+    /// Records traffic from a peer, and returns whether the peer was suspected.
     pub(super) fn note_heard(&mut self, node: NodeId) -> bool {
         if let Some(detector) = &mut self.detector {
             detector.heard_from(node, self.awake_ms);
@@ -69,7 +70,7 @@ impl Suspects {
         self.suspected.remove(&node)
     }
 
-    /// Looks who is silent at `now_ms`; those that are suspected from now on.
+    /// Checks for silent peers at `now_ms`, and returns the newly suspected ones.
     pub(super) fn look(&mut self, now_ms: u64) -> Vec<NodeId> {
         let looked_ms = self.looked_ms.replace(now_ms).unwrap_or(now_ms);
         self.awake_ms += now_ms.saturating_sub(looked_ms).min(MAX_STEP_MS);

@@ -1,8 +1,8 @@
-//! A private authority for one cluster, and the certificates that it signs.
+//! A private certificate authority (CA) for one cluster, and the certificates that it signs.
 //!
-//! The authority is two files, `ca.pem` and `ca-key.pem`. Whoever has the key can make a node: it belongs on no
-//! node, and in no backup of one. All keys are ECDSA on the curve P-256. Beside them `revoked.pem` lists the certificates that it has
-//! taken back.
+//! The CA consists of two files, `ca.pem` and `ca-key.pem`. Anyone who has the key can add a node,
+//! so keep the key off the nodes and out of their backups. A third file, `revoked.pem`, lists the
+//! revoked certificates. All keys are ECDSA keys on the curve P-256.
 
 mod revocation;
 
@@ -22,48 +22,48 @@ use x509_parser::prelude::X509Certificate;
 use crate::net::tls::node_name;
 pub use revocation::revoke;
 
-/// Domain of the names of nodes, which no host may have.
+/// The domain of node names. Host names must not use it.
 const NODE_DOMAIN: &str = ".replicad";
 
-/// How long before it is made a certificate is valid: machines' clocks differ.
+/// How far the start of a certificate's validity is backdated, to allow for clock skew.
 const BACKDATED: Duration = Duration::days(1);
 
-/// A certificate could not be made. Files that were there before are unchanged.
+/// An error from creating or revoking a certificate. Existing files are unchanged.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CertificateError {
-    /// A file could not be read or written, or is already there.
+    /// A file could not be read or written, or already exists.
     #[error("cannot {action} {path}: {cause}", path = path.display())]
     File {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         #[source]
         cause: io::Error,
     },
-    /// The files in the directory are no authority, or a name cannot stand in a certificate.
+    /// The directory does not hold a valid CA, or a name is not allowed in a certificate.
     #[error("cannot create the certificate: {0}")]
     Refused(#[from] rcgen::Error),
-    /// A host with the name of a node.
+    /// A host name is in the domain that is reserved for node names.
     #[error(
         "the host {0} is not allowed: wildcards are rejected, and names that end in {NODE_DOMAIN} \
          are reserved for node identities"
     )]
     NodeName(String),
-    /// A host that no client could match.
+    /// A host is neither a valid DNS name nor an IP address.
     #[error("the host {0} is not a valid DNS name or IP address; do not include a port")]
     Host(String),
-    /// The certificate would be valid for longer than can be written.
+    /// The expiry date is too far in the future to encode.
     #[error("a validity of {0} days is too long: the certificate must expire before the year 9999")]
     Days(u32),
-    /// A file is not what it was taken for.
+    /// A file is not the expected kind of object from this CA.
     #[error("{path} is not a {what} issued by this certificate authority", path = path.display())]
     Foreign {
         /// The file.
         path: PathBuf,
-        /// What it should have been.
+        /// The expected kind of object.
         what: &'static str,
     },
     /// The private key of an authority does not belong to its certificate.
@@ -73,15 +73,15 @@ pub enum CertificateError {
         key = key.display(), certificate = certificate.display()
     )]
     WrongKey {
-        /// The file of the key.
+        /// The key file.
         key: PathBuf,
-        /// The file of the certificate.
+        /// The certificate file.
         certificate: PathBuf,
     },
     /// The certificate of an authority is not a CA certificate.
     #[error("{path} is not a CA certificate; create a CA with `replicad cert ca`", path = path.display())]
     NotAnAuthority {
-        /// The file of the certificate.
+        /// The certificate file.
         path: PathBuf,
     },
     /// The certificate of an authority has expired.
@@ -91,12 +91,12 @@ pub enum CertificateError {
         path = path.display()
     )]
     AuthorityExpired {
-        /// The file of the certificate.
+        /// The certificate file.
         path: PathBuf,
     },
 }
 
-/// The files of a certificate and its key, which were written.
+/// The paths of a newly written certificate and its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
     /// The certificate.
@@ -105,10 +105,10 @@ pub struct Written {
     pub key: PathBuf,
 }
 
-/// Makes an authority for the cluster of this name and writes it to a directory.
+/// Creates a CA for the named cluster and writes it to a directory.
 ///
 /// # Errors
-/// If the directory has one already or cannot be written.
+/// Fails if the directory already has a CA or cannot be written.
 pub fn make_authority(
     directory: &Path,
     cluster_name: &str,
@@ -122,19 +122,19 @@ pub fn make_authority(
     write(directory, "ca", &certificate.pem(), &key)
 }
 
-/// An authority that signs.
+/// A certificate authority that can sign certificates.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// The file of its certificate.
+    /// The path of the CA certificate.
     path: PathBuf,
     expiry: OffsetDateTime,
 }
 
 impl Authority {
-    /// Reads the authority of a directory.
+    /// Loads the CA from a directory.
     ///
     /// # Errors
-    /// If a file is missing or not what it should be, or if the key does not belong to the certificate.
+    /// Fails if a file is missing or invalid, or if the key does not belong to the certificate.
     pub fn load(directory: &Path) -> Result<Self, CertificateError> {
         let (path, key_path) = paths(directory, "ca");
         let key = KeyPair::from_pem(&read(&key_path)?)?;
@@ -161,11 +161,14 @@ impl Authority {
         })
     }
 
-    /// Makes a certificate with which `node` of the cluster of this name speaks to its peers, and to clients that
-    /// know it by one of `hosts`, names or IP addresses.
+    /// Issues a certificate for `node` of the named cluster.
+    ///
+    /// The certificate identifies the node to its peers, and to clients that connect to one of
+    /// `hosts`, which are DNS names or IP addresses.
     ///
     /// # Errors
-    /// If the authority has expired, a host is not allowed, or a file is there already or cannot be written.
+    /// Fails if the CA has expired, a host is not allowed, or a file already exists or cannot be
+    /// written.
     pub fn make_node(
         &self,
         directory: &Path,
@@ -196,10 +199,10 @@ impl Authority {
         self.sign(params, directory, &format!("node-{}", node.0))
     }
 
-    /// Makes a certificate for a client. It is good for no node.
+    /// Issues a client certificate, which cannot identify a node.
     ///
     /// # Errors
-    /// If the authority has expired, or a file is there already or cannot be written.
+    /// Fails if the CA has expired, or if a file already exists or cannot be written.
     pub fn make_client(
         &self,
         directory: &Path,
@@ -288,7 +291,7 @@ fn write(
     })
 }
 
-/// Writes a file that must not be there.
+/// Writes a new file, and fails if the file exists.
 fn create(path: &Path, text: &str, is_secret: bool) -> io::Result<()> {
     let mut options = fs::OpenOptions::new();
     options.write(true).create_new(true);

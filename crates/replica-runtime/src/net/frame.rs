@@ -1,22 +1,25 @@
-//! What is sent as one message.
+//! The encoded form of one message.
 
 use bytes::{Bytes, BytesMut};
 
-/// From this length on a part of a message is worth a piece of its own. Shorter ones are copied one after the other
-/// when they are written, which costs less than a slice for each.
+/// The size from which a part of a message should be a separate piece of its [`Frame`].
+///
+/// Smaller parts are copied together when they are written, which is cheaper than one slice each.
 pub const LEAST_PIECE_BYTES: usize = 4 * 1024;
 
-/// The bytes of a message, in pieces that are written one after the other: what is large need not be copied to stand
-/// beside the rest. Copies share the bytes.
+/// The bytes of one message, as a sequence of pieces.
+///
+/// The pieces are written in order, so a large value need not be copied into a contiguous buffer.
+/// Clones share the bytes.
 #[derive(Debug, Clone, Default)]
 pub struct Frame {
-    /// Nearly all have only this.
+    /// The first piece. Most frames have no other.
     first: Bytes,
     rest: Vec<Bytes>,
 }
 
 impl Frame {
-    /// Adds a piece at the end.
+    /// Appends a piece.
     pub fn push(&mut self, piece: Bytes) {
         match self.first.is_empty() {
             _ if piece.is_empty() => {}
@@ -25,27 +28,27 @@ impl Frame {
         }
     }
 
-    /// The number of bytes.
+    /// Returns the total length in bytes.
     pub fn len(&self) -> usize {
         self.pieces().map(Bytes::len).sum()
     }
 
-    /// Whether it has no bytes.
+    /// Returns whether the frame has no bytes.
     pub const fn is_empty(&self) -> bool {
         self.first.is_empty()
     }
 
-    /// The pieces.
+    /// Iterates over the pieces in order.
     pub fn pieces(&self) -> impl Iterator<Item = &Bytes> {
         std::iter::once(&self.first).chain(&self.rest)
     }
 
-    /// The same.
+    /// Converts the frame into its pieces.
     pub(super) fn into_pieces(self) -> impl Iterator<Item = Bytes> {
         std::iter::once(self.first).chain(self.rest)
     }
 
-    /// All bytes in one piece: copied, if there is more than one.
+    /// Converts the frame into contiguous bytes. This copies them if there are several pieces.
     pub fn into_bytes(self) -> Bytes {
         if self.rest.is_empty() {
             return self.first;

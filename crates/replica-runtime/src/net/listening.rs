@@ -1,17 +1,17 @@
-//! Opening a port.
+//! Opens a listening socket.
 
 use std::io;
 use std::net::SocketAddr;
 use tokio::net::{TcpListener, TcpSocket, ToSocketAddrs, lookup_host};
 
-/// Connections that the system holds until they are accepted; it may have a lower limit (`net.core.somaxconn`). One more
-/// has to try again after a second.
+/// The length of the accept queue. The system may have a lower limit (`net.core.somaxconn`). A
+/// connection that finds the queue full retries after a second.
 const BACKLOG: u32 = 4096;
 
-/// Listens on the first of the addresses that can be listened on.
+/// Listens on the first resolved address that can be bound.
 ///
 /// # Errors
-/// The error of the last address, or of the name lookup.
+/// Returns the error of the last address, or of the name lookup.
 pub async fn listen(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
     let mut refused = io::Error::new(
         io::ErrorKind::NotFound,
@@ -31,7 +31,7 @@ fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
     };
-    // Elsewhere it would let two programs listen on one port.
+    // On other platforms, this option would let two programs listen on one port.
     if cfg!(unix) {
         socket.set_reuseaddr(true)?;
     }

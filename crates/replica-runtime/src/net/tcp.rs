@@ -1,28 +1,40 @@
-//! Messages between the nodes of a cluster, over TCP and, where it is configured, mutual TLS.
+//! A transport over TCP, with optional mutual TLS.
 //!
-//! The protocol above makes good whatever is lost, repeated or reordered, so this layer promises little and
-//! never waits: a message is written once to a connection that is up, or dropped and counted. What it does
-//! promise: a message arrives whole or not at all, came from the node that it is said to come from, and
-//! messages of one lane that arrive keep their order.
+//! The replication protocol tolerates lost, duplicated and reordered messages, so this transport
+//! guarantees little and never blocks the sender. It writes a message once to an established
+//! connection, or drops and counts it. It guarantees that a message arrives whole or not at all,
+//! that it comes from the stated sender, and that messages on one lane arrive in order.
 //!
-//! **Connections.** A node dials each peer twice and sends on what it has dialled only; what it has accepted
-//! it only reads. So nobody has to decide which of two connections stays, and each direction is mended by
-//! the side that wants to send. The two connections are *lanes*: frames below
-//! [`TransportLimits::large_frame_bytes`] take the small lane, all others the large one, so a value of
-//! 1 MiB never stands before a small message, and the tasks of that lane let others run after each read or write. Order between lanes is not kept. A peer can be *reached* while both sides
-//! have connected both lanes: its answers come on its own.
+//! # Connections
 //!
-//! **Frames.** Four bytes of length, big-endian, and as many bytes. An empty frame is a heartbeat; the receiver
-//! answers with another, the only thing it ever sends on a connection that it has accepted. A peer that
-//! answers no heartbeat, and takes no bytes that wait for it, is unreachable after
-//! [`TransportTimeouts::dead`]; its connections are closed and dialled again.
+//! A node dials each peer twice. It sends messages only on the connections that it dialled, and
+//! receives them only on those that it accepted. The nodes therefore never have to choose between
+//! duplicate connections, and the sender repairs each direction.
 //!
-//! **Handshake.** The first frame each way says who speaks; see `handshake.rs` for the bytes. Whoever is
-//! refused is told why.
+//! The two connections are called *lanes*. Frames below [`TransportLimits::large_frame_bytes`] use
+//! the small lane, and all others use the large lane, so a 1 MiB value never delays a small
+//! message. The tasks of the large lane yield after each read or write. There is no order between
+//! lanes. A peer is *reachable* while both sides have connected both lanes, because its replies
+//! arrive on the lanes that it dialled.
 //!
-//! **Bounds.** Each lane to each peer has a queue with a limit of frames and of bytes, the bytes that are being
-//! written included. A frame for a full queue, or for a lane that is not connected, is dropped and counted
-//! ([`PeerCounters`]). While a lane is down it holds nothing, so that a peer that comes back gets no old news.
+//! # Frames
+//!
+//! A frame is a four-byte big-endian length followed by that many bytes. An empty frame is a
+//! heartbeat. The receiver replies with a heartbeat, and sends nothing else on an accepted
+//! connection. A peer that neither replies to heartbeats nor accepts pending bytes becomes
+//! unreachable after [`TransportTimeouts::dead`]. Its connections are then closed and redialled.
+//!
+//! # Handshake
+//!
+//! The first frame in each direction identifies the sender; `handshake.rs` defines the format. A
+//! rejected node receives the reason.
+//!
+//! # Limits
+//!
+//! Each lane to each peer has a queue with limits on frames and bytes, which include the bytes that
+//! are being written. A frame for a full queue or a disconnected lane is dropped and counted in
+//! [`PeerCounters`]. A disconnected lane queues nothing, so a returning peer receives no stale
+//! messages.
 
 mod accept;
 mod backoff;
@@ -67,7 +79,7 @@ use peers::Peers;
 pub use receiving::OWN_BUFFER_BYTES;
 use resolver::Resolver;
 
-/// The connections of one node to all others.
+/// The TCP connections between one node and its peers.
 pub struct TcpTransport {
     shared: Arc<Shared>,
     address: SocketAddr,
@@ -75,7 +87,7 @@ pub struct TcpTransport {
     tasks: Mutex<JoinSet<()>>,
 }
 
-/// What all tasks see.
+/// The state that all tasks share.
 struct Shared {
     options: TransportOptions,
     handler: Arc<dyn Handler>,
@@ -86,15 +98,17 @@ struct Shared {
     own_address: Option<String>,
     stopped: watch::Receiver<bool>,
     counters: Counters,
-    /// Tells this life of the process from others under the same number.
+    /// The boot ID, which distinguishes this process from others with the same node ID.
     process: u64,
     started: Instant,
-    /// Seconds since the start, and one more, at which something that strangers cause was last logged as a warning.
+    /// When a warning that non-members can cause was last logged, in seconds since the start plus
+    /// one.
     last_warning: AtomicU64,
 }
 
 impl Shared {
-    /// Whether a warning that strangers can cause may be logged: once a second.
+    /// Returns whether a warning that non-members can cause may be logged. The limit is one per
+    /// second.
     fn may_warn(&self) -> bool {
         let now = self.started.elapsed().as_secs() + 1;
         self.last_warning.swap(now, Relaxed) != now
@@ -123,7 +137,7 @@ impl Shared {
         }
     }
 
-    /// Hands on whether a peer can be reached, which is new.
+    /// Reports a change in a peer's reachability.
     fn tell_reachable(&self, node: NodeId, reachable: bool) {
         if reachable {
             tracing::info!(node = node.0, "connected");
@@ -133,11 +147,13 @@ impl Shared {
 }
 
 impl TcpTransport {
-    /// Listens on `options.listen` and keeps connecting to all peers until [`stop`](Self::stop), or until it
-    /// is dropped. Runs on the tokio runtime that it is called on.
+    /// Starts a transport that listens on `options.listen` and keeps connecting to all peers.
+    ///
+    /// It runs on the current tokio runtime until it is [stopped](Self::stop) or dropped.
     ///
     /// # Errors
-    /// If the options contradict themselves, the address cannot be listened on, or the system has no randomness.
+    /// Fails if the options are inconsistent, the address cannot be bound, or the operating system
+    /// provides no random numbers.
     pub async fn start(
         options: TransportOptions,
         handler: Arc<dyn Handler>,
@@ -152,10 +168,12 @@ impl TcpTransport {
         Self::start_on(listener, options, handler)
     }
 
-    /// The same on a listener that is open already; `options.listen` is not looked at.
+    /// Starts a transport like [`start`](Self::start) on an existing listener, and ignores
+    /// `options.listen`.
     ///
     /// # Errors
-    /// If the options contradict themselves, the listener is broken, or the system has no randomness.
+    /// Fails if the options are inconsistent, the listener is unusable, or the operating system
+    /// provides no random numbers.
     pub fn start_on(
         listener: TcpListener,
         options: TransportOptions,
@@ -164,15 +182,16 @@ impl TcpTransport {
         Self::start_with(listener, options, handler, Resolver::system(), None)
     }
 
-    /// Starts a transport like [`start_on`](Self::start_on) that also accepts nodes which are not in
-    /// `options.peers`. This suits gossip, where a node knows only some of the others.
+    /// Starts a transport like [`start_on`](Self::start_on) that also accepts nodes which are not
+    /// in `options.peers`.
     ///
-    /// Both sides must be started this way. Each node sends its `address` in the handshake, and an
-    /// unlisted node is dialled back at its address. If the host is `0.0.0.0` or `[::]`, the receiver
-    /// uses the IP address that the connection came from.
+    /// This suits gossip, where a node knows only some of the others. Both sides must be started
+    /// this way. Each node sends its `address` in the handshake, and an unlisted node is dialled
+    /// back at its address. If the host is `0.0.0.0` or `[::]`, the receiver uses the IP address
+    /// that the connection came from.
     ///
     /// # Errors
-    /// The errors of [`start_on`](Self::start_on).
+    /// Fails in the same cases as [`start_on`](Self::start_on).
     pub fn start_open(
         listener: TcpListener,
         options: TransportOptions,
@@ -241,8 +260,10 @@ impl TcpTransport {
         })
     }
 
-    /// Sends one encoded message. Never waits: the frame is dropped and counted if the peer is unknown or not
-    /// connected, if its queue is full, or if the frame is empty or longer than a frame may be.
+    /// Sends one encoded message without blocking.
+    ///
+    /// The frame is dropped and counted if the peer is unknown or disconnected, if its queue is
+    /// full, or if the frame is empty or exceeds the size limit.
     pub fn send(&self, to: NodeId, frame: impl Into<Frame>) {
         self.send_frame(to, frame.into());
     }
@@ -256,7 +277,7 @@ impl TcpTransport {
         let bytes = frame.len();
         if bytes == 0 || bytes > limits.max_frame_bytes {
             let dropped = peer.counters.dropped_length.fetch_add(1, Relaxed) + 1;
-            // It is sent again and again.
+            // The protocol keeps resending the message, so limit the logging.
             if dropped.is_power_of_two() {
                 let limit = limits.max_frame_bytes;
                 tracing::error!(
@@ -277,16 +298,20 @@ impl TcpTransport {
         peer.queue(lane).push(frame, peer.counters.lane(lane));
     }
 
-    /// The version of messages that `node` understands, as it was agreed on when it was last connected; the earliest that
-    /// this node speaks before that, and of a node that is no peer. A frame that waits while the peer is replaced by an
-    /// older program is dropped with its connection, or counted there as no message.
+    /// Returns the wire version that was negotiated when `node` last connected.
+    ///
+    /// For an unknown node, or before the first connection, this is the oldest version that this
+    /// node supports. If an older program replaces the peer while a frame is queued, the frame is
+    /// dropped with its connection, or the peer counts it as malformed.
     pub fn version(&self, node: NodeId) -> u16 {
         let earliest = self.shared.options.versions.min;
         self.shared.peers.get(node).map_or(earliest, Peer::version)
     }
 
-    /// Says which cluster this node belongs to, once it knows. Connections that were made without it are made
-    /// anew, so that peers hear of it; connections with another cluster are closed.
+    /// Sets this node's cluster ID once it is known.
+    ///
+    /// Connections that were made without the ID are re-established, so that peers learn it.
+    /// Connections to another cluster are closed.
     pub fn set_cluster(&self, cluster: ClusterId) {
         self.shared.cluster.send_if_modified(|current| {
             let changes = *current != Some(cluster);
@@ -295,17 +320,17 @@ impl TcpTransport {
         });
     }
 
-    /// The address that peers connect to.
+    /// Returns the address on which the transport listens.
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// What was counted of all peers together.
+    /// Returns the counters that do not belong to a single peer.
     pub fn counters(&self) -> &Counters {
         &self.shared.counters
     }
 
-    /// What was counted of each peer.
+    /// Iterates over the peers and their counters.
     pub fn peers(&self) -> impl Iterator<Item = (NodeId, &PeerCounters)> {
         self.shared
             .peers
@@ -313,24 +338,29 @@ impl TcpTransport {
             .map(|(node, peer)| (node, &peer.counters))
     }
 
-    /// Whether messages go both ways between this node and `node`. What is sent is dropped only if the lanes to it are
-    /// not connected.
+    /// Returns whether messages flow in both directions between this node and `node`.
+    ///
+    /// Sending can still work if this is false, because it needs only the outgoing lanes.
     pub fn is_reachable(&self, node: NodeId) -> bool {
         self.shared.peers.get(node).is_some_and(Peer::is_reachable)
     }
 
-    /// Why `node` cannot be reached, in words; `None` while it can, or before the first attempt has ended.
+    /// Describes why `node` is unreachable.
+    ///
+    /// Returns `None` if the node is reachable, or if the first connection attempt has not
+    /// finished.
     pub fn trouble(&self, node: NodeId) -> Option<String> {
         self.shared.peers.get(node).and_then(Peer::trouble)
     }
 
-    /// How long [`stop`](Self::stop) may take: [`TransportTimeouts::stop`].
+    /// Returns how long [`stop`](Self::stop) may take: [`TransportTimeouts::stop`].
     pub fn stop_timeout(&self) -> Duration {
         self.shared.options.timeouts.stop
     }
 
-    /// Writes what is queued, for as long as [`TransportTimeouts::stop`], and closes everything. A second call
-    /// does nothing.
+    /// Flushes the queues for up to [`TransportTimeouts::stop`], and closes all connections.
+    ///
+    /// A second call does nothing.
     pub async fn stop(&self) {
         self.stop.send_replace(true);
         let mut tasks = {
@@ -371,7 +401,7 @@ impl std::fmt::Debug for TcpTransport {
     }
 }
 
-/// Completes when the transport is to stop, or was dropped.
+/// Completes when the transport is stopped or dropped.
 async fn stopped(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|&stop| stop).await;
 }

@@ -1,10 +1,11 @@
-//! TLS: mutual between nodes, and for clients.
+//! TLS: mutual authentication between nodes, and encryption for clients.
 //!
-//! A node's certificate, signed by the cluster's own authority, carries the name `node-3.demo.replicad` for node 3
-//! of the cluster named `demo`. Whoever dials checks it as the name of a server; whoever is dialled checks it against
-//! the number in the handshake. So a certificate of node 2 cannot speak as node 3, and a certificate for
-//! clients, which has no such name, not as any node. Neither side talks to a certificate that the authority has revoked, where it is
-//! given the list of those.
+//! The cluster's certificate authority (CA) signs each node's certificate. For node 3 of the
+//! cluster `demo`, the certificate carries the name `node-3.demo.replicad`. The dialling node
+//! checks this as the server name, and the accepting node checks it against the node ID in the
+//! handshake. Node 2's certificate therefore cannot act as node 3, and a client certificate, which
+//! has no such name, cannot act as any node. If a revocation list is configured, both sides reject
+//! revoked certificates.
 
 mod inspect;
 
@@ -24,64 +25,65 @@ use tokio::net::TcpStream;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, rustls, server};
 
-/// Why certificates cannot be used. No message holds anything of a key.
+/// An error in a TLS configuration. No message contains key material.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A file is missing or not PEM.
+    /// A file is missing or is not valid PEM.
     #[error("cannot read a {what} from {path}: {cause}", path = path.display())]
     File {
-        /// What was looked for.
+        /// The kind of object that was expected.
         what: &'static str,
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the problem.
         cause: String,
     },
-    /// The file of a private key is missing or not PEM. Its path is not told: it may be the key itself, given by mistake.
+    /// The private key file is missing or is not valid PEM. The error omits the path, because the
+    /// key itself may have been given as the path by mistake.
     #[error("cannot read a private key for the certificate {certificate} from the configured key \
          file: {cause}", certificate = certificate.display())]
     Key {
-        /// The file of the certificate.
+        /// The certificate file.
         certificate: PathBuf,
-        /// What is wrong with that of the key.
+        /// A description of the problem with the key file.
         cause: String,
     },
-    /// What a file would hold was given in place of its path.
+    /// PEM text was given instead of a file path.
     #[error("a {what} must be given as a file path, not as PEM text")]
     NoPath {
-        /// What was looked for.
+        /// The kind of object that was expected.
         what: &'static str,
     },
-    /// The files do not fit together.
+    /// The certificate, key, CA and revocation list cannot be used together.
     #[error("the certificate {certificate} and its key, authority or revocation list cannot be used: {cause}", certificate = certificate.display())]
     Unusable {
-        /// The file of the certificate.
+        /// The certificate file.
         certificate: PathBuf,
-        /// What rustls says.
+        /// The error from rustls.
         cause: String,
     },
-    /// Other nodes would refuse the certificate.
+    /// Other nodes would reject the certificate.
     #[error("other nodes would reject the certificate {certificate}, given the configured authority \
          and revocation list and the current time: {cause}", certificate = certificate.display())]
     NotBelieved {
-        /// The file of the certificate.
+        /// The certificate file.
         certificate: PathBuf,
-        /// What rustls says.
+        /// The error from rustls.
         cause: String,
     },
-    /// The certificate is that of another node, or of a client.
+    /// The certificate belongs to another node or to a client.
     #[error(
         "the certificate {certificate} is not valid for {name}; create one with `replicad cert \
          node --id {id}`",
         certificate = certificate.display(), id = node.0
     )]
     AnotherNode {
-        /// The file of the certificate.
+        /// The certificate file.
         certificate: PathBuf,
-        /// The node that it should be for.
+        /// The node that the certificate should identify.
         node: NodeId,
-        /// The name that it should carry.
+        /// The name that the certificate should carry.
         name: String,
     },
     /// The certificate may identify a client but not a server.
@@ -91,7 +93,7 @@ pub enum TlsError {
         certificate = certificate.display()
     )]
     NotForServers {
-        /// The file of the certificate.
+        /// The certificate file.
         certificate: PathBuf,
     },
     /// A revocation list would have no effect, because an older list precedes it in its file.
@@ -101,14 +103,14 @@ pub enum TlsError {
         path = path.display()
     )]
     IgnoredRevocations {
-        /// The file of the lists.
+        /// The file that contains the lists.
         path: PathBuf,
         /// The name of the authority that issued them.
         authority: String,
     },
 }
 
-/// The name of a node in its certificate.
+/// Returns the name that identifies a node in its certificate.
 pub fn node_name(node: NodeId, cluster_name: &str) -> String {
     format!("node-{}.{cluster_name}.replicad", node.0)
 }
@@ -119,12 +121,13 @@ pub fn cluster_of(name: &str) -> Option<&str> {
     rest.strip_suffix(".replicad")
 }
 
-/// Whose certificates are believed, as PEM files.
+/// The PEM files that determine which certificates are trusted.
 #[derive(Debug, Clone, Copy)]
 pub struct Trust<'a> {
-    /// The certificate of their authority.
+    /// The CA certificate.
     pub authority: &'a Path,
-    /// Its list of those that are believed no longer (RFC 5280, section 5). With the list of another authority nobody is believed.
+    /// The CA's revocation list (RFC 5280, section 5). With a list from another CA, no certificate
+    /// is trusted.
     pub revoked: Option<&'a Path>,
 }
 
@@ -138,14 +141,14 @@ impl Trust<'_> {
     }
 }
 
-/// What is in those files.
+/// The parsed contents of a [`Trust`].
 struct Trusted {
     roots: Vec<CertificateDer<'static>>,
     revoked: Vec<CertificateRevocationListDer<'static>>,
 }
 
 impl Trusted {
-    /// What checks those who connect.
+    /// Returns a verifier for the certificates of incoming connections.
     fn of_clients(&self) -> Result<Arc<dyn ClientCertVerifier>, String> {
         WebPkiClientVerifier::builder_with_provider(root_store(&self.roots)?, provider())
             .with_crls(self.revoked.clone())
@@ -153,7 +156,7 @@ impl Trusted {
             .map_err(|error| error.to_string())
     }
 
-    /// Why who connects with these certificates would be refused now.
+    /// Returns the reason why an incoming connection with this chain would be rejected now, if any.
     fn objection_to(&self, chain: &[CertificateDer<'_>]) -> Option<String> {
         let (own, intermediates) = chain.split_first()?;
         let verifier = self.of_clients().ok()?;
@@ -161,7 +164,7 @@ impl Trusted {
         verified.err().map(|error| error.to_string())
     }
 
-    /// What checks those who are connected to.
+    /// Returns a verifier for the certificates of dialled servers.
     fn of_servers(&self) -> Result<Arc<WebPkiServerVerifier>, String> {
         WebPkiServerVerifier::builder_with_provider(root_store(&self.roots)?, provider())
             .with_crls(self.revoked.clone())
@@ -170,23 +173,23 @@ impl Trusted {
     }
 }
 
-/// What a node needs to speak TLS with its peers.
+/// The configuration for mutual TLS between a node and its peers.
 #[derive(Clone)]
 pub struct PeerTls {
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
     own: Identity,
     certificate: PathBuf,
-    /// Why a node that believes what this one does would refuse its certificate.
+    /// Why a peer with the same trust settings would reject this node's certificate.
     objection: Option<String>,
     is_for_servers: bool,
 }
 
 impl PeerTls {
-    /// Reads whom the cluster believes, and this node's certificate and key, from PEM files.
+    /// Loads the trust settings and this node's certificate and key from PEM files.
     ///
     /// # Errors
-    /// If a file cannot be read or the key is not that of the certificate.
+    /// Fails if a file cannot be read, or if the key does not belong to the certificate.
     pub fn load(trust: Trust<'_>, certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let chain = certificates(certificate)?;
         let own = Identity(chain[0].clone());
@@ -208,12 +211,17 @@ impl PeerTls {
         })
     }
 
-    /// Checks that the certificate is that of `node` and was to be believed when it was read, so that a mistake shows at the
-    /// start and not as peers that refuse.
+    /// Checks that the certificate identifies `node` and was trusted when it was loaded.
+    ///
+    /// This reveals a mistake at start-up, before peers reject the node.
     ///
     /// # Errors
-    /// If it is for another node or cluster, or for clients; if it has expired or is revoked; or if it or the revocation list
-    /// is another authority's. Also if it lacks one of the usages `serverAuth` and `clientAuth`.
+    /// Fails if the certificate:
+    ///
+    /// - belongs to another node, another cluster or a client;
+    /// - has expired or is revoked;
+    /// - comes from another CA, or the revocation list does;
+    /// - lacks the usage `serverAuth` or `clientAuth`.
     pub fn check(&self, node: NodeId, cluster_name: &str) -> Result<(), TlsError> {
         let certificate = self.certificate.clone();
         if !self.own.is(node, cluster_name) {
@@ -233,7 +241,7 @@ impl PeerTls {
         })
     }
 
-    /// Shakes hands with `to`, whose certificate must be in its name.
+    /// Performs the TLS handshake with `to`, whose certificate must carry its node name.
     pub(super) async fn connect(
         &self,
         tcp: TcpStream,
@@ -246,7 +254,8 @@ impl PeerTls {
             .await
     }
 
-    /// Shakes hands with whoever has a certificate of the cluster's authority, and says whose it is.
+    /// Performs the TLS handshake with any holder of a certificate from the cluster's CA, and
+    /// returns its identity.
     pub(super) async fn accept(
         &self,
         tcp: TcpStream,
@@ -271,12 +280,12 @@ impl fmt::Debug for PeerTls {
     }
 }
 
-/// A certificate that was verified to be one of the cluster's authority, or is this node's own.
+/// A certificate that was verified against the cluster's CA, or this node's own certificate.
 #[derive(Clone)]
 pub(super) struct Identity(CertificateDer<'static>);
 
 impl Identity {
-    /// Whether it is that of `node`.
+    /// Returns whether the certificate identifies `node`.
     pub(super) fn is(&self, node: NodeId, cluster_name: &str) -> bool {
         let parsed = ParsedCertificate::try_from(&self.0);
         let name = ServerName::try_from(node_name(node, cluster_name));
@@ -284,12 +293,13 @@ impl Identity {
     }
 }
 
-/// What a node needs to speak TLS 1.2 and 1.3 with clients: certificate and key, from PEM files. With `trust`
-/// clients must show a certificate that is believed, otherwise they show none.
+/// Loads a node's configuration for TLS 1.2 and 1.3 connections from clients, from PEM files.
+///
+/// With `trust`, clients must present a trusted certificate. Without it, they present none.
 ///
 /// # Errors
-/// If a file cannot be read, the key is not that of the certificate, or the certificate lacks the
-/// usage `serverAuth`.
+/// Fails if a file cannot be read, the key does not belong to the certificate, or the certificate
+/// lacks the usage `serverAuth`.
 pub fn client_facing(
     certificate: &Path,
     key: &Path,
@@ -318,11 +328,13 @@ pub fn client_facing(
     ))
 }
 
-/// What a client of a node needs to speak TLS: the authority of the node's certificate, and certificate and key
-/// of its own where the node asks for them, from PEM files.
+/// Loads a client's configuration for TLS connections to a node, from PEM files.
+///
+/// The client needs the CA of the node's certificate. It needs its own certificate and key if the
+/// node requires them.
 ///
 /// # Errors
-/// If a file cannot be read or the key is not that of the certificate.
+/// Fails if a file cannot be read, or if the key does not belong to the certificate.
 pub fn for_clients(
     authority: &Path,
     own: Option<(&Path, &Path)>,
@@ -348,7 +360,10 @@ pub fn for_clients(
     ))
 }
 
-/// When the first of the certificates in a PEM file expires, in seconds since 1970; `None` if there are none to be read.
+/// Returns the earliest expiry time of the certificates in a PEM file, in seconds since the Unix
+/// epoch.
+///
+/// Returns `None` if no certificate can be read.
 pub fn expiry(path: &Path) -> Option<u64> {
     let chain = certificates(path).ok()?;
     let parsed = chain
@@ -393,7 +408,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// At least one certificate.
+/// Reads at least one certificate.
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     read_all(path, "certificate")
 }
@@ -410,9 +425,9 @@ fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'sta
     }
 }
 
-/// All there is of a kind in a file: at least one.
+/// Reads all objects of one kind from a PEM file, and fails if there are none.
 fn read_all<T: PemObject>(path: &Path, what: &'static str) -> Result<Vec<T>, TlsError> {
-    // A key may be in the same text.
+    // The text may contain a private key, so it must not appear in an error.
     if path.to_string_lossy().contains("-----BEGIN") {
         return Err(TlsError::NoPath { what });
     }
@@ -436,7 +451,7 @@ fn private_key(path: &Path, certificate: &Path) -> Result<PrivateKeyDer<'static>
         certificate: certificate.to_owned(),
         cause: match error {
             pem::Error::Io(error) => error.to_string(),
-            // Others quote what they have found.
+            // The other errors quote the file's contents.
             _ => "the file contains no private key in PEM format".into(),
         },
     })

@@ -1,7 +1,7 @@
-//! Whether a store is on its medium as it was written.
+//! Verifies a store against the bytes on its backend.
 //!
-//! The engine answers from memory what it can, so a page that has changed under a running node does not show to who asks the
-//! engine. Here every page of a commit is read from the medium and proved.
+//! redb serves reads from its cache, which hides a page that was corrupted while the node runs.
+//! This module reads every page of a commit from the backend and verifies its checksum.
 
 use redb::StorageBackend;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -12,14 +12,15 @@ use super::{Stop, TableList};
 use crate::disk::entry::TableName;
 use crate::disk::tables::ReadError;
 
-/// The newest commit on a medium. It can be checked as long as a reader keeps the engine from writing to its pages.
+/// The newest commit on a backend. It can be checked while a read transaction keeps redb from
+/// reusing its pages.
 pub(in crate::disk) struct Commit {
     pages: Pages<Reader>,
     root: Tree,
 }
 
 impl Commit {
-    /// Finds it. No other may be made at the same time.
+    /// Finds the newest commit. No commit may run concurrently.
     pub(in crate::disk) fn newest(medium: &Arc<dyn StorageBackend>) -> Result<Self, ReadError> {
         let medium = Arc::clone(medium);
         let found = Pages::open(Reader { medium, at: 0 })?;
@@ -28,7 +29,7 @@ impl Commit {
         Ok(Self { pages, root })
     }
 
-    /// Reads and checks everything in it.
+    /// Reads and checks every page and entry of the commit.
     pub(in crate::disk) fn check(mut self) -> Result<(), ReadError> {
         let mut tables = TableList::default();
         self.pages.visit(self.root, &mut tables)?;
@@ -80,7 +81,7 @@ impl Visit for Entries<'_> {
     }
 }
 
-/// A medium as a file.
+/// Adapts a backend to the interface of a file.
 #[derive(Debug)]
 pub(super) struct Reader {
     pub(super) medium: Arc<dyn StorageBackend>,

@@ -1,10 +1,12 @@
-//! The pages of a damaged file, each proved before it is believed.
+//! Reads the pages of a corrupt file, and verifies each page before using it.
 //!
-//! The engine opens a file as a whole or not at all, and then reads pages without comparing their checksums. So what is sound
-//! in a damaged file is read here, in the engine's form (version 3, `docs/design.md` of redb); of another version nothing
-//! is. A page is named by its parent together with its checksum, and the root of all by a commit slot that has one of its own.
-//! What checks from there down is what that commit held: an older page in the place of a newer one has
-//! another checksum, and no page can be left out.
+//! redb opens a file completely or not at all, and then reads pages without comparing checksums.
+//! This module therefore parses redb's file format directly (version 3, see `docs/design.md` in
+//! redb). It reads nothing from other versions.
+//!
+//! A parent stores the number and checksum of each child page. A commit slot, which has its own
+//! checksum, does the same for the root. Everything that verifies from the slot down is exactly
+//! what that commit held: a stale page has a different checksum, and no page can be omitted.
 
 use redb::StorageBackend;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -13,30 +15,31 @@ use twox_hash::XxHash3_128;
 
 use crate::disk::error::is_unreadable;
 
-/// Bytes of a page of order 0.
+/// The size of a page of order 0.
 const PAGE_BYTES: u64 = 4096;
 
-/// How a file begins.
+/// The first bytes of a redb file.
 const MAGIC: [u8; 9] = *b"redb\x1a\x0a\xa9\x0d\x0a";
 
-/// Bytes of the header: the geometry, and both commit slots.
+/// The size of the header, which holds the geometry and both commit slots.
 const HEADER_BYTES: usize = 320;
 
-/// Where the commit slots are in it, and how long they are.
+/// The offsets of the commit slots in the header, and their length.
 const SLOTS: [usize; 2] = [64, 192];
 const SLOT_BYTES: usize = 128;
 
-/// Where a slot has the number of its transaction, and its checksum.
+/// The offsets of the transaction number and the checksum in a slot.
 const TRANSACTION: usize = 104;
 const SLOT_CHECKSUM: usize = 112;
 
-/// The version of the form that is read.
+/// The supported version of redb's format.
 const VERSION: u8 = 3;
 
-/// Versions that redb may have or get. Other bytes, such as 0x00 and 0xff, mean an overwritten slot.
+/// Versions that redb may have or get. Other bytes, such as 0x00 and 0xff, mean an overwritten
+/// slot.
 const PLAUSIBLE_VERSIONS: Range<u8> = 1..32;
 
-/// Levels of a tree. The engine's own limit, which no real tree comes near.
+/// The maximum depth of a tree. This is redb's own limit, which no real tree approaches.
 const MAX_DEPTH: usize = 128;
 
 /// The kinds of pages.
@@ -50,27 +53,27 @@ const PLAIN_TABLE: u8 = 3;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Tree {
     root: PageRef,
-    /// The entries in its leaves.
+    /// The number of entries in the leaves.
     pub(super) entries: u64,
 }
 
-/// Where a page is, and what its bytes must sum to.
+/// The location of a page and its expected checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct PageRef {
     number: u64,
     checksum: u128,
 }
 
-/// What visits the entries of a tree. An error ends the visit.
+/// A visitor for the entries of a tree. An error ends the visit.
 pub(super) trait Visit {
-    /// Why it has had enough.
+    /// The error that ends a visit.
     type Stop: From<io::Error>;
 
-    /// An entry, ascending by key.
+    /// Receives an entry. Entries arrive in ascending key order.
     fn entry(&mut self, key: &[u8], value: &[u8]) -> Result<(), Self::Stop>;
 
-    /// A page that is not what was written: of the keys above `after` and up to `until` nothing is known. `None` is the
-    /// end of all keys.
+    /// Reports a corrupt page: the keys above `after` and up to `until` are unknown. `None` means
+    /// unbounded.
     fn gap(&mut self, after: Option<&[u8]>, until: Option<&[u8]>) -> Result<(), Self::Stop>;
 }
 
@@ -79,14 +82,14 @@ pub(super) trait Visit {
 pub(super) struct Pages<F> {
     file: F,
     length: u64,
-    /// Bytes from the beginning of a region to its first page, and to the next region.
+    /// The offsets from the start of a region to its first page and to the next region.
     region_header: u64,
     region: u64,
 }
 
 impl<F: Read + Seek> Pages<F> {
-    /// The pages of a file, and the tree of its tables in its newest commit, if that can be told. If one of the two commit
-    /// slots is damaged, it may have been the newer one: then nothing is told.
+    /// Opens a file and returns its pages and the table tree of its newest commit. Returns `None`
+    /// if either commit slot is corrupt, because that slot may have been the newer one.
     pub(super) fn open(mut file: F) -> io::Result<Option<(Self, Tree)>> {
         let length = file.seek(SeekFrom::End(0))?;
         if length < PAGE_BYTES {
@@ -117,7 +120,7 @@ impl<F: Read + Seek> Pages<F> {
         }))
     }
 
-    /// Visits a tree. `Ok` says nothing of the number of its entries.
+    /// Visits a tree. It does not check the number of entries.
     pub(super) fn visit<V: Visit>(&mut self, tree: Tree, visit: &mut V) -> Result<(), V::Stop> {
         self.descend(tree.root, (None, None), 0, visit)
     }
@@ -144,7 +147,8 @@ impl<F: Read + Seek> Pages<F> {
             return Ok(());
         }
         for n in 0..=count {
-            // The key between two children is at or above all of the one before it, and below all of the next.
+            // A separator is at least every key of the child before it, and below every key of the
+            // next.
             let low = if n == 0 { after } else { page.separator(n - 1) };
             let high = if n == count { until } else { page.separator(n) };
             match page.child(n) {
@@ -155,7 +159,7 @@ impl<F: Read + Seek> Pages<F> {
         Ok(())
     }
 
-    /// A page, if its bytes are those that its parent has named.
+    /// Reads a page, or returns `None` if it does not match the checksum in its parent.
     fn read(&mut self, page: PageRef) -> io::Result<Option<Page>> {
         let Some((offset, bytes)) = self.place(page.number) else {
             return Ok(None);
@@ -170,10 +174,10 @@ impl<F: Read + Seek> Pages<F> {
         Ok(is_sound.then_some(held))
     }
 
-    /// Where a page begins in the file, and how long it is; `None` if that is beyond the end.
+    /// Returns the offset and length of a page, or `None` if it lies beyond the end of the file.
     fn place(&self, number: u64) -> Option<(u64, usize)> {
-        // 20 bits for the place in the region, of which a page of a higher order uses fewer; 20 for the region; in the
-        // highest 5 the order.
+        // A page number has 20 bits for the index in the region (fewer at higher orders), 20 bits
+        // for the region, and the order in the top 5 bits.
         let order = number >> 59;
         let index = number & (0xf_ffff >> order);
         let region = (number >> 20) & 0xf_ffff;
@@ -202,7 +206,7 @@ pub(in crate::disk) fn other_version(medium: &dyn StorageBackend) -> Option<u8> 
     other.filter(|_| header.starts_with(&MAGIC))
 }
 
-/// Whether a commit slot matches its checksum.
+/// Returns whether a commit slot matches its checksum.
 fn has_checksum(slot: &[u8]) -> bool {
     let (held, checksum) = slot.split_at(SLOT_CHECKSUM);
     XxHash3_128::oneshot(held).to_le_bytes() == checksum
@@ -217,16 +221,19 @@ fn read_at(file: &mut (impl Read + Seek), offset: u64, out: &mut [u8]) -> io::Re
     }
 }
 
-/// The number of a commit, and the tree of its tables; `None` if the slot is damaged or of another version.
+/// Parses the commit number and table tree of a slot. Returns `None` if the slot is corrupt or has
+/// another version.
 fn slot(bytes: &[u8]) -> Option<(u64, Option<Tree>)> {
     let is_sound = has_checksum(bytes) && bytes[0] == VERSION;
     let tree = if bytes[1] == 0 { None } else { tree(bytes, 8) };
     is_sound.then_some((number_64(bytes, TRANSACTION)?, tree))
 }
 
-/// What a table's entry in the tree of tables says: its tree, or that it is empty. `None` if it is no table of ours.
+/// Parses a table definition. Returns the table's tree, `Some(None)` if the table is empty, or
+/// `None` if a store never creates such a table.
 pub(super) fn table_of(definition: &[u8]) -> Option<Option<Tree>> {
-    // The kind; entries; whether there are any, and where; then whether keys and values are of a fixed length.
+    // Layout: the kind, the entry count, whether there is a root, the root, and whether keys and
+    // values have a fixed length.
     let is_ours = definition.first() == Some(&PLAIN_TABLE)
         && definition.get(42) == Some(&0)
         && definition.get(47) == Some(&0);
@@ -257,12 +264,13 @@ impl Page {
         self.0[0]
     }
 
-    /// Entries of a leaf, or keys of a branch, which has one child more.
+    /// Returns the number of entries of a leaf or keys of a branch. A branch has one more child
+    /// than keys.
     fn count(&self) -> usize {
         usize::from(u16::from_le_bytes([self.0[2], self.0[3]]))
     }
 
-    /// The part that the checksum covers.
+    /// Returns the bytes that the checksum covers.
     fn used(&self) -> Option<&[u8]> {
         let last = self.count().checked_sub(1)?;
         let end = match self.kind() {
@@ -273,7 +281,7 @@ impl Page {
         self.0.get(..end)
     }
 
-    /// An entry of a leaf: ends of all keys, ends of all values, the keys, the values.
+    /// Returns an entry of a leaf. Layout: key end offsets, value end offsets, keys, values.
     fn entry(&self, n: usize) -> Option<(&[u8], &[u8])> {
         let count = self.count();
         let (key, value) = match n {
@@ -292,7 +300,8 @@ impl Page {
         number(&self.0, 4 + 4 * (self.count() + n))
     }
 
-    /// A child of a branch: the checksums of all, their numbers, the ends of all keys between them, these keys.
+    /// Returns a child of a branch. Layout: child checksums, child page numbers, separator end
+    /// offsets, separators.
     fn child(&self, n: usize) -> Option<PageRef> {
         let children = self.count() + 1;
         Some(PageRef {

@@ -1,4 +1,4 @@
-//! Writing a message without copying its large values: each becomes a piece of the frame.
+//! Encodes a message without copying its large values. Each becomes a piece of the frame.
 
 use bytes::Bytes;
 use postcard::ser_flavors::Flavor;
@@ -8,8 +8,8 @@ use std::vec::IntoIter;
 
 use crate::net::Frame;
 
-/// The postcard form of a message. The bytes of `large`, which are values in it in the order in which they are encoded,
-/// are not copied; all else has about `room` bytes.
+/// Encodes a message with postcard. `large` lists the values that must not be copied, in encoding
+/// order. `room` estimates the size of the remaining bytes.
 pub(super) fn encode(message: &impl Serialize, large: Vec<Bytes>, room: usize) -> Frame {
     let small = Vec::with_capacity(room);
     let frame = match large.is_empty() {
@@ -26,13 +26,13 @@ pub(super) fn encode(message: &impl Serialize, large: Vec<Bytes>, room: usize) -
     frame.expect("messages serialise into memory")
 }
 
-/// What has been written.
+/// The encoder's output so far.
 struct Pieces {
-    /// The values that are not to be copied and are still to come.
+    /// The large values that have not been reached yet.
     large: Peekable<IntoIter<Bytes>>,
-    /// All that is between them.
+    /// All bytes other than the large values.
     small: Vec<u8>,
-    /// Where in `small` each of them belongs.
+    /// The large values reached so far, each with its position in `small`.
     cuts: Vec<(usize, Bytes)>,
 }
 
@@ -45,7 +45,7 @@ impl Flavor for Pieces {
     }
 
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        // The very bytes, not equal ones: what is written is what was to be written in any case.
+        // Compare addresses, not contents. The output is correct whether or not they match.
         let is_next = |value: &Bytes| std::ptr::eq(&value[..], bytes);
         match self.large.next_if(is_next) {
             Some(value) => self.cuts.push((self.small.len(), value)),

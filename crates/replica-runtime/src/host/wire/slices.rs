@@ -1,8 +1,9 @@
-//! Reading a message without copying a value that is most of it: that becomes a slice of the frame.
+//! Decodes a message without copying a value that makes up most of it.
 //!
-//! `Bytes` copies what it deserialises from. So the reader shows nothing where the large value is, notes where that was,
-//! and puts a slice of the frame in its place afterwards. It is the only value without bytes then: a frame with others is
-//! read again in the plain way. So is any in which what is large turns out to be no value.
+//! `Bytes` copies its input when it is deserialised. The reader therefore presents the large value
+//! as empty, records its position, and afterwards replaces it with a slice of the frame. This works
+//! only if it is the only empty value. A frame with other empty values is decoded again in the
+//! normal way, and so is a frame whose large part is not a value.
 
 use bytes::Bytes;
 use postcard::de_flavors::Flavor;
@@ -10,11 +11,13 @@ use std::ops::Range;
 
 use super::WireFormat;
 
-/// What is no longer may be a number.
+/// A field of up to this length may be a number.
 const LONGEST_NUMBER_BYTES: usize = 8;
 
-/// Reads a message. A value of more than half of the frame is a slice of it: whoever keeps that keeps less than as much
-/// again. `None` if it has to be read in the plain way, which says what is wrong if anything is.
+/// Decodes a message in which a value of more than half of the frame becomes a slice of the frame.
+/// Keeping that value therefore retains less than twice its size.
+///
+/// Returns `None` if the frame must be decoded in the normal way, which also reports any error.
 pub(super) fn decode<T: WireFormat>(frame: &Bytes) -> Option<T> {
     let mut reader = postcard::Deserializer::from_flavor(Leaving::new(frame));
     let mut message = T::deserialize(&mut reader).ok()?;
@@ -29,7 +32,7 @@ pub(super) fn decode<T: WireFormat>(frame: &Bytes) -> Option<T> {
     is_put.then_some(message)
 }
 
-/// Puts a value in the place of the only one without bytes. False if there is none.
+/// Replaces the only empty value with `value`. Returns false if there is none.
 fn put(message: &mut impl WireFormat, value: Bytes) -> bool {
     let mut value = Some(value);
     let mut fill = |held: Bytes| match held.is_empty() {
@@ -42,11 +45,11 @@ fn put(message: &mut impl WireFormat, value: Bytes) -> bool {
 /// A frame that is being read.
 struct Leaving<'de> {
     frame: &'de [u8],
-    /// How far it has been read.
+    /// The read position.
     at: usize,
-    /// What was left out.
+    /// The range that was skipped.
     left: Option<Range<usize>>,
-    /// How often nothing was taken where bytes could have been.
+    /// The number of empty reads that could have been values.
     empty: usize,
 }
 
@@ -83,7 +86,7 @@ impl<'de> Flavor<'de> for Leaving<'de> {
         Ok(taken)
     }
 
-    /// Values come this way: `Bytes` asks for bytes to be copied.
+    /// Reads the bytes of a value. `Bytes` uses this method because it copies its input.
     fn try_take_n_temp<'a>(&'a mut self, bytes: usize) -> postcard::Result<&'a [u8]>
     where
         'de: 'a,

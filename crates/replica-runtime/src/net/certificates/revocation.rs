@@ -1,4 +1,4 @@
-//! Taking certificates back: the revocation list of an authority (RFC 5280, section 5).
+//! The certificate revocation list of a CA (RFC 5280, section 5).
 
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, SerialNumber};
 use std::collections::BTreeMap;
@@ -13,12 +13,13 @@ use super::{Authority, BACKDATED, CertificateError, create, paths, read};
 /// When each certificate was revoked, by its serial number.
 type Revoked = BTreeMap<Vec<u8>, OffsetDateTime>;
 
-/// Adds a certificate to the list of those that the authority in a directory has taken back, and says where the list is. It
-/// holds as long as the authority does.
+/// Adds a certificate to the revocation list of the CA in `directory`, and returns the list's path.
+///
+/// The list stays valid as long as the CA does.
 ///
 /// # Errors
-/// If a file cannot be read or written, or the certificate or the list that is there is another authority's. The list is as
-/// it was then.
+/// Fails if a file cannot be read or written, or if another CA issued the certificate or the
+/// existing list. The list is then unchanged.
 pub fn revoke(directory: &Path, certificate: &Path) -> Result<PathBuf, CertificateError> {
     let (own, list) = (paths(directory, "ca").0, directory.join("revoked.pem"));
     let pem = open(&own, "certificate", |pem| Some(pem.clone()))?;
@@ -52,7 +53,8 @@ pub fn revoke(directory: &Path, certificate: &Path) -> Result<PathBuf, Certifica
     Ok(list)
 }
 
-/// What is found in a PEM file, which is no `what` of the authority if nothing is.
+/// Reads a PEM file and extracts a value. If there is none, reports that the file is not a `what`
+/// of this CA.
 fn open<T>(
     path: &Path,
     what: &'static str,
@@ -69,7 +71,7 @@ fn foreign(path: &Path, what: &'static str) -> CertificateError {
     CertificateError::Foreign { path, what }
 }
 
-/// The serial number of a certificate that the authority has given out.
+/// Returns the serial number of a certificate, if the CA issued it.
 fn serial(pem: &Pem, authority: &X509Certificate<'_>) -> Option<Vec<u8>> {
     let certificate = pem.parse_x509().ok().filter(|found| !found.is_ca())?;
     let signed = certificate.verify_signature(Some(authority.public_key()));
@@ -86,7 +88,7 @@ fn all_listed(text: &str, authority: &X509Certificate<'_>) -> Option<Revoked> {
     all
 }
 
-/// What is in a list that the authority has signed.
+/// Returns the entries of a revocation list, if the CA signed it.
 fn listed(pem: &Pem, authority: &X509Certificate<'_>) -> Option<Revoked> {
     let (_, list) = x509_parser::parse_x509_crl(&pem.contents).ok()?;
     list.verify_signature(authority.public_key()).ok()?;
@@ -95,10 +97,10 @@ fn listed(pem: &Pem, authority: &X509Certificate<'_>) -> Option<Revoked> {
     Some(entries.collect())
 }
 
-/// Puts a whole file in the place of another.
+/// Replaces a file atomically.
 fn replace(path: &Path, text: &str) -> Result<(), CertificateError> {
     let new = path.with_extension("new");
-    // An attempt that was cut short may have left one.
+    // An interrupted attempt may have left this file.
     let _none = fs::remove_file(&new);
     let replaced = create(&new, text, false).and_then(|()| fs::rename(&new, path));
     replaced.map_err(|cause| CertificateError::File {

@@ -24,14 +24,14 @@ use super::stream::Stream;
 use super::{Shared, stopped};
 use crate::cluster::ClusterId;
 
-/// How long to wait after the system refused a connection, which it does when it lacks resources.
+/// The pause after a failed `accept`, which usually means that the system lacks resources.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The connection of each lane of each peer: dropping the sender closes it. A later one takes the place of
-/// the earlier.
+/// The current connection of each lane of each peer. Dropping the sender closes it, and a newer
+/// connection replaces an older one.
 type Current = Arc<Mutex<BTreeMap<(NodeId, Lane), oneshot::Sender<()>>>>;
 
-/// A connection of a peer whose handshake is done.
+/// An incoming connection that has completed its handshake.
 struct Incoming {
     stream: Stream,
     lane: IncomingLane,
@@ -39,7 +39,7 @@ struct Incoming {
     buffer: BytesMut,
 }
 
-/// A lane that a peer has connected. The peer can be reached only while there is one of each.
+/// A lane that a peer has connected. The peer is reachable only while both of its lanes exist.
 struct IncomingLane {
     shared: Arc<Shared>,
     from: NodeId,
@@ -69,7 +69,7 @@ pub(super) async fn run(
     mut stop: watch::Receiver<bool>,
 ) {
     let mut handshakes = Handshakes::default();
-    // All peers may come at once, each with both lanes.
+    // All peers may connect both lanes at the same time.
     let places = (2 * shared.options.peers.len()).max(shared.options.limits.max_handshakes);
     let current = Current::default();
     let mut connections = JoinSet::new();
@@ -104,14 +104,17 @@ pub(super) async fn run(
     connections.shutdown().await;
 }
 
-/// Connections that have not finished their handshake, the oldest first. Dropping a sender closes one.
+/// Connections that have not finished their handshake, the oldest first. Dropping a sender closes
+/// one.
 #[derive(Debug, Default)]
 pub(super) struct Handshakes(Vec<(IpAddr, oneshot::Sender<()>)>);
 
 impl Handshakes {
-    /// A place for a connection, which has it for as long as it keeps the receiver, and until that completes. If all
-    /// `limit` places are taken, the oldest connection of the address with the most has to go: whoever takes many keeps
-    /// nobody else out.
+    /// Reserves a handshake slot. The connection holds it until the receiver is dropped or
+    /// completes.
+    ///
+    /// If all `limit` slots are taken, this evicts the oldest connection of the address that has
+    /// the most. One address therefore cannot lock out the others.
     pub(super) fn enter(&mut self, address: IpAddr, limit: usize) -> oneshot::Receiver<()> {
         let Self(places) = self;
         places.retain(|(_, place)| !place.is_closed());
@@ -126,7 +129,7 @@ impl Handshakes {
     }
 }
 
-/// Shakes hands, or says why not.
+/// Performs the handshake, or sends the reason for rejecting the connection.
 async fn welcome(
     tcp: TcpStream,
     shared: &Arc<Shared>,
@@ -145,7 +148,7 @@ async fn welcome(
         Ok(incoming) => Some(incoming),
         Err(error) => {
             shared.counters.refused.fetch_add(1, Relaxed);
-            // Strangers do not fill the log.
+            // Non-members must not be able to flood the log.
             if shared.may_warn() {
                 tracing::warn!(%address, %error, "a connection from a peer is not accepted");
             } else {
@@ -198,7 +201,8 @@ async fn greet(
     if let Some(other) = shared.peers[&hello.node].greeted_by(hello.process, address) {
         tracing::warn!(peer = %hello.node, %address, %other, "two processes use the same node id and keep replacing each other's connection");
     }
-    // Before the peer is told: then it ends the connection that this one replaces.
+    // Register the lane before replying, because the peer then closes the connection that this one
+    // replaces.
     let lane = IncomingLane::new(shared, hello.node, hello.lane);
     let ours = *shared.cluster.borrow();
     let answer = Answer::Welcome(Welcome {
@@ -219,7 +223,8 @@ async fn greet(
     })
 }
 
-/// Hands on what the peer sends, and answers heartbeats, until something ends that. Returns what did.
+/// Delivers the peer's frames and replies to heartbeats. Returns the error that ended the
+/// connection.
 async fn receive(incoming: Incoming, shared: &Shared, current: &Current) -> LinkError {
     let (keep, mut replaced) = oneshot::channel();
     let (from, lane) = (incoming.lane.from, incoming.lane.lane);
@@ -249,7 +254,7 @@ async fn receive(incoming: Incoming, shared: &Shared, current: &Current) -> Link
     }
 }
 
-/// Takes frames out of what is received.
+/// Reads frames from a connection.
 struct Reader {
     stream: Stream,
     receiving: Receiving,
@@ -267,8 +272,8 @@ impl Reader {
         }
     }
 
-    /// Reads once, and hands on the frames that are complete. Nothing is lost if it is dropped while it waits
-    /// for bytes.
+    /// Reads once and delivers the complete frames. Cancelling it while it waits for bytes loses
+    /// nothing.
     async fn read_some(&mut self) -> Result<(), LinkError> {
         let (shared, from) = (&self.lane.shared, self.lane.from);
         let dead = shared.options.timeouts.dead;
@@ -291,7 +296,8 @@ impl Reader {
         counters.frames_received.fetch_add(frames, Relaxed);
         counters.bytes_received.fetch_add(bytes as u64, Relaxed);
         if is_asked {
-            // One answer to any number of heartbeats. A peer that does not take it is given up.
+            // One reply covers any number of heartbeats. A peer that does not accept it is
+            // disconnected.
             let answer = async {
                 self.stream.write_all(&HEARTBEAT).await?;
                 self.stream.flush().await
@@ -304,7 +310,7 @@ impl Reader {
     }
 }
 
-/// Reads one frame of at most `max_bytes`; what comes after it stays in `buffer`.
+/// Reads one frame of at most `max_bytes`. Any further bytes stay in `buffer`.
 pub(super) async fn read_frame(
     stream: &mut (impl AsyncRead + Unpin),
     buffer: &mut BytesMut,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Waits that double up to a most, the upper half of each random, so that peers that lost each other in one
-/// moment do not all come back in one moment.
+/// Exponential backoff with a maximum. The upper half of each delay is random, so that peers that
+/// disconnected together do not all reconnect together.
 #[derive(Debug)]
 pub(super) struct Backoff {
     min: Duration,
@@ -21,7 +21,7 @@ impl Backoff {
         }
     }
 
-    /// The next wait, at least `min`.
+    /// Returns the next delay, which is at least `min`.
     pub(super) fn wait(&mut self) -> Duration {
         let longest = self.next;
         self.next = longest.saturating_mul(2).min(self.max);
@@ -29,13 +29,13 @@ impl Backoff {
         half + longest.saturating_sub(half).mul_f64(unit_random())
     }
 
-    /// Starts over, after a connection that was good.
+    /// Resets the delay after a successful connection.
     pub(super) const fn reset(&mut self) {
         self.next = self.min;
     }
 }
 
-/// A random number from 0 to 1. Without randomness waits are just not spread.
+/// Returns a random number from 0 to 1. If randomness is unavailable, the delays have no jitter.
 fn unit_random() -> f64 {
     getrandom::u32().map_or(0.0, |random| f64::from(random) / f64::from(u32::MAX))
 }

@@ -14,7 +14,8 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    /// Appends a frame. Its length fits into 32 bits: [`validate`](super::TransportOptions::validate).
+    /// Appends a frame. [`validate`](super::TransportOptions::validate) ensures that its length
+    /// fits in 32 bits.
     pub(super) fn push(&mut self, frame: Frame) {
         self.copied.put_u32(frame.len() as u32);
         for piece in frame.into_pieces() {
@@ -27,7 +28,7 @@ impl Batch {
         }
     }
 
-    /// Makes what was copied the last piece. Called once after the last frame.
+    /// Turns the copied bytes into the last piece. Call it once, after the last frame.
     pub(super) fn seal(&mut self) {
         if !self.copied.is_empty() {
             self.pieces.push_back(self.copied.split().freeze());

@@ -1,30 +1,30 @@
-//! What is counted, for metrics.
+//! The transport's counters, for metrics.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use super::handshake::Lane;
 
-/// Counts of the listener. Each only grows.
+/// Counters that do not belong to a single peer. They never decrease.
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// Connections that peers, or whoever else, opened.
+    /// Incoming connections, from peers or any other source.
     pub accepted: AtomicU64,
-    /// Connections closed in their handshake because too many were in theirs.
+    /// Connections that were closed because too many handshakes were in progress.
     pub crowded: AtomicU64,
-    /// Connections that were refused in the handshake or did not finish it.
+    /// Connections that were rejected in the handshake or did not finish it.
     pub refused: AtomicU64,
     /// Messages for nodes that are not in the list of peers.
     pub dropped_unknown: AtomicU64,
 }
 
-/// Counts of one peer.
+/// The counters of one peer.
 #[derive(Debug, Default)]
 pub struct PeerCounters {
-    /// Frames that came from the peer, heartbeats not counted.
+    /// Frames received from the peer, excluding heartbeats.
     pub frames_received: AtomicU64,
-    /// Bytes that came from the peer, with the lengths of frames, without what TLS adds.
+    /// Bytes received from the peer, including length prefixes and excluding TLS overhead.
     pub bytes_received: AtomicU64,
-    /// Messages that were empty or longer than a frame may be.
+    /// Messages that were dropped because they were empty or exceeded the frame size limit.
     pub dropped_length: AtomicU64,
     /// The small lane to the peer.
     pub small: LaneCounters,
@@ -32,29 +32,29 @@ pub struct PeerCounters {
     pub large: LaneCounters,
 }
 
-/// Counts of one lane to a peer.
+/// The counters of one lane to a peer.
 #[derive(Debug, Default)]
 pub struct LaneCounters {
-    /// Frames handed to the system.
+    /// Frames passed to the operating system.
     pub frames_sent: AtomicU64,
-    /// Their bytes, with the lengths of frames, without what TLS adds.
+    /// Bytes sent, including length prefixes and excluding TLS overhead.
     pub bytes_sent: AtomicU64,
-    /// Frames that found the queue full.
+    /// Frames that were dropped because the queue was full.
     pub dropped_full: AtomicU64,
-    /// Frames that found the lane not connected, or were lost when it broke.
+    /// Frames that were dropped because the lane was disconnected or broke.
     pub dropped_down: AtomicU64,
-    /// Connections that were made.
+    /// Connections that were established.
     pub connects: AtomicU64,
-    /// Attempts that failed and connections that broke.
+    /// Failed connection attempts and broken connections.
     pub failures: AtomicU64,
-    /// Frames queued or being written now.
+    /// Frames that are currently queued or being written.
     pub queued_frames: AtomicUsize,
-    /// Bytes queued or being written now.
+    /// Bytes that are currently queued or being written.
     pub queued_bytes: AtomicUsize,
 }
 
 impl PeerCounters {
-    /// The counts of a lane.
+    /// Returns the counters of one lane.
     pub const fn lane(&self, lane: Lane) -> &LaneCounters {
         match lane {
             Lane::Small => &self.small,

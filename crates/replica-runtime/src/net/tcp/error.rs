@@ -1,56 +1,55 @@
-//! What can go wrong with a transport, and with one of its connections.
+//! The errors of a transport and of its connections.
 
 use replica::NodeId;
 use std::io;
 use std::time::Duration;
 
-/// A transport could not be started.
+/// An error from starting a transport.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransportError {
-    /// The address cannot be listened on.
+    /// The listen address cannot be bound.
     #[error("cannot listen for peers on {address}: {cause}")]
     Bind {
-        /// Host and port.
+        /// The host and port.
         address: String,
-        /// What the system said.
+        /// The operating system's error.
         #[source]
         cause: io::Error,
     },
-    /// A peer that is in the list twice, or is this node.
+    /// A peer is listed twice, or has this node's ID.
     #[error("{node} appears twice in the list of peers, or is this node's own id")]
     PeerTwice {
         /// The peer.
         node: NodeId,
     },
-    /// A frame whose length does not fit into four bytes.
+    /// The frame size limit does not fit in the four-byte length prefix.
     #[error(
         "the frame size limit of {bytes} bytes is too large: a frame length must fit in 32 bits"
     )]
     Frame {
-        /// The limit asked for.
+        /// The requested limit.
         bytes: usize,
     },
-    /// A limit or time of zero.
+    /// A limit or timeout is zero.
     #[error("{0} must not be zero")]
     Zero(&'static str),
-    /// A peer would be given up before it could answer.
+    /// The peer timeout is not longer than the heartbeat interval.
     #[error(
         "the peer timeout ({dead:?}) must be longer than the heartbeat interval ({heartbeat:?})"
     )]
     Heartbeat {
-        /// Time between heartbeats.
+        /// The heartbeat interval.
         heartbeat: Duration,
-        /// Time until a peer is given up.
+        /// The peer timeout.
         dead: Duration,
     },
-    /// The system has no randomness.
+    /// The operating system provides no random numbers.
     #[error("cannot get random numbers from the operating system: {0}")]
     Random(String),
 }
 
-/// Why a connection was not made, or has ended. The text goes into the log and to whoever asks for the
-/// state of a peer.
+/// Why a connection failed or ended. The text appears in the log and in the peer's status.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkError {
     #[error("the DNS lookup of {address} failed: {cause}")]

@@ -1,9 +1,10 @@
-//! The first frame each way: who speaks, which version, of which cluster.
+//! The handshake: the first frame in each direction, which identifies the node, its versions and
+//! its cluster.
 //!
-//! Whoever dials sends [`Hello`], the other an [`Answer`]. Both are encoded with postcard and begin with eight
-//! bytes of magic and the range of versions, which stays so in all versions; then two nodes that have no
-//! version in common can say so. A later version may append fields to either and ignores what follows
-//! those it knows.
+//! The dialling node sends a [`Hello`], and the other node sends an [`Answer`]. Both use postcard.
+//! In every version they begin with eight magic bytes and the version range, so that two nodes
+//! without a common version can report that. A later version may append fields to either message,
+//! and a reader ignores trailing fields that it does not know.
 
 use replica::NodeId;
 use serde::{Deserialize, Serialize};
@@ -15,14 +16,15 @@ use super::error::LinkError;
 use crate::cluster::ClusterId;
 use crate::cluster::{StoreTerms, TermsDifference};
 
-/// The versions of the wire protocol that this program speaks: of the messages, and of all below them. Those before 4
-/// were never released.
+/// The wire protocol versions that this program supports.
+///
+/// A version covers the messages and all layers below them. Versions before 4 were never released.
 pub const VERSIONS: Versions = Versions { min: 4, max: 5 };
 
-/// Longest frame of a handshake.
+/// The maximum size of a handshake frame.
 pub(super) const MAX_BYTES: usize = 1024;
 
-/// Longest reason that is sent or believed, in bytes.
+/// The maximum size in bytes of a rejection reason, whether sent or received.
 const MAX_REASON_BYTES: usize = 512;
 
 const MAGIC: [u8; 8] = *b"replicad";
@@ -30,61 +32,63 @@ const MAGIC: [u8; 8] = *b"replicad";
 /// Precedes the optional address at the end of a [`Hello`].
 const ADDRESS_TAG: [u8; 4] = *b"addr";
 
-/// A range of versions, both ends included. Nodes that have some in common speak the latest of those.
+/// An inclusive range of wire protocol versions. Two nodes use the latest version that both
+/// support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Versions {
-    /// The earliest.
+    /// The oldest supported version.
     pub min: u16,
-    /// The latest.
+    /// The newest supported version.
     pub max: u16,
 }
 
-/// Which of the two connections to a peer.
+/// One of the two connections to a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Lane {
-    /// For short frames.
+    /// The connection for small frames.
     Small,
-    /// For long ones.
+    /// The connection for large frames.
     Large,
 }
 
-/// What every first frame begins with, in all versions.
+/// The start of every handshake frame, in all versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Prefix {
     magic: [u8; 8],
     versions: Versions,
 }
 
-/// What the node that dials says of itself.
+/// The dialling node's handshake message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hello {
-    /// The number of the node that speaks.
+    /// The sender's node ID.
     pub(super) node: NodeId,
-    /// The node that it believes to have dialled.
+    /// The node that the sender intended to dial.
     pub(super) to: NodeId,
     pub(super) lane: Lane,
     pub(super) cluster_name: String,
     pub(super) cluster: Option<ClusterId>,
-    /// Random, of each connection; the answer repeats it.
+    /// A random number for this connection, which the reply repeats.
     pub(super) nonce: u64,
-    /// Random, of each process.
+    /// The sender's random boot ID.
     pub(super) process: u64,
-    /// What it says of its store.
+    /// The sender's cluster-wide settings.
     pub(super) terms: Option<StoreTerms>,
-    /// Where a receiver that does not list this node can dial it. It is appended after [`ADDRESS_TAG`].
+    /// Where a receiver that does not list this node can dial it. It is appended after
+    /// [`ADDRESS_TAG`].
     #[serde(skip)]
     pub(super) address: Option<String>,
 }
 
-/// What the other says.
+/// The accepting node's handshake message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Answer {
     Welcome(Welcome),
-    /// The reason, for people.
+    /// A rejection, with a human-readable reason.
     Refused(String),
 }
 
-/// The connection stands.
+/// The reply that accepts a connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Welcome {
     pub(super) node: NodeId,
@@ -92,7 +96,7 @@ pub(super) struct Welcome {
     pub(super) nonce: u64,
 }
 
-/// Why a connection is refused.
+/// Why a connection is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
     #[error(
@@ -147,7 +151,7 @@ impl Hello {
         })
     }
 
-    /// Reads a frame, or refuses its version.
+    /// Decodes a frame, and rejects it if there is no common version.
     pub(super) fn decode(bytes: &[u8], ours: Versions) -> Result<Self, LinkError> {
         let (theirs, rest) = decode_prefix(bytes)?;
         if ours.common(theirs).is_none() {
@@ -163,7 +167,7 @@ impl Hello {
         Ok(Self { address, ..hello })
     }
 
-    /// Checks all but version and certificate.
+    /// Checks everything except the version and the certificate.
     pub(super) fn check(&self, shared: &Shared) -> Result<(), Refusal> {
         let options = &shared.options;
         if self.node == options.node {
@@ -199,8 +203,8 @@ impl Answer {
         Self::Refused(shortened(&refusal.to_string()))
     }
 
-    /// Reads a frame: the welcome, and the version that both speak. A reason can be read whatever version the other
-    /// speaks.
+    /// Decodes a frame into the welcome and the negotiated version. A rejection reason is readable
+    /// in every version.
     pub(super) fn decode(bytes: &[u8], ours: Versions) -> Result<(Welcome, u16), LinkError> {
         let (theirs, rest) = decode_prefix(bytes)?;
         let (answer, _later): (Self, _) = postcard::take_from_bytes(rest)
@@ -214,7 +218,7 @@ impl Answer {
 }
 
 impl Welcome {
-    /// Checks that the answer is that of `to`, to this greeting.
+    /// Checks that the reply comes from `to` and belongs to `hello`.
     pub(super) fn check(&self, to: NodeId, hello: &Hello) -> Result<(), LinkError> {
         if self.nonce != hello.nonce {
             return Err(LinkError::Malformed(
@@ -240,11 +244,11 @@ pub(super) const fn same_cluster(
     }
 }
 
-/// Reads the first frame of a connection as either side would, for the fuzzer: it is refused in words that are fit for a log, or
-/// comes back as it went.
+/// Decodes a handshake frame as either side would. This is an entry point for fuzzing.
 ///
 /// # Panics
-/// If that is not so.
+/// Panics unless the frame either survives a round trip or is rejected with a message that is safe
+/// to log.
 pub fn check_first_frame(frame: &[u8]) {
     if let Ok(hello) = Hello::decode(frame, VERSIONS) {
         let again = Hello::decode(&hello.encode(VERSIONS), VERSIONS);
@@ -273,21 +277,21 @@ fn decode_prefix(bytes: &[u8]) -> Result<(Versions, &[u8]), LinkError> {
     }
 }
 
-/// At most [`MAX_REASON_BYTES`] of a text.
+/// Truncates a text to [`MAX_REASON_BYTES`].
 fn shortened(text: &str) -> String {
     let fits = |(start, c): &(usize, char)| start + c.len_utf8() <= MAX_REASON_BYTES;
     let kept = text.char_indices().take_while(fits);
     kept.map(|(_, c)| c).collect()
 }
 
-/// What a peer says, fit for a line of a log.
+/// Makes a peer's text safe for a log line.
 fn printable(text: &str) -> String {
     let shown = |c: char| if c.is_control() { '?' } else { c };
     shortened(text).chars().map(shown).collect()
 }
 
 impl Versions {
-    /// The latest version that both speak.
+    /// Returns the latest version that both ranges contain.
     pub fn common(self, other: Self) -> Option<u16> {
         let latest = self.max.min(other.max);
         (latest >= self.min.max(other.min)).then_some(latest)
@@ -295,8 +299,9 @@ impl Versions {
 }
 
 impl Lane {
-    /// After a read or a write of long frames, lets all else run that is ready. The runtime would allow a task a hundred of them in
-    /// a row, and short frames would wait for those though they have a connection of their own.
+    /// Yields to other tasks after a read or write on the large lane. The runtime would allow about
+    /// a hundred such operations in a row, which would delay small frames despite their separate
+    /// connection.
     pub(super) async fn give_way(self) {
         if self == Self::Large {
             tokio::task::yield_now().await;

@@ -1,4 +1,4 @@
-//! Sending: one task for each lane of each peer, which connects, writes, and connects again.
+//! Sending: one task for each lane of each peer, which connects, writes and reconnects.
 
 use bytes::{Buf as _, BytesMut};
 use replica::NodeId;
@@ -24,19 +24,19 @@ use super::{Shared, accept, stopped};
 use crate::cluster::ClusterId;
 use crate::net::frame::Frame;
 
-/// Most frames and bytes that are written with one call of the system, as far as it takes them.
+/// The maximum number of frames and bytes offered to one system call.
 const BATCH_FRAMES: usize = 1024;
 const BATCH_BYTES: usize = 256 * 1024;
-/// Most pieces that are handed to the system at once.
+/// The maximum number of slices in one vectored write.
 const SLICES: usize = 64;
-/// A frame of no bytes.
+/// An empty frame.
 pub(super) const HEARTBEAT: [u8; 4] = [0; 4];
 
-/// Why a connection that was good is not used any further.
+/// Why a healthy connection is closed.
 enum End {
-    /// The transport stops; everything that was queued has been written.
+    /// The transport is stopping, and all queued frames have been written.
     Stopped,
-    /// It was made without the cluster's id, or with another.
+    /// The connection was made without the cluster ID, or with a different one.
     ClusterChanged,
 }
 
@@ -83,7 +83,8 @@ pub(super) async fn run(
                 if since.elapsed() > times.reconnect_max {
                     backoff.reset();
                 }
-                // It stays until another has taken its place: to the peer this node is there all the time.
+                // Keep the old connection until a new one replaces it, so that the peer sees no
+                // outage.
                 before = matches!(ended, Ok(End::ClusterChanged)).then_some(stream);
                 ended
             }
@@ -140,8 +141,8 @@ impl Dialler {
         }
     }
 
-    /// Looks up the peer and connects to it. If DNS fails, tries the last good address: the handshake
-    /// detects if another process has that address by now.
+    /// Looks up the peer and connects to it. If DNS fails, tries the last good address: the
+    /// handshake detects if another process has that address by now.
     async fn connect(&mut self) -> Result<Stream, LinkError> {
         let name = self.peer().address();
         let dns = match self.shared.resolver.resolve(&name).await {
@@ -164,7 +165,7 @@ impl Dialler {
         }
     }
 
-    /// Opens a connection to one of `addresses` and shakes hands.
+    /// Connects to one of `addresses` and performs the handshake.
     async fn connect_to(
         &mut self,
         name: &str,
@@ -217,7 +218,7 @@ impl Dialler {
         Ok(stream)
     }
 
-    /// Writes what is queued, and heartbeats, until something ends that.
+    /// Writes queued frames and heartbeats until the connection ends.
     async fn drive(
         &mut self,
         stream: &mut Stream,
@@ -244,8 +245,8 @@ impl Dialler {
                 () = stopped(stop) => {
                     while writer.write_some(stream).await? {}
                     stream.shutdown().await?;
-                    // The peer closes when it has read all. An answer to a heartbeat that met a closed socket would reset the
-                    // connection, and what was on its way would be lost.
+                    // Wait for the peer to close after it has read everything. A heartbeat reply to
+                    // a closed socket would reset the connection and lose the data in flight.
                     while matches!(stream.read(&mut echo).await, Ok(1..)) {}
                     return Ok(End::Stopped);
                 }
@@ -264,7 +265,7 @@ impl Dialler {
     }
 }
 
-/// Connects to the first of the addresses of a name that takes a connection in time.
+/// Connects to the first address that accepts a connection in time.
 pub(super) async fn connect_to_one(
     name: &str,
     limit: Duration,
@@ -283,7 +284,7 @@ pub(super) async fn connect_to_one(
     Err(failed)
 }
 
-/// A step on the way to a connection.
+/// Runs one step of connecting, with a timeout.
 async fn in_time<T>(
     name: &str,
     limit: Duration,
@@ -305,7 +306,7 @@ struct Writer<'a> {
     peer: &'a Peer,
     lane: Lane,
     dead: Duration,
-    /// When the peer last showed that it takes what is sent.
+    /// The last time that the peer was seen to accept data.
     alive: Instant,
     batch: Batch,
     frames: Vec<Frame>,
@@ -323,7 +324,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Writes the oldest frames of the queue. False if there were none.
+    /// Writes the oldest queued frames. Returns false if there were none.
     async fn write_some(&mut self, stream: &mut Stream) -> Result<bool, LinkError> {
         let queue = self.peer.queue(self.lane);
         if !queue.take(&mut self.frames, BATCH_FRAMES, BATCH_BYTES) {
@@ -354,8 +355,8 @@ impl<'a> Writer<'a> {
         Ok(written.map_err(|_| LinkError::Dead(self.dead))??)
     }
 
-    /// Writes the batch. A peer that does not take a byte for too long is dead; one that takes some of what
-    /// had to wait is alive.
+    /// Writes the batch. A peer that accepts no bytes for too long counts as dead. Progress on a
+    /// blocked write shows that the peer is alive.
     async fn write_batch(&mut self, stream: &mut Stream) -> Result<(), LinkError> {
         while self.batch.has_remaining() {
             let mut waited = false;

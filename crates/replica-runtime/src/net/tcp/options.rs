@@ -1,4 +1,4 @@
-//! What a transport is told at its start.
+//! The options of a transport.
 
 use replica::NodeId;
 use std::collections::BTreeSet;
@@ -10,48 +10,54 @@ use crate::cluster::ClusterId;
 use crate::cluster::StoreTerms;
 use crate::net::tls::PeerTls;
 
-/// Everything that a transport is told.
+/// The configuration of a TCP transport.
 #[derive(Debug, Clone)]
 pub struct TransportOptions {
-    /// This node.
+    /// This node's ID.
     pub node: NodeId,
-    /// The name of the cluster. Peers that give another are refused, and it is part of the name in each node's
-    /// certificate.
+    /// The name of the cluster. Peers with another name are rejected. The name is also part of each
+    /// node's certificate.
     pub cluster_name: String,
-    /// The random identity of the cluster, or `None` of a node that does not know it yet. Two nodes that know
-    /// different ones refuse each other.
+    /// The cluster ID, or `None` if the node does not know it yet. Nodes with different IDs reject
+    /// each other.
     pub cluster: Option<ClusterId>,
-    /// What the node says of its store; peers that say something else are refused. `None` of a transport that serves
-    /// no store.
+    /// The cluster-wide settings, or `None` if the transport serves no store. Peers with different
+    /// settings are rejected.
     pub terms: Option<StoreTerms>,
-    /// Host and port to listen on for peers.
+    /// The host and port on which to listen for peers.
     pub listen: String,
-    /// The other nodes, with host and port. Names are looked up anew for each attempt to connect.
-    /// If a lookup fails, the node tries the address at which it last reached the peer.
+    /// The other nodes, each with its host and port.
+    ///
+    /// Names are resolved again for each connection attempt. If a lookup fails, the node tries the
+    /// address at which it last reached the peer.
     pub peers: Vec<(NodeId, String)>,
-    /// Certificates. Without them peers are believed what they say, which suits loopback only.
+    /// The TLS configuration. Without it, peers are not authenticated, which is safe only on
+    /// loopback.
     pub tls: Option<PeerTls>,
-    /// Bounds.
+    /// The limits on queues, frames and handshakes.
     pub limits: TransportLimits,
-    /// Times.
+    /// The timeouts and intervals.
     pub timeouts: TransportTimeouts,
-    /// The versions of the wire protocol that are spoken.
+    /// The wire protocol versions to offer.
     pub versions: Versions,
 }
 
-/// Bounds of queues and frames.
+/// The limits on a transport's queues, frames and handshakes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransportLimits {
-    /// Longest frame, in bytes, in both directions. A peer that announces a longer one is disconnected.
+    /// The maximum frame size in bytes, in both directions. A peer that announces a larger frame is
+    /// disconnected.
     pub max_frame_bytes: usize,
-    /// Frames of this length and longer take the large lane.
+    /// The size from which a frame uses the large lane.
     pub large_frame_bytes: usize,
-    /// Frames that are queued or being written, for each lane of each peer.
+    /// The maximum number of frames that are queued or being written, per lane and peer.
     pub queue_frames: usize,
-    /// Their bytes, for each lane of each peer. A single longer frame is taken if nothing else is queued.
+    /// The maximum bytes that are queued or being written, per lane and peer. An empty queue
+    /// accepts one frame that is larger.
     pub queue_bytes: usize,
-    /// Connections that have not finished their handshake, or two for each peer if that is more. For one more the oldest is
-    /// closed that comes from the address with the most.
+    /// The maximum number of concurrent handshakes. At least two per peer are always allowed.
+    ///
+    /// At the limit, a new connection evicts the oldest one from the address that has the most.
     pub max_handshakes: usize,
 }
 
@@ -67,22 +73,24 @@ impl Default for TransportLimits {
     }
 }
 
-/// How long things may take. Nodes of one cluster should agree on `heartbeat` and `dead`.
+/// The timeouts of a transport. All nodes of a cluster should use the same `heartbeat` and `dead`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransportTimeouts {
-    /// To open a TCP connection to each address of a peer. The DNS lookup has its own timeout of 30 s.
+    /// The timeout for opening a TCP connection to each address of a peer. The DNS lookup has its
+    /// own timeout of 30 s.
     pub connect: Duration,
-    /// From the open connection to the end of the handshake, TLS included.
+    /// The timeout for the handshake on an open connection, including TLS.
     pub handshake: Duration,
-    /// Between heartbeats.
+    /// The interval between heartbeats.
     pub heartbeat: Duration,
-    /// Without a sign of life, until a connection is given up.
+    /// How long a peer may be silent before its connection is closed.
     pub dead: Duration,
-    /// Least wait before a peer is dialled again.
+    /// The minimum delay before a peer is redialled.
     pub reconnect_min: Duration,
-    /// Most; the wait doubles with each attempt that fails, and half of it is random.
+    /// The maximum delay before a peer is redialled. The delay doubles after each failed attempt,
+    /// and half of it is random.
     pub reconnect_max: Duration,
-    /// For peers to take what is queued when the transport stops.
+    /// How long a stopping transport waits for peers to accept the queued frames.
     pub stop: Duration,
 }
 
@@ -101,7 +109,7 @@ impl Default for TransportTimeouts {
 }
 
 impl TransportOptions {
-    /// Options with the default bounds and times, without TLS.
+    /// Returns options with the default limits and timeouts, and without TLS.
     pub fn new(
         node: NodeId,
         cluster_name: impl Into<String>,
@@ -122,7 +130,7 @@ impl TransportOptions {
         }
     }
 
-    /// Checks that the parts fit together.
+    /// Checks that the options are consistent.
     pub(super) fn validate(&self) -> Result<(), TransportError> {
         let mut seen = BTreeSet::from([self.node]);
         if let Some((node, _)) = self.peers.iter().find(|(node, _)| !seen.insert(*node)) {

@@ -1,4 +1,4 @@
-//! What is kept of one peer.
+//! The transport's state for one peer.
 
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicU16;
@@ -12,10 +12,11 @@ use super::handshake::Lane;
 use super::options::TransportLimits;
 use super::queue::Queue;
 
-/// How often it is said that two processes are one peer: each throws the other out all the time.
+/// The minimum interval between reports that two processes use one node ID. Such processes displace
+/// each other constantly.
 const TWINS_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A peer: its queues, what was counted, and whether it can be reached.
+/// The queues, counters and reachability of a peer.
 #[derive(Debug)]
 pub(super) struct Peer {
     address: Mutex<String>,
@@ -28,9 +29,10 @@ pub(super) struct Peer {
 #[derive(Debug)]
 struct LaneOfPeer {
     queue: Queue,
-    /// The peer has just connected to this node: it is worth dialling it.
+    /// Signals that the peer has just connected to this node, so that dialling it is likely to
+    /// succeed.
     heard_of: Notify,
-    /// What was last agreed on.
+    /// The most recently negotiated version.
     version: AtomicU16,
 }
 
@@ -38,12 +40,13 @@ struct LaneOfPeer {
 struct Link {
     /// Whether this node has connected each lane.
     up: [bool; 2],
-    /// Connections that the peer has made for each lane. A later one may come before the earlier has ended.
+    /// The number of incoming connections on each lane. A new one may arrive before the old one
+    /// ends.
     incoming: [usize; 2],
     trouble: Option<String>,
 }
 
-/// The last two processes that have greeted as the peer, with where they did so from.
+/// The last two processes that have identified themselves as this peer, with their addresses.
 #[derive(Debug, Default)]
 struct Greetings {
     latest: Option<(u64, SocketAddr)>,
@@ -52,7 +55,7 @@ struct Greetings {
 }
 
 impl Peer {
-    /// A peer to which `version` is spoken until another is agreed on.
+    /// Creates a peer that uses `version` until a version is negotiated.
     pub(super) fn new(address: String, limits: &TransportLimits, version: u16) -> Self {
         let lane = || LaneOfPeer {
             queue: Queue::new(limits.queue_frames, limits.queue_bytes),
@@ -80,20 +83,24 @@ impl Peer {
         &self.lanes[lane as usize].queue
     }
 
-    /// A version was agreed on for a lane.
+    /// Records the version that was negotiated for a lane.
     pub(super) fn note_version(&self, lane: Lane, version: u16) {
         self.lanes[lane as usize].version.store(version, Relaxed);
     }
 
-    /// The version that was agreed on for both lanes: the earlier, if the peer was replaced between the two.
+    /// Returns the version that both lanes support. They can differ if the peer was replaced
+    /// between the two handshakes.
     pub(super) fn version(&self) -> u16 {
         let [small, large] = &self.lanes;
         let versions = [small, large].map(|lane| lane.version.load(Relaxed));
         versions[0].min(versions[1])
     }
 
-    /// A process has greeted as the peer. If another has done so since it did, two of them run: tells where the other is, now
-    /// and then. One that was started again never comes back after its successor.
+    /// Records a handshake from `process`. If two processes run as this peer, returns the other's
+    /// address, at a limited rate.
+    ///
+    /// Two are running if a process reappears after another one has connected. A restarted process
+    /// never reappears after its successor.
     pub(super) fn greeted_by(&self, process: u64, address: SocketAddr) -> Option<SocketAddr> {
         let greetings = self.greetings.lock();
         let mut greetings = greetings.unwrap_or_else(PoisonError::into_inner);
@@ -111,7 +118,7 @@ impl Peer {
         other.map(|(_, address)| address)
     }
 
-    /// The peer has connected to this node.
+    /// Signals that the peer has connected to this node.
     pub(super) fn was_heard_of(&self) {
         for lane in &self.lanes {
             lane.heard_of.notify_one();
@@ -123,7 +130,8 @@ impl Peer {
         self.lanes[lane as usize].heard_of.notified().await;
     }
 
-    /// A lane was connected. `changed` is told if the peer can be reached only since now.
+    /// Records that an outgoing lane is connected. Calls `changed` if the peer has become
+    /// reachable.
     pub(super) fn lane_is_up(&self, lane: Lane, changed: impl FnOnce(bool)) {
         self.queue(lane).open();
         let set = |link: &mut Link| {
@@ -135,8 +143,8 @@ impl Peer {
         self.change(set, changed);
     }
 
-    /// A lane is not connected. `changed` is told if the peer could be reached until now. True if this trouble is
-    /// another than the last.
+    /// Records that an outgoing lane is down. Calls `changed` if the peer has become unreachable.
+    /// Returns whether the error differs from the previous one.
     pub(super) fn lane_is_down(
         &self,
         lane: Lane,
@@ -152,18 +160,19 @@ impl Peer {
         is_new
     }
 
-    /// The peer has connected a lane to this node. `changed` is told if the peer can be reached only since now.
+    /// Records a new incoming lane. Calls `changed` if the peer has become reachable.
     pub(super) fn lane_came(&self, lane: Lane, changed: impl FnOnce(bool)) {
         self.change(|link| link.incoming[lane as usize] += 1, changed);
     }
 
-    /// A connection that [came](Self::lane_came) has ended. `changed` is told if the peer could be reached until now.
+    /// Records the end of an [incoming lane](Self::lane_came). Calls `changed` if the peer has
+    /// become unreachable.
     pub(super) fn lane_went(&self, lane: Lane, changed: impl FnOnce(bool)) {
         self.change(|link| link.incoming[lane as usize] -= 1, changed);
     }
 
-    /// `changed` is told whether the peer can be reached, if that is new. It is called under the lock: what it hears is in
-    /// order.
+    /// Applies `change`, and calls `changed` if the reachability has changed. The call happens
+    /// under the lock, so notifications are in order.
     fn change<T>(&self, change: impl FnOnce(&mut Link) -> T, changed: impl FnOnce(bool)) -> T {
         let mut link = self.link();
         let before = link.is_reachable();
@@ -192,7 +201,8 @@ impl Peer {
 }
 
 impl Link {
-    /// Whether messages go both ways: a peer answers on the lanes that it has connected itself.
+    /// Returns whether messages flow in both directions. A peer replies on the lanes that it
+    /// dialled.
     fn is_reachable(&self) -> bool {
         self.up == [true; 2] && !self.incoming.contains(&0)
     }

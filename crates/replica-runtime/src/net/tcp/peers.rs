@@ -1,4 +1,5 @@
-//! The peers of a transport: those that it was started with, and those that have introduced themselves.
+//! The peers of a transport: those that it was started with, and those that have introduced
+//! themselves.
 
 use replica::{MAX_NODES, NodeId};
 use std::collections::BTreeMap;
@@ -38,7 +39,8 @@ impl Peers {
             .chain(unlisted)
     }
 
-    /// Returns the place for an unlisted node, or `None` if the node is listed or cannot be accepted.
+    /// Returns the slot for an unlisted node, or `None` if the node is listed or cannot be
+    /// accepted.
     pub(super) fn slot(&self, node: NodeId) -> Option<&OnceLock<Box<Peer>>> {
         let slot = self.unlisted.get(node.0.checked_sub(1)? as usize)?;
         (!self.listed.contains_key(&node)).then_some(slot)

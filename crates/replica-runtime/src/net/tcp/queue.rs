@@ -1,4 +1,4 @@
-//! The frames that wait for one lane of one peer.
+//! The send queue of one lane to one peer.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
@@ -8,8 +8,8 @@ use tokio::sync::Notify;
 use super::counters::LaneCounters;
 use crate::net::frame::Frame;
 
-/// A queue with two bounds: frames, and bytes. What has been taken out to be written counts until it is
-/// written, so the bounds are those of all memory that the lane holds.
+/// A queue with limits on frames and bytes. Frames count until they have been written, so the
+/// limits cover all memory that the lane holds.
 #[derive(Debug)]
 pub(super) struct Queue {
     state: Mutex<State>,
@@ -22,13 +22,13 @@ pub(super) struct Queue {
 struct State {
     is_open: bool,
     waiting: VecDeque<Frame>,
-    /// Waiting and being written.
+    /// The frames that are queued or being written.
     frames: usize,
     bytes: usize,
 }
 
 impl Queue {
-    /// A closed queue.
+    /// Creates a closed queue.
     pub(super) fn new(max_frames: usize, max_bytes: usize) -> Self {
         Self {
             state: Mutex::default(),
@@ -38,7 +38,8 @@ impl Queue {
         }
     }
 
-    /// Takes frames from now on. What is in it already, from a connection that was made anew, is announced again.
+    /// Starts to accept frames, and wakes the writer for any frames left from a replaced
+    /// connection.
     pub(super) fn open(&self) {
         let mut state = self.state();
         state.is_open = true;
@@ -47,7 +48,7 @@ impl Queue {
         }
     }
 
-    /// Takes no more frames, and forgets those it has.
+    /// Stops accepting frames, and drops the queued ones.
     pub(super) fn close(&self, counters: &LaneCounters) {
         let mut state = self.state();
         let lost = state.frames as u64;
@@ -87,13 +88,13 @@ impl Queue {
         }
     }
 
-    /// Completes when there may be something to take.
+    /// Completes when the queue may have frames.
     pub(super) async fn filled(&self) {
         self.filled.notified().await;
     }
 
-    /// Moves the oldest frames to `out` until it has `max_frames` of them or they have `max_bytes`. False if
-    /// there are none.
+    /// Moves the oldest frames to `out`, until it reaches `max_frames` or `max_bytes`. Returns
+    /// false if there are none.
     pub(super) fn take(&self, out: &mut Vec<Frame>, max_frames: usize, max_bytes: usize) -> bool {
         let mut state = self.state();
         let mut bytes = 0;
@@ -110,7 +111,7 @@ impl Queue {
         !out.is_empty()
     }
 
-    /// Frames that were taken have been written.
+    /// Records that frames from `take` have been written.
     pub(super) fn written(&self, frames: usize, bytes: usize, counters: &LaneCounters) {
         let mut state = self.state();
         state.frames = state.frames.saturating_sub(frames);

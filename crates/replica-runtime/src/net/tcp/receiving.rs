@@ -1,7 +1,7 @@
-//! Frames in what is received.
+//! Splits received bytes into frames.
 //!
-//! Short frames share a buffer. A long one has one to itself, so that whoever keeps a slice that is most of it keeps
-//! little else in memory.
+//! Small frames share a buffer. A large frame has its own, so that a slice of most of the frame
+//! retains little other memory.
 
 use bytes::{Bytes, BytesMut};
 use std::io;
@@ -9,31 +9,31 @@ use tokio_util::codec::{Decoder as _, LengthDelimitedCodec};
 
 use super::handshake::Lane;
 
-/// A frame of this length or longer is received into a buffer of its own, which has room for it and nothing else.
+/// The size from which a frame is received into its own, exactly sized buffer.
 pub const OWN_BUFFER_BYTES: usize = 64 * 1024;
 
-/// Free space in the buffer below which a new one is made, and the length of that.
+/// The free space below which a new buffer is allocated, and the size of that buffer.
 const LEAST_READ_BYTES: usize = 8 * 1024;
 const READ_BYTES: usize = OWN_BUFFER_BYTES;
-/// Most bytes that are carried over to a new buffer. With more there, they are the beginning of a frame that
-/// room has been made for already.
+/// The maximum bytes that are copied to a new buffer. Any more are the start of a frame whose space
+/// is already reserved.
 const CARRIED_BYTES: usize = 4 * 1024;
-/// Bytes of a length.
+/// The size of the length prefix.
 const LENGTH_BYTES: usize = 4;
 
-/// Takes frames out of what is received.
+/// The receive buffer and frame decoder of a connection.
 pub(super) struct Receiving {
     buffer: BytesMut,
     codec: LengthDelimitedCodec,
-    /// Whether the length of the frame that comes next has been taken off the buffer.
+    /// Whether the next frame's length prefix has been consumed.
     is_inside: bool,
-    /// Bytes that are read at once where no frame has begun.
+    /// The read size between frames.
     read_bytes: usize,
 }
 
 impl Receiving {
-    /// Goes on behind the handshake, with what has come after it. Little is read ahead of a large frame: what has been
-    /// read of it when its length is known has to be moved.
+    /// Creates a decoder from the bytes that followed the handshake. The large lane reads little
+    /// ahead, because bytes that are read before a frame's length is known must be copied.
     pub(super) fn new(buffer: BytesMut, lane: Lane, max_frame_bytes: usize) -> Self {
         Self {
             buffer,
@@ -46,7 +46,7 @@ impl Receiving {
         }
     }
 
-    /// The buffer, with room for the next read.
+    /// Returns the buffer, with capacity for the next read.
     pub(super) fn room(&mut self) -> &mut BytesMut {
         let (held, room) = (self.buffer.len(), self.buffer.capacity());
         if held <= CARRIED_BYTES && room - held < LEAST_READ_BYTES.min(self.read_bytes) {
@@ -55,10 +55,10 @@ impl Receiving {
         &mut self.buffer
     }
 
-    /// Takes the next frame, if it is complete.
+    /// Returns the next frame, if it is complete.
     ///
     /// # Errors
-    /// If it is longer than a frame may be.
+    /// Fails if the frame exceeds the size limit.
     pub(super) fn next(&mut self) -> io::Result<Option<Bytes>> {
         let later = match self.large_ahead() {
             Some(length) => self.begin_own(length),
@@ -71,13 +71,14 @@ impl Receiving {
             .as_ref()
             .is_some_and(|frame| frame.len() >= OWN_BUFFER_BYTES)
         {
-            // Lets go of the buffer: it is the frame's alone, and is not used again if that is dropped soon.
+            // Give the buffer to the frame alone. It is not reused even if the frame is dropped
+            // soon.
             self.buffer = later;
         }
         Ok(frame.map(BytesMut::freeze))
     }
 
-    /// The length of the next frame, if it is not begun and needs a buffer of its own.
+    /// Returns the length of the next frame, if decoding has not begun and it needs its own buffer.
     fn large_ahead(&self) -> Option<usize> {
         if self.is_inside {
             return None;
@@ -87,7 +88,8 @@ impl Receiving {
         large.contains(&length).then_some(length)
     }
 
-    /// Moves what there is of a frame to a buffer of its own. What comes after it stays, and is returned.
+    /// Moves the received part of a frame to its own buffer, and returns the bytes that follow the
+    /// frame.
     fn begin_own(&mut self, length: usize) -> BytesMut {
         let whole = LENGTH_BYTES + length;
         let later = self.buffer.split_off(whole.min(self.buffer.len()));
@@ -98,7 +100,7 @@ impl Receiving {
     }
 }
 
-/// Frames of at most so many bytes.
+/// Returns a codec for frames of at most `max_frame_bytes`.
 pub(super) fn codec(max_frame_bytes: usize) -> LengthDelimitedCodec {
     LengthDelimitedCodec::builder()
         .max_frame_length(max_frame_bytes)

@@ -7,5 +7,5 @@ pub(super) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 
-/// A connection of either kind.
+/// A plain or TLS connection.
 pub(super) type Stream = Box<dyn Io>;

@@ -8,8 +8,8 @@ use x509_parser::oid_registry::OID_X509_EXT_ISSUER_DISTRIBUTION_POINT;
 use x509_parser::revocation_list::CertificateRevocationList;
 use x509_parser::{parse_x509_certificate, parse_x509_crl};
 
-/// Whether every certificate of a chain allows server authentication. A certificate without an
-/// extended key usage allows every usage.
+/// Returns whether every certificate of a chain allows server authentication. A certificate without
+/// an extended key usage allows every usage.
 pub(super) fn is_for_servers(chain: &[CertificateDer<'_>]) -> bool {
     let mut parsed = chain
         .iter()
@@ -35,7 +35,7 @@ pub(super) fn issuer_of_ignored_list(lists: &[CertificateRevocationListDer<'_>])
     })
 }
 
-/// Whether `first` applies to all certificates that `second` applies to.
+/// Returns whether `first` applies to all certificates that `second` applies to.
 fn covers(first: &CertificateRevocationList<'_>, second: &CertificateRevocationList<'_>) -> bool {
     first.issuer().as_raw() == second.issuer().as_raw()
         && scope(first).is_none_or(|limited| Some(limited) == scope(second))
