@@ -24,9 +24,9 @@ use super::{
 ///
 /// 1. Call [`open`](Self::open).
 /// 2. Check the [`standing`](Self::standing), and read the data through
-/// [`partition`](Self::partition).
+///    [`partition`](Self::partition).
 /// 3. Call [`start`](Self::start) once, with the node's initial state. Earlier commits are
-/// rejected.
+///    rejected.
 /// 4. Call [`commit`](Self::commit) for each batch of changes.
 /// 5. Call [`close`](Self::close).
 pub struct Store {

@@ -28,7 +28,7 @@ async fn count(node: &Node<PnCounter>, key: &str) -> Result<Option<i128>, Error>
 fn writers(counter: &PnCounter) -> usize {
     fn longest(value: &serde_json::Value) -> usize {
         let list = value.as_array().map(Vec::len);
-        let fields = || Some(value.as_object()?.values().map(longest).max()?);
+        let fields = || value.as_object()?.values().map(longest).max();
         list.or_else(fields).unwrap_or(0)
     }
     longest(&serde_json::to_value(counter).expect("a counter serialises"))
@@ -142,7 +142,7 @@ async fn nested_causal_value_merges_in_a_gossip_cluster() -> Result<(), Error> {
         Cluster::<Lists>::start_with(3, |id, builder| patient(id, builder).gossip(2)).await;
     for (node, item) in cluster.nodes().zip(1..) {
         node.edit("ada", |lists| {
-            lists.update("shop".into(), |list| list.add(item))
+            lists.update("shop".into(), |list| list.add(item));
         })
         .await?;
     }
@@ -159,7 +159,7 @@ async fn nested_causal_value_merges_in_a_gossip_cluster() -> Result<(), Error> {
     cluster
         .node(1)
         .edit("ada", |lists| {
-            lists.update("shop".into(), |list| list.remove(&2))
+            lists.update("shop".into(), |list| list.remove(&2));
         })
         .await?;
     until(async || items(2).await == Some(2) && items(3).await == Some(2)).await;

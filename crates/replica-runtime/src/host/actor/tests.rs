@@ -183,7 +183,7 @@ fn deferred_changes_are_saved_when_they_are_large_or_on_request() {
         ..InboxLimits::default()
     };
     let (mut actor, log) = actor(limits, |disk| {
-        disk.interval = Some(Duration::from_secs(3_600))
+        disk.interval = Some(Duration::from_secs(3_600));
     });
     let commits = || {
         log.events()
