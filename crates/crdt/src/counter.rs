@@ -8,11 +8,13 @@
 //! | [`RunningTotalCounter`] | yes | yes; frees no memory | the writers, times those that have reset it |
 
 mod grow_only;
+mod nestable;
 mod positive_negative;
 mod resettable;
 mod running_total;
 
 pub use grow_only::{CounterOverflow, GCounter};
+pub use nestable::Counter;
 pub use positive_negative::PnCounter;
 pub use resettable::ResettableCounter;
 pub use running_total::{Count, RunningTotalCounter};

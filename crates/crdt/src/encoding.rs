@@ -50,7 +50,7 @@
 //! [`Stable`]: crate::Stable
 
 #[cfg(feature = "postcard")]
-mod envelope;
+pub(crate) mod envelope;
 mod invalid_bytes;
 #[cfg(feature = "serde")]
 pub mod legacy;

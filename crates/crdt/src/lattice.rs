@@ -5,6 +5,8 @@ mod lexicographic;
 mod map_of;
 mod option;
 mod pair;
+#[cfg(feature = "im")]
+pub mod persistent;
 mod set_union;
 
 pub use extremes::{Max, Min};

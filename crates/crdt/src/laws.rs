@@ -174,8 +174,10 @@
 //! `fuzz/fuzz_targets/own_type_planted.rs`. For causal types, whose specifications depend on which
 //! operations had seen which, see `tests/model/src/subjects/causal.rs`.
 
+mod generate;
 mod history;
 mod run;
+mod sample;
 mod script;
 mod small_scope;
 #[cfg(any(feature = "arbitrary", feature = "proptest", feature = "quickcheck"))]
@@ -184,8 +186,10 @@ mod subject;
 mod violation;
 
 use alloc::vec::Vec;
+pub use generate::{Generate, Generated, check};
 pub use history::{Event, History};
 pub use run::{check_script, reached_states};
+pub use sample::{Choices, Sample};
 pub use script::{Script, Step};
 pub use small_scope::{SmallScope, check_small_scope};
 pub use subject::{Choice, Subject};

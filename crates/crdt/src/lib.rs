@@ -143,14 +143,22 @@ pub mod clock;
 mod collections;
 pub mod counter;
 pub mod delta;
+#[cfg(feature = "derive")]
+#[doc(hidden)]
+pub mod derived;
+pub mod document;
 pub mod encoding;
 pub mod flag;
+mod float;
 pub mod iter;
+#[cfg(feature = "json")]
+pub mod json;
 pub mod lattice;
 pub mod laws;
 pub mod map;
 mod memory_use;
 pub mod register;
+pub mod sequence;
 pub mod set;
 pub mod store;
 
@@ -164,16 +172,28 @@ struct Readme;
 pub use self::{
     causal::{Causal, CausalReplica, Edit, ObjectId, ReplicaId},
     clock::Timestamp,
-    counter::{GCounter, PnCounter, ResettableCounter, RunningTotalCounter},
+    counter::{Counter, GCounter, PnCounter, ResettableCounter, RunningTotalCounter},
     delta::DeltaBuffer,
+    document::Crdt,
     flag::{DisableWinsFlag, EnableWinsFlag},
+    float::Float,
     lattice::Lattice,
     map::{LwwMap, OrMap},
     memory_use::MemoryUse,
-    register::{LwwRegister, MvRegister},
+    register::{LwwRegister, MvRegister, Register},
+    sequence::{List, Text},
     set::{AddWinsSet, GSet, LwwSet, RemoveWinsSet, TwoPhaseSet},
     store::MvCell,
 };
+
+#[cfg(feature = "postcard")]
+#[doc(inline)]
+pub use self::document::Document;
+#[cfg(feature = "json")]
+#[doc(inline)]
+pub use self::json::Json;
+#[cfg(feature = "derive")]
+pub use crdt_derive::{Crdt, Lattice};
 
 // The other names are documented only in their modules.
 #[cfg(target_has_atomic = "64")]

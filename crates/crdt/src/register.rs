@@ -3,8 +3,10 @@
 mod lww;
 pub(crate) mod lww_order;
 mod multi_value;
+mod nestable;
 mod siblings;
 
 pub use lww::LwwRegister;
 pub use multi_value::{MvRegister, Version};
+pub use nestable::Register;
 pub use siblings::{PutError, Siblings, TooManySiblings};

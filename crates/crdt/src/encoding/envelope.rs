@@ -14,11 +14,11 @@ use serde::de::DeserializeOwned;
 use crate::causal::{Causal, Digest, DotFun, DotSet, Frontier, ReadContext, Report, Stability};
 use crate::legacy::{ReportWithoutObject, StabilityWithoutObject};
 use crate::{
-    AddWinsSet, CausalContext, CausalMap, Closed, DisableWinsFlag, DotMap, EnableWinsFlag,
-    GCounter, Gap, HybridClock, Knowledge, LamportClock, LexicographicPair, Listing, LwwCell,
+    AddWinsSet, CausalContext, CausalMap, Closed, Counter, DisableWinsFlag, DotMap, EnableWinsFlag,
+    GCounter, Gap, HybridClock, Knowledge, LamportClock, LexicographicPair, List, Listing, LwwCell,
     LwwMap, LwwRegister, LwwSet, MapOf, Max, Min, MvCell, MvRegister, OwnerView, Packet, Pair,
-    PnCounter, Promises, RemoveWinsSet, ResettableCounter, RunningTotalCounter, SetUnion, Siblings,
-    TwoPhaseSet, VersionVector,
+    PnCounter, Promises, Register, RemoveWinsSet, ResettableCounter, RunningTotalCounter, SetUnion,
+    Siblings, Text, TwoPhaseSet, VersionVector,
 };
 
 /// What every envelope starts with.
@@ -313,6 +313,10 @@ macro_rules! kinds {
         const KINDS: &[(u16, &str)] = &[
             $(($kind, stringify!($name)),)*
             (OPTION, "Option"),
+            (JSON, "Json"),
+            (STRUCT, "a derived struct"),
+            (DOCUMENT_FILE, "a saved document"),
+            (DOCUMENT_MESSAGE, "a sync message"),
             (PAIR_OF_STORES, "(A, B)"),
         ];
     };
@@ -343,6 +347,10 @@ kinds! {
     0x49 ResettableCounter;
     0x4a Siblings<V>;
     0x4c RunningTotalCounter;
+    0x4d Register<V>;
+    0x4e Counter;
+    0x4f Text;
+    0x50 List<S>;
     0x06 StabilityWithoutObject;
     0x07 ReportWithoutObject;
     0x08 Frontier;
@@ -368,6 +376,12 @@ kinds! {
 /// The kinds of types that are not of this crate; in the table like the others.
 const OPTION: u16 = 0x2d;
 const PAIR_OF_STORES: u16 = 0x4b;
+
+// These types implement `Enveloped` in their own modules.
+pub(crate) const JSON: u16 = 0x51;
+pub(crate) const STRUCT: u16 = 0x52;
+pub(crate) const DOCUMENT_FILE: u16 = 0x60;
+pub(crate) const DOCUMENT_MESSAGE: u16 = 0x61;
 
 impl<L: Shape> Enveloped for Option<L> {
     const KIND: u16 = OPTION;

@@ -1,0 +1,5 @@
+//! A counter.
+
+/// A counter.
+#[derive(Debug)]
+pub struct Counter;

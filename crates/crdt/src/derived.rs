@@ -1,0 +1,1 @@
+//! Support for the code that the derive macros generate. Not public API.

@@ -1,0 +1,64 @@
+//! The trait for types that nest in a document.
+
+use alloc::string::ToString as _;
+use core::fmt::{Debug, Display};
+use core::hash::Hash;
+
+use super::{Paths, Segment};
+use crate::{
+    AddWinsSet, CausalContext, Cell, DisableWinsFlag, DotFun, DotMap, DotSet, EnableWinsFlag,
+    MvCell, RemoveWinsSet, ResettableCounter, Siblings,
+};
+
+/// A causal type that can be a document, a field of a struct, a value of a map or an item of a
+/// list. Each of these types can be removed from its container.
+///
+/// Derive it for your own struct with `#[derive(Crdt)]` (feature `derive`).
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a CRDT that can be nested",
+    label = "concurrent changes to this type cannot be merged here",
+    note = "for a plain value, or instead of `LwwRegister` or `LwwCell`, use `Register<T>`; to keep concurrent values, use `MvCell<T>`",
+    note = "for a counter use `Counter`, for editable text `Text`, and for a float `Register<Float>`",
+    note = "for a collection use `List<T>`, `AddWinsSet<T>` or `OrMap<K, V>`",
+    note = "for your own struct, add `#[derive(Crdt)]`"
+)]
+pub trait Crdt: Cell {
+    /// Records the path of each value that has a live event in `dots`.
+    ///
+    /// The default treats the whole type as one value. A container calls [`Paths::enter`] for its
+    /// parts instead.
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        if !self.live_of(dots).is_empty() {
+            paths.record();
+        }
+    }
+}
+
+impl Crdt for DotSet {}
+impl Crdt for EnableWinsFlag {}
+impl Crdt for DisableWinsFlag {}
+impl Crdt for ResettableCounter {}
+impl<V: Clone + Ord + Debug + Hash> Crdt for DotFun<V> {}
+impl<V: Clone + Ord + Debug + Hash> Crdt for MvCell<V> {}
+impl<V: Clone + Ord + Debug + Hash> Crdt for Siblings<V> {}
+impl<E: Clone + Eq + Debug + Hash> Crdt for AddWinsSet<E> {}
+impl<E: Clone + Ord + Debug + Hash> Crdt for RemoveWinsSet<E> {}
+
+impl<K: Clone + Ord + Debug + Display + Hash, S: Crdt> Crdt for DotMap<K, S> {
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        for (key, value) in self {
+            if !value.live_of(dots).is_empty() {
+                paths.enter(Segment::Key(key.to_string()), |paths| {
+                    value.locate(dots, paths);
+                });
+            }
+        }
+    }
+}
+
+impl<A: Crdt, B: Crdt> Crdt for (A, B) {
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        paths.enter(Segment::Field("0"), |paths| self.0.locate(dots, paths));
+        paths.enter(Segment::Field("1"), |paths| self.1.locate(dots, paths));
+    }
+}

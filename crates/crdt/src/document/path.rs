@@ -1,0 +1,72 @@
+//! Paths to the values inside a document.
+
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use core::ops::Deref;
+
+use crate::Dot;
+
+/// One step of a [`Path`].
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Segment {
+    /// A field of a struct or pair.
+    Field(&'static str),
+    /// A key of a map, formatted with `Display`.
+    Key(String),
+    /// An item of a list, by the dot that created it. The dot stays the same when the item moves.
+    Item(Dot),
+}
+
+/// The location of a value inside a document. It dereferences to its segments, outermost first.
+///
+/// `Display` prints a JSON Pointer (RFC 6901), such as `/cards/a/title`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Path(Vec<Segment>);
+
+impl Deref for Path {
+    type Target = [Segment];
+
+    fn deref(&self) -> &[Segment] {
+        &self.0
+    }
+}
+
+impl fmt::Display for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let escaped = |name: &str| name.replace('~', "~0").replace('/', "~1");
+        self.iter().try_for_each(|segment| match segment {
+            Segment::Field(name) => write!(f, "/{}", escaped(name)),
+            Segment::Key(key) => write!(f, "/{}", escaped(key)),
+            Segment::Item(dot) => write!(f, "/{dot}"),
+        })
+    }
+}
+
+/// Collects the paths that [`Crdt::locate`](super::Crdt::locate) finds.
+#[derive(Debug, Default)]
+pub struct Paths {
+    current: Path,
+    found: BTreeSet<Path>,
+}
+
+impl Paths {
+    /// Records the current path.
+    pub fn record(&mut self) {
+        self.found.insert(self.current.clone());
+    }
+
+    /// Calls `locate` with `segment` appended to the current path.
+    pub fn enter(&mut self, segment: Segment, locate: impl FnOnce(&mut Self)) {
+        self.current.0.push(segment);
+        locate(self);
+        self.current.0.pop();
+    }
+
+    /// Returns the recorded paths in ascending order, without duplicates.
+    pub fn into_vec(self) -> Vec<Path> {
+        self.found.into_iter().collect()
+    }
+}

@@ -1,0 +1,5 @@
+//! Floats.
+
+/// A float.
+#[derive(Debug)]
+pub struct Float;

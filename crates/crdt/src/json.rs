@@ -1,0 +1,5 @@
+//! JSON.
+
+/// JSON.
+#[derive(Debug)]
+pub struct Json;

@@ -1,0 +1,200 @@
+//! Checks the laws for a composed type, with operations that its parts generate.
+
+use core::fmt::Debug;
+use core::hash::Hash;
+
+use super::{Choice, Choices, History, LawViolation, Sample, Script, Step, Subject, check_script};
+use crate::{
+    AddWinsSet, Causal, CausalReplica, Crdt, DisableWinsFlag, DotFun, DotMap, DotSet, Edit,
+    EnableWinsFlag, MvCell, ObjectId, RemoveWinsSet, ReplicaId, ResettableCounter, Siblings,
+};
+
+/// A type that can make arbitrary changes to itself, so that [`check`] can test it.
+///
+/// `#[derive(Crdt)]` implements this trait if all fields do.
+#[diagnostic::on_unimplemented(
+    message = "the law kit cannot generate changes for `{Self}`",
+    note = "implement `crdt::laws::Sample` for each of your own key, element and value types in it"
+)]
+pub trait Generate: Crdt {
+    /// Makes one change that depends only on the current state and on `choices`.
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices);
+}
+
+/// Checks all laws for `T` on 64 fixed scripts of 24 steps each.
+///
+/// For more cases and for shrinking, pass [`Generated<T>`] to [`check_script`] with scripts from
+/// your test framework.
+///
+/// ```
+/// use crdt::{AddWinsSet, OrMap};
+///
+/// crdt::laws::check::<OrMap<String, AddWinsSet<u8>>>()?;
+/// # Ok::<(), crdt::laws::LawViolation>(())
+/// ```
+///
+/// # Errors
+/// The first violated law, with the script that violates it.
+pub fn check<T: Generate>() -> Result<(), LawViolation> {
+    (0..64).try_for_each(|seed| {
+        let mut choices = Choices::new(seed);
+        let steps = (0..24).map(|_| {
+            let [a, b, c] = [(); 3].map(|()| choices.pick(256) as u8);
+            match choices.pick(4) {
+                0 => Step::join(a, b),
+                1 => Step::deliver(a, b),
+                _ => Step::change(a, b, c),
+            }
+        });
+        check_script::<Generated<T>>(&Script::new(3, steps))
+    })
+}
+
+/// The [`Subject`] of a type that implements [`Generate`].
+///
+/// It has no specification of the values that readers see, so it checks only the lattice, delta and
+/// convergence laws.
+#[derive(Debug)]
+pub struct Generated<T>(CausalReplica<T>);
+
+impl<T: Generate> Subject for Generated<T> {
+    type State = Causal<T>;
+    type Op = Choice;
+    type Value = ();
+
+    fn new(replica: ReplicaId) -> Self {
+        Self(CausalReplica::new(ObjectId(1), replica))
+    }
+
+    fn state(&self) -> &Causal<T> {
+        self.0.state()
+    }
+
+    fn join(&mut self, other: &Causal<T>) -> bool {
+        // A rejected join changes nothing, which the harness reports as a violated law.
+        self.0.join(other).unwrap_or(false)
+    }
+
+    fn op(choice: Choice) -> Choice {
+        choice
+    }
+
+    fn apply(&mut self, choice: &Choice) -> Causal<T> {
+        let mut choices = Choices::new(u16::from_be_bytes([choice.what, choice.which]).into());
+        // Some changes have several operations, because later ones must also update the delta.
+        let operations = [1, 1, 2, 3][choices.pick(4)];
+        self.0
+            .change(|edit| (0..operations).for_each(|_| T::generate(edit, &mut choices)))
+    }
+
+    fn value(_: &Causal<T>) {}
+
+    fn expected(_: &History<'_, Choice>) {}
+}
+
+impl Generate for DotSet {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(3) {
+            0 => edit.clear(),
+            _ => edit.replace(),
+        }
+    }
+}
+
+impl Generate for EnableWinsFlag {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(2) {
+            0 => edit.disable(),
+            _ => edit.enable(),
+        }
+    }
+}
+
+impl Generate for DisableWinsFlag {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(2) {
+            0 => edit.disable(),
+            _ => edit.enable(),
+        }
+    }
+}
+
+impl Generate for ResettableCounter {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(4) {
+            0 => edit.reset(),
+            _ => edit.add(i64::sample(choices)),
+        }
+    }
+}
+
+impl<V: Sample + Clone + Ord + Debug + Hash> Generate for DotFun<V> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(4) {
+            0 => edit.clear(),
+            1 => edit.add(V::sample(choices)),
+            _ => edit.replace(V::sample(choices)),
+        }
+    }
+}
+
+impl<V: Sample + Clone + Ord + Debug + Hash> Generate for MvCell<V> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(4) {
+            0 => edit.unset(),
+            _ => edit.set(V::sample(choices)),
+        }
+    }
+}
+
+impl<V: Sample + Clone + Ord + Debug + Hash> Generate for Siblings<V> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(4) {
+            0 => edit.remove(),
+            _ => drop(edit.put(V::sample(choices), usize::MAX)),
+        }
+    }
+}
+
+impl<E: Sample + Clone + Eq + Debug + Hash> Generate for AddWinsSet<E> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(8) {
+            0 => edit.clear(),
+            1..=3 => edit.remove(&E::sample(choices)),
+            _ => edit.add(E::sample(choices)),
+        }
+    }
+}
+
+impl<E: Sample + Clone + Ord + Debug + Hash> Generate for RemoveWinsSet<E> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(8) {
+            0 => edit.clear(),
+            1..=3 => edit.remove(E::sample(choices)),
+            _ => edit.add(E::sample(choices)),
+        }
+    }
+}
+
+impl<K, S> Generate for DotMap<K, S>
+where
+    K: Sample + Clone + Ord + Debug + core::fmt::Display + Hash,
+    S: Generate,
+{
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        let key = K::sample(choices);
+        match choices.pick(5) {
+            0 => edit.remove(&key),
+            _ => edit.update(key, |value| S::generate(value, choices)),
+        }
+    }
+}
+
+impl<A: Generate, B: Generate> Generate for (A, B) {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(2) {
+            0 => A::generate(&mut edit.first(), choices),
+            _ => B::generate(&mut edit.second(), choices),
+        }
+    }
+}

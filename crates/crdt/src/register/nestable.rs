@@ -1,0 +1,5 @@
+//! A register.
+
+/// A register.
+#[derive(Debug)]
+pub struct Register<T>(core::marker::PhantomData<T>);

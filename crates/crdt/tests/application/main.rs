@@ -1,0 +1,10 @@
+//! Tests of the types for application state, and of the handle that syncs them.
+
+mod counter;
+mod derive;
+mod document;
+mod json;
+mod list;
+mod persistent;
+mod register;
+mod text;
