@@ -4,6 +4,7 @@
 //! |---|---|---|---|
 //! | [`GCounter`] | no | no | the writers |
 //! | [`PnCounter`] | yes | no | the writers |
+//! | [`Counter`] | yes | yes; frees memory; a concurrent increment restores its writer's total | the writers since the last reset |
 //! | [`ResettableCounter`] | yes | yes; frees memory | the runs of equal increments since the last reset |
 //! | [`RunningTotalCounter`] | yes | yes; frees no memory | the writers, times those that have reset it |
 

@@ -8,5 +8,5 @@ mod siblings;
 
 pub use lww::LwwRegister;
 pub use multi_value::{MvRegister, Version};
-pub use nestable::Register;
+pub use nestable::{IntoValue, Register};
 pub use siblings::{PutError, Siblings, TooManySiblings};

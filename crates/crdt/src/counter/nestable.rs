@@ -1,5 +1,218 @@
-//! A counter.
+//! A counter that can be removed from its container, with one running total per writer.
 
-/// A counter.
-#[derive(Debug)]
-pub struct Counter;
+use core::fmt;
+
+use crate::laws::{Choices, Generate, Sample as _};
+use crate::{Cell, Crdt, Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
+
+/// A counter for a field of a struct, a value of a map or an item of a list. Its size does not
+/// depend on the number of increments.
+///
+/// Each writer keeps one running total, and the value is the sum of the totals. A reset, like the
+/// removal of the counter from its container, discards the totals that it has observed. A writer
+/// that has received the reset starts again from zero.
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | two increments | both are counted |
+/// | increment, and reset or removal | the incrementing writer's **whole total** survives, including its earlier increments; the other totals are discarded |
+/// | two resets or removals | the totals that either observed are discarded |
+///
+/// No increment is ever counted twice, and only a reset or removal that observed an increment
+/// discards it. A reset with a [read context](crate::CausalReplica::change_seen) is concurrent with
+/// the increments since the read, including those of its own replica.
+///
+/// # Which counter
+///
+/// No counter here has all three of exact resets, removal and a bounded size.
+///
+/// | Type | Reset concurrent with an increment | Can be removed | Size grows with |
+/// |---|---|---|---|
+/// | `Counter` | the writer's whole total survives | yes | the writers |
+/// | [`ResettableCounter`](crate::ResettableCounter) | only the increment survives | yes | the increments, unless they are equal and consecutive |
+/// | [`RunningTotalCounter`](crate::RunningTotalCounter) | only the increment survives | no | the writers, times those that have reset it |
+///
+/// Use `Counter` unless resets race with increments and must be exact, as for a quota that is reset
+/// every hour. Then use `RunningTotalCounter`, or `ResettableCounter` if it must also be removable.
+///
+/// # Details
+///
+/// **Order and join.** The counter is a [`DotFun`] from dots to totals, and is ordered and joined
+/// like one. Each increment replaces its writer's total.
+///
+/// **Invariants.** Each writer has at most one live total. While a delta is missing, an earlier
+/// total can stay live too; the value ignores it.
+///
+/// **Cost.** 32 bytes for each replica ID that has changed the counter since the last reset. Reads,
+/// changes and joins are linear in the number of those IDs. A delta holds one total.
+///
+/// ```
+/// use crdt::{CausalReplica, Counter, ObjectId, ReplicaId};
+///
+/// let mut a = CausalReplica::<Counter>::new(ObjectId(1), ReplicaId(1));
+/// let mut b = CausalReplica::<Counter>::new(ObjectId(1), ReplicaId(2));
+/// b.join(&a.change(|votes| votes.add(4)))?;
+/// a.join(&b.change(|votes| votes.add(10)))?;
+/// assert_eq!(a.value(), 14);
+/// // B resets the counter while A concurrently increments it.
+/// let (reset, more) = (b.change(|votes| votes.reset()), a.change(|votes| votes.add(1)));
+/// a.join(&reset)?;
+/// b.join(&more)?;
+/// assert_eq!((a.value(), b.value()), (5, 5), "A's total survives, and B's does not");
+/// # Ok::<(), crdt::IdentityReused>(())
+/// ```
+///
+/// **Serialisation.** A total is a pair of 64-bit integers `(low, high)` that stands for
+/// `low + high * 2^64`, because not every format supports `i128`.
+///
+/// Source: Baquero, Almeida, Lerche, *The Problem with Embedded CRDT Counters and a Solution*,
+/// PaPoC 2016, which describes these semantics for the counters in Riak's maps.
+#[doc(alias = "embedded counter")]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent)
+)]
+pub struct Counter {
+    totals: DotFun<Total>,
+}
+
+/// One writer's total, `low + high * 2^64`. A total that fits an `i64` has a `high` of zero.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+struct Total(
+    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))] i64,
+    #[cfg_attr(feature = "serde", serde(with = "crate::encoding::wire::number"))] i64,
+);
+
+impl Total {
+    const fn new(sum: i128) -> Self {
+        let low = sum as i64;
+        Self(low, (sum.wrapping_sub(low as i128) >> 64) as i64)
+    }
+
+    const fn sum(self) -> i128 {
+        ((self.1 as i128) << 64).wrapping_add(self.0 as i128)
+    }
+}
+
+impl Counter {
+    /// Returns the sum of the writers' totals.
+    ///
+    /// The sum cannot overflow with fewer than 2^64 increments. Only a forged state can exceed the
+    /// range of `i128`, in which case the result saturates.
+    pub fn value(&self) -> i128 {
+        let mut totals = self.totals.iter().peekable();
+        let mut value = 0_i128;
+        while let Some((dot, total)) = totals.next() {
+            // A writer's last total includes its earlier ones, or follows their removal.
+            if totals.peek().map(|(next, _)| next.replica) != Some(dot.replica) {
+                value = value.saturating_add(total.sum());
+            }
+        }
+        value
+    }
+}
+
+impl Edit<'_, Counter> {
+    /// Adds `amount`, which may be negative. Adding zero does nothing.
+    #[doc(alias("increment", "decrement"))]
+    pub fn add(&mut self, amount: i64) {
+        if amount == 0 {
+            return;
+        }
+        let (counter, delta, events) = self.parts();
+        let (writer, mut sum) = (events.next_dot().replica, 0);
+        // The new total includes the writer's own, even if the read context does not include it.
+        counter.totals.retain(|dot, total| {
+            if dot.replica == writer {
+                events.supersede(dot);
+                sum = total.sum();
+            }
+            dot.replica != writer
+        });
+        delta.totals.clear();
+        let total = Total::new(sum.saturating_add(amount.into()));
+        self.totals().add(total);
+    }
+
+    /// Discards the totals that this change has observed.
+    ///
+    /// A writer that increments concurrently keeps its whole total.
+    pub fn reset(&mut self) {
+        self.totals().clear();
+    }
+
+    const fn totals(&mut self) -> Edit<'_, DotFun<Total>> {
+        let (store, delta, events) = self.parts();
+        Edit::new(&mut store.totals, &mut delta.totals, events)
+    }
+}
+
+impl DotStore for Counter {
+    fn is_bottom(&self) -> bool {
+        self.totals.is_bottom()
+    }
+
+    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.totals.dots()
+    }
+
+    fn is_live(&self, dot: Dot) -> bool {
+        self.totals.is_live(dot)
+    }
+
+    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+        self.totals.join(mine, &other.totals, theirs)
+    }
+
+    fn unknown_to(&self, known: &impl Knows) -> Self {
+        Self {
+            totals: self.totals.unknown_to(known),
+        }
+    }
+
+    fn conflict(&self, other: &Self) -> Option<Dot> {
+        self.totals.conflict(&other.totals)
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.totals.heap_bytes()
+    }
+}
+
+impl Cell for Counter {
+    const PROVES_ITSELF: bool = false;
+
+    /// Returns `true` if the counter has totals, even if they sum to zero.
+    fn is_visible(&self) -> bool {
+        !self.is_bottom()
+    }
+
+    fn tombstone(&self) -> Option<Timestamp> {
+        None
+    }
+
+    fn validate(&self) -> Result<(), InvalidBytes> {
+        self.totals.validate()
+    }
+}
+
+impl Crdt for Counter {}
+
+impl Generate for Counter {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(4) {
+            0 => edit.reset(),
+            _ => edit.add(i64::sample(choices)),
+        }
+    }
+}
+
+impl fmt::Display for Counter {
+    /// Formats the counter's value as a plain number.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.value().fmt(f)
+    }
+}

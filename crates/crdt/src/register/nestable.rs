@@ -1,5 +1,243 @@
-//! A register.
+//! A last-writer-wins register that can be removed from its container.
 
-/// A register.
-#[derive(Debug)]
-pub struct Register<T>(core::marker::PhantomData<T>);
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use core::fmt::{self, Debug};
+use core::hash::Hash;
+
+use crate::laws::{Choices, Generate, Sample};
+use crate::{Cell, Crdt, Dot, DotFun, DotStore, Edit, Float, InvalidBytes, Knows, Timestamp};
+
+/// A last-writer-wins register for a field of a struct, a value of a map or an item of a list.
+///
+/// A write replaces the writes that it has observed. The register keeps concurrent writes, and
+/// [`get`](Self::get) picks the same winner among them on every replica: the write with the latest
+/// time, and among those the write with the greatest dot (replica ID first).
+///
+/// [`set`](Edit#method.set) needs no clock. Its time is one above the times that it replaces, so
+/// the longer chain of writes wins. To let the most recent write win, use
+/// [`set_at`](Edit#method.set_at) on all replicas.
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | two writes | the later time wins; [`values`](Self::values) returns both |
+/// | write and clear, or write and removal of the container | the written value is kept |
+/// | a losing write, and a clear that observed only the winner | the losing value becomes the value |
+///
+/// **Order and join.** The register is a [`DotFun`] from dots to times and values, and is ordered
+/// and joined like one.
+///
+/// **Invariants.** The writes are sorted by dot, and no dot appears twice.
+///
+/// **Cost.** One dot and one time per concurrent write, and nothing after a clear. A register with
+/// one write does not allocate. Reads, writes and joins are linear in the concurrent writes.
+///
+/// ```
+/// use crdt::{CausalReplica, ObjectId, OrMap, Register, ReplicaId};
+///
+/// type Titles = OrMap<u32, Register<String>>;
+/// let mut a = CausalReplica::<Titles>::new(ObjectId(1), ReplicaId(1));
+/// let mut b = CausalReplica::<Titles>::new(ObjectId(1), ReplicaId(2));
+/// let tea = a.change(|titles| titles.update(7, |title| title.set("tea")));
+/// let coffee = b.change(|titles| titles.update(7, |title| title.set("coffee")));
+/// a.join(&coffee)?;
+/// b.join(&tea)?;
+/// let title = a.get(&7).expect("both replicas wrote it");
+/// assert_eq!(title.get().map(String::as_str), Some("coffee"));
+/// assert!(title.values().eq(["coffee", "tea"]));
+/// b.join(&a.change(|titles| titles.remove(&7)))?;
+/// assert!(b.is_empty());
+/// # Ok::<(), crdt::IdentityReused>(())
+/// ```
+///
+/// **When not to use it.** A value that stands alone needs no causal context:
+/// [`LwwRegister`](crate::LwwRegister) is smaller. To merge concurrent edits of a string, use
+/// [`Text`](crate::Text).
+///
+/// Source: Zawirski, Baquero, Bieniusa, Preguiça, Shapiro, *Eventually Consistent Register
+/// Revisited*, PaPoC 2016.
+#[doc(alias("last-writer-wins", "LWW"))]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(transparent)
+)]
+pub struct Register<T> {
+    writes: DotFun<(Timestamp, T)>,
+}
+
+/// An argument for writing to a [`Register<T>`]: a `T`, a `&str` for a `String`, or an `f64` for a
+/// [`Float`].
+///
+/// Unlike `Into<T>`, this trait lets the compiler infer the type of an integer literal.
+#[diagnostic::on_unimplemented(
+    message = "a `Register<{T}>` cannot be set to a `{Self}`",
+    note = "convert the value to `{T}` first"
+)]
+pub trait IntoValue<T> {
+    /// Converts the argument to the value to store.
+    fn into_value(self) -> T;
+}
+
+impl<T> IntoValue<T> for T {
+    fn into_value(self) -> T {
+        self
+    }
+}
+
+impl IntoValue<String> for &str {
+    fn into_value(self) -> String {
+        self.into()
+    }
+}
+
+impl IntoValue<String> for &String {
+    fn into_value(self) -> String {
+        self.clone()
+    }
+}
+
+impl IntoValue<Float> for f64 {
+    fn into_value(self) -> Float {
+        Float(self)
+    }
+}
+
+impl<T> Register<T> {
+    /// Returns the value of the winning write, or `None` if the register is empty.
+    pub fn get(&self) -> Option<&T> {
+        self.winner().map(|(_, value)| value)
+    }
+
+    /// Returns the time of the winning write, or `None` if the register is empty.
+    pub fn timestamp(&self) -> Option<Timestamp> {
+        self.winner().map(|(time, _)| *time)
+    }
+
+    /// Iterates over the values of all concurrent writes, from the winner down.
+    ///
+    /// More than one value means a conflict. The next write resolves it.
+    #[doc(alias("conflicts", "siblings"))]
+    pub fn values(&self) -> impl ExactSizeIterator<Item = &T> + '_ {
+        let mut writes: Vec<_> = self.writes.iter().collect();
+        writes.sort_unstable_by_key(|(dot, (time, _))| Reverse((*time, *dot)));
+        writes.into_iter().map(|(_, (_, value))| value)
+    }
+
+    fn winner(&self) -> Option<&(Timestamp, T)> {
+        // Of equal times, `max_by_key` returns the last, which has the greatest dot.
+        self.writes.values().max_by_key(|(time, _)| *time)
+    }
+}
+
+impl<T: Clone + Ord + Debug + Hash> Edit<'_, Register<T>> {
+    /// Writes `value`, replacing the writes that this change has observed.
+    pub fn set(&mut self, value: impl IntoValue<T>) {
+        self.set_at(Timestamp(0), value);
+    }
+
+    /// Writes `value` with a `time` from a wall clock or a [`HybridClock`](crate::HybridClock),
+    /// replacing the writes that this change has observed.
+    ///
+    /// If `time` is not later than a replaced write, the new write gets that write's time plus one.
+    /// A clock that is behind therefore never prevents a write.
+    pub fn set_at(&mut self, time: Timestamp, value: impl IntoValue<T>) {
+        let (register, _, events) = self.parts();
+        let writes = register.writes.iter();
+        let replaced = writes.filter(|(dot, _)| events.has_seen(*dot));
+        let later = replaced.map(|(_, (time, _))| Timestamp(time.0.saturating_add(1)));
+        let time = later.fold(time, Ord::max);
+        self.writes().replace((time, value.into_value()));
+    }
+
+    /// Removes the writes that this change has observed. Concurrent writes survive.
+    #[doc(alias = "unset")]
+    pub fn clear(&mut self) {
+        self.writes().clear();
+    }
+
+    const fn writes(&mut self) -> Edit<'_, DotFun<(Timestamp, T)>> {
+        let (store, delta, events) = self.parts();
+        Edit::new(&mut store.writes, &mut delta.writes, events)
+    }
+}
+
+impl<T> Default for Register<T> {
+    fn default() -> Self {
+        Self {
+            writes: DotFun::default(),
+        }
+    }
+}
+
+impl<T: Clone + Ord + Debug + Hash> DotStore for Register<T> {
+    fn is_bottom(&self) -> bool {
+        self.writes.is_bottom()
+    }
+
+    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.writes.dots()
+    }
+
+    fn is_live(&self, dot: Dot) -> bool {
+        self.writes.is_live(dot)
+    }
+
+    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+        self.writes.join(mine, &other.writes, theirs)
+    }
+
+    fn unknown_to(&self, known: &impl Knows) -> Self {
+        Self {
+            writes: self.writes.unknown_to(known),
+        }
+    }
+
+    fn conflict(&self, other: &Self) -> Option<Dot> {
+        self.writes.conflict(&other.writes)
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.writes.heap_bytes()
+    }
+}
+
+impl<T: Clone + Ord + Debug + Hash> Cell for Register<T> {
+    const PROVES_ITSELF: bool = false;
+
+    fn is_visible(&self) -> bool {
+        !self.is_bottom()
+    }
+
+    fn tombstone(&self) -> Option<Timestamp> {
+        None
+    }
+
+    fn validate(&self) -> Result<(), InvalidBytes> {
+        self.writes.validate()
+    }
+}
+
+impl<T: Clone + Ord + Debug + Hash> Crdt for Register<T> {}
+
+impl<T: Sample + Clone + Ord + Debug + Hash> Generate for Register<T> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        match choices.pick(5) {
+            0 => edit.clear(),
+            1 => edit.set_at(Timestamp(u64::sample(choices)), T::sample(choices)),
+            _ => edit.set(T::sample(choices)),
+        }
+    }
+}
+
+impl<T: fmt::Display> fmt::Display for Register<T> {
+    /// Formats the winning value. An empty register is formatted as an empty string.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.get() {
+            Some(value) => value.fmt(f),
+            None => f.pad(""),
+        }
+    }
+}
