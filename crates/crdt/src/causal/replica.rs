@@ -276,7 +276,26 @@ impl<S: DotStore> CausalReplica<S> {
     /// store again if its dot was unknown to this replica. The closure's other modifications stay.
     #[doc(alias = "mutate")]
     pub fn change<R>(&mut self, change: impl FnOnce(&mut Edit<'_, S>) -> R) -> Causal<S> {
+        self.apply(None, change).1
+    }
+
+    /// Applies a local change, and returns the result of the closure with the delta.
+    #[cfg(feature = "postcard")]
+    pub(crate) fn change_returning<R>(
+        &mut self,
+        change: impl FnOnce(&mut Edit<'_, S>) -> R,
+    ) -> (R, Causal<S>) {
         self.apply(None, change)
+    }
+
+    /// Copies this handle with its ID. The caller must discard one of the two, with its deltas.
+    #[cfg(feature = "postcard")]
+    pub(crate) fn draft(&self) -> Self {
+        Self {
+            state: self.state.clone(),
+            frontier: self.frontier.clone(),
+            ..*self
+        }
     }
 
     /// Applies a local change on behalf of an earlier read, and returns the delta.
@@ -309,14 +328,14 @@ impl<S: DotStore> CausalReplica<S> {
             let unseen = Box::new(unseen);
             return Err(ReadContextError::TooOld { unseen });
         }
-        Ok(self.apply(Some(seen.context.clone()), change))
+        Ok(self.apply(Some(seen.context.clone()), change).1)
     }
 
     fn apply<R>(
         &mut self,
         seen: Option<CausalContext>,
         change: impl FnOnce(&mut Edit<'_, S>) -> R,
-    ) -> Causal<S> {
+    ) -> (R, Causal<S>) {
         let mut delta = Causal::<S>::default();
         let mut under_way = Change {
             events: Events::new(self.id, self.minted, seen),
@@ -325,7 +344,7 @@ impl<S: DotStore> CausalReplica<S> {
             delta: &mut delta.context,
             is_whole: false,
         };
-        change(&mut Edit::new(
+        let result = change(&mut Edit::new(
             &mut under_way.state.store,
             &mut delta.store,
             &mut under_way.events,
@@ -333,7 +352,7 @@ impl<S: DotStore> CausalReplica<S> {
         under_way.events.check_minted(&delta.store);
         under_way.is_whole = true;
         drop(under_way);
-        delta
+        (result, delta)
     }
 
     /// Joins a state or a delta from another replica. Returns `true` if this replica's state

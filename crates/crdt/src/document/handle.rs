@@ -1,0 +1,345 @@
+//! The handle that changes, saves and synchronises a document.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::mem;
+use core::ops::Deref;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::format::{File, Message, decode, encode};
+use super::log::Log;
+use super::sync::Link;
+use super::{Crdt, DocumentError, Path, Paths};
+use crate::{Causal, CausalReplica, Difference as _, Edit, ObjectId, ReplicaId, Shape};
+
+/// One device's copy of a replicated value of type `T`. It dereferences to `T` for reading.
+///
+/// | To | Call |
+/// |---|---|
+/// | create a document | `new` |
+/// | get it on a second device | `open` with a saved file, or `with_id` and then sync |
+/// | edit it | [`change`](Self::change), [`try_change`](Self::try_change) |
+/// | store it | [`save`](Self::save), `open` |
+/// | sync through files | [`merge`](Self::merge) |
+/// | sync over a network | [`sync_message`](Self::sync_message), [`receive`](Self::receive) |
+///
+/// `new`, `with_id` and `open` need the `getrandom` feature. Without it, use
+/// [`new_with_random`](Self::new_with_random) and [`open_with_random`](Self::open_with_random). The
+/// [module documentation](super) has an example.
+///
+/// **Restarts.** Each handle writes under its own random replica ID, which is never saved for
+/// reuse. It is therefore safe to open an old backup, to copy a file to another device, and to open
+/// one file twice. Sync brings back the changes that a peer has and the file lacks. For the same
+/// reason, a handle cannot be cloned; open its saved bytes instead.
+///
+/// ```compile_fail,E0308
+/// use crdt::{Document, MvCell};
+/// fn twin(document: &Document<MvCell<u8>>) -> Document<MvCell<u8>> {
+///     document.clone()
+/// }
+/// ```
+///
+/// **Cost.** A handle that only reads and syncs leaves nothing in the document. A handle that
+/// writes adds about 12 bytes to every copy, forever, so keep a handle open instead of opening one
+/// per change. Among a million handles that write, two share an ID with a probability of 3 in 10^8.
+///
+/// For all peers together, a handle keeps at most 1,024 unacknowledged deltas with an encoded size
+/// of at most 1 MiB. For each peer, it keeps its name, a few integers and at most one
+/// [`Digest`](crate::Digest).
+///
+/// **Trust.** Checksums detect accidental damage. A peer can change or remove any data, so
+/// authenticate the channel.
+///
+/// **When not to use it.** A document is saved in one piece, and a first sync sends it in one
+/// message, of at most [`MAX_DOCUMENT_BYTES`](super::MAX_DOCUMENT_BYTES). Split larger data into
+/// several documents, or use a [`MapReplica`](crate::MapReplica). A document does not
+/// garbage-collect the tombstones of remove-wins types; a [`CausalReplica`] can.
+#[derive(Debug)]
+pub struct Document<T> {
+    replica: CausalReplica<T>,
+    log: Log<T>,
+    links: BTreeMap<String, Link>,
+}
+
+#[cfg(feature = "getrandom")]
+impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
+    /// Creates an empty document with a new random [ID](Self::id).
+    ///
+    /// Call this on one device only. Two calls create two documents, which refuse each other's
+    /// data.
+    ///
+    /// # Errors
+    /// [`DocumentError::NoRandomness`] if the operating system provides no random number.
+    pub fn new() -> Result<Self, DocumentError> {
+        Self::with_id(ObjectId(random()?))
+    }
+
+    /// Creates an empty copy of the document `id`. Sync or merge fills it.
+    ///
+    /// The copy can be changed at once. Devices can also agree on a fixed ID and all start here.
+    ///
+    /// # Errors
+    /// [`DocumentError::NoRandomness`] if the operating system provides no random number.
+    pub fn with_id(id: ObjectId) -> Result<Self, DocumentError> {
+        Ok(Self::new_with_random(id, random()?))
+    }
+
+    /// Opens the bytes that [`save`](Self::save) returned, on any device and at any earlier time.
+    ///
+    /// # Errors
+    /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `file` is not an intact saved
+    ///   document of type `T`.
+    /// - [`DocumentError::NoRandomness`] if the operating system provides no random number.
+    #[doc(alias = "load")]
+    pub fn open(file: &[u8]) -> Result<Self, DocumentError> {
+        Self::open_with_random(file, random()?)
+    }
+}
+
+impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
+    /// Creates an empty copy of the document `id`, with randomness from the caller.
+    ///
+    /// `random` becomes the replica ID. It must be a new, uniformly random number in every call,
+    /// also after a reboot. Never pass a device ID or a stored number: a repeated number can lose
+    /// data without an error.
+    pub fn new_with_random(id: ObjectId, random: u64) -> Self {
+        Self::from_replica(CausalReplica::new(id, ReplicaId(random)))
+    }
+
+    /// Opens the bytes that [`save`](Self::save) returned, with randomness from the caller.
+    ///
+    /// The rules of [`new_with_random`](Self::new_with_random) apply to `random`.
+    ///
+    /// # Errors
+    /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `file` is not an intact saved
+    ///   document of type `T`.
+    /// - [`DocumentError::ReplicaIdReused`] if the file has changes that were made under `random`.
+    pub fn open_with_random(file: &[u8], random: u64) -> Result<Self, DocumentError> {
+        let File::<Causal<T>> { document, state } = decode(file)?;
+        state.validate()?;
+        let replica = ReplicaId(random);
+        let reused = DocumentError::ReplicaIdReused { replica };
+        if state.context().last_counter(replica) > 0 {
+            return Err(reused);
+        }
+        let restored = CausalReplica::restore(document, replica, state);
+        restored.map(Self::from_replica).map_err(|_| reused)
+    }
+
+    /// Returns the ID that all copies of this document share.
+    pub const fn id(&self) -> ObjectId {
+        self.replica.object()
+    }
+
+    /// Returns the document as bytes. Equal copies give equal bytes.
+    ///
+    /// To survive a crash, write the bytes to a temporary file, fsync it, and rename it.
+    ///
+    /// # Errors
+    /// [`DocumentError::Envelope`] if the document is too large or too deeply nested to be opened
+    /// again, or if the `Serialize` implementation of one of your values fails.
+    pub fn save(&self) -> Result<Vec<u8>, DocumentError> {
+        let (document, state) = (self.id(), self.replica.state());
+        Ok(encode(&File { document, state })?)
+    }
+
+    /// Edits the document, and returns the result of the closure.
+    ///
+    /// Peers see all edits of one call together. If the closure returns an error or panics, the
+    /// edits that it has completed stay, and are saved and synced like any others. To discard them
+    /// instead, use [`try_change`](Self::try_change).
+    pub fn change<R>(&mut self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
+        // A panic loses the delta. The log that is then left makes every peer compare digests.
+        let after_panic = self.log.skipped();
+        let log = mem::replace(&mut self.log, after_panic);
+        let (result, delta) = self.replica.change_returning(change);
+        self.log = log;
+        self.record(None, delta);
+        result
+    }
+
+    /// Edits the document as a transaction: if the closure returns an error or panics, the document
+    /// is unchanged.
+    ///
+    /// The closure edits a clone, which takes up to linear time in the size of the document. A
+    /// single edit that fails changes nothing, so it needs only [`change`](Self::change).
+    ///
+    /// # Errors
+    /// The error of the closure.
+    #[doc(alias = "transaction")]
+    pub fn try_change<R, E>(
+        &mut self,
+        change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
+    ) -> Result<R, E> {
+        let mut draft = self.replica.draft();
+        let (result, delta) = draft.change_returning(change);
+        if result.is_ok() {
+            self.replica = draft;
+            self.record(None, delta);
+        }
+        result
+    }
+
+    /// Merges another saved copy of this document, and returns the paths of the changed values as
+    /// [`receive`](Self::receive) does.
+    ///
+    /// # Errors
+    /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `file` is not an intact saved
+    ///   document of type `T`.
+    /// - [`DocumentError::WrongDocument`] if `file` is a copy of another document.
+    /// - [`DocumentError::ReplicaIdReused`] if the copies reveal that two handles had one ID.
+    pub fn merge(&mut self, file: &[u8]) -> Result<Vec<Path>, DocumentError> {
+        let File::<Causal<T>> { document, state } = decode(file)?;
+        self.check_document(document)?;
+        if let Some(dot) = self.replica.conflict(&state) {
+            let replica = dot.replica;
+            return Err(DocumentError::ReplicaIdReused { replica });
+        }
+        self.join(None, &state)
+    }
+
+    /// Returns the next message for `peer`, or `None` if the peer has confirmed that both copies
+    /// agree.
+    ///
+    /// `peer` is your own name for the other device, such as its address. Use one name per device,
+    /// and deliver the message to that device only. The channel may lose, duplicate, delay and
+    /// reorder messages, and either device may restart.
+    ///
+    /// **Call this on a timer on both devices,** and also after a change for lower latency. Each
+    /// call retransmits whatever is unconfirmed, so do not call it in a loop until it returns
+    /// `None`, unless the loop also delivers the replies. Calling it after each
+    /// [`receive`](Self::receive) is safe, but multiplies the traffic while edits continue.
+    ///
+    /// A message has up to about 50 bytes of overhead, plus the changes that the peer has not
+    /// acknowledged. The devices exchange [`Digest`](crate::Digest)s first after a restart, or if
+    /// the peer is far behind. That takes time linear in the size of the document, but sends no
+    /// value that the peer's digest covers.
+    ///
+    /// # Errors
+    /// [`DocumentError::Envelope`] under the same conditions as [`save`](Self::save).
+    pub fn sync_message(&mut self, peer: &str) -> Result<Option<Vec<u8>>, DocumentError> {
+        let link = self.links.entry(peer.into()).or_default();
+        let message = link.message(&self.replica, &self.log);
+        let bytes = message.as_ref().map(encode).transpose()?;
+        link.note_sent();
+        Ok(bytes)
+    }
+
+    /// Applies a message from `peer`, and returns the paths of the changed values in ascending
+    /// order.
+    ///
+    /// A path names a value that was written or removed, such as `/cards/a/title`. Removing a
+    /// container reports the values that were in it. A value can be reported and still read the
+    /// same, for example if the new write lost a conflict. A duplicate reports nothing.
+    ///
+    /// The peer is told that its changes have arrived, not that they are saved. If this device
+    /// restarts without saving, the peer sends them again.
+    ///
+    /// # Errors
+    /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `message` is not an intact
+    ///   sync message for type `T`.
+    /// - [`DocumentError::WrongDocument`] if `message` belongs to another document.
+    /// - [`DocumentError::ReplicaIdReused`] if `message` refers to changes under this handle's ID
+    ///   that this handle did not make.
+    ///
+    /// A refused message counts as lost, and sync can continue.
+    pub fn receive(&mut self, peer: &str, message: &[u8]) -> Result<Vec<Path>, DocumentError> {
+        let message: Message<T> = decode(message)?;
+        self.check_document(message.document)?;
+        let replica = self.replica.id();
+        if message.from == replica {
+            return Ok(Vec::new());
+        }
+        let is_addressed = message.to == Some(replica);
+        if is_addressed && message.acknowledged > Some(self.log.version()) {
+            return Err(DocumentError::ReplicaIdReused { replica });
+        }
+        let paths = match &message.delta {
+            Some(delta) if is_addressed => self.join(Some(message.from), delta)?,
+            _ => Vec::new(),
+        };
+        let link = self.links.entry(peer.into()).or_default();
+        link.note_received(replica, message);
+        self.drop_acknowledged();
+        Ok(paths)
+    }
+
+    /// Frees the memory that is kept for `peer`.
+    ///
+    /// The peer need not be told. If it syncs again, the devices compare digests.
+    pub fn forget_peer(&mut self, peer: &str) {
+        self.links.remove(peer);
+        self.drop_acknowledged();
+    }
+
+    fn from_replica(replica: CausalReplica<T>) -> Self {
+        Self {
+            replica,
+            log: Log::default(),
+            links: BTreeMap::new(),
+        }
+    }
+
+    fn check_document(&self, found: ObjectId) -> Result<(), DocumentError> {
+        let expected = self.id();
+        match found == expected {
+            true => Ok(()),
+            false => Err(DocumentError::WrongDocument { expected, found }),
+        }
+    }
+
+    /// Joins a state, or a delta that leaves no gap, and returns the changed paths.
+    fn join(
+        &mut self,
+        origin: Option<ReplicaId>,
+        other: &Causal<T>,
+    ) -> Result<Vec<Path>, DocumentError> {
+        other.validate()?;
+        let state = self.replica.state();
+        let news = other.difference(state);
+        let mut paths = Paths::default();
+        let obsolete = news.context().intersection(state.context());
+        if !obsolete.is_empty() {
+            state.locate(&obsolete, &mut paths);
+        }
+        news.locate(news.context(), &mut paths);
+        let replica = self.replica.id();
+        let joined = self.replica.join(&news);
+        joined.map_err(|_| DocumentError::ReplicaIdReused { replica })?;
+        self.record(origin, news);
+        Ok(paths.into_vec())
+    }
+
+    /// Starts a new version, unless `delta` is empty.
+    fn record(&mut self, origin: Option<ReplicaId>, delta: Causal<T>) {
+        if delta.context().is_empty() {
+            return;
+        }
+        match self.links.is_empty() {
+            true => self.log = self.log.skipped(),
+            false => self.log.push(origin, delta),
+        }
+    }
+
+    fn drop_acknowledged(&mut self) {
+        let slowest = self.links.values().map(Link::acknowledged).min();
+        self.log.drop_through(slowest.unwrap_or(u64::MAX));
+    }
+}
+
+impl<T> Deref for Document<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.replica
+    }
+}
+
+#[cfg(feature = "getrandom")]
+fn random() -> Result<u64, DocumentError> {
+    getrandom::u64().map_err(|error| DocumentError::NoRandomness {
+        reason: alloc::format!("{error}"),
+    })
+}

@@ -1,0 +1,85 @@
+//! The recent deltas of one handle, shared by all of its peers.
+
+use alloc::collections::VecDeque;
+use postcard::ser_flavors::Size;
+use serde::Serialize;
+
+use crate::{Causal, DotStore, Lattice as _, ReplicaId};
+
+/// The most deltas that are kept. It bounds the joins that one message takes.
+const MAX_DELTAS: usize = 1024;
+
+/// The most encoded bytes that are kept. It bounds the memory for large values.
+const MAX_BYTES: usize = 1 << 20;
+
+/// The deltas that led to the latest versions of a state. Each change of the state is one version.
+#[derive(Debug, Default)]
+pub(super) struct Log<T> {
+    version: u64,
+    /// The deltas of consecutive versions, up to `version`.
+    entries: VecDeque<Entry<T>>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Entry<T> {
+    /// The handle that sent the delta, and so does not need it.
+    origin: Option<ReplicaId>,
+    bytes: usize,
+    delta: Causal<T>,
+}
+
+impl<T: DotStore + Serialize> Log<T> {
+    pub(super) const fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Returns the join of the deltas after `version` that did not come from `peer`, or `None` if
+    /// some of them are no longer kept.
+    pub(super) fn since(&self, version: u64, peer: ReplicaId) -> Option<Causal<T>> {
+        let known = usize::try_from(version.checked_sub(self.oldest_version())?).ok()?;
+        let newer = self.entries.iter().skip(known);
+        let needed = newer.filter(|entry| entry.origin != Some(peer));
+        Some(needed.fold(Causal::default(), |all, entry| all.joined(&entry.delta)))
+    }
+
+    /// Returns the log that follows this one after a change whose delta is not kept.
+    pub(super) fn skipped(&self) -> Self {
+        Self {
+            version: self.version + 1,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn push(&mut self, origin: Option<ReplicaId>, delta: Causal<T>) {
+        let size = postcard::serialize_with_flavor(&delta, Size::default());
+        let Some(bytes) = size.ok().filter(|bytes| *bytes <= MAX_BYTES) else {
+            *self = self.skipped();
+            return;
+        };
+        self.version += 1;
+        self.bytes += bytes;
+        self.entries.push_back(Entry {
+            origin,
+            bytes,
+            delta,
+        });
+        while self.entries.len() > MAX_DELTAS || self.bytes > MAX_BYTES {
+            self.drop_through(self.oldest_version() + 1);
+        }
+    }
+
+    /// Drops the deltas of all versions up to `version`.
+    pub(super) fn drop_through(&mut self, version: u64) {
+        while self.oldest_version() < version
+            && let Some(entry) = self.entries.pop_front()
+        {
+            self.bytes -= entry.bytes;
+        }
+    }
+
+    /// Returns the version that the first kept delta applies to.
+    fn oldest_version(&self) -> u64 {
+        self.version - self.entries.len() as u64
+    }
+}
