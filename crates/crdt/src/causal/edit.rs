@@ -241,6 +241,19 @@ impl<'a, S: DotStore> Edit<'a, S> {
     }
 }
 
+/// Returns an [`Edit`] for the part of the store that `part` selects.
+///
+/// Unlike [`Edit::new`], this has no bounds, so a derived struct with a wrong field type gets no
+/// second compile error from it.
+#[cfg(feature = "derive")]
+pub fn project<'a, S, F>(edit: &'a mut Edit<'_, S>, part: fn(&mut S) -> &mut F) -> Edit<'a, F> {
+    Edit {
+        store: part(edit.store),
+        delta: part(edit.delta),
+        events: edit.events,
+    }
+}
+
 impl<S> Deref for Edit<'_, S> {
     type Target = S;
 
