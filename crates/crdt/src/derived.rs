@@ -1,1 +1,143 @@
 //! Support for the code that the derive macros generate. Not public API.
+//!
+//! A derive macro implements [`Struct`] or [`Product`], which only list the fields. The functions
+//! in this module's children hold the logic, and the macros in `impls` forward to them. That list
+//! is the only generated code that requires a trait of a field's type unconditionally, so a wrong
+//! type causes one compile error.
+
+/// Folds over the fields of the struct `S`. This stands in for a closure that is generic over the
+/// type of the field.
+///
+/// The arguments are the visitor trait, any further type parameters, the captured variables (which
+/// may borrow for `'a`), the accumulator, and the statement that updates the accumulator.
+macro_rules! fold {
+    (
+        $Visitor:ident $(<$($G:ident: $Bound:path),+>)?,
+        [$($captured:ident: $Captured:ty),*],
+        $result:ident: $Result:ty = $start:expr,
+        |$field:ident: $FieldBound:ident| $step:expr
+    ) => {{
+        struct Fold<'a, S $($(, $G)+)?> {
+            $($captured: $Captured,)*
+            $result: $Result,
+            of: core::marker::PhantomData<&'a S>,
+        }
+
+        impl<'a, S $($(, $G: $Bound)+)?> $Visitor<S> for Fold<'a, S $($(, $G)+)?> {
+            #[inline]
+            fn visit<F: $FieldBound>(&mut self, $field: super::Field<S, F>) {
+                $(let $captured = &mut self.$captured;)*
+                let $result = &mut self.$result;
+                $step;
+            }
+        }
+
+        let of = core::marker::PhantomData;
+        let mut fold = Fold { $($captured,)* $result: $start, of };
+        let _ = S::fields(&mut fold);
+        fold.$result
+    }};
+}
+
+mod impls;
+pub mod product;
+pub mod store;
+#[cfg(feature = "serde")]
+pub mod wire;
+
+use core::fmt::{Debug, Display};
+use core::hash::Hash;
+
+pub use crate::causal::edit::project;
+use crate::{Crdt, Lattice};
+
+/// The envelope kind of every derived struct.
+#[cfg(feature = "postcard")]
+pub const KIND: u16 = crate::encoding::envelope::STRUCT;
+
+/// A field of type `F` in the struct `S`.
+#[derive(Debug)]
+pub struct Field<S, F> {
+    /// The name in Rust, without `r#`.
+    pub name: &'static str,
+    /// The position in the declaration of the struct.
+    pub position: usize,
+    /// Borrows the field.
+    pub get: fn(&S) -> &F,
+    /// Borrows the field mutably.
+    pub get_mut: fn(&mut S) -> &mut F,
+}
+
+impl<S, F> Field<S, F> {
+    fn of<'a>(&self, whole: &'a S) -> &'a F {
+        (self.get)(whole)
+    }
+
+    fn of_mut<'a>(&self, whole: &'a mut S) -> &'a mut F {
+        (self.get_mut)(whole)
+    }
+}
+
+/// A struct with `#[derive(Crdt)]`.
+pub trait Struct: Sized {
+    /// Passes each field to `visitor`, in the order of the stored names. Returns a function that
+    /// creates the empty struct.
+    fn fields(visitor: &mut impl StructVisitor<Self>) -> impl FnOnce() -> Self;
+}
+
+/// An operation on each field of a [`Struct`].
+pub trait StructVisitor<S> {
+    /// Applies the operation to one field.
+    fn visit<F: Crdt>(&mut self, field: Field<S, F>);
+
+    /// Visits one field, and returns a function that creates its empty value.
+    #[inline]
+    fn field<F: CrdtField>(&mut self, field: Field<S, F>) -> fn() -> F {
+        self.visit(field);
+        F::default
+    }
+}
+
+/// A struct with `#[derive(Lattice)]`.
+pub trait Product: Sized {
+    /// Passes each field to `visitor`.
+    fn fields(visitor: &mut impl ProductVisitor<Self>);
+}
+
+/// An operation on each field of a [`Product`].
+pub trait ProductVisitor<S> {
+    /// Applies the operation to one field.
+    fn visit<F: LatticeField>(&mut self, field: Field<S, F>);
+}
+
+/// [`Crdt`], with a compile error that does not list the implementations.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be a field of a struct that derives `Crdt`",
+    label = "this type, or a type nested in it, is not a CRDT that can be nested",
+    note = "for a plain value, or instead of `LwwRegister` or `LwwCell`, use `Register<T>`; to keep concurrent values, use `MvCell<T>`",
+    note = "for a counter, or instead of `PnCounter`, use `Counter`; for editable text use `Text`; for a float use `Register<Float>`",
+    note = "for a collection use `List<V>`, `AddWinsSet<T>` or `OrMap<K, V>`, where `V` is a CRDT and `K` implements `Ord`, `Hash` and `Display`",
+    note = "for your own struct, add `#[derive(Crdt)]`"
+)]
+pub trait CrdtField: Crdt {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Crdt> CrdtField for T {}
+
+/// [`Lattice`], with a compile error that does not list the implementations.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be a field of a struct that derives `Lattice`",
+    label = "this type, or a type nested in it, is not a lattice",
+    note = "for a plain value use `Max<T>`, `Min<T>` or `LwwRegister<T>`; for a collection use `GSet<T>`, `MapOf<K, L>` or `LwwMap<K, V>`",
+    note = "for causal fields such as `Register`, `Text` or `OrMap`, derive `Crdt` instead",
+    note = "for your own struct, add `#[derive(Lattice)]`"
+)]
+pub trait LatticeField: Lattice {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Lattice> LatticeField for T {}
+
+/// The bounds on the key of a map that is a [`Crdt`].
+pub trait Key: Clone + Ord + Debug + Display + Hash {}
+
+impl<T: Clone + Ord + Debug + Display + Hash> Key for T {}

@@ -37,6 +37,13 @@ use core::fmt::Debug;
 /// assert!(!left.join(&right), "joining again changes nothing");
 /// ```
 #[doc(alias("CvRDT", "semilattice", "state-based CRDT"))]
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a lattice",
+    label = "two values of this type cannot be joined",
+    note = "for a plain value use `Max<T>`, `Min<T>` or `LwwRegister<T>`; for a collection use `GSet<T>`, `MapOf<K, L>` or `LwwMap<K, V>`",
+    note = "a causal type such as `AddWinsSet` or `OrMap` is a lattice only as `Causal<T>`",
+    note = "for your own struct, add `#[derive(Lattice)]`"
+)]
 pub trait Lattice: Clone + Debug + Default + Eq + PartialOrd {
     /// Merges `other` into `self`. Returns `true` if `self` changed.
     #[doc(alias = "merge")]

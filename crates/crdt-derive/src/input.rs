@@ -1,0 +1,238 @@
+//! The struct that a derive macro is applied to, with its `#[crdt(..)]` attributes.
+
+use proc_macro2::{Group, Ident, TokenStream, TokenTree};
+use quote::{ToTokens, quote};
+use syn::ext::IdentExt as _;
+use syn::{
+    Attribute, DeriveInput, Fields, GenericArgument, Generics, LitStr, Member, Path, PathArguments,
+    Result, Type, parse_quote,
+};
+
+/// A struct. `Self` is spelled out in its types and bounds, so they are valid in any `impl`.
+pub(crate) struct Input<'a> {
+    pub(crate) syntax: &'a DeriveInput,
+    /// The path of the `crdt` crate.
+    pub(crate) krate: Path,
+    pub(crate) stored_name: String,
+    /// The struct's name with its generic arguments.
+    pub(crate) this: TokenStream,
+    /// The generic parameters of an `impl`, without angle brackets.
+    pub(crate) generics: TokenStream,
+    /// The predicates of the struct's `where` clause, each followed by a comma.
+    pub(crate) predicates: TokenStream,
+    pub(crate) fields: Vec<Field>,
+}
+
+pub(crate) struct Field {
+    pub(crate) member: Member,
+    pub(crate) position: usize,
+    /// The name in Rust, without `r#`.
+    pub(crate) name: String,
+    pub(crate) stored_name: String,
+    pub(crate) ty: Type,
+    /// Whether the field has `#[crdt(recursive)]`.
+    is_marked_recursive: bool,
+}
+
+/// The types that the bounds of an `impl` may name.
+///
+/// A bound on a type that contains the struct would make the `impl` depend on itself, so such a
+/// type is represented by its other parts.
+#[derive(Default)]
+pub(crate) struct Parts<'a> {
+    pub(crate) stores: Vec<&'a Type>,
+    /// The key types of maps whose values contain the struct.
+    pub(crate) keys: Vec<&'a Type>,
+}
+
+impl<'a> Input<'a> {
+    /// Reads the struct. `is_stored` says whether `rename` is allowed.
+    pub(crate) fn new(syntax: &'a DeriveInput, fields: &Fields, is_stored: bool) -> Result<Self> {
+        let (ident, (_, arguments, clause)) = (&syntax.ident, syntax.generics.split_for_impl());
+        let this = quote!(#ident #arguments);
+        let options = Options::parse(&syntax.attrs, "crate", is_stored)?;
+        let members = fields.iter().zip(fields.members()).enumerate();
+        let fields = members.map(|(position, (field, member))| {
+            let options = Options::parse(&field.attrs, "recursive", is_stored)?;
+            let name = (field.ident.as_ref()).map_or(position.to_string(), unraw);
+            Ok(Field {
+                member,
+                position,
+                stored_name: options.rename.unwrap_or_else(|| name.clone()),
+                name,
+                ty: syn::parse2(replace_self(field.ty.to_token_stream(), &this))?,
+                is_marked_recursive: options.is_recursive,
+            })
+        });
+        let predicates = clause.iter().flat_map(|clause| &clause.predicates);
+        Ok(Self {
+            syntax,
+            krate: options.krate.unwrap_or_else(|| parse_quote!(::crdt)),
+            stored_name: options.rename.unwrap_or_else(|| unraw(ident)),
+            generics: replace_self(parameters(&syntax.generics)?, &this),
+            predicates: replace_self(quote!(#(#predicates,)*), &this),
+            fields: fields.collect::<Result<_>>()?,
+            this,
+        })
+    }
+
+    pub(crate) fn parts(&self) -> Parts<'_> {
+        let mut parts = Parts::default();
+        for field in self.fields.iter().filter(|f| !f.is_marked_recursive) {
+            self.split(&field.ty, &mut parts);
+        }
+        parts
+    }
+
+    /// Returns a bound for each of `types` that depends on a generic parameter. The compiler checks
+    /// the other types where the struct is declared.
+    pub(crate) fn bounds(&self, types: &[&Type], bound: &TokenStream) -> TokenStream {
+        let generics = &self.syntax.generics;
+        let parameters = generics.type_params().map(|parameter| &parameter.ident);
+        let parameters: Vec<_> = parameters
+            .chain(generics.const_params().map(|parameter| &parameter.ident))
+            .collect();
+        let generic = types.iter().filter(|ty| {
+            let mut parameters = parameters.iter();
+            parameters.any(|parameter| mentions(ty.to_token_stream(), parameter))
+        });
+        quote!(#(#generic: #bound,)*)
+    }
+
+    /// Returns the `crdt::derived::Field` that describes `field`.
+    pub(crate) fn describe(&self, field: &Field) -> TokenStream {
+        let (krate, member, name) = (&self.krate, &field.member, &field.name);
+        let position = field.position;
+        quote!(#krate::derived::Field {
+            name: #name,
+            position: #position,
+            get: |this| &this.#member,
+            get_mut: |this| &mut this.#member,
+        })
+    }
+
+    fn split<'t>(&self, ty: &'t Type, parts: &mut Parts<'t>) {
+        if !self.is_in(ty) {
+            return parts.stores.push(ty);
+        }
+        match ty {
+            Type::Group(group) => self.split(&group.elem, parts),
+            Type::Paren(paren) => self.split(&paren.elem, parts),
+            Type::Tuple(tuple) => tuple.elems.iter().for_each(|ty| self.split(ty, parts)),
+            Type::Path(path) => {
+                let Some(last) = path.path.segments.last() else {
+                    return;
+                };
+                let arguments = type_arguments(&last.arguments);
+                if let ("OrMap" | "DotMap", [key, _]) = (&*unraw(&last.ident), &*arguments) {
+                    parts.keys.push(key);
+                }
+                for argument in arguments.into_iter().filter(|ty| self.is_in(ty)) {
+                    self.split(argument, parts);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn is_in(&self, ty: &Type) -> bool {
+        mentions(ty.to_token_stream(), &self.syntax.ident)
+    }
+}
+
+#[derive(Default)]
+struct Options {
+    rename: Option<String>,
+    krate: Option<Path>,
+    is_recursive: bool,
+}
+
+impl Options {
+    /// Parses the `#[crdt(..)]` attributes. They may contain the option `allowed`, and `rename` if
+    /// `is_stored` is true.
+    fn parse(attributes: &[Attribute], allowed: &str, is_stored: bool) -> Result<Self> {
+        let mut options = Self::default();
+        for attribute in attributes.iter().filter(|a| a.path().is_ident("crdt")) {
+            attribute.parse_nested_meta(|meta| {
+                let is_repeated = if is_stored && meta.path.is_ident("rename") {
+                    let name = stored_name(&meta.value()?.parse()?)?;
+                    options.rename.replace(name).is_some()
+                } else if !meta.path.is_ident(allowed) {
+                    let rename = if is_stored { " or `rename`" } else { "" };
+                    let expected = format!("unknown option; expected `{allowed}`{rename}");
+                    return Err(meta.error(expected));
+                } else if allowed == "crate" {
+                    options.krate.replace(meta.value()?.parse()?).is_some()
+                } else {
+                    std::mem::replace(&mut options.is_recursive, true)
+                };
+                match is_repeated {
+                    true => Err(meta.error("this option is given twice")),
+                    false => Ok(()),
+                }
+            })?;
+        }
+        Ok(options)
+    }
+}
+
+fn stored_name(literal: &LitStr) -> Result<String> {
+    let name = literal.value();
+    // In readable formats a colon separates the name from the shape.
+    if name.is_empty() || name.len() > 255 || name.contains(':') {
+        let message = "a stored name must have 1 to 255 bytes and must not contain `:`";
+        return Err(syn::Error::new(literal.span(), message));
+    }
+    Ok(name)
+}
+
+pub(crate) fn unraw(ident: &Ident) -> String {
+    ident.unraw().to_string()
+}
+
+/// Returns the generic parameters with their bounds and without their defaults.
+fn parameters(generics: &Generics) -> Result<TokenStream> {
+    let without_defaults: Generics = syn::parse2(generics.split_for_impl().0.into_token_stream())?;
+    Ok(without_defaults.params.into_token_stream())
+}
+
+fn type_arguments(arguments: &PathArguments) -> Vec<&Type> {
+    let PathArguments::AngleBracketed(arguments) = arguments else {
+        return Vec::new();
+    };
+    let types = arguments.args.iter().filter_map(|argument| match argument {
+        GenericArgument::Type(ty) => Some(ty),
+        _ => None,
+    });
+    types.collect()
+}
+
+/// Returns `true` if `ident` starts a path in `tokens`. `other::Name` is not the struct `Name`.
+fn mentions(tokens: TokenStream, ident: &Ident) -> bool {
+    let mut colons = 0;
+    tokens.into_iter().any(|token| {
+        let is_qualified = colons == 2;
+        colons = match &token {
+            TokenTree::Punct(punct) if punct.as_char() == ':' => colons + 1,
+            _ => 0,
+        };
+        match token {
+            TokenTree::Ident(found) => found == *ident && !is_qualified,
+            TokenTree::Group(group) => mentions(group.stream(), ident),
+            TokenTree::Punct(_) | TokenTree::Literal(_) => false,
+        }
+    })
+}
+
+fn replace_self(tokens: TokenStream, this: &TokenStream) -> TokenStream {
+    let replaced = tokens.into_iter().map(|token| match token {
+        TokenTree::Ident(ident) if ident == "Self" => this.clone(),
+        TokenTree::Group(group) => {
+            let mut replaced = Group::new(group.delimiter(), replace_self(group.stream(), this));
+            replaced.set_span(group.span());
+            replaced.into_token_stream()
+        }
+        other => other.into(),
+    });
+    replaced.collect()
+}

@@ -1,0 +1,318 @@
+//! The trait implementations of a struct that derives `Crdt`.
+//!
+//! They are declared here and not in the derive crate because some depend on this crate's features.
+//! The macros take these arguments:
+//!
+//! - `generics`, `Self` and `bounds`: the parts of an `impl` header.
+//! - `stores` and `keys`: the types on which an optional implementation depends. A bound has the
+//!   form `for<'a> Type: Trait`. If it is false, the struct only lacks that implementation, whereas
+//!   a false bound without `for` is a compile error.
+//! - `fields`: the index, stored name, identifier and type of each field, by stored name.
+
+/// Implements the standard traits, `DotStore`, `Cell` and `Crdt`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __impl_store {
+    ([$($generics:tt)*] $Self:ty, [$($bounds:tt)*] $name:literal) => {
+        const _: () = {
+            use $crate::derived::store as __store;
+
+            #[automatically_derived]
+            impl<$($generics)*> ::core::clone::Clone for $Self where $($bounds)* {
+                fn clone(&self) -> Self {
+                    __store::clone(self)
+                }
+            }
+
+            #[automatically_derived]
+            impl<$($generics)*> ::core::fmt::Debug for $Self where $($bounds)* {
+                fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+                    __store::fmt(self, $name, f)
+                }
+            }
+
+            #[automatically_derived]
+            impl<$($generics)*> ::core::default::Default for $Self where $($bounds)* {
+                fn default() -> Self {
+                    __store::default()
+                }
+            }
+
+            #[automatically_derived]
+            impl<$($generics)*> ::core::cmp::PartialEq for $Self where $($bounds)* {
+                fn eq(&self, other: &Self) -> bool {
+                    __store::eq(self, other)
+                }
+            }
+
+            #[automatically_derived]
+            impl<$($generics)*> ::core::cmp::Eq for $Self where $($bounds)* {}
+
+            #[automatically_derived]
+            impl<$($generics)*> ::core::hash::Hash for $Self where $($bounds)* {
+                fn hash<__H: ::core::hash::Hasher>(&self, state: &mut __H) {
+                    __store::hash(self, state);
+                }
+            }
+
+            #[automatically_derived]
+            impl<$($generics)*> $crate::DotStore for $Self where $($bounds)* {
+                fn is_bottom(&self) -> bool {
+                    __store::is_bottom(self)
+                }
+
+                fn dots(&self) -> impl ::core::iter::Iterator<Item = $crate::Dot> + '_ {
+                    __store::dots(self)
+                }
+
+                fn dot_ranges(&self) -> impl ::core::iter::Iterator<Item = $crate::DotRange> + '_ {
+                    __store::dot_ranges(self)
+                }
+
+                fn is_live(&self, dot: $crate::Dot) -> bool {
+                    __store::is_live(self, dot)
+                }
+
+                fn live_of(&self, events: &$crate::CausalContext) -> $crate::CausalContext {
+                    __store::live_of(self, events)
+                }
+
+                fn join(
+                    &mut self,
+                    mine: &impl $crate::Knows,
+                    other: &Self,
+                    theirs: &impl $crate::Knows,
+                ) -> bool {
+                    __store::join(self, mine, other, theirs)
+                }
+
+                fn unknown_to(&self, known: &impl $crate::Knows) -> Self {
+                    __store::unknown_to(self, known)
+                }
+
+                fn losers_in(&self, other: &Self) -> $crate::CausalContext {
+                    __store::losers_in(self, other)
+                }
+
+                fn conflict(&self, other: &Self) -> ::core::option::Option<$crate::Dot> {
+                    __store::conflict(self, other)
+                }
+
+                fn purge(&mut self, stable: &$crate::Stable) -> $crate::CausalContext {
+                    __store::purge(self, stable)
+                }
+
+                fn mark_count(&self) -> usize {
+                    __store::mark_count(self)
+                }
+
+                fn heap_bytes(&self) -> usize {
+                    __store::heap_bytes(self)
+                }
+
+                fn live_digest(&self) -> ::core::option::Option<u128> {
+                    __store::live_digest(self)
+                }
+            }
+
+            #[automatically_derived]
+            impl<$($generics)*> $crate::Cell for $Self where $($bounds)* {
+                const PROVES_ITSELF: bool = false;
+
+                fn is_visible(&self) -> bool {
+                    __store::is_visible(self)
+                }
+
+                fn sibling_count(&self) -> usize {
+                    __store::sibling_count(self)
+                }
+
+                fn tombstone(&self) -> ::core::option::Option<$crate::Timestamp> {
+                    ::core::option::Option::None
+                }
+
+                fn validate(&self) -> ::core::result::Result<(), $crate::InvalidBytes> {
+                    __store::validate(self)
+                }
+            }
+
+            #[automatically_derived]
+            impl<$($generics)*> $crate::Crdt for $Self where $($bounds)* {
+                fn locate(&self, dots: &$crate::CausalContext, paths: &mut $crate::document::Paths) {
+                    __store::locate(self, dots, paths);
+                }
+            }
+        };
+    };
+}
+
+/// Implements `Generate`, which changes one field.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __impl_generate {
+    (
+        [$($generics:tt)*] $Self:ty, [$($bounds:tt)*] [$($store:ty,)*] [$($key:ty,)*]
+        [$($index:literal $stored:literal $field:ident: $Field:ty,)*]
+    ) => {
+        #[automatically_derived]
+        impl<$($generics)*> $crate::laws::Generate for $Self
+        where
+            $($bounds)*
+            $(for<'__a> $store: $crate::laws::Generate,)*
+            $(for<'__a> $key: $crate::laws::Sample,)*
+        {
+            fn generate(_edit: &mut $crate::Edit<'_, Self>, choices: &mut $crate::laws::Choices) {
+                match choices.pick(<[usize]>::len(&[$($index),*])) {
+                    $($index => {
+                        let mut field = $crate::derived::project(_edit, |this| &mut this.$field);
+                        <$Field as $crate::laws::Generate>::generate(&mut field, choices);
+                    })*
+                    _ => {}
+                }
+            }
+        }
+    };
+}
+
+/// Implements `Serialize` and `Deserialize`.
+#[cfg(feature = "serde")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __impl_serde {
+    (
+        [$($generics:tt)*] $Self:ty, [$($bounds:tt)*] [$($store:ty,)*] [$($key:ty,)*]
+        [$($index:literal $stored:literal $field:ident: $Field:ty,)*] $name:literal
+    ) => {
+        const _: () = {
+            use $crate::derived::wire::{self as __wire, NoShape as _};
+
+            #[automatically_derived]
+            impl<$($generics)*> __wire::Schema for $Self where $($bounds)* {
+                const NAME: &'static str = $name;
+                const FIELDS: &'static [__wire::StoredField] = &[$(
+                    __wire::StoredField { name: $stored, shape: <__wire::Probe<$Field>>::SHAPE }
+                ),*];
+            }
+
+            #[automatically_derived]
+            impl<$($generics)*> __wire::WriteFields for $Self
+            where
+                $($bounds)*
+                $(for<'__a> $store: __wire::Serialize,)*
+                $(for<'__a> $key: __wire::Serialize,)*
+            {
+                fn write_field<__M: __wire::SerializeMap>(
+                    &self,
+                    index: usize,
+                    _map: &mut __M,
+                ) -> ::core::result::Result<(), __M::Error> {
+                    match index {
+                        $($index => _map.serialize_value(&self.$field),)*
+                        _ => ::core::result::Result::Ok(()),
+                    }
+                }
+            }
+
+            #[automatically_derived]
+            impl<$($generics)*> __wire::Serialize for $Self
+            where
+                $($bounds)*
+                $(for<'__a> $store: __wire::Serialize,)*
+                $(for<'__a> $key: __wire::Serialize,)*
+            {
+                fn serialize<__S: __wire::Serializer>(
+                    &self,
+                    serializer: __S,
+                ) -> ::core::result::Result<__S::Ok, __S::Error> {
+                    __wire::serialize(self, serializer)
+                }
+            }
+
+            #[automatically_derived]
+            impl<'__de, $($generics)*> __wire::ReadFields<'__de> for $Self
+            where
+                $($bounds)*
+                $(for<'__a> $store: $crate::Crdt + __wire::Deserialize<'__de>,)*
+                $($key: __wire::Deserialize<'__de>,)*
+            {
+                fn read_field<__A: __wire::MapAccess<'__de>>(
+                    &mut self,
+                    index: usize,
+                    _map: &mut __A,
+                ) -> ::core::result::Result<(), __A::Error> {
+                    match index {
+                        $($index => __wire::read(&mut self.$field, _map),)*
+                        _ => ::core::result::Result::Ok(()),
+                    }
+                }
+            }
+
+            #[automatically_derived]
+            impl<'__de, $($generics)*> __wire::Deserialize<'__de> for $Self
+            where
+                $($bounds)*
+                $(for<'__a> $store: $crate::Crdt + __wire::Deserialize<'__de>,)*
+                $($key: __wire::Deserialize<'__de>,)*
+            {
+                fn deserialize<__D: __wire::Deserializer<'__de>>(
+                    deserializer: __D,
+                ) -> ::core::result::Result<Self, __D::Error> {
+                    __wire::deserialize(deserializer)
+                }
+            }
+        };
+    };
+}
+
+/// Implements nothing without the `serde` feature.
+#[cfg(not(feature = "serde"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __impl_serde {
+    ($($ignored:tt)*) => {};
+}
+
+/// Implements `Shape` and `Enveloped`.
+///
+/// The shape covers the stored name and the type parameters. It leaves out the fields, so that
+/// fields can be added; each stored field carries its own shape.
+#[cfg(feature = "postcard")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __impl_shape {
+    (
+        [$($generics:tt)*] $Self:ty, [$($bounds:tt)*] [$($store:ty,)*] [$($key:ty,)*]
+        [$($parameter:ident)*] $name:literal
+    ) => {
+        #[automatically_derived]
+        impl<$($generics)*> $crate::Shape for $Self
+        where
+            $($bounds)*
+            $(for<'__a> $store: $crate::Shape,)*
+            $(for<'__a> $key: $crate::Shape,)*
+            $($parameter: $crate::Shape,)*
+        {
+            const SHAPE: u32 = $crate::shape_of(
+                ::core::concat!("struct ", $name),
+                &[$(<$parameter as $crate::Shape>::SHAPE),*],
+            );
+        }
+
+        #[automatically_derived]
+        impl<$($generics)*> $crate::Enveloped for $Self
+        where
+            $($bounds)*
+            for<'__a> Self: $crate::Shape,
+        {
+            const KIND: u16 = $crate::derived::KIND;
+        }
+    };
+}
+
+/// Implements nothing without the `postcard` feature.
+#[cfg(not(feature = "postcard"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __impl_shape {
+    ($($ignored:tt)*) => {};
+}

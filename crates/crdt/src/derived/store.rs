@@ -1,0 +1,215 @@
+//! The methods of a struct that derives `Crdt`. Each function implements the trait method of the
+//! same name, with the semantics of a pair of dot stores.
+
+use alloc::vec::Vec;
+use core::fmt::{self, Debug};
+use core::hash::Hasher;
+use smallvec::SmallVec;
+
+use super::{Field, Struct, StructVisitor};
+use crate::causal::dot_store::count_digest;
+use crate::document::{Paths, Segment};
+use crate::{CausalContext, Crdt, Dot, DotRange, InvalidBytes, Knows, Lattice as _, Stable};
+
+/// Creates the struct whose fields are all empty.
+pub fn default<S: Struct>() -> S {
+    struct Skip;
+
+    impl<S> StructVisitor<S> for Skip {
+        fn visit<F: Crdt>(&mut self, _: Field<S, F>) {}
+    }
+
+    S::fields(&mut Skip)()
+}
+
+/// Clones each field.
+pub fn clone<S: Struct>(this: &S) -> S {
+    fold!(StructVisitor, [this: &'a S], clone: S = default(),
+        |field: Crdt| *field.of_mut(clone) = field.of(this).clone())
+}
+
+/// Returns `true` if all fields are equal.
+pub fn eq<S: Struct>(this: &S, other: &S) -> bool {
+    fold!(StructVisitor, [this: &'a S, other: &'a S], all: bool = true,
+        |field: Crdt| *all = *all && field.of(this) == field.of(other))
+}
+
+/// Hashes each field.
+pub fn hash<S: Struct, H: Hasher>(this: &S, state: &mut H) {
+    fold!(StructVisitor<H: Hasher>, [this: &'a S], state: &'a mut H = state,
+        |field: Crdt| field.of(this).hash(state));
+}
+
+/// Formats the struct as `#[derive(Debug)]` does.
+pub fn fmt<S: Struct>(this: &S, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    type Show<'a> = &'a mut dyn FnMut(&str, &dyn Debug);
+    let count = fold!(StructVisitor, [], count: usize = 0, |_field: Crdt| *count += 1);
+    let mut output = f.debug_struct(name);
+    for position in 0..count {
+        let show: Show<'_> = &mut |name, value| _ = output.field(name, value);
+        fold!(StructVisitor, [this: &'a S, position: usize], show: Show<'a> = show,
+            |field: Crdt| if field.position == *position {
+                show(field.name, field.of(this));
+            }
+        );
+    }
+    output.finish()
+}
+
+/// Returns `true` if all fields are empty.
+pub fn is_bottom<S: Struct>(this: &S) -> bool {
+    fold!(StructVisitor, [this: &'a S], all: bool = true,
+        |field: Crdt| *all = *all && field.of(this).is_bottom())
+}
+
+/// Iterates over the live dots.
+pub fn dots<S: Struct>(this: &S) -> impl Iterator<Item = Dot> + use<S> {
+    dot_ranges(this).flat_map(|run| (run.first..=run.last).map(move |n| Dot::new(run.replica, n)))
+}
+
+/// Iterates over the dot ranges of all fields.
+///
+/// The ranges are collected first, because a chain of the fields' iterators would have an infinite
+/// type in a recursive struct.
+pub fn dot_ranges<S: Struct>(this: &S) -> smallvec::IntoIter<[DotRange; 8]> {
+    let ranges = fold!(StructVisitor, [this: &'a S],
+        ranges: SmallVec<[DotRange; 8]> = SmallVec::new(),
+        |field: Crdt| ranges.extend(field.of(this).dot_ranges()));
+    ranges.into_iter()
+}
+
+/// Returns `true` if `dot` is live in any field.
+pub fn is_live<S: Struct>(this: &S, dot: Dot) -> bool {
+    fold!(StructVisitor, [this: &'a S, dot: Dot], any: bool = false,
+        |field: Crdt| *any = *any || field.of(this).is_live(*dot))
+}
+
+/// Returns the dots in `events` that are live in any field.
+pub fn live_of<S: Struct>(this: &S, events: &CausalContext) -> CausalContext {
+    fold!(StructVisitor, [this: &'a S, events: &'a CausalContext],
+        live: CausalContext = CausalContext::default(),
+        |field: Crdt| live.join(&field.of(this).live_of(events)))
+}
+
+/// Joins each field. Returns `true` if any field changed.
+pub fn join<S: Struct, M: Knows, T: Knows>(this: &mut S, mine: &M, other: &S, theirs: &T) -> bool {
+    fold!(StructVisitor<M: Knows, T: Knows>,
+        [this: &'a mut S, mine: &'a M, other: &'a S, theirs: &'a T], changed: bool = false,
+        |field: Crdt| {
+            // The struct cannot forward the constant: in a recursive struct it would depend on
+            // itself.
+            const {
+                assert!(
+                    !F::FORGETS_LOSERS,
+                    "a type that discards losing writes must not implement `Crdt`, because it \
+                     cannot be removed from a container; use `Register`"
+                );
+            }
+            *changed |= field.of_mut(this).join(*mine, field.of(other), *theirs);
+        }
+    )
+}
+
+/// Returns the struct with only the events that are not in `known`.
+pub fn unknown_to<S: Struct, K: Knows>(this: &S, known: &K) -> S {
+    fold!(StructVisitor<K: Knows>, [this: &'a S, known: &'a K], unknown: S = default(),
+        |field: Crdt| *field.of_mut(unknown) = field.of(this).unknown_to(*known))
+}
+
+/// Returns the dots of the events in `other` that lose in any field.
+pub fn losers_in<S: Struct>(this: &S, other: &S) -> CausalContext {
+    fold!(StructVisitor, [this: &'a S, other: &'a S],
+        losers: CausalContext = CausalContext::default(),
+        |field: Crdt| losers.join(&field.of(this).losers_in(field.of(other))))
+}
+
+/// Returns a dot that has different payloads in one field, or that is live in different fields.
+pub fn conflict<S: Struct>(this: &S, other: &S) -> Option<Dot> {
+    let inside = fold!(StructVisitor, [this: &'a S, other: &'a S], found: Option<Dot> = None,
+        |field: Crdt| *found = found.or_else(|| field.of(this).conflict(field.of(other))));
+    inside.or_else(|| {
+        // By ranges: a few bytes can name a run of very many events.
+        let theirs: CausalContext = dot_ranges(other).collect();
+        let fields = live_by_field(this).into_iter().zip(live_by_field(other));
+        let mut moved = fields.map(|(mine, same)| mine.intersection(&theirs).difference(&same));
+        moved.find_map(|moved| moved.dots().next())
+    })
+}
+
+fn live_by_field<S: Struct>(this: &S) -> Vec<CausalContext> {
+    fold!(StructVisitor, [this: &'a S], live: Vec<CausalContext> = Vec::new(),
+        |field: Crdt| live.push(field.of(this).dot_ranges().collect()))
+}
+
+/// Purges each field, and returns the dots of the dropped events.
+pub fn purge<S: Struct>(this: &mut S, stable: &Stable) -> CausalContext {
+    fold!(StructVisitor, [this: &'a mut S, stable: &'a Stable],
+        purged: CausalContext = CausalContext::default(),
+        |field: Crdt| purged.join(&field.of_mut(this).purge(stable)))
+}
+
+/// Returns the number of tombstones in all fields.
+pub fn mark_count<S: Struct>(this: &S) -> usize {
+    fold!(StructVisitor, [this: &'a S], sum: usize = 0,
+        |field: Crdt| *sum += field.of(this).mark_count())
+}
+
+/// Estimates the heap memory of all fields in bytes.
+pub fn heap_bytes<S: Struct>(this: &S) -> usize {
+    fold!(StructVisitor, [this: &'a S], sum: usize = 0,
+        |field: Crdt| *sum += field.of(this).heap_bytes())
+}
+
+/// Returns the hash of the live dots, if at least one field maintains its own.
+pub fn live_digest<S: Struct>(this: &S) -> Option<u128> {
+    // Each field is asked once. Asking twice would take time exponential in the depth of nesting.
+    type Kept = SmallVec<[Option<u128>; 8]>;
+    let kept = fold!(StructVisitor, [this: &'a S], kept: Kept = Kept::new(),
+        |field: Crdt| kept.push(field.of(this).live_digest()));
+    if kept.iter().all(Option::is_none) {
+        return None;
+    }
+    let kept = kept.iter();
+    Some(
+        fold!(StructVisitor, [this: &'a S, kept: core::slice::Iter<'a, Option<u128>>],
+            sum: u128 = 0,
+            |field: Crdt| {
+                let digest = kept.next().copied().flatten();
+                *sum = sum.wrapping_add(digest.unwrap_or_else(|| count_digest(field.of(this))));
+            }
+        ),
+    )
+}
+
+/// Returns `true` if any field is visible.
+pub fn is_visible<S: Struct>(this: &S) -> bool {
+    fold!(StructVisitor, [this: &'a S], any: bool = false,
+        |field: Crdt| *any = *any || field.of(this).is_visible())
+}
+
+/// Returns the largest sibling count of the fields.
+pub fn sibling_count<S: Struct>(this: &S) -> usize {
+    fold!(StructVisitor, [this: &'a S], most: usize = 0,
+        |field: Crdt| *most = field.of(this).sibling_count().max(*most))
+}
+
+/// Validates each field.
+///
+/// # Errors
+/// The error of the first invalid field.
+pub fn validate<S: Struct>(this: &S) -> Result<(), InvalidBytes> {
+    fold!(StructVisitor, [this: &'a S], result: Result<(), InvalidBytes> = Ok(()),
+        |field: Crdt| if result.is_ok() {
+            *result = field.of(this).validate();
+        }
+    )
+}
+
+/// Records the paths of the values that have a live event in `dots`.
+pub fn locate<S: Struct>(this: &S, dots: &CausalContext, paths: &mut Paths) {
+    fold!(StructVisitor, [this: &'a S, dots: &'a CausalContext], paths: &'a mut Paths = paths,
+        |field: Crdt| paths.enter(Segment::Field(field.name), |paths| {
+            field.of(this).locate(dots, paths);
+        })
+    );
+}

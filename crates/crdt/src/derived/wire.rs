@@ -1,0 +1,233 @@
+//! The serialised form of a struct that derives `Crdt`: a map of its non-empty fields, in the order
+//! of their stored names.
+//!
+//! A key is the stored name, followed by the shape of the field's type if that is known. Readable
+//! formats get the string `name:0123abcd`. Compact formats get bytes: the name, the byte 0xff
+//! (which UTF-8 never uses), and the shape in little-endian order.
+
+use alloc::string::String;
+use core::fmt;
+use core::marker::PhantomData;
+use serde::de::{self, DeserializeSeed, Error as _, Visitor};
+use smallvec::SmallVec;
+
+pub use serde::de::MapAccess;
+pub use serde::ser::SerializeMap;
+pub use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{Struct, StructVisitor, store};
+use crate::{Crdt, InvalidBytes};
+
+const SHAPE_FOLLOWS: u8 = 0xff;
+
+/// `Probe::<T>::SHAPE` is the shape of `T` if `T` has one, because an inherent constant takes
+/// precedence over the constant of [`NoShape`].
+#[derive(Debug)]
+pub struct Probe<T>(PhantomData<T>);
+
+#[cfg(feature = "postcard")]
+impl<T: crate::Shape> Probe<T> {
+    /// The shape of `T`.
+    pub const SHAPE: Option<u32> = Some(T::SHAPE);
+}
+
+/// The fallback of [`Probe`].
+pub trait NoShape {
+    /// No shape.
+    const SHAPE: Option<u32> = None;
+}
+
+impl<T> NoShape for Probe<T> {}
+
+/// The key of a field in the serialised map.
+#[derive(Debug, Clone, Copy)]
+pub struct StoredField {
+    /// The stored name.
+    pub name: &'static str,
+    /// The shape of the field's type, if known.
+    pub shape: Option<u32>,
+}
+
+/// The keys of a struct's fields.
+pub trait Schema: Struct {
+    /// The stored name of the struct.
+    const NAME: &'static str;
+    /// The keys, in the order of [`Struct::fields`].
+    const FIELDS: &'static [StoredField];
+}
+
+/// A struct whose fields can be serialised.
+pub trait WriteFields: Schema {
+    /// Writes the value of the field `Self::FIELDS[index]`.
+    ///
+    /// # Errors
+    /// The error of the format.
+    fn write_field<M: SerializeMap>(&self, index: usize, map: &mut M) -> Result<(), M::Error>;
+}
+
+/// A struct whose fields can be deserialised.
+pub trait ReadFields<'de>: Schema {
+    /// Reads the value of the field `Self::FIELDS[index]` with [`read`].
+    ///
+    /// # Errors
+    /// The error of [`read`].
+    fn read_field<A: MapAccess<'de>>(&mut self, index: usize, map: &mut A) -> Result<(), A::Error>;
+}
+
+/// Serialises the non-empty fields.
+///
+/// # Errors
+/// The error of the format.
+pub fn serialize<S: WriteFields, W: Serializer>(this: &S, to: W) -> Result<W::Ok, W::Error> {
+    let filled = fold!(StructVisitor, [this: &'a S], filled: SmallVec<[bool; 16]> = SmallVec::new(),
+        |field: Crdt| filled.push(!field.of(this).is_bottom()));
+    let indices = (0..filled.len()).filter(|index| filled[*index]);
+    let mut map = to.serialize_map(Some(indices.clone().count()))?;
+    for index in indices {
+        map.serialize_key(&S::FIELDS[index])?;
+        this.write_field(index, &mut map)?;
+    }
+    map.end()
+}
+
+/// Deserialises a struct. Missing fields are empty.
+///
+/// # Errors
+/// If a field is unknown, has another shape, is empty, appears twice or, in a compact format, is
+/// out of order.
+pub fn deserialize<'de, S: ReadFields<'de>, D: Deserializer<'de>>(from: D) -> Result<S, D::Error> {
+    let is_text = from.is_human_readable();
+    let of = PhantomData;
+    from.deserialize_map(Fields { is_text, of })
+}
+
+/// Reads the next value of `map` into `field`.
+///
+/// # Errors
+/// If the value is invalid or empty, or if `field` already has a value.
+pub fn read<'de, F, A>(field: &mut F, map: &mut A) -> Result<(), A::Error>
+where
+    F: Crdt + Deserialize<'de>,
+    A: MapAccess<'de>,
+{
+    if !field.is_bottom() {
+        return Err(A::Error::custom(InvalidBytes::Twice("a field of a struct")));
+    }
+    *field = map.next_value()?;
+    match field.is_bottom() {
+        true => Err(A::Error::custom(InvalidBytes::Empty("a field of a struct"))),
+        false => Ok(()),
+    }
+}
+
+impl Serialize for StoredField {
+    fn serialize<W: Serializer>(&self, to: W) -> Result<W::Ok, W::Error> {
+        let Self { name, shape } = *self;
+        match (shape, to.is_human_readable()) {
+            (None, true) => to.serialize_str(name),
+            (Some(shape), true) => to.collect_str(&format_args!("{name}:{shape:08x}")),
+            (None, false) => to.serialize_bytes(name.as_bytes()),
+            (Some(shape), false) => {
+                let mut bytes = SmallVec::<[u8; 32]>::from_slice(name.as_bytes());
+                bytes.push(SHAPE_FOLLOWS);
+                bytes.extend(shape.to_le_bytes());
+                to.serialize_bytes(&bytes)
+            }
+        }
+    }
+}
+
+struct Fields<S> {
+    /// Tools reorder the entries of objects in text, so any order is accepted there.
+    is_text: bool,
+    of: PhantomData<S>,
+}
+
+impl<'de, S: ReadFields<'de>> Visitor<'de> for Fields<S> {
+    type Value = S;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a map with the fields of `{}`", S::NAME)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<S, A::Error> {
+        let (name, fields) = (S::NAME, S::FIELDS);
+        let (mut result, mut last): (S, _) = (store::default(), None);
+        while let Some(index) = map.next_key_seed(FieldIndex { name, fields })? {
+            if !self.is_text && last >= Some(index) {
+                let unsorted = InvalidBytes::Unsorted("fields of a struct");
+                return Err(A::Error::custom(unsorted));
+            }
+            last = Some(index);
+            result.read_field(index, &mut map)?;
+        }
+        Ok(result)
+    }
+}
+
+/// Decodes a key as an index into the `fields` of the struct `name`.
+struct FieldIndex {
+    name: &'static str,
+    fields: &'static [StoredField],
+}
+
+impl FieldIndex {
+    fn find<E: de::Error>(&self, field: &[u8], shape: Option<u32>) -> Result<usize, E> {
+        let of = self.name;
+        let Ok(index) = (self.fields).binary_search_by_key(&field, |known| known.name.as_bytes())
+        else {
+            let field = String::from_utf8_lossy(&field[..field.len().min(100)]);
+            return Err(E::custom(format_args!(
+                "`{of}` has no field {field:?}; upgrade to a version that has the field, or keep \
+                 the stored name of a renamed field with `#[crdt(rename = {field:?})]`"
+            )));
+        };
+        let known = self.fields[index];
+        match shape.zip(known.shape) {
+            Some((found, expected)) if found != expected => Err(E::custom(format_args!(
+                "the field {:?} of `{of}` was written with another type: found shape \
+                 {found:#010x}, expected shape {expected:#010x}; restore the field's type, and add \
+                 a new field for the new type",
+                known.name
+            ))),
+            _ => Ok(index),
+        }
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for FieldIndex {
+    type Value = usize;
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<usize, D::Error> {
+        // Under `#[serde(tag)]` every format claims to be readable. The visitor takes both forms.
+        match from.is_human_readable() {
+            true => from.deserialize_str(self),
+            false => from.deserialize_bytes(self),
+        }
+    }
+}
+
+impl Visitor<'_> for FieldIndex {
+    type Value = usize;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the name of a field of `{}`", self.name)
+    }
+
+    fn visit_str<E: de::Error>(self, key: &str) -> Result<usize, E> {
+        let with_shape = key
+            .split_once(':')
+            .and_then(|(name, shape)| Some((name, Some(u32::from_str_radix(shape, 16).ok()?))));
+        let (name, shape) = with_shape.unwrap_or((key, None));
+        self.find(name.as_bytes(), shape)
+    }
+
+    fn visit_bytes<E: de::Error>(self, key: &[u8]) -> Result<usize, E> {
+        match *key {
+            [ref name @ .., SHAPE_FOLLOWS, a, b, c, d] => {
+                self.find(name, Some(u32::from_le_bytes([a, b, c, d])))
+            }
+            _ => self.find(key, None),
+        }
+    }
+}
