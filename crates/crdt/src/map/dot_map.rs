@@ -388,6 +388,19 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         self.len() >= INDEX_FROM && events.event_count() < self.len() as u64 / 4
     }
 
+    /// Returns the entries that can have a live event in `events`, in key order, or `None` if only
+    /// a pass over all entries can find them.
+    pub(crate) fn indexed_entries(
+        &self,
+        events: &CausalContext,
+    ) -> Option<impl Iterator<Item = (&K, &S)>> {
+        let index = self.keys_by_dot.as_ref();
+        let index = index.filter(|_| self.is_small(events))?;
+        let runs = events.ranges().flat_map(|range| index.overlapping(range));
+        let keys: BTreeSet<&K> = runs.map(|(_, key)| key).collect();
+        Some((keys.into_iter()).filter_map(|key| Some((key, self.entries.get(key)?))))
+    }
+
     /// The keys under which anything is live that `theirs` names, or `None` if that may be most of them.
     fn keys_of(&mut self, other: &Self, theirs: &CausalContext) -> Option<BTreeSet<K>> {
         if !self.is_small(theirs) {
@@ -438,15 +451,11 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotStore for DotMap<K, S> {
             let parts = self.values().map(|value| value.live_of(events));
             return parts.fold(CausalContext::default(), |live, part| live.joined(&part));
         }
-        let index = self.keys_by_dot.as_ref();
-        let Some(index) = index.filter(|_| self.is_small(events)) else {
+        let Some(entries) = self.indexed_entries(events) else {
             return look_for(events, self);
         };
-        let runs = events.ranges().flat_map(|range| index.overlapping(range));
-        let keys: BTreeSet<&K> = runs.map(|(_, key)| key).collect();
-        let values = keys.into_iter().filter_map(|key| self.entries.get(key));
         let mut live = CausalContext::default();
-        for value in values {
+        for (_, value) in entries {
             live.join(&value.live_of(events));
         }
         live
