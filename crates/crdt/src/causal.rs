@@ -227,7 +227,9 @@ impl<S: DotStore> PartialOrd for Causal<S> {
         if self == other {
             return Some(Ordering::Equal);
         }
-        self.digest().partial_cmp(&other.digest())
+        // Unequal states have equal digests only if two writers shared a replica ID.
+        let order = self.digest().partial_cmp(&other.digest());
+        order.filter(|order| order.is_ne())
     }
 }
 
