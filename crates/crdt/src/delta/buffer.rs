@@ -39,7 +39,9 @@ use crate::{Difference, Gap, MemoryUse, Packet, ReceiveError, Received, ReplicaI
 ///
 /// **Restarts.** A buffer is valid for one run of one replica, so it is neither serialisable nor
 /// `Clone`. After a restart, a sender must use a new [`ReplicaId`] and a new buffer. So must a
-/// receiver that has lost its state.
+/// receiver that has lost its state. Otherwise peers can take new deltas for duplicates, and lose
+/// them without an error. `Document` in the [`document`](crate::document) module handles restarts
+/// itself.
 ///
 /// **Purging.** A packet does not reveal which events its sender had seen. If replicas
 /// [purge](crate::CausalReplica::purge) tombstones, a peer must therefore send its
@@ -124,7 +126,8 @@ pub enum AcknowledgeError {
         /// The peer that sent the acknowledgement.
         peer: ReplicaId,
     },
-    /// The peer acknowledged a delta that has not been sent to it.
+    /// The peer acknowledged a delta that has not been sent to it. The usual cause is that this
+    /// replica restarted with a new buffer under its old replica ID.
     #[error(
         "replica {peer} acknowledged delta {acknowledged}, but the last delta sent to it was \
          {sent}"
@@ -310,6 +313,10 @@ impl<L: Difference> DeltaBuffer<L> {
     /// If the packet is accepted, join its payload and then call
     /// [`Accepted::joined`](crate::Accepted::joined) to get the sequence number to acknowledge.
     ///
+    /// This method compares only sequence numbers. If the sender restarted under its old replica
+    /// ID, it reports new deltas as duplicates, and they are lost. Prefer
+    /// [`receive_news`](Self::receive_news).
+    ///
     /// # Errors
     /// [`Gap`] if this replica has not joined all deltas that precede the packet. The buffer is
     /// unchanged. Send the error to the peer, which passes it to [`refused`](Self::refused) and
@@ -324,6 +331,9 @@ impl<L: Difference> DeltaBuffer<L> {
     /// part that changed the state. This method returns the sequence number to acknowledge, even if
     /// the packet is a duplicate.
     ///
+    /// A packet that starts at delta 1 is joined even if its numbers mark it as a duplicate. Such a
+    /// packet leaves no gap, and it has new data if the sender restarted under its old replica ID.
+    ///
     /// # Errors
     /// [`ReceiveError::Gap`] as described for [`receive`](Self::receive), or [`ReceiveError::Join`]
     /// if `join_news` fails. The buffer is unchanged, so the packet can be delivered again.
@@ -333,6 +343,13 @@ impl<L: Difference> DeltaBuffer<L> {
         packet: Packet<L>,
         join_news: impl FnOnce(&L) -> Result<L, E>,
     ) -> Result<u64, ReceiveError<E>> {
+        if packet.first() == 1 && self.inbox.is_duplicate(peer, &packet) {
+            // A true duplicate has no news, and is acknowledged even if the join refuses it.
+            if let Ok(news) = join_news(&packet.into_payload()) {
+                self.push_from(peer, news);
+            }
+            return Ok(self.inbox.joined(peer));
+        }
         let accepted = match self.receive(peer, packet)? {
             Received::Duplicate { acknowledge } => return Ok(acknowledge),
             Received::News(accepted) => accepted,

@@ -89,13 +89,22 @@ impl Inbox {
         tree_bytes::<(ReplicaId, u64)>(self.joined.len())
     }
 
+    /// Returns the sequence number of the last joined delta of `sender`.
+    pub(super) fn joined(&self, sender: ReplicaId) -> u64 {
+        self.joined.get(&sender).copied().unwrap_or(0)
+    }
+
+    pub(super) fn is_duplicate<L>(&self, sender: ReplicaId, packet: &Packet<L>) -> bool {
+        packet.last() <= self.joined(sender)
+    }
+
     pub(super) fn receive<L>(
         &mut self,
         sender: ReplicaId,
         packet: Packet<L>,
     ) -> Result<Received<'_, L>, Gap> {
-        let joined = self.joined.get(&sender).copied().unwrap_or(0);
-        if packet.last() <= joined {
+        let joined = self.joined(sender);
+        if self.is_duplicate(sender, &packet) {
             return Ok(Received::Duplicate {
                 acknowledge: joined,
             });
