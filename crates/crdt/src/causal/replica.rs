@@ -33,6 +33,10 @@ pub struct ObjectId(
 /// two handles with the same replica ID would give the same dot to different events. To survive a
 /// restart, persist the [`state`](Self::state) and pass it to [`restore`](Self::restore).
 ///
+/// This is the low-level handle: you choose replica IDs, keep the deltas of different objects
+/// apart, and deliver every delta. `Document` in the [`document`](crate::document) module does all
+/// three for you.
+///
 /// ```compile_fail
 /// use crdt::{AddWinsSet, CausalReplica, ObjectId, ReplicaId};
 /// let replica = CausalReplica::<AddWinsSet<u8>>::new(ObjectId(1), ReplicaId(1));
@@ -180,8 +184,12 @@ impl<S: DotStore> CausalReplica<S> {
 
     /// Restores a replica from a persisted state.
     ///
-    /// Reuse the previous replica ID only if `state` includes every dot ever generated under that
-    /// ID. If you are not sure, pass a new ID.
+    /// **Pass a new replica ID**, unless `state` includes every dot ever generated under the
+    /// previous one. A backup, or a file from before the last change, does not. Under the previous
+    /// ID, the next write would reuse a dot. The replicas would then differ forever, although
+    /// [`join`](Self::join) succeeds and their [`Digest`]s are equal. To detect this, compare the
+    /// states or their encoded bytes, or call [`join_checked`](Self::join_checked) with a full
+    /// state. `Document::open` in the [`document`](crate::document) module always takes a new ID.
     ///
     /// Always pass a new ID if the replica sends deltas through a
     /// [`DeltaBuffer`](crate::DeltaBuffer). A new buffer starts its sequence numbers at 1, so under
@@ -358,6 +366,12 @@ impl<S: DotStore> CausalReplica<S> {
     /// Joins a state or a delta from another replica. Returns `true` if this replica's state
     /// changed.
     ///
+    /// **`other` must belong to the same object.** A delta does not contain its [`ObjectId`], and
+    /// different objects can use the same dots. A delta of another object can therefore delete
+    /// unrelated data here, and no join method detects that, not even
+    /// [`join_checked`](Self::join_checked). Send the object ID with each delta and compare it, or
+    /// use `Document` in the [`document`](crate::document) module, which does so.
+    ///
     /// **No delta may be lost.** Joining all of a peer's deltas, in any order and with any
     /// duplicates, reproduces the peer's state. However, a delta lists only the events that its own
     /// change made obsolete. If one delta is skipped, this replica can expose a state that no
@@ -415,7 +429,7 @@ impl<S: DotStore> CausalReplica<S> {
     /// sides. Returns `true` if this replica's state changed.
     ///
     /// The check visits every event of both states, whereas [`join`](Self::join) can skip work by
-    /// comparing causal contexts first.
+    /// comparing causal contexts first. It does not detect a delta of another object.
     ///
     /// # Errors
     /// - [`JoinError::DotConflict`] if a dot has a different value or location (such as a map key)
