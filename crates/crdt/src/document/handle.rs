@@ -212,7 +212,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// `None`, unless the loop also delivers the replies. Calling it after each
     /// [`receive`](Self::receive) is safe, but multiplies the traffic while edits continue.
     ///
-    /// A message has up to about 50 bytes of overhead, plus the changes that the peer has not
+    /// A message has up to about 60 bytes of overhead, plus the changes that the peer has not
     /// acknowledged. The devices exchange [`Digest`](crate::Digest)s first after a restart, or if
     /// the peer is far behind. That takes time linear in the size of the document, but sends no
     /// value that the peer's digest covers.

@@ -1,0 +1,159 @@
+//! Devices that edit, restart and sync over a seeded, faulty network.
+//!
+//! The specification: a message changes nothing, or has the effect of merging the file that its
+//! sender would have saved when it sent the message. That excludes every causal gap.
+
+use super::*;
+
+const NAMES: [&str; 4] = ["0", "1", "2", "3"];
+
+/// SplitMix64 (Steele, Lea and Flood, 2014).
+struct Random(u64);
+
+impl Random {
+    fn next(&mut self) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        mixed ^ (mixed >> 31)
+    }
+
+    fn below(&mut self, bound: usize) -> usize {
+        (self.next() % bound as u64) as usize
+    }
+}
+
+#[derive(Clone)]
+struct InFlight {
+    from: usize,
+    to: usize,
+    bytes: Vec<u8>,
+    senders_file: Vec<u8>,
+}
+
+struct World {
+    seed: u64,
+    random: Random,
+    docs: Vec<Doc>,
+    /// The directed links: a chain, or for some seeds a ring.
+    links: Vec<(usize, usize)>,
+    files: Vec<Vec<u8>>,
+    network: Vec<InFlight>,
+    effective_deliveries: usize,
+}
+
+impl World {
+    fn new(seed: u64) -> Self {
+        let mut random = Random(seed);
+        let count = 2 + random.below(3);
+        let docs: Vec<Doc> = (0..count)
+            .map(|_| Doc::new_with_random(ID, random.next()))
+            .collect();
+        let edges = (0..count - random.below(2)).map(|at| (at, (at + 1) % count));
+        Self {
+            seed,
+            random,
+            links: edges.flat_map(|(a, b)| [(a, b), (b, a)]).collect(),
+            files: vec![save(&docs[0])],
+            docs,
+            network: Vec::new(),
+            effective_deliveries: 0,
+        }
+    }
+
+    fn step(&mut self) {
+        let (at, peer) = self.links[self.random.below(self.links.len())];
+        let [key, tag] = [5, 3].map(|bound| self.random.below(bound).to_string());
+        match self.random.below(100) {
+            0..8 => add(&mut self.docs[at], &key, &tag),
+            8..12 => remove(&mut self.docs[at], &key),
+            12..15 => self.files.push(save(&self.docs[at])),
+            15..17 => {
+                let file = &self.files[self.random.below(self.files.len())];
+                let reopened = Doc::open_with_random(file, self.random.next());
+                self.docs[at] = reopened.expect("the file is intact");
+            }
+            17 => self.docs[at].forget_peer(NAMES[peer]),
+            18..58 => drop(self.send(at, peer)),
+            _ => self.disturb(),
+        }
+    }
+
+    fn send(&mut self, from: usize, to: usize) -> bool {
+        let Some(bytes) = poll(&mut self.docs[from], NAMES[to]) else {
+            return false;
+        };
+        let senders_file = save(&self.docs[from]);
+        self.network.push(InFlight {
+            from,
+            to,
+            bytes,
+            senders_file,
+        });
+        true
+    }
+
+    /// Loses, reflects, duplicates or delivers one message, in any order.
+    fn disturb(&mut self) {
+        if self.network.is_empty() {
+            return;
+        }
+        let index = self.random.below(self.network.len());
+        let mut message = self.network.swap_remove(index);
+        match self.random.below(10) {
+            0..2 => return,
+            2 => (message.from, message.to) = (message.to, message.from),
+            3..5 => self.network.push(message.clone()),
+            _ => {}
+        }
+        self.deliver(&message);
+    }
+
+    fn deliver(&mut self, message: &InFlight) {
+        let (seed, doc) = (self.seed, &mut self.docs[message.to]);
+        let (file, value) = (save(doc), Tags::clone(doc));
+        let paths = doc.receive(NAMES[message.from], &message.bytes);
+        let paths = paths.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        let changed = (0..5).map(|key| key.to_string());
+        let changed = changed.filter(|key| value.get(key) != doc.get(key));
+        let changed: Vec<String> = changed.map(|key| format!("/{key}")).collect();
+        assert_eq!(printed(&paths), changed, "seed {seed}");
+        if save(doc) != file {
+            let mut specified = open(&file);
+            assert_eq!(specified.merge(&message.senders_file), Ok(paths));
+            assert_eq!(save(doc), save(&specified), "seed {seed}: a causal gap");
+            self.effective_deliveries += 1;
+        }
+    }
+
+    /// Stops the edits and restarts, but not the faults of the network, until all devices are quiet.
+    fn settle(&mut self) {
+        for _ in 0..200 {
+            let links = self.links.clone().into_iter();
+            if links.filter(|&(from, to)| self.send(from, to)).count() == 0 {
+                let files: Vec<_> = self.docs.iter().map(save).collect();
+                let agree = files.iter().all(|file| *file == files[0]);
+                assert!(agree, "seed {}: quiet, but different", self.seed);
+                if self.network.is_empty() {
+                    return;
+                }
+            }
+            (0..2 * self.links.len()).for_each(|_| self.disturb());
+        }
+        panic!("seed {}: the devices do not go quiet", self.seed);
+    }
+}
+
+#[test]
+fn devices_on_a_faulty_network_show_no_gap_and_agree_when_quiet() {
+    let mut effective_deliveries = 0;
+    for seed in 0..60 {
+        let mut world = World::new(seed);
+        for _ in 0..2 {
+            (0..200).for_each(|_| world.step());
+            world.settle();
+        }
+        effective_deliveries += world.effective_deliveries;
+    }
+    assert!(effective_deliveries > 1_000, "{effective_deliveries}");
+}
