@@ -1,81 +1,66 @@
-//! Two users edit a nested document offline and then merge their edits. Each section has a title
-//! and chapters, and each chapter has tags.
+//! Two users edit copies of a file offline and then merge each other's copy. The document has
+//! sections, and each section has a title and tags.
+//!
+//! Run with `cargo run -p crdt --example offline_document`.
 
-use crdt::{
-    AddWinsSet, CausalReplica, Difference as _, IdentityReused, MvCell, ObjectId, OrMap, ReplicaId,
-};
+use crdt::document::DocumentError;
+use crdt::{AddWinsSet, Crdt, Document, MvCell, OrMap};
 
-/// A title and a map from chapter names to tags. Concurrently written titles are all kept. A
-/// chapter exists while it has at least one tag.
-type Section = (MvCell<String>, OrMap<String, AddWinsSet<String>>);
-type Document = CausalReplica<OrMap<String, Section>>;
-
-fn set_title(document: &mut Document, section: &str, title: &str) {
-    let _delta = document.change(|sections| {
-        sections.update(section.into(), |section| section.first().set(title.into()));
-    });
+#[derive(Crdt)]
+struct Section {
+    /// Keeps all concurrently written titles.
+    title: MvCell<String>,
+    tags: AddWinsSet<String>,
 }
 
-fn add_tag(document: &mut Document, section: &str, chapter: &str, tag: &str) {
-    let _delta = document.change(|sections| {
-        sections.update(section.into(), |section| {
-            let mut chapters = section.second();
-            chapters.update(chapter.into(), |tags| tags.add(tag.into()));
-        });
-    });
+type Book = Document<OrMap<String, Section>>;
+
+fn set_title(book: &mut Book, section: &str, title: &str) {
+    book.change(|book| book.update(section.into(), |it| it.title().set(title.into())));
 }
 
-fn titles<'a>(document: &'a Document, section: &str) -> Vec<&'a str> {
-    let section = document.get(section);
-    section.map_or(vec![], |(title, _)| {
-        title.values().map(String::as_str).collect()
-    })
+fn add_tag(book: &mut Book, section: &str, tag: &str) {
+    book.change(|book| book.update(section.into(), |it| it.tags().add(tag.into())));
 }
 
-/// Joins the changes from `other` that `document` lacks. Returns the number of events in the delta.
-fn pull(document: &mut Document, other: &Document) -> Result<u64, IdentityReused> {
-    let missing = other.state().difference(document.state());
-    document.join(&missing)?;
-    Ok(missing.context().event_count())
+fn titles<'a>(book: &'a Book, section: &str) -> Vec<&'a str> {
+    let titles = book
+        .get(section)
+        .into_iter()
+        .flat_map(|it| it.title.values());
+    titles.map(String::as_str).collect()
 }
 
-fn main() -> Result<(), IdentityReused> {
-    let mut ada = Document::new(ObjectId(1), ReplicaId(1));
-    let mut ben = Document::new(ObjectId(1), ReplicaId(2));
+fn main() -> Result<(), DocumentError> {
+    let mut ada = Book::new()?;
     set_title(&mut ada, "intro", "Welcome");
-    add_tag(&mut ada, "intro", "start", "draft");
-    assert_eq!(pull(&mut ben, &ada)?, 2);
+    add_tag(&mut ada, "outro", "draft");
+    let mut ben = Book::open(&ada.save()?)?;
 
-    // While offline, both users rename the section. Ada also removes a chapter, and Ben tags it.
+    // While offline, both users rename one section. Ada removes the other one, and Ben tags it.
     set_title(&mut ada, "intro", "Hello");
     set_title(&mut ben, "intro", "Good day");
-    let _delta = ada.change(|sections| {
-        sections.update("intro".into(), |section| section.second().remove("start"));
-    });
-    add_tag(&mut ben, "intro", "start", "reviewed");
+    ada.change(|book| book.remove("outro"));
+    add_tag(&mut ben, "outro", "reviewed");
 
-    pull(&mut ada, &ben)?;
-    pull(&mut ben, &ada)?;
-    assert_eq!(ada.state(), ben.state());
-    assert_eq!(
-        titles(&ada, "intro"),
-        ["Hello", "Good day"],
-        "nobody's title is lost"
-    );
-    let (_, chapters) = ada.get("intro").expect("the section is there");
-    let tags = chapters
-        .get("start")
-        .expect("the new tag keeps the chapter");
-    // Ada's removal observed only the "draft" tag, so Ben's concurrent tag survives.
-    assert!(tags.iter().eq(["reviewed"]));
+    ada.merge(&ben.save()?)?;
+    ben.merge(&ada.save()?)?;
+    assert_eq!(*ada, *ben);
+    let mut both = titles(&ada, "intro");
+    both.sort_unstable();
+    assert_eq!(both, ["Good day", "Hello"], "neither title is lost");
+    // Ada's removal observed only the "draft" tag, so Ben's concurrent tag keeps the section.
+    let outro = ada.get("outro").expect("the new tag keeps the section");
+    assert!(outro.tags.iter().eq(["reviewed"]));
 
-    // A write that has observed both titles resolves the conflict. Removing a section then removes
-    // everything nested in it.
+    // A write that has observed both titles resolves the conflict.
     set_title(&mut ada, "intro", "Hello and good day");
-    pull(&mut ben, &ada)?;
+    let changed = ben.merge(&ada.save()?)?;
+    assert!(changed.iter().map(ToString::to_string).eq(["/intro/title"]));
     assert_eq!(titles(&ben, "intro"), ["Hello and good day"]);
-    let _delta = ben.change(|sections| sections.remove("intro"));
-    pull(&mut ada, &ben)?;
-    assert!(ada.is_empty() && ada.state() == ben.state());
+
+    // A file of another document is refused, even if it has the same type.
+    let refused = ben.merge(&Book::new()?.save()?);
+    assert!(matches!(refused, Err(DocumentError::WrongDocument { .. })));
     Ok(())
 }

@@ -1,7 +1,86 @@
-//! Application state that is saved to files and synchronised between devices.
+//! Application state that is saved to files and synchronised between devices. Start here.
 //!
-//! Describe the state as a struct with `#[derive(Crdt)]` (feature `derive`), and keep it in a
-//! `Document` (feature `getrandom`, or `postcard` without an operating system).
+//! Describe the state as a struct with `#[derive(Crdt)]`, and keep it in a `Document`. Read it
+//! through its fields, and edit it through the methods of the same names. This example needs the
+//! features `derive` and `getrandom`:
+//!
+//! ```
+//! use crdt::{AddWinsSet, Counter, Crdt, Document, Register};
+//!
+//! #[derive(Crdt)]
+//! struct Trip {
+//!     title: Register<String>,
+//!     packing: AddWinsSet<String>,
+//!     votes: Counter,
+//! }
+//!
+//! fn main() -> Result<(), crdt::document::DocumentError> {
+//!     let mut laptop = Document::<Trip>::new()?;
+//!     laptop.change(|trip| trip.title().set("Lisbon"));
+//!     let file: Vec<u8> = laptop.save()?;
+//!     let mut phone = Document::<Trip>::open(&file)?;
+//!
+//!     // Both devices edit while they are offline.
+//!     laptop.change(|trip| trip.votes().add(1));
+//!     phone.change(|trip| {
+//!         trip.votes().add(1);
+//!         trip.packing().add("hat".into());
+//!     });
+//!
+//!     // Each device does this on a timer. Messages may be lost, duplicated or reordered.
+//!     for _tick in 0..3 {
+//!         if let Some(message) = laptop.sync_message("phone")? {
+//!             phone.receive("laptop", &message)?;
+//!         }
+//!         if let Some(message) = phone.sync_message("laptop")? {
+//!             for path in laptop.receive("phone", &message)? {
+//!                 println!("{path} changed"); // "/packing", then "/votes"
+//!             }
+//!         }
+//!     }
+//!     assert_eq!(*laptop, *phone);
+//!     assert_eq!(laptop.votes.value(), 2);
+//!     assert!(laptop.packing.contains("hat"));
+//!     Ok(())
+//! }
+//! ```
+//!
+//! The `kanban` example adds a reorderable list, text and a lossy channel.
+//!
+//! # Field types
+//!
+//! | For | Use | Concurrent edits |
+//! |---|---|---|
+//! | a plain value | [`Register`](crate::Register) | one write wins |
+//! | a value whose conflicts the user resolves | [`MvCell`](crate::MvCell) | all writes are kept |
+//! | a count | [`Counter`](crate::Counter) | all add up |
+//! | editable text | [`Text`](crate::Text) | all apply |
+//! | ordered items | [`List`](crate::List) | all apply; moves never duplicate an item |
+//! | a set | [`AddWinsSet`](crate::AddWinsSet) | an add wins over a remove |
+//! | items by key | [`OrMap`](crate::OrMap) | a remove keeps the edits that it did not observe |
+//! | a record | another derived struct | each field merges separately |
+//!
+//! Every type that implements [`Crdt`](trait@Crdt) can be a field or a whole document. Your own
+//! keys and plain values also need serde's traits and `Shape`.
+//!
+//! # Guarantees
+//!
+//! - Copies agree once no device has a message left to send. Devices relay each other's changes,
+//!   so any connected topology works.
+//! - A reader sees a change whole, and only together with all changes that its writer had seen.
+//! - Opening any saved file is safe, including an old backup. Sync restores every later change
+//!   that reached another device.
+//! - Damaged bytes, and the files and messages of another document or type, are refused with an
+//!   error that changes nothing.
+//!
+//! A document does no I/O and has no timer. You store its bytes, carry its messages and
+//! authenticate its peers.
+//!
+//! # Changing the struct
+//!
+//! A program with a new field opens old files and accepts old messages. A program without that
+//! field refuses files and messages that have data in it, because dropping the data would remove
+//! it from every device. Sync resumes after that program is upgraded.
 
 #[cfg(feature = "postcard")]
 mod error;

@@ -209,8 +209,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///
     /// **Call this on a timer on both devices,** and also after a change for lower latency. Each
     /// call retransmits whatever is unconfirmed, so do not call it in a loop until it returns
-    /// `None`, unless the loop also delivers the replies. Calling it after each
-    /// [`receive`](Self::receive) is safe, but multiplies the traffic while edits continue.
+    /// `None`, unless the loop also delivers the replies. Skip a tick while the previous message is
+    /// still being written to the channel. Calling it after each [`receive`](Self::receive) is
+    /// safe, but multiplies the traffic while edits continue.
     ///
     /// A message has up to about 60 bytes of overhead, plus the changes that the peer has not
     /// acknowledged. The devices exchange [`Digest`](crate::Digest)s first after a restart, or if
