@@ -107,8 +107,11 @@ fn late_acknowledgement_of_a_closed_handle_does_not_silence_its_successor() {
     let mut b = open(&backup);
     deliver(&mut a, &message(&mut b));
     deliver(&mut b, &message(&mut a));
+    let _lost_digest = message(&mut b);
     deliver(&mut a, &message(&mut b));
-    let _lost_delta = message(&mut a);
+    // `a` acknowledges the new handle, but has no digest to compute a delta from.
+    deliver(&mut b, &message(&mut a));
+    let _lost_digest = message(&mut b);
     deliver(&mut a, &late);
     let _lost = message(&mut a);
     assert_eq!(poll(&mut a, "peer"), None);
