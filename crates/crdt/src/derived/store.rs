@@ -37,7 +37,7 @@ pub fn eq<S: Struct>(this: &S, other: &S) -> bool {
 /// Hashes each field.
 pub fn hash<S: Struct, H: Hasher>(this: &S, state: &mut H) {
     fold!(StructVisitor<H: Hasher>, [this: &'a S], state: &'a mut H = state,
-        |field: Crdt| field.of(this).hash(state));
+        |field: Crdt| field.of(this).hash(&mut **state));
 }
 
 /// Formats the struct as `#[derive(Debug)]` does.
