@@ -1,7 +1,8 @@
-//! The derive macros of the `crdt` crate. Enable its `derive` feature to use them.
+//! The derive macros of the `crdt` crate.
 //!
-//! The documentation of `crdt::Crdt` and `crdt::Lattice` (the derive macros, not the traits) has
-//! the examples.
+//! Do not depend on this crate directly. Enable the `derive` feature of `crdt`, and import
+//! `crdt::Crdt` or `crdt::Lattice`. The generated code calls unstable functions of `crdt`, so the
+//! two crates must have the same version.
 
 mod causal;
 mod input;
@@ -10,14 +11,197 @@ mod product;
 use proc_macro::TokenStream;
 use syn::{DeriveInput, Error, parse_macro_input};
 
-/// Derives a causal CRDT.
+/// Makes a struct with named fields a causal CRDT, in which each field merges on its own.
+///
+/// Each field must implement the `Crdt` trait: `Register`, `MvCell`, `Counter`, `Text`, `List`, a
+/// causal set or flag, an `OrMap`, or another derived struct. Read a field directly. Change it
+/// through the method of the same name on `Edit`.
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | changes to different fields | both apply |
+/// | two changes to one field | the field's type resolves the conflict |
+/// | a change, and removal of the struct from a map | the struct stays, with only that change |
+///
+/// ```
+/// use crdt::{AddWinsSet, CausalReplica, Counter, Crdt, ObjectId, OrMap, Register, ReplicaId};
+///
+/// #[derive(Crdt)]
+/// struct Card {
+///     title: Register<String>,
+///     tags: AddWinsSet<String>,
+///     votes: Counter,
+/// }
+///
+/// let mut a = CausalReplica::<OrMap<u32, Card>>::new(ObjectId(1), ReplicaId(1));
+/// let mut b = CausalReplica::<OrMap<u32, Card>>::new(ObjectId(1), ReplicaId(2));
+/// let named = a.change(|cards| cards.update(7, |card| card.title().set("Ship it")));
+/// let voted = b.change(|cards| cards.update(7, |card| card.votes().add(1)));
+/// a.join(&voted)?;
+/// b.join(&named)?;
+/// assert_eq!(a.state(), b.state());
+/// let card = a.get(&7).expect("both replicas wrote to the card");
+/// assert_eq!(card.title.get().map(String::as_str), Some("Ship it"));
+/// assert_eq!(card.votes.value(), 1);
+///
+/// // In a test: checks the lattice, delta and convergence laws.
+/// crdt::laws::check::<Card>()?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// **Cost.** The sum of the costs of the fields, which share one causal context. Each non-empty
+/// field adds the length of its stored name plus 6 bytes to the postcard encoding of a state or
+/// delta.
+///
+/// # Generated items
+///
+/// | Item | Condition |
+/// |---|---|
+/// | `Clone`, `Debug`, `Default`, `PartialEq`, `Eq`, `Hash` | always; do not derive these yourself |
+/// | `DotStore`, `Cell`, `Crdt` | always |
+/// | the trait `CardEdit`, for a struct `Card` | always |
+/// | `laws::Generate` | all keys, elements and values implement `laws::Sample` |
+/// | `Serialize`, `Deserialize` | feature `serde`, and all fields implement them |
+/// | `Shape`, `Enveloped` | feature `postcard`, and all fields and type parameters implement `Shape` |
+///
+/// If a condition does not hold, the struct compiles and only lacks those traits. Your crate needs
+/// neither `std` nor its own dependency on serde.
+///
+/// `CardEdit` provides the methods on `Edit<'_, Card>`, so import it in other modules that change a
+/// card. It has the visibility of the struct, and it includes private fields. A field cannot be
+/// named `parts`, `into` or `try_into`, because `Edit` has methods with those names.
+///
+/// # Attributes
+///
+/// | Attribute | On | Effect |
+/// |---|---|---|
+/// | `#[crdt(rename = "name")]` | struct, field | sets the stored name, which defaults to the name in Rust |
+/// | `#[crdt(recursive)]` | field | marks a type that contains the struct indirectly; see [recursion](#recursion) |
+/// | `#[crdt(crate = path)]` | struct | names the `crdt` crate if it is renamed or re-exported |
+///
+/// # Changing the struct
+///
+/// Every format stores fields by name and omits empty fields.
+///
+/// | Change | Old data in the new program |
+/// |---|---|
+/// | add a field | opens; the new field is empty |
+/// | reorder fields | opens; the bytes are the same |
+/// | rename a field or the struct | opens if `rename` keeps the stored name |
+/// | remove a field | is rejected if the field has data; keep the field, for example as `_unused` with `rename` |
+/// | change the type of a field | is rejected if the field has data; add a new field instead |
+/// | add, remove or change a type argument | is rejected, because type arguments are part of the struct's shape |
+///
+/// An old program reads new data while the added fields are empty, and otherwise rejects it. It
+/// must not skip an unknown field: a state that has the dots of the field's events without the
+/// events would delete them on every replica that joins it.
+///
+/// ```
+/// use crdt::{Causal, CausalReplica, Counter, Crdt, ObjectId, Register, ReplicaId, decode, encode};
+///
+/// #[derive(Crdt)]
+/// struct Card {
+///     title: Register<String>,
+/// }
+///
+/// #[derive(Crdt)]
+/// #[crdt(rename = "Card")]
+/// struct Task {
+///     #[crdt(rename = "title")]
+///     summary: Register<String>,
+///     votes: Counter,
+/// }
+///
+/// let mut old = CausalReplica::<Card>::new(ObjectId(1), ReplicaId(1));
+/// let file = encode(&old.change(|card| card.title().set("Ship it")))?;
+/// let task: Causal<Task> = decode(&file, 1_000)?;
+/// assert_eq!(task.summary.get().map(String::as_str), Some("Ship it"));
+/// assert_eq!(task.votes.value(), 0);
+/// # Ok::<(), crdt::EnvelopeError>(())
+/// ```
+///
+/// A changed type is detected by the field's `Shape`, which is stored with its name. The check needs
+/// the shape in both the writer and the reader. A field has no shape in these cases, and a format
+/// that is not self-describing can then misread a changed type:
+///
+/// - The `postcard` feature is disabled.
+/// - The field's type does not implement `Shape`. Such a struct cannot be put in an envelope.
+/// - The field's type depends on a type parameter without a `Shape` bound. Declare the struct as
+///   `struct Note<T: Shape>` to have such fields checked.
+///
+/// # Recursion
+///
+/// A struct can contain itself through an `OrMap` or a `List`.
+///
+/// ```
+/// use crdt::{Crdt, OrMap, Register};
+///
+/// #[derive(Crdt)]
+/// struct Folder {
+///     owner: Register<String>,
+///     folders: OrMap<String, Folder>,
+/// }
+///
+/// crdt::laws::check::<Folder>()?;
+/// # Ok::<(), crdt::laws::LawViolation>(())
+/// ```
+///
+/// The macro recognises the struct's unqualified name and `Self`. If the cycle passes through
+/// another struct, a type alias or a qualified path, put `#[crdt(recursive)]` on one field of the
+/// cycle. Without it, the compiler reports an overflow while evaluating a requirement. The type of
+/// a marked field must meet all conditions in the table of generated items.
+///
+/// Each struct counts as one level towards `MAX_ENVELOPE_DEPTH`, and so does each map.
+///
+/// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.3 (a map
+/// with fixed keys).
 #[proc_macro_derive(Crdt, attributes(crdt))]
 pub fn derive_crdt(input: TokenStream) -> TokenStream {
     let derived = causal::derive(&parse_macro_input!(input as DeriveInput));
     derived.unwrap_or_else(Error::into_compile_error).into()
 }
 
-/// Derives a lattice.
+/// Makes a struct the product of its fields' lattices, in which each field joins on its own.
+///
+/// The struct can have named or unnamed fields, and each must implement the `Lattice` trait. The
+/// macro implements `Lattice` and `PartialOrd`, and also `Difference` if all fields implement it.
+/// `a <= b` holds if it holds for every field. Derive `Debug`, `Clone`, `Default`, `PartialEq` and
+/// `Eq` yourself, and serde's traits if you need them.
+///
+/// ```
+/// use crdt::{Difference, GSet, Lattice, Max, Min, laws};
+///
+/// #[derive(Debug, Clone, Default, PartialEq, Eq, Lattice)]
+/// struct Readings {
+///     lowest: Min<i32>,
+///     highest: Max<i32>,
+///     sensors: GSet<&'static str>,
+/// }
+///
+/// let reading = |sensor, value| Readings {
+///     lowest: Min::of(value),
+///     highest: Max::of(value),
+///     sensors: GSet::from_iter([sensor]),
+/// };
+/// let (a, b, c) = (reading("roof", 31), reading("cellar", 12), reading("roof", 35));
+/// let both = a.clone().joined(&b);
+/// assert_eq!((both.lowest.get(), both.highest.get()), (Some(&12), Some(&31)));
+/// assert_eq!(c.difference(&both), Readings { highest: Max::of(35), ..Readings::default() });
+///
+/// // In a test: checks the laws on states of your choice.
+/// laws::check_lattice(&a, &b, &c)?;
+/// laws::check_difference(&a, &b)?;
+/// # Ok::<(), laws::LawViolation>(())
+/// ```
+///
+/// The attributes `#[crdt(crate = path)]` and `#[crdt(recursive)]` work as for
+/// [`Crdt`](macro@Crdt).
+///
+/// **When not to use it.** For causal fields such as `Register`, `Text` and `OrMap`, derive
+/// [`Crdt`](macro@Crdt). If one field must be reset when another changes, use `LexicographicPair`.
+///
+/// Source: Baquero, Almeida, Cunha, Ferreira, *Composition in State-based Replicated Data Types*,
+/// 2017, section 4 (products).
 #[proc_macro_derive(Lattice, attributes(crdt))]
 pub fn derive_lattice(input: TokenStream) -> TokenStream {
     let derived = product::derive(&parse_macro_input!(input as DeriveInput));
