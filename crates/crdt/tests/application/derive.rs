@@ -1,26 +1,69 @@
 //! Tests of `#[derive(Crdt)]` and `#[derive(Lattice)]`.
 
-use crdt::{AddWinsSet, Crdt, MvCell, OrMap, laws};
+mod declarations;
+mod evolution;
+mod lattices;
+mod semantics;
+
+use crdt::{
+    AddWinsSet, Causal, CausalReplica, Counter, Crdt, DotStore, Edit, ObjectId, OrMap, Register,
+    ReplicaId,
+};
 
 #[derive(Crdt)]
 struct Card {
-    title: MvCell<String>,
+    title: Register<String>,
     tags: AddWinsSet<String>,
+    votes: Counter,
+}
+
+#[derive(Crdt)]
+struct Board {
+    name: Register<String>,
+    cards: OrMap<u8, Card>,
 }
 
 #[derive(Crdt)]
 struct Tree<K, V> {
-    value: MvCell<V>,
+    value: Register<V>,
     children: OrMap<K, Self>,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, crdt::Lattice)]
-struct Range<T: Ord>(crdt::Min<T>, crdt::Max<T>);
+fn replica<S: DotStore>(id: u64) -> CausalReplica<S> {
+    CausalReplica::new(ObjectId(1), ReplicaId(id))
+}
 
+/// Returns the state after one change by replica 1.
+fn changed<S: DotStore>(change: impl FnOnce(&mut Edit<'_, S>)) -> Causal<S> {
+    replica::<S>(1).change(change)
+}
+
+/// Evaluates to whether the type implements the trait.
+macro_rules! implements {
+    ($type:ty: $trait:path) => {{
+        struct Probe<T>(Option<T>);
+        trait Fallback {
+            fn holds(&self) -> bool;
+        }
+        impl<T: $trait> Fallback for Probe<T> {
+            fn holds(&self) -> bool {
+                true
+            }
+        }
+        impl<T> Fallback for &Probe<T> {
+            fn holds(&self) -> bool {
+                self.0.is_some()
+            }
+        }
+        let probe = &Probe::<$type>(None);
+        probe.holds()
+    }};
+}
+use implements;
+
+/// After a deliberate change of a message, run this test with `TRYBUILD=overwrite`.
 #[test]
-fn derived_structs_obey_the_laws() {
-    assert_eq!(laws::check::<Card>(), Ok(()));
-    assert_eq!(laws::check::<Tree<u8, u8>>(), Ok(()));
-    let bottom = Range::<u8>::default();
-    assert_eq!(laws::check_difference(&bottom, &bottom), Ok(()));
+#[ignore = "compiles the dependencies again, and the messages depend on the compiler version"]
+fn each_wrong_declaration_gets_one_error_that_says_what_to_use() {
+    trybuild::TestCases::new().compile_fail("tests/ui/*.rs");
 }
