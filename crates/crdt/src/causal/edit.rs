@@ -140,6 +140,33 @@ impl Events {
         self.is_own(dot) || self.seen.as_ref().is_none_or(|seen| seen.knows(dot))
     }
 
+    /// Returns `true` if this change observes every event at the replica.
+    pub(crate) const fn has_seen_all(&self) -> bool {
+        self.seen.is_none()
+    }
+
+    /// Generates `count` consecutive dots, at least one, and returns the first.
+    pub(crate) fn mint_run(&mut self, count: u64) -> Dot {
+        let first = self.next_dot();
+        self.last = self
+            .last
+            .checked_add(count)
+            .expect("dot counter overflowed u64");
+        let range = DotRange {
+            last: self.last,
+            ..first.into()
+        };
+        let is_live = true;
+        self.touched.push(Touched { range, is_live });
+        first
+    }
+
+    /// Calls [`supersede`](Self::supersede) for a whole range.
+    pub(crate) fn supersede_run(&mut self, range: DotRange) {
+        let is_live = false;
+        self.touched.push(Touched { range, is_live });
+    }
+
     /// Whether the event was minted in this mutation.
     fn is_own(&self, dot: Dot) -> bool {
         dot.replica == self.replica && dot.counter >= self.first

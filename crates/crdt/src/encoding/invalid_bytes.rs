@@ -65,4 +65,8 @@ pub enum InvalidBytes {
     /// not in normal form.
     #[error("the causal contexts of the map's key ranges are not in normal form")]
     Exceptions,
+    /// The events of a [`Text`](crate::Text) or [`List`](crate::List) are malformed. The field
+    /// gives the cause.
+    #[error("malformed text or list: {0}")]
+    Sequence(&'static str),
 }
