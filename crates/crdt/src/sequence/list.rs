@@ -1,0 +1,475 @@
+//! A list of nested values that can be reordered.
+
+mod index;
+
+use alloc::vec::Vec;
+use core::fmt;
+use core::hash::{Hash, Hasher};
+
+use self::index::Index;
+use super::PositionError;
+use super::position::check;
+use super::run::{Content, Run};
+use super::runs::Runs;
+use crate::collections::lazy::Lazy;
+use crate::document::{Paths, Segment};
+use crate::laws::{Choices, Generate};
+use crate::{
+    CausalContext, Cell, Crdt, Dot, DotMap, DotRange, DotSet, DotStore, Edit, InvalidBytes, Knows,
+    Stable, Timestamp,
+};
+
+/// The items by ID. The dot set keeps an item present while its value is empty.
+pub(super) type Items<T> = DotMap<Dot, (DotSet, T)>;
+
+/// A list whose items are CRDTs. Items can be inserted, updated, moved and removed.
+///
+/// Each item has an ID, a [`Dot`] that is the same on all replicas and survives moves. An item
+/// exists from its insertion until its removal, even if its value is empty.
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | insertions at one index | each writer's items stay together |
+/// | updates of one item | the item's type resolves the conflict |
+/// | move and update of one item | both apply |
+/// | two moves of one item | the item appears once, where the writer with the greater replica ID put it |
+/// | move and remove of one item | the item is removed |
+/// | update and remove of one item | the item stays, with only the updates that the remove did not observe, as in an [`OrMap`](crate::OrMap) |
+/// | insertion or update, and removal of the list from its container | only the inserted or updated items stay |
+///
+/// **Order and join.** Positions and values are events, which are compared and joined by the rules
+/// of [`DotStore`].
+///
+/// **Invariants.** Every item appears exactly once, and replicas with the same live events have the
+/// same order. An item whose position has not arrived, or was removed together with the list,
+/// appears at the end.
+///
+/// **Cost.** Access by index or ID, an edit and the join of its delta take O(log n) time for n
+/// positions. The index of positions is rebuilt in the same cases as that of a
+/// [`Text`](super::Text).
+///
+/// **Metadata of deletions.** A removed item's value is not stored. Each removal and each move
+/// leaves one position behind, of at most about 200 bytes in memory and 5 bytes encoded.
+/// [`purge`](crate::CausalReplica::purge) keeps these positions, because other positions refer to
+/// them. Removing the whole list from its container removes them too.
+///
+/// ```
+/// use crdt::{CausalReplica, List, ObjectId, ReplicaId, Text};
+///
+/// let mut a = CausalReplica::<List<Text>>::new(ObjectId(1), ReplicaId(1));
+/// let mut b = CausalReplica::<List<Text>>::new(ObjectId(1), ReplicaId(2));
+/// b.join(&a.change(|list| {
+///     list.push(|item| item.push_str("milk"));
+///     list.push(|item| item.push_str("tea"));
+/// }))?;
+/// // A moves the tea to the front while B edits it.
+/// let moved = a.change(|list| list.move_item(1, 0));
+/// let edited = b.change(|list| list.update(1, |item| item.insert(0, "green ")));
+/// a.join(&edited)?;
+/// b.join(&moved)?;
+/// assert_eq!(a.state(), b.state());
+/// assert_eq!(a.state().store().to_string(), "[green tea, milk]");
+/// # Ok::<(), crdt::IdentityReused>(())
+/// ```
+///
+/// **When not to use it.** If the order does not matter or follows from the values, use an
+/// [`OrMap`](crate::OrMap) or an [`AddWinsSet`](crate::AddWinsSet), whose removals leave no
+/// metadata. For characters, use [`Text`](super::Text).
+///
+/// Source: Weidner and Kleppmann, *The Art of the Fugue*, 2023, for the order; Kleppmann, *Moving
+/// Elements in List CRDTs*, 2020, for moves.
+#[doc(alias("array", "vector", "movable list"))]
+#[derive(Clone)]
+pub struct List<T> {
+    /// The positions, and the items by ID. An item's ID is the dot of its first position.
+    pub(super) store: (Runs, Items<T>),
+    index: Lazy<Index>,
+}
+
+impl<T> List<T> {
+    pub(super) const fn new(store: (Runs, Items<T>)) -> Self {
+        let index = Lazy::new();
+        Self { store, index }
+    }
+
+    /// Returns the number of items.
+    pub fn len(&self) -> usize {
+        self.store.1.len()
+    }
+
+    /// Returns `true` if the list has no items. It may still have positions of removed items.
+    pub fn is_empty(&self) -> bool {
+        self.store.1.is_empty()
+    }
+
+    /// Returns the item at `index`, or `None` if the index is out of range.
+    pub fn get(&self, index: usize) -> Option<&T> {
+        self.by_id(self.id_at(index)?)
+    }
+
+    /// Returns the item with the ID `id`, or `None` if it is not in the list.
+    pub fn by_id(&self, id: Dot) -> Option<&T> {
+        self.store.1.get(&id).map(|(_, value)| value)
+    }
+
+    /// Returns the ID of the item at `index`, or `None` if the index is out of range.
+    pub fn id_at(&self, index: usize) -> Option<Dot> {
+        self.index().id_at(&self.store.0, index)
+    }
+
+    /// Returns the index of the item with the ID `id`, or `None` if it is not in the list.
+    pub fn index_of(&self, id: Dot) -> Option<usize> {
+        self.index().index_of(id)
+    }
+
+    /// Iterates over the IDs of the items in list order.
+    pub fn ids(&self) -> impl Iterator<Item = Dot> {
+        self.index().ids(&self.store.0)
+    }
+
+    /// Iterates over the items in list order.
+    pub fn iter(&self) -> impl Iterator<Item = &T> {
+        self.ids().filter_map(|id| self.by_id(id))
+    }
+
+    fn index(&self) -> &Index {
+        self.index.get_or_make(|| build(&self.store))
+    }
+
+    fn indexed(&mut self) -> (&mut Runs, &mut Index) {
+        let index = self.index.get_mut_or_make(|| build(&self.store));
+        (&mut self.store.0, index)
+    }
+
+    fn existing(&self, position: usize) -> Result<Dot, PositionError> {
+        let len = self.len();
+        (self.id_at(position)).ok_or(PositionError::OutOfRange { position, len })
+    }
+
+    /// Updates the index after `id` was inserted, removed or moved.
+    fn refresh(&mut self, id: Dot) {
+        if let Some(index) = self.index.get_mut() {
+            index.set_present(&self.store.0, id, self.store.1.contains_key(&id));
+        }
+    }
+}
+
+fn build<T>((positions, items): &(Runs, Items<T>)) -> Index {
+    Index::build(positions, &mut items.keys().copied())
+}
+
+impl<T: Crdt> Edit<'_, List<T>> {
+    /// Inserts an empty item before the item at `index`, applies `change` to it, and returns the
+    /// closure's result.
+    ///
+    /// # Errors
+    /// [`PositionError::OutOfRange`] if `index` is greater than the length.
+    pub fn insert<R>(
+        &mut self,
+        index: usize,
+        change: impl FnOnce(&mut Edit<'_, T>) -> R,
+    ) -> Result<R, PositionError> {
+        check(index, self.len())?;
+        Ok(self.insert_at(index, change))
+    }
+
+    /// Appends an empty item, applies `change` to it, and returns the closure's result.
+    pub fn push<R>(&mut self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
+        self.insert_at(self.len(), change)
+    }
+
+    /// Applies `change` to the item at `index` and returns the closure's result.
+    ///
+    /// # Errors
+    /// [`PositionError::OutOfRange`] if there is no item at `index`.
+    pub fn update<R>(
+        &mut self,
+        index: usize,
+        change: impl FnOnce(&mut Edit<'_, T>) -> R,
+    ) -> Result<R, PositionError> {
+        let id = self.existing(index)?;
+        Ok(self.items().update(id, |item| {
+            let result = change(&mut item.second());
+            // An item that outlived a concurrent removal is present only through its value.
+            if item.is_bottom() {
+                item.first().replace();
+            }
+            result
+        }))
+    }
+
+    /// Removes the item at `index` by discarding the updates to it that this change has observed.
+    /// A concurrent update keeps the item in the list.
+    ///
+    /// # Errors
+    /// [`PositionError::OutOfRange`] if there is no item at `index`.
+    pub fn remove(&mut self, index: usize) -> Result<(), PositionError> {
+        let id = self.existing(index)?;
+        self.items().remove(&id);
+        self.parts().0.refresh(id);
+        Ok(())
+    }
+
+    /// Removes every item, discarding the updates that this change has observed.
+    pub fn clear(&mut self) {
+        self.items().clear();
+        self.parts().0.index.forget();
+    }
+
+    /// Moves the item at index `from` so that its index becomes `to`. The item keeps its ID.
+    ///
+    /// A move of the item that this change has not observed is concurrent, and may win.
+    ///
+    /// # Errors
+    /// [`PositionError::OutOfRange`] if there is no item at `from` or at `to`.
+    pub fn move_item(&mut self, from: usize, to: usize) -> Result<(), PositionError> {
+        let id = self.existing(from)?;
+        self.existing(to)?;
+        if from == to {
+            return Ok(());
+        }
+        let target = if from < to { to + 1 } else { to };
+        self.place_up_to(target.max(from + 1));
+        let new = self.parts().2.next_dot();
+        self.add_position(target, Some(id));
+        let (list, delta, events) = self.parts();
+        let (runs, index) = list.indexed();
+        for node in index.positions.of(id).collect::<Vec<Dot>>() {
+            index.order.set_visible(runs, node, false);
+            if node != new && events.has_seen(node) {
+                runs.delete(&mut delta.store.0, events, node.into());
+                index.positions.0.remove(&(id, node));
+            }
+        }
+        list.refresh(id);
+        Ok(())
+    }
+
+    fn items(&mut self) -> Edit<'_, Items<T>> {
+        let (list, delta, events) = self.parts();
+        delta.index.forget();
+        Edit::new(&mut list.store.1, &mut delta.store.1, events)
+    }
+
+    fn insert_at<R>(&mut self, index: usize, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
+        self.place_up_to(index);
+        let id = self.add_position(index, None);
+        self.items().update(id, |item| {
+            item.first().replace();
+            change(&mut item.second())
+        })
+    }
+
+    /// Gives a position to each of the first `count` items that has none, without reordering them.
+    fn place_up_to(&mut self, count: usize) {
+        let (_, index) = self.parts().0.indexed();
+        let placed = index.placed();
+        let unplaced = index.unplaced.drain(..count.saturating_sub(placed));
+        for (i, id) in unplaced.collect::<Vec<Dot>>().into_iter().enumerate() {
+            self.add_position(placed + i, Some(id));
+        }
+    }
+
+    /// Generates a visible position at `at` for the item `id` or for a new item. Returns the ID.
+    fn add_position(&mut self, at: usize, id: Option<Dot>) -> Dot {
+        let (list, delta, events) = self.parts();
+        let dot = events.mint();
+        let item = id.unwrap_or(dot);
+        let (runs, index) = list.indexed();
+        // Only a faulty peer can have referred to the ID of a new item.
+        let is_claimed = id.is_none()
+            && (index.positions.current(item).is_some()
+                || index.unplaced.binary_search(&item).is_ok());
+        let (anchor, is_ordered) = index.order.insert(runs, at, dot, [1; 3]);
+        index.positions.0.insert((item, dot));
+        let run = Run {
+            dot,
+            len: 1,
+            anchor,
+            content: Content::Item(item),
+        };
+        runs.insert_copy(&run);
+        delta.store.0.insert(run);
+        delta.index.forget();
+        if !is_ordered || is_claimed {
+            list.index.forget();
+        }
+        item
+    }
+}
+
+impl<T: Crdt> DotStore for List<T> {
+    fn is_bottom(&self) -> bool {
+        self.store.is_bottom()
+    }
+
+    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.store.dots()
+    }
+
+    fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
+        self.store.dot_ranges()
+    }
+
+    fn is_live(&self, dot: Dot) -> bool {
+        self.store.is_live(dot)
+    }
+
+    fn live_of(&self, events: &CausalContext) -> CausalContext {
+        self.store.live_of(events)
+    }
+
+    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+        let ((positions, items), index) = (&mut self.store, &mut self.index);
+        let mut affected = Vec::new();
+        let mut changed =
+            positions.join_observed(mine, &other.store.0, theirs, |runs, new, obsolete| {
+                let follow = |index: &mut Index| index.follow(runs, new, obsolete, &mut affected);
+                if index.get_mut().map(follow) == Some(false) {
+                    index.forget();
+                }
+            });
+        items.join_telling(mine, &other.store.1, theirs, |id, was_present, value| {
+            changed = true;
+            if was_present != value.is_some() {
+                affected.push(*id);
+            }
+        });
+        // Rebuilding is faster than changing a large part of the index item by item.
+        if affected.len() > 16 + items.len() / 4 {
+            index.forget();
+        }
+        affected.into_iter().for_each(|id| self.refresh(id));
+        changed
+    }
+
+    fn unknown_to(&self, known: &impl Knows) -> Self {
+        Self::new(self.store.unknown_to(known))
+    }
+
+    fn losers_in(&self, other: &Self) -> CausalContext {
+        self.store.losers_in(&other.store)
+    }
+
+    fn conflict(&self, other: &Self) -> Option<Dot> {
+        self.store.conflict(&other.store)
+    }
+
+    fn purge(&mut self, stable: &Stable) -> CausalContext {
+        let len = self.len();
+        let purged = self.store.purge(stable);
+        if self.len() != len {
+            self.index.forget();
+        }
+        purged
+    }
+
+    fn mark_count(&self) -> usize {
+        let unused = self.store.0.insertions() - self.index().placed();
+        self.store.mark_count() + unused
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.store.heap_bytes() + self.index.get().map_or(0, Index::heap_bytes)
+    }
+
+    fn live_digest(&self) -> Option<u128> {
+        self.store.live_digest()
+    }
+}
+
+impl<T: Crdt> Cell for List<T> {
+    const PROVES_ITSELF: bool = false;
+
+    fn is_visible(&self) -> bool {
+        !self.is_empty()
+    }
+
+    fn tombstone(&self) -> Option<Timestamp> {
+        None
+    }
+
+    fn validate(&self) -> Result<(), InvalidBytes> {
+        self.store.1.validate()
+    }
+}
+
+impl<T: Crdt> Crdt for List<T> {
+    /// Records the list's own path for insertions, removals and moves, and a path through
+    /// [`Segment::Item`] for each change inside an item.
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        let (positions, items) = &self.store;
+        let mut is_reordered = !positions.live_of(dots).is_empty();
+        for (id, (presence, value)) in items {
+            is_reordered = is_reordered || presence.dots().any(|dot| dots.contains(dot));
+            if !value.live_of(dots).is_empty() {
+                paths.enter(Segment::Item(*id), |paths| value.locate(dots, paths));
+                // The update may have brought back an item that was removed concurrently.
+                is_reordered = is_reordered
+                    || (presence.is_bottom()
+                        && !positions.is_bottom()
+                        && self.index().positions.current(*id).is_some());
+            }
+        }
+        if is_reordered {
+            paths.record();
+        }
+    }
+}
+
+impl<T: Generate> Generate for List<T> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        let len = edit.len();
+        let (index, target) = (choices.pick(len), choices.pick(len));
+        let result = match choices.pick(if len == 0 { 3 } else { 9 }) {
+            0 => edit.insert(choices.pick(len + 1), |_| {}),
+            1 | 2 => edit.insert(choices.pick(len + 1), |item| T::generate(item, choices)),
+            3 => edit.remove(index),
+            4 | 5 => edit.move_item(index, target),
+            _ => edit.update(index, |item| T::generate(item, choices)),
+        };
+        result.expect("generated indices are in range");
+    }
+}
+
+impl<T> Default for List<T> {
+    fn default() -> Self {
+        Self::new(Default::default())
+    }
+}
+
+impl<T: PartialEq> PartialEq for List<T> {
+    /// Compares the events. Two lists that read the same can have different events.
+    fn eq(&self, other: &Self) -> bool {
+        self.store == other.store
+    }
+}
+
+impl<T: Eq> Eq for List<T> {}
+
+impl<T: Hash> Hash for List<T> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.store.hash(state);
+    }
+}
+
+impl<T: fmt::Debug> fmt::Debug for List<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("List")
+            .field("positions", &self.store.0)
+            .field("items", &self.store.1)
+            .finish()
+    }
+}
+
+impl<T: fmt::Display> fmt::Display for List<T> {
+    /// Formats the items in list order, for example `[tea, milk]`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("[")?;
+        for (i, item) in self.iter().enumerate() {
+            let comma = if i == 0 { "" } else { ", " };
+            write!(f, "{comma}{item}")?;
+        }
+        f.write_str("]")
+    }
+}

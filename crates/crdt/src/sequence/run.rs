@@ -1,0 +1,222 @@
+//! Consecutive events of one writer that declare consecutive nodes.
+
+use alloc::string::String;
+
+use crate::{Dot, DotRange, ReplicaId};
+
+/// A run never crosses a multiple of this counter (S2).
+pub(super) const BLOCK: u64 = 512;
+
+/// Returns the length of the longest run that can start at `dot`.
+pub(super) const fn max_len(dot: Dot) -> u16 {
+    (BLOCK - dot.counter % BLOCK) as u16
+}
+
+/// Returns the dot `count` events after `dot`.
+pub(super) const fn plus(dot: Dot, count: u16) -> Dot {
+    Dot::new(dot.replica, dot.counter + count as u64)
+}
+
+/// Returns the `len` dots from `dot` on.
+pub(super) const fn range(dot: Dot, len: u16) -> DotRange {
+    DotRange {
+        replica: dot.replica,
+        first: dot.counter,
+        last: dot.counter + len as u64 - 1,
+    }
+}
+
+pub(super) const fn first(range: DotRange) -> Dot {
+    Dot::new(range.replica, range.first)
+}
+
+pub(super) const fn last(range: DotRange) -> Dot {
+    Dot::new(range.replica, range.last)
+}
+
+/// Returns the offset of `dot` among the `len` dots from `start` on, if it is one of them.
+pub(super) fn offset_in(start: Dot, len: u16, dot: Dot) -> Option<u16> {
+    let offset = dot.counter.wrapping_sub(start.counter);
+    (offset < len.into() && dot.replica == start.replica).then_some(offset as u16)
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Side {
+    Left,
+    Right,
+}
+
+/// The place of a node in the tree. Packed, because every run and every span has one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[repr(Rust, packed)]
+pub(super) struct Anchor {
+    parent: Dot,
+    side: Side,
+}
+
+impl Anchor {
+    /// The anchor of a node that is inserted into an empty sequence. No event has this dot.
+    pub(super) const ROOT: Self = Self::new(Dot::new(ReplicaId(0), 0), Side::Right);
+
+    pub(super) const fn new(parent: Dot, side: Side) -> Self {
+        Self { parent, side }
+    }
+
+    /// Returns the anchor that `node` has if it was typed right after the preceding dot.
+    pub(super) const fn chained(node: Dot) -> Self {
+        Self::new(Dot::new(node.replica, node.counter - 1), Side::Right)
+    }
+
+    /// Returns the anchor of `node` in a chain that starts at `start` with this anchor.
+    pub(super) fn along(self, start: Dot, node: Dot) -> Self {
+        match node == start {
+            true => self,
+            false => Self::chained(node),
+        }
+    }
+
+    pub(super) const fn parent(self) -> Dot {
+        self.parent
+    }
+
+    pub(super) const fn side(self) -> Side {
+        self.side
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) enum Content {
+    /// Inserted characters, one per event.
+    Text(String),
+    /// A position of the list item with this ID. The run has one event.
+    Item(Dot),
+    /// Tombstones for the nodes from this one on, in ascending order.
+    Deleted(Dot),
+    /// Tombstones for the nodes from this one on, in descending order. The direction is part of
+    /// the payload even for a single event, so that events group into runs in only one way (S2).
+    Backspaced(Dot),
+}
+
+/// `len` events from `dot` on. They declare a chain: the least node is at `anchor`, and each other
+/// node is a right child of the preceding one.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct Run {
+    pub(super) dot: Dot,
+    pub(super) len: u16,
+    pub(super) anchor: Anchor,
+    pub(super) content: Content,
+}
+
+impl Run {
+    pub(super) const fn dots(&self) -> DotRange {
+        range(self.dot, self.len)
+    }
+
+    /// Returns the least node that the run declares.
+    pub(super) const fn node(&self) -> Dot {
+        match self.content {
+            Content::Text(_) | Content::Item(_) => self.dot,
+            Content::Deleted(node) | Content::Backspaced(node) => node,
+        }
+    }
+
+    pub(super) const fn is_tombstone(&self) -> bool {
+        matches!(self.content, Content::Deleted(_) | Content::Backspaced(_))
+    }
+
+    /// Returns the list item of which this run is a position.
+    pub(super) const fn item(&self) -> Option<Dot> {
+        match self.content {
+            Content::Item(item) => Some(item),
+            _ => None,
+        }
+    }
+
+    /// Returns the offsets of the events that are in `dots`, which must overlap the run.
+    pub(super) fn clip(&self, dots: DotRange) -> (u16, u16) {
+        let own = self.dots();
+        let (first, last) = (own.first.max(dots.first), own.last.min(dots.last));
+        ((first - own.first) as u16, (last - own.first) as u16 + 1)
+    }
+
+    /// Returns the characters of the events at the offsets `from..to`.
+    pub(super) fn text(&self, (from, to): (u16, u16)) -> &str {
+        let Content::Text(text) = &self.content else {
+            return "";
+        };
+        if text.len() == self.len.into() {
+            return &text[from.into()..to.into()];
+        }
+        let rest = split_chars(text, from).1;
+        match to == self.len {
+            true => rest,
+            false => split_chars(rest, to - from).0,
+        }
+    }
+
+    /// Returns the events at the offsets `from..to`.
+    pub(super) fn slice(&self, (from, to): (u16, u16)) -> Self {
+        let node = match self.content {
+            Content::Backspaced(node) => plus(node, self.len - to),
+            _ => plus(self.node(), from),
+        };
+        Self {
+            dot: plus(self.dot, from),
+            len: to - from,
+            anchor: self.anchor.along(self.node(), node),
+            content: match self.content {
+                Content::Text(_) => Content::Text(self.text((from, to)).into()),
+                Content::Item(item) => Content::Item(item),
+                Content::Deleted(_) => Content::Deleted(node),
+                Content::Backspaced(_) => Content::Backspaced(node),
+            },
+        }
+    }
+
+    /// Keeps the first `len` events.
+    pub(super) fn truncate(&mut self, len: u16) {
+        let bytes = self.text((0, len)).len();
+        match &mut self.content {
+            Content::Text(text) => {
+                text.truncate(bytes);
+                if text.capacity() > 2 * bytes + 16 {
+                    text.shrink_to_fit();
+                }
+                self.len = len;
+            }
+            _ => *self = self.slice((0, len)),
+        }
+    }
+
+    /// Appends `next` if it continues this run. Returns `true` if it did.
+    pub(super) fn append(&mut self, next: &Self) -> bool {
+        if next.dot != plus(self.dot, self.len) || next.dot.counter.is_multiple_of(BLOCK) {
+            return false;
+        }
+        let continues = |low: &Self, high: &Self| {
+            high.node() == plus(low.node(), low.len) && high.anchor == Anchor::chained(high.node())
+        };
+        let (forwards, backwards) = (continues(self, next), continues(next, self));
+        match (&mut self.content, &next.content) {
+            (Content::Text(text), Content::Text(more)) if forwards => text.push_str(more),
+            (Content::Deleted(_), Content::Deleted(_)) if forwards => {}
+            (Content::Backspaced(node), Content::Backspaced(lower)) if backwards => {
+                (*node, self.anchor) = (*lower, next.anchor);
+            }
+            _ => return false,
+        }
+        self.len += next.len;
+        true
+    }
+}
+
+/// Splits `text` after `count` characters, or at its end if it is shorter.
+pub(super) fn split_chars(text: &str, count: u16) -> (&str, &str) {
+    let count = usize::from(count);
+    let end = match text.as_bytes().get(..count) {
+        None => text.len(),
+        Some(head) if head.is_ascii() => count,
+        Some(_) => (text.char_indices().nth(count)).map_or(text.len(), |(at, _)| at),
+    };
+    text.split_at(end)
+}

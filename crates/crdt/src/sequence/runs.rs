@@ -1,0 +1,379 @@
+//! The live events of a sequence, sorted by dot.
+
+use core::fmt;
+use core::hash::{Hash, Hasher};
+use smallvec::{SmallVec, smallvec};
+
+use super::run::{Anchor, Content, Run, first, last, max_len, offset_in, plus, range};
+use crate::causal::dot_store::digest_of_range;
+use crate::memory_use::spilled_bytes;
+use crate::{CausalContext, Dot, DotRange, DotStore, Events, Knows};
+
+/// The largest number of runs in a chunk, which bounds the memory that an insertion moves.
+const CHUNK_RUNS: usize = 32;
+
+/// The number of runs by which a chunk grows. Doubling would leave a quarter of the memory unused.
+const GROWTH_RUNS: usize = 4;
+
+type Chunk = SmallVec<[Run; 1]>;
+
+/// The index of a chunk and of a run in it.
+type Place = (usize, usize);
+
+/// A dot store of runs in canonical form (S2). A single run is stored inline.
+#[derive(Clone, Default)]
+pub(super) struct Runs {
+    /// No chunk is empty.
+    chunks: SmallVec<[Chunk; 1]>,
+    /// The number of events that are not tombstones.
+    insertions: usize,
+    digest: u128,
+}
+
+impl Runs {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Run> {
+        self.chunks.iter().flatten()
+    }
+
+    /// Returns the number of events that are not tombstones.
+    pub(super) const fn insertions(&self) -> usize {
+        self.insertions
+    }
+
+    /// Returns the run that contains the event `dot`.
+    pub(super) fn get(&self, dot: Dot) -> Option<&Run> {
+        let (chunk, index) = self.floor(dot)?;
+        let run = &self.chunks[chunk][index];
+        offset_in(run.dot, run.len, dot).map(|_| run)
+    }
+
+    /// Iterates over the runs that overlap `dots`.
+    pub(super) fn within(&self, dots: DotRange) -> impl Iterator<Item = &Run> {
+        let (chunk, index) = self.floor(first(dots)).unwrap_or((0, 0));
+        let head = self
+            .chunks
+            .get(chunk)
+            .map_or(&[][..], |runs| &runs[index..]);
+        let tail = self.chunks.get(chunk + 1..).unwrap_or_default();
+        (head.iter().chain(tail.iter().flatten()))
+            .skip_while(move |run| last(run.dots()) < first(dots))
+            .take_while(move |run| run.dot <= last(dots))
+    }
+
+    /// Iterates over the characters that the events `dots` inserted.
+    pub(super) fn text(&self, dots: DotRange) -> impl Iterator<Item = &str> {
+        self.within(dots).map(move |run| run.text(run.clip(dots)))
+    }
+
+    /// Adds events, none of which may be live already.
+    pub(super) fn insert(&mut self, run: Run) {
+        if let Some(place) = self.extend_run(&run) {
+            self.insert_at(place, run);
+        }
+    }
+
+    /// Adds events like [`insert`](Self::insert), and clones them only if they start a run.
+    pub(super) fn insert_copy(&mut self, run: &Run) {
+        if let Some(place) = self.extend_run(run) {
+            self.insert_at(place, run.clone());
+        }
+    }
+
+    /// Replaces the live insertions `dots` with tombstones, here and in `delta`.
+    pub(super) fn delete(&mut self, delta: &mut Self, events: &mut Events, dots: DotRange) {
+        events.supersede_run(dots);
+        let mut node = first(dots);
+        while node <= last(dots) {
+            let dot = events.next_dot();
+            let most = (dots.last - node.counter + 1).min(max_len(dot).into());
+            let (anchor, len) = (self.cut(node, most as u16)).expect("deleted events are live");
+            delta.cut(node, len);
+            // A single deletion is most often a backspace, unless it follows its left neighbour.
+            let is_forwards = dots.first < dots.last || self.follows_deletion(dot, node);
+            let content = match is_forwards {
+                true => Content::Deleted(node),
+                false => Content::Backspaced(node),
+            };
+            let tombstones = Run {
+                dot: events.mint_run(len.into()),
+                len,
+                anchor,
+                content,
+            };
+            self.insert_copy(&tombstones);
+            delta.insert(tombstones);
+            node = plus(node, len);
+        }
+    }
+
+    /// Joins as [`DotStore::join`] does. If anything changes, calls `observe` with the new runs
+    /// and the obsolete events, at a time when the store contains both.
+    pub(super) fn join_observed(
+        &mut self,
+        mine: &impl Knows,
+        other: &Self,
+        theirs: &impl Knows,
+        observe: impl FnOnce(&Self, &mut [Run], &CausalContext),
+    ) -> bool {
+        let offered = other.live();
+        let mut obsolete = match theirs.as_context() {
+            Some(seen) => self.live_of(seen),
+            None => {
+                let live = self.live();
+                live.difference(&theirs.unknown_of(&live))
+            }
+        };
+        let mut unknown = mine.unknown_of(&offered);
+        if !obsolete.is_empty() {
+            unknown = unknown.difference(&obsolete);
+            obsolete = obsolete.difference(&offered);
+        }
+        if unknown.is_empty() && obsolete.is_empty() {
+            return false;
+        }
+        let mut new: SmallVec<[Run; 2]> = other.slices(&unknown).collect();
+        new.iter().for_each(|run| self.insert_copy(run));
+        observe(self, &mut new, &obsolete);
+        for dots in obsolete.ranges() {
+            let mut dot = first(dots);
+            while dot <= last(dots) {
+                let most = (dots.last - dot.counter + 1).min(u16::MAX.into());
+                let (_, len) = (self.cut(dot, most as u16)).expect("obsolete events were live");
+                dot = plus(dot, len);
+            }
+        }
+        true
+    }
+
+    fn live(&self) -> CausalContext {
+        let mut live = CausalContext::default();
+        live.extend(self.dot_ranges());
+        live
+    }
+
+    fn slices(&self, events: &CausalContext) -> impl Iterator<Item = Run> {
+        let slices = |dots| self.within(dots).map(move |run| run.slice(run.clip(dots)));
+        events.ranges().flat_map(slices)
+    }
+
+    /// Returns `true` if the event before `dot` deleted the node before `node`.
+    fn follows_deletion(&self, dot: Dot, node: Dot) -> bool {
+        let previous = self.get(Anchor::chained(dot).parent());
+        previous.is_some_and(|run| run.is_tombstone() && plus(run.node(), run.len) == node)
+    }
+
+    /// Returns the place of the last run that starts at or before `dot`.
+    fn floor(&self, dot: Dot) -> Option<Place> {
+        let chunks = self.chunks.as_slice();
+        let newest = chunks.last()?.as_slice();
+        // Typing continues the last run.
+        if newest[newest.len() - 1].dot <= dot {
+            return Some((chunks.len() - 1, newest.len() - 1));
+        }
+        let chunk = match newest[0].dot <= dot {
+            true => chunks.len() - 1,
+            false => (chunks.partition_point(|runs| runs[0].dot <= dot)).checked_sub(1)?,
+        };
+        let index = chunks[chunk].partition_point(|run| run.dot <= dot);
+        Some((chunk, index - 1))
+    }
+
+    /// Counts the new events `run` and appends them to the preceding run if they continue it.
+    /// Otherwise returns the place at which the caller must insert them.
+    fn extend_run(&mut self, run: &Run) -> Option<Place> {
+        if !run.is_tombstone() {
+            self.insertions += usize::from(run.len);
+        }
+        let Some((chunk, index)) = self.floor(run.dot) else {
+            return Some((0, 0));
+        };
+        if !self.append_at((chunk, index), run) {
+            return Some((chunk, index + 1));
+        }
+        self.merge_next((chunk, index));
+        None
+    }
+
+    fn append_at(&mut self, (chunk, index): Place, next: &Run) -> bool {
+        let run = &mut self.chunks[chunk][index];
+        let before = run.dots();
+        let is_appended = run.append(next);
+        if is_appended {
+            let others = self.digest.wrapping_sub(digest_of_range(before));
+            self.digest = others.wrapping_add(digest_of_range(run.dots()));
+        }
+        is_appended
+    }
+
+    /// Merges a run with the following one, after an event has filled the gap between them.
+    fn merge_next(&mut self, (chunk, index): Place) {
+        let runs = self.chunks[chunk].as_slice();
+        let end = plus(runs[index].dot, runs[index].len);
+        let place = match index + 1 < runs.len() {
+            true => (chunk, index + 1),
+            false => (chunk + 1, 0),
+        };
+        let next = self.chunks.get(place.0).map(|runs| &runs[place.1]);
+        if let Some(next) = next.filter(|next| next.dot == end).cloned()
+            && self.append_at((chunk, index), &next)
+        {
+            self.remove_at(place);
+        }
+    }
+
+    fn insert_at(&mut self, (mut chunk, mut index): Place, run: Run) {
+        self.digest = self.digest.wrapping_add(digest_of_range(run.dots()));
+        let Some(runs) = self.chunks.get_mut(chunk) else {
+            return self.chunks = smallvec![Chunk::from_buf([run])];
+        };
+        if runs.len() == CHUNK_RUNS {
+            let keep = index.max(CHUNK_RUNS / 2);
+            let moved: Chunk = runs.drain(keep..).collect();
+            runs.shrink_to_fit();
+            self.chunks.insert(chunk + 1, moved);
+            if index >= keep {
+                (chunk, index) = (chunk + 1, 0);
+            }
+        }
+        let runs = &mut self.chunks[chunk];
+        if runs.len() == runs.capacity() {
+            runs.reserve_exact(GROWTH_RUNS);
+        }
+        runs.insert(index, run);
+        self.merge_next((chunk, index));
+    }
+
+    fn remove_at(&mut self, (chunk, index): Place) {
+        let run = self.chunks[chunk].remove(index);
+        self.digest = self.digest.wrapping_sub(digest_of_range(run.dots()));
+        if self.chunks[chunk].is_empty() {
+            self.chunks.remove(chunk);
+        }
+    }
+
+    /// Removes at most `most` events from `dot` on, up to the end of their run. Returns the anchor
+    /// of the node `dot` and the number of removed events, or `None` if `dot` is not live.
+    fn cut(&mut self, dot: Dot, most: u16) -> Option<(Anchor, u16)> {
+        let (chunk, index) = self.floor(dot)?;
+        let run = &mut self.chunks[chunk][index];
+        let from = offset_in(run.dot, run.len, dot)?;
+        let len = most.min(run.len - from);
+        let anchor = run.anchor.along(run.dot, dot);
+        if !run.is_tombstone() {
+            self.insertions -= usize::from(len);
+        }
+        let tail = (from + len < run.len).then(|| run.slice((from + len, run.len)));
+        let others = self.digest.wrapping_sub(digest_of_range(run.dots()));
+        match (from, tail) {
+            (0, None) => self.remove_at((chunk, index)),
+            (0, Some(tail)) => {
+                self.digest = others.wrapping_add(digest_of_range(tail.dots()));
+                *run = tail;
+            }
+            (_, tail) => {
+                run.truncate(from);
+                self.digest = others.wrapping_add(digest_of_range(run.dots()));
+                if let Some(tail) = tail {
+                    self.insert_at((chunk, index + 1), tail);
+                }
+            }
+        }
+        Some((anchor, len))
+    }
+}
+
+impl DotStore for Runs {
+    fn is_bottom(&self) -> bool {
+        self.chunks.is_empty()
+    }
+
+    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        (self.iter()).flat_map(|run| (0..run.len).map(|offset| plus(run.dot, offset)))
+    }
+
+    fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
+        self.iter().map(Run::dots)
+    }
+
+    fn is_live(&self, dot: Dot) -> bool {
+        self.get(dot).is_some()
+    }
+
+    fn live_of(&self, events: &CausalContext) -> CausalContext {
+        if events.range_count() > self.chunks.len() * CHUNK_RUNS {
+            return self.live().intersection(events);
+        }
+        let mut live = CausalContext::default();
+        for dots in events.ranges() {
+            for run in self.within(dots) {
+                let (from, to) = run.clip(dots);
+                live.insert_range(range(plus(run.dot, from), to - from));
+            }
+        }
+        live
+    }
+
+    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+        self.join_observed(mine, other, theirs, |_, _, _| {})
+    }
+
+    fn unknown_to(&self, known: &impl Knows) -> Self {
+        let mut unknown = Self::default();
+        (self.slices(&known.unknown_of(&self.live()))).for_each(|run| unknown.insert(run));
+        unknown
+    }
+
+    fn conflict(&self, other: &Self) -> Option<Dot> {
+        other.iter().find_map(|theirs| {
+            self.within(theirs.dots()).find_map(|mine| {
+                let (a, b) = (mine.clip(theirs.dots()), theirs.clip(mine.dots()));
+                if mine.slice(a) == theirs.slice(b) {
+                    return None;
+                }
+                let event = |run: &Run, offset| run.slice((offset, offset + 1));
+                let mut pairs = (a.0..a.1).zip(b.0..b.1);
+                let (offset, _) = pairs.find(|(a, b)| event(mine, *a) != event(theirs, *b))?;
+                Some(plus(mine.dot, offset))
+            })
+        })
+    }
+
+    fn mark_count(&self) -> usize {
+        let tombstones = self.iter().filter(|run| run.is_tombstone());
+        tombstones.fold(0, |count, run| count.saturating_add(run.len.into()))
+    }
+
+    fn heap_bytes(&self) -> usize {
+        let text = self.iter().map(|run| match &run.content {
+            Content::Text(text) => text.capacity(),
+            _ => 0,
+        });
+        let chunks = self.chunks.iter().map(spilled_bytes);
+        spilled_bytes(&self.chunks) + chunks.chain(text).sum::<usize>()
+    }
+
+    fn live_digest(&self) -> Option<u128> {
+        Some(self.digest)
+    }
+}
+
+impl PartialEq for Runs {
+    fn eq(&self, other: &Self) -> bool {
+        self.digest == other.digest && self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for Runs {}
+
+impl Hash for Runs {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.digest.hash(state);
+        self.iter().for_each(|run| run.hash(state));
+    }
+}
+
+impl fmt::Debug for Runs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.iter()).finish()
+    }
+}

@@ -1,0 +1,413 @@
+//! Collaborative plain text.
+
+use core::fmt;
+use core::hash::{Hash, Hasher};
+use core::ops::{Range, RangeBounds};
+
+use super::order::Order;
+use super::position::{check, check_range, measure};
+use super::run::{Content, Run, max_len, plus, range, split_chars};
+use super::runs::Runs;
+use super::{Bias, Cursor, PositionError, Unit};
+use crate::collections::lazy::Lazy;
+use crate::laws::{Choices, Generate, Sample as _};
+use crate::{
+    CausalContext, Cell, Crdt, Dot, DotRange, DotStore, Edit, InvalidBytes, Knows, Timestamp,
+};
+
+/// Plain text that several replicas can edit at the same time.
+///
+/// Positions count characters (Unicode scalar values). Methods that take a [`Unit`] also accept
+/// UTF-8 and UTF-16 positions. Read the text with `to_string` or [`chunks`](Self::chunks).
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | insertions at different positions | both apply |
+/// | typing at one position, forwards or backwards | both passages appear whole, one after the other |
+/// | an insertion inside a range that is removed | the inserted text stays |
+/// | two removals of one character | the character is removed |
+/// | an insertion, and removal of the text from its map or list | only the inserted text stays |
+///
+/// **Order and join.** Each inserted character and each deletion of a character is an event. States
+/// are compared and joined by the rules of [`DotStore`].
+///
+/// **Invariants.** Replicas with the same live events read the same text. If a delta arrives before
+/// the one that inserted its neighbouring character, its text appears at the end until that other
+/// delta arrives.
+///
+/// **Cost.** Characters that a writer types or deletes in a row are stored as one run of up to 512
+/// events. An edit, or a join of its delta, takes O(log n) time for n runs; a join also skips over
+/// the runs that other writers inserted concurrently at the same position. The first read or edit
+/// builds an index in O(n log n) time after decoding, after a join of more than 256 runs, and after
+/// a delta that arrived out of order.
+///
+/// **Metadata of deletions.** Deleted characters are not stored. Each deleted run leaves a
+/// tombstone with its place in the order, of about 120 bytes in memory and 5 bytes encoded.
+/// [`purge`](crate::CausalReplica::purge) keeps these tombstones, because other characters and
+/// cursors refer to them. Removing the whole text from its map or list removes them too.
+///
+/// ```
+/// use crdt::{CausalReplica, ObjectId, ReplicaId, Text};
+///
+/// let mut a = CausalReplica::<Text>::new(ObjectId(1), ReplicaId(1));
+/// let mut b = CausalReplica::<Text>::new(ObjectId(1), ReplicaId(2));
+/// b.join(&a.change(|text| text.push_str("buy tea")))?;
+/// let replaced = a.change(|text| text.splice(0..3, "brew"));
+/// let inserted = b.change(|text| text.insert(4, "green "));
+/// a.join(&inserted)?;
+/// b.join(&replaced)?;
+/// assert_eq!(a.state(), b.state());
+/// assert_eq!(a.state().store().to_string(), "brew green tea");
+/// # Ok::<(), crdt::IdentityReused>(())
+/// ```
+///
+/// **When not to use it.** For a string that is replaced as a whole, such as a name or a URL, use a
+/// [`Register`](crate::Register). Merging two edits of such a string gives a value that nobody
+/// wrote.
+///
+/// Source: Weidner and Kleppmann, *The Art of the Fugue: Minimizing Interleaving in Collaborative
+/// Text Editing*, 2023.
+#[doc(alias("string", "rope", "Fugue"))]
+#[derive(Clone)]
+pub struct Text {
+    pub(super) runs: Runs,
+    order: Lazy<Order>,
+}
+
+impl Text {
+    pub(super) const fn new(runs: Runs) -> Self {
+        let order = Lazy::new();
+        Self { runs, order }
+    }
+
+    /// Returns the number of characters.
+    pub const fn len(&self) -> usize {
+        self.runs.insertions()
+    }
+
+    /// Returns `true` if the text has no characters. It may still have tombstones.
+    pub const fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the length of the text in `unit`.
+    pub fn len_in(&self, unit: Unit) -> usize {
+        match unit {
+            Unit::Char => self.len(),
+            Unit::Utf8 | Unit::Utf16 => self.order().len(unit),
+        }
+    }
+
+    /// Iterates over non-empty pieces of the text in reading order.
+    ///
+    /// Equal texts may be divided into pieces differently.
+    pub fn chunks(&self) -> impl Iterator<Item = &str> {
+        (self.order().visible()).flat_map(|nodes| self.runs.text(nodes))
+    }
+
+    /// Iterates over the characters in reading order.
+    pub fn chars(&self) -> impl Iterator<Item = char> {
+        self.chunks().flat_map(str::chars)
+    }
+
+    /// Converts `position` from the unit `from` to the unit `to`.
+    ///
+    /// # Errors
+    /// [`PositionError`] if the position is beyond the end of the text or inside a character.
+    pub fn convert(&self, position: usize, from: Unit, to: Unit) -> Result<usize, PositionError> {
+        let len = self.len_in(from);
+        check(position, len)?;
+        if position == len {
+            return Ok(self.len_in(to));
+        }
+        let width = |character: char, unit| match unit {
+            Unit::Char => 1,
+            Unit::Utf8 => character.len_utf8(),
+            Unit::Utf16 => character.len_utf16(),
+        };
+        let (nodes, mut rest, mut converted) = self.order().span_at(position, from, to);
+        for character in self.runs.text(nodes).flat_map(str::chars) {
+            if rest < width(character, from) {
+                break;
+            }
+            rest -= width(character, from);
+            converted += width(character, to);
+        }
+        match (rest, from) {
+            (0, _) => Ok(converted),
+            (_, Unit::Utf16) => Err(PositionError::SplitSurrogatePair { position }),
+            _ => Err(PositionError::InsideCharacter { position }),
+        }
+    }
+
+    /// Returns a cursor at `position`, attached to the character on the side `bias`.
+    ///
+    /// # Errors
+    /// [`PositionError::OutOfRange`] if the position is beyond the end of the text.
+    pub fn cursor(&self, position: usize, bias: Bias) -> Result<Cursor, PositionError> {
+        check(position, self.len())?;
+        let index = match bias {
+            Bias::Left => position.checked_sub(1),
+            Bias::Right => (position < self.len()).then_some(position),
+        };
+        let character = index.map(|index| self.order().node_at(index));
+        Ok(Cursor { character, bias })
+    }
+
+    /// Returns the current position of `cursor`, in characters.
+    ///
+    /// Returns `None` if this replica has not received the cursor's character yet, or if the whole
+    /// text was removed from its map or list after the cursor was created.
+    pub fn resolve(&self, cursor: Cursor) -> Option<usize> {
+        let is_after = cursor.bias == Bias::Left;
+        let Some(character) = cursor.character else {
+            return Some(if is_after { 0 } else { self.len() });
+        };
+        let (position, is_visible) = self.order().position_of(character)?;
+        Some(position + usize::from(is_after && is_visible))
+    }
+
+    fn order(&self) -> &Order {
+        self.order.get_or_make(|| build(&self.runs))
+    }
+
+    fn parts(&mut self) -> (&mut Runs, &mut Order) {
+        let order = self.order.get_mut_or_make(|| build(&self.runs));
+        (&mut self.runs, order)
+    }
+}
+
+fn build(runs: &Runs) -> Order {
+    Order::build(runs, &|_| false)
+}
+
+impl Edit<'_, Text> {
+    /// Replaces the characters in `range` with `text`.
+    ///
+    /// The range refers to the current text. Characters in it that this change has not
+    /// [observed](crate::CausalReplica::change_seen) stay, after the inserted text.
+    ///
+    /// # Errors
+    /// [`PositionError`] if the range is reversed or extends beyond the end of the text.
+    pub fn splice(
+        &mut self,
+        range: impl RangeBounds<usize>,
+        text: &str,
+    ) -> Result<(), PositionError> {
+        let range = check_range(&range, self.len())?;
+        self.replace(range, text);
+        Ok(())
+    }
+
+    /// Replaces `range`, which is counted in `unit`, with `text`. See [`splice`](Self::splice).
+    ///
+    /// # Errors
+    /// [`PositionError`] if the range is reversed, extends beyond the end of the text, or starts or
+    /// ends inside a character.
+    pub fn splice_in(
+        &mut self,
+        unit: Unit,
+        range: impl RangeBounds<usize>,
+        text: &str,
+    ) -> Result<(), PositionError> {
+        let range = check_range(&range, self.len_in(unit))?;
+        let start = self.convert(range.start, unit, Unit::Char)?;
+        let end = self.convert(range.end, unit, Unit::Char)?;
+        self.replace(start..end, text);
+        Ok(())
+    }
+
+    /// Inserts `text` before the character at `position`.
+    ///
+    /// # Errors
+    /// [`PositionError::OutOfRange`] if the position is beyond the end of the text.
+    pub fn insert(&mut self, position: usize, text: &str) -> Result<(), PositionError> {
+        self.splice(position..position, text)
+    }
+
+    /// Appends `text`.
+    pub fn push_str(&mut self, text: &str) {
+        self.insert_at(self.len(), text);
+    }
+
+    /// Removes the characters in `range` that this change has observed.
+    ///
+    /// # Errors
+    /// [`PositionError`] if the range is reversed or extends beyond the end of the text.
+    pub fn remove(&mut self, range: impl RangeBounds<usize>) -> Result<(), PositionError> {
+        self.splice(range, "")
+    }
+
+    fn replace(&mut self, Range { start, end }: Range<usize>, text: &str) {
+        self.remove_at(start, end - start);
+        self.insert_at(start, text);
+    }
+
+    fn remove_at(&mut self, mut position: usize, mut count: usize) {
+        let (store, delta, events) = self.parts();
+        while count > 0 {
+            delta.order.forget();
+            let (runs, order) = store.parts();
+            let hidden = order.hide_at(runs, position, |node, len| {
+                let len = count.min(len.into()) as u16;
+                match events.has_seen_all() {
+                    true => len,
+                    false => (0..len)
+                        .find(|i| !events.has_seen(plus(node, *i)))
+                        .unwrap_or(len),
+                }
+            });
+            match hidden {
+                Some((node, len)) => {
+                    runs.delete(&mut delta.runs, events, range(node, len));
+                    count -= usize::from(len);
+                }
+                None => (position, count) = (position + 1, count - 1),
+            }
+        }
+    }
+
+    fn insert_at(&mut self, mut position: usize, mut text: &str) {
+        let (store, delta, events) = self.parts();
+        while !text.is_empty() {
+            let (head, rest) = split_chars(text, max_len(events.next_dot()));
+            let size = measure(head);
+            let len = size[Unit::Char as usize];
+            let dot = events.mint_run(len.into());
+            let (runs, order) = store.parts();
+            let (anchor, is_ordered) = order.insert(runs, position, dot, size);
+            let run = Run {
+                dot,
+                len,
+                anchor,
+                content: Content::Text(head.into()),
+            };
+            runs.insert_copy(&run);
+            delta.runs.insert(run);
+            delta.order.forget();
+            if !is_ordered {
+                store.order.forget();
+            }
+            (position, text) = (position + usize::from(len), rest);
+        }
+    }
+}
+
+impl DotStore for Text {
+    fn is_bottom(&self) -> bool {
+        self.runs.is_bottom()
+    }
+
+    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.runs.dots()
+    }
+
+    fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
+        self.runs.dot_ranges()
+    }
+
+    fn is_live(&self, dot: Dot) -> bool {
+        self.runs.is_live(dot)
+    }
+
+    fn live_of(&self, events: &CausalContext) -> CausalContext {
+        self.runs.live_of(events)
+    }
+
+    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+        let order = &mut self.order;
+        (self.runs).join_observed(mine, &other.runs, theirs, |runs, new, obsolete| {
+            if (order.get_mut()).is_some_and(|order| !order.follow(runs, new, obsolete)) {
+                order.forget();
+            }
+        })
+    }
+
+    fn unknown_to(&self, known: &impl Knows) -> Self {
+        Self::new(self.runs.unknown_to(known))
+    }
+
+    fn conflict(&self, other: &Self) -> Option<Dot> {
+        self.runs.conflict(&other.runs)
+    }
+
+    fn mark_count(&self) -> usize {
+        self.runs.mark_count()
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.runs.heap_bytes() + self.order.get().map_or(0, Order::heap_bytes)
+    }
+
+    fn live_digest(&self) -> Option<u128> {
+        self.runs.live_digest()
+    }
+}
+
+impl Cell for Text {
+    const PROVES_ITSELF: bool = false;
+
+    fn is_visible(&self) -> bool {
+        !self.is_empty()
+    }
+
+    fn tombstone(&self) -> Option<Timestamp> {
+        None
+    }
+
+    /// Always succeeds, because decoding checks every invariant.
+    fn validate(&self) -> Result<(), InvalidBytes> {
+        Ok(())
+    }
+}
+
+impl Crdt for Text {}
+
+impl Generate for Text {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        let start = choices.pick(edit.len() + 1);
+        let end = edit.len().min(start + [0, 0, 1, 3][choices.pick(4)]);
+        let text = match start < end && choices.pick(2) == 0 {
+            true => "",
+            false => <&str>::sample(choices),
+        };
+        edit.replace(start..end, text);
+    }
+}
+
+impl Default for Text {
+    fn default() -> Self {
+        Self::new(Runs::default())
+    }
+}
+
+impl PartialEq for Text {
+    /// Compares the events. Two texts that read the same can have different events.
+    fn eq(&self, other: &Self) -> bool {
+        self.runs == other.runs
+    }
+}
+
+impl Eq for Text {}
+
+impl Hash for Text {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.runs.hash(state);
+    }
+}
+
+impl fmt::Debug for Text {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Text").field(&self.runs).finish()
+    }
+}
+
+impl fmt::Display for Text {
+    /// Writes the characters. Width and precision apply as they do for `str`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match f.width().or(f.precision()) {
+            Some(_) => f.pad(&self.chunks().collect::<alloc::string::String>()),
+            None => self.chunks().try_for_each(|chunk| f.write_str(chunk)),
+        }
+    }
+}

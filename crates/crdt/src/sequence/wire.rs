@@ -1,0 +1,355 @@
+//! The serialised form of text and lists.
+//!
+//! In every format the runs are one byte string, in dot order, and the characters are one string
+//! beside it. The byte string holds four columns of LEB128 numbers, each but the last after its
+//! length. Similar numbers stay together, which helps a general-purpose compressor.
+//!
+//! | Column | Content for one run |
+//! |---|---|
+//! | headers | from the lowest bit: content kind (2), anchor kind (2), gap flag (1), length - 1 |
+//! | dots | with the gap flag: the dot, relative to the end of the previous run |
+//! | targets | a tombstone's node, relative to the previous run's; or an item, relative to the dot |
+//! | parents | for the anchor kinds left and right: the parent, relative to the run's node |
+//!
+//! A dot of the same replica as its base is twice the zigzag difference of the counters. Any other
+//! dot is `2 * index + 1` and then the counter, where replicas are indexed in order of appearance.
+//! The first appearance has the replica ID between the two numbers.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use serde::de::{Error as _, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use smallvec::SmallVec;
+
+use super::list::Items;
+use super::run::{Anchor, BLOCK, Content, Run, Side, max_len, plus, split_chars};
+use super::runs::Runs;
+use super::{List, Text};
+use crate::{Dot, DotStore, InvalidBytes, ReplicaId};
+
+/// The largest accepted counter. The margin lets the code add a run's length without overflow.
+const MAX_COUNTER: u64 = u64::MAX - 4 * BLOCK;
+
+const HEADERS: usize = 0;
+const DOTS: usize = 1;
+const TARGETS: usize = 2;
+const PARENTS: usize = 3;
+
+const TEXT: u128 = 0;
+const DELETED: u128 = 1;
+const BACKSPACED: u128 = 2;
+const ITEM: u128 = 3;
+
+const CHAINED: u128 = 0;
+const ROOT: u128 = 1;
+const LEFT: u128 = 2;
+const RIGHT: u128 = 3;
+
+const TRUNCATED: InvalidBytes = InvalidBytes::Sequence("the data ends inside a run");
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Text")]
+struct TextWire {
+    runs: Bytes,
+    text: String,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "List")]
+struct ListWire<I> {
+    positions: Bytes,
+    items: I,
+}
+
+impl Serialize for Text {
+    /// Serialises the events as a compact byte string, and the characters as one string. The string
+    /// is ordered by writer and time of insertion, not in reading order.
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let runs = Bytes(encode(&self.runs));
+        let text = self.runs.iter().map(|run| run.text((0, run.len))).collect();
+        TextWire { runs, text }.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Text {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let TextWire { runs, text } = TextWire::deserialize(deserializer)?;
+        let runs = decode(&runs.0, Some(&text));
+        runs.map(Self::new).map_err(D::Error::custom)
+    }
+}
+
+impl<T: Serialize> Serialize for List<T> {
+    /// Serialises the positions as a compact byte string, and the items in order of their IDs.
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (positions, items) = (Bytes(encode(&self.store.0)), &self.store.1);
+        ListWire { positions, items }.serialize(serializer)
+    }
+}
+
+impl<'de, T: DotStore + Deserialize<'de>> Deserialize<'de> for List<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let ListWire { positions, items } = ListWire::<Items<T>>::deserialize(deserializer)?;
+        if items.keys().any(|id| id.counter == 0) {
+            return Err(D::Error::custom(InvalidBytes::ZeroCounter));
+        }
+        let positions = decode(&positions.0, None).map_err(D::Error::custom)?;
+        Ok(Self::new((positions, items)))
+    }
+}
+
+fn encode(runs: &Runs) -> Vec<u8> {
+    let mut writer = Writer::default();
+    let (mut end, mut previous) = (Anchor::ROOT.parent(), Anchor::ROOT.parent());
+    for run in runs.iter() {
+        let (node, has_gap) = (run.node(), run.dot != end);
+        if has_gap {
+            writer.dot(DOTS, run.dot, end);
+        }
+        let (content, target) = match run.content {
+            Content::Text(_) => (TEXT, None),
+            Content::Deleted(_) => (DELETED, Some((node, previous))),
+            Content::Backspaced(_) => (BACKSPACED, Some((node, previous))),
+            Content::Item(item) => (ITEM, Some((item, run.dot))),
+        };
+        if let Some((target, base)) = target {
+            writer.dot(TARGETS, target, base);
+        }
+        let anchor = match run.anchor.side() {
+            _ if run.anchor == Anchor::ROOT => ROOT,
+            _ if run.anchor == Anchor::chained(node) => CHAINED,
+            Side::Left => LEFT,
+            Side::Right => RIGHT,
+        };
+        if anchor >= LEFT {
+            writer.dot(PARENTS, run.anchor.parent(), node);
+        }
+        let header =
+            u128::from(run.len - 1) << 5 | u128::from(has_gap) << 4 | anchor << 2 | content;
+        put(&mut writer.columns[HEADERS], header);
+        (end, previous) = (plus(run.dot, run.len), node);
+    }
+    if runs.is_bottom() {
+        return Vec::new();
+    }
+    let mut bytes = Vec::with_capacity(writer.columns.iter().map(|c| c.len() + 4).sum());
+    for (i, column) in writer.columns.iter().enumerate() {
+        if i != PARENTS {
+            put(&mut bytes, column.len() as u128);
+        }
+        bytes.extend_from_slice(column);
+    }
+    bytes
+}
+
+/// Decodes the runs of a text with the characters `text`, or of a list if `text` is `None`.
+fn decode(bytes: &[u8], text: Option<&str>) -> Result<Runs, InvalidBytes> {
+    let mut reader = Reader::new(bytes, text)?;
+    let mut runs = Runs::default();
+    let (mut end, mut previous) = (Anchor::ROOT.parent(), Anchor::ROOT.parent());
+    while !reader.columns[HEADERS].is_empty() {
+        let run = reader.run(end, previous)?;
+        (end, previous) = (plus(run.dot, run.len), run.node());
+        runs.insert(run);
+    }
+    if reader.text.is_some_and(|rest| !rest.is_empty()) {
+        return Err(InvalidBytes::Sequence(
+            "there are more characters than events",
+        ));
+    }
+    match encode(&runs) == bytes {
+        true => Ok(runs),
+        false => Err(InvalidBytes::Sequence("the runs are not in canonical form")),
+    }
+}
+
+#[derive(Default)]
+struct Writer {
+    columns: [SmallVec<[u8; 32]>; 4],
+    replicas: BTreeMap<ReplicaId, usize>,
+}
+
+impl Writer {
+    fn dot(&mut self, column: usize, dot: Dot, base: Dot) {
+        let column = &mut self.columns[column];
+        if dot.replica == base.replica {
+            let difference = i128::from(dot.counter) - i128::from(base.counter);
+            return put(
+                column,
+                (((difference << 1) ^ (difference >> 127)) << 1) as u128,
+            );
+        }
+        let count = self.replicas.len();
+        let index = *self.replicas.entry(dot.replica).or_insert(count);
+        put(column, (index as u128) << 1 | 1);
+        if index == count {
+            put(column, dot.replica.0.into());
+        }
+        put(column, dot.counter.into());
+    }
+}
+
+fn put(bytes: &mut impl Extend<u8>, mut number: u128) {
+    while number >= 0x80 {
+        bytes.extend([number as u8 | 0x80]);
+        number >>= 7;
+    }
+    bytes.extend([number as u8]);
+}
+
+/// Reads a number of at most 70 bits.
+fn take(bytes: &mut &[u8]) -> Result<u128, InvalidBytes> {
+    let mut number = 0;
+    for shift in (0..70).step_by(7) {
+        let byte = *bytes.split_off_first().ok_or(TRUNCATED)?;
+        number |= u128::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Ok(number);
+        }
+    }
+    Err(InvalidBytes::CounterOverflow)
+}
+
+struct Reader<'a> {
+    columns: [&'a [u8]; 4],
+    replicas: Vec<ReplicaId>,
+    text: Option<&'a str>,
+}
+
+impl<'a> Reader<'a> {
+    fn new(mut bytes: &'a [u8], text: Option<&'a str>) -> Result<Self, InvalidBytes> {
+        let mut columns: [&[u8]; 4] = [&[]; 4];
+        if !bytes.is_empty() {
+            for column in &mut columns[..PARENTS] {
+                let len = usize::try_from(take(&mut bytes)?).map_err(|_| TRUNCATED)?;
+                *column = bytes.split_off(..len).ok_or(TRUNCATED)?;
+            }
+            columns[PARENTS] = bytes;
+        }
+        Ok(Self {
+            columns,
+            replicas: Vec::new(),
+            text,
+        })
+    }
+
+    /// Reads the run after one that has the node `previous` and ends before `end`.
+    fn run(&mut self, end: Dot, previous: Dot) -> Result<Run, InvalidBytes> {
+        let header = take(&mut self.columns[HEADERS])?;
+        let dot = match header >> 4 & 1 {
+            0 => checked(end.replica, end.counter.into())?,
+            _ => self.dot(DOTS, end)?,
+        };
+        if dot < end {
+            return Err(InvalidBytes::Unsorted("runs of a text or list"));
+        }
+        if header >> 5 >= max_len(dot).into() {
+            return Err(InvalidBytes::Sequence(
+                "a run crosses a multiple of 512 events",
+            ));
+        }
+        let len = (header >> 5) as u16 + 1;
+        let content = match (header & 3, self.text) {
+            (DELETED, _) => Content::Deleted(self.dot(TARGETS, previous)?),
+            (BACKSPACED, _) => Content::Backspaced(self.dot(TARGETS, previous)?),
+            (ITEM, None) if len == 1 => Content::Item(self.dot(TARGETS, dot)?),
+            (TEXT, Some(text)) => {
+                let (head, rest) = split_chars(text, len);
+                if rest.is_empty() && head.chars().count() < len.into() {
+                    return Err(InvalidBytes::Sequence(
+                        "there are more events than characters",
+                    ));
+                }
+                self.text = Some(rest);
+                Content::Text(head.into())
+            }
+            _ => {
+                return Err(InvalidBytes::Sequence(
+                    "a run has the wrong kind of content",
+                ));
+            }
+        };
+        let mut run = Run {
+            dot,
+            len,
+            anchor: Anchor::ROOT,
+            content,
+        };
+        let node = run.node();
+        for first in [dot, node] {
+            checked(
+                first.replica,
+                i128::from(first.counter) + i128::from(len) - 1,
+            )?;
+        }
+        run.anchor = match header >> 2 & 3 {
+            ROOT => Anchor::ROOT,
+            CHAINED if node.counter == 1 => return Err(InvalidBytes::ZeroCounter),
+            CHAINED => Anchor::chained(node),
+            LEFT => Anchor::new(self.dot(PARENTS, node)?, Side::Left),
+            _ => Anchor::new(self.dot(PARENTS, node)?, Side::Right),
+        };
+        Ok(run)
+    }
+
+    fn dot(&mut self, column: usize, base: Dot) -> Result<Dot, InvalidBytes> {
+        let column = &mut self.columns[column];
+        let code = take(column)? as i128;
+        if code & 1 == 0 {
+            let difference = (code >> 2) ^ -(code >> 1 & 1);
+            return checked(base.replica, i128::from(base.counter) + difference);
+        }
+        let index = usize::try_from(code >> 1).unwrap_or(usize::MAX);
+        if index == self.replicas.len() {
+            let id = u64::try_from(take(column)?).map_err(|_| InvalidBytes::CounterOverflow)?;
+            self.replicas.push(ReplicaId(id));
+        }
+        let unknown = InvalidBytes::Sequence("a run refers to a replica that is not listed");
+        let replica = *self.replicas.get(index).ok_or(unknown)?;
+        checked(replica, take(column)? as i128)
+    }
+}
+
+fn checked(replica: ReplicaId, counter: i128) -> Result<Dot, InvalidBytes> {
+    match u64::try_from(counter) {
+        Ok(counter @ 1..=MAX_COUNTER) => Ok(Dot::new(replica, counter)),
+        _ if counter <= 0 => Err(InvalidBytes::ZeroCounter),
+        _ => Err(InvalidBytes::CounterOverflow),
+    }
+}
+
+/// A byte string. Formats without byte strings, such as JSON, write a list of numbers.
+struct Bytes(Vec<u8>);
+
+impl Serialize for Bytes {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Bytes {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_byte_buf(Self(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Bytes {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the runs of a text or list, as bytes")
+    }
+
+    fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<Self, E> {
+        Ok(Self(bytes.into()))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut access: A) -> Result<Self, A::Error> {
+        while let Some(byte) = access.next_element()? {
+            self.0.push(byte);
+        }
+        Ok(self)
+    }
+}
