@@ -1,1 +1,46 @@
-//! Persistent collections.
+//! Lattices over the persistent B-trees of the [`imbl`](im) crate, for states with many snapshots.
+//!
+//! | Type | Behaves and encodes like | Wraps |
+//! |---|---|---|
+//! | [`PersistentSet`] | [`SetUnion`](crate::SetUnion) | [`OrdSet`] |
+//! | [`PersistentMap`] | [`MapOf`](crate::MapOf) | [`OrdMap`] |
+//!
+//! A clone takes constant time and shares all of its tree with the original. A later change copies
+//! only the path to the changed entry. Joins, differences and comparisons skip the subtrees that
+//! two states share, so for two *relatives*, which descend from one clone, they cost O(d log n) for
+//! d changed entries out of n. States that were built or decoded separately share nothing, and take
+//! one pass over both.
+//!
+//! A join with a greater or equal state adopts that state's tree. Relatives that join each other
+//! therefore share everything again, and the next join costs only the changes since.
+//!
+//! The wrappers exist because `imbl` orders its collections lexicographically, whereas a
+//! [`Lattice`](crate::Lattice) must be ordered by inclusion. They convert from and to the `imbl`
+//! types with `From`.
+//!
+//! # Why the other types do not use `imbl`
+//!
+//! They are built for joining deltas and states from other processes, which share no subtrees.
+//!
+//! - [`OrMap`](crate::OrMap) and [`LwwMap`](crate::LwwMap) store sorted chunks and join two maps in
+//!   place in one ordered pass, which is faster than inserting into a B-tree entry by entry. Their
+//!   clones share unchanged chunks.
+//! - [`CausalMap`](crate::CausalMap) needs hash lookups as well as ordered iteration and
+//!   constant-time snapshots. A persistent B-tree provides only the last two.
+//! - A [`CausalContext`](crate::CausalContext) usually has a few entries, which it stores inline.
+//! - `imbl` needs `std`, and the rest of this crate does not.
+
+mod map;
+mod set;
+
+#[doc(no_inline)]
+pub use im::{OrdMap, OrdSet};
+pub use map::PersistentMap;
+pub use set::PersistentSet;
+
+/// Returns `true` if looking up `few` entries in a tree of `many` is faster than a pass over both.
+///
+/// Relatives of such different sizes differ in most entries, so sharing would not shorten the pass.
+const fn is_much_smaller(few: usize, many: usize) -> bool {
+    few < many.div_ceil(8)
+}
