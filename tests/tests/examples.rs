@@ -33,7 +33,10 @@ fn run(package: &str, names: &[&str]) {
 
 #[test]
 fn the_examples_of_crdt_hold() {
-    run("crdt", &["shopping_cart", "offline_document", "presence"]);
+    run(
+        "crdt",
+        &["kanban", "shopping_cart", "offline_document", "presence"],
+    );
 }
 
 #[test]
