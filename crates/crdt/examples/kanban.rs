@@ -49,8 +49,10 @@ fn main() -> Result {
     add_card(&mut laptop, "Write docs");
     add_card(&mut laptop, "Fix login");
     laptop.change(|board| {
-        (board.cards()).update(1, |card| card.description().insert(0, "Fails"))
-    })??;
+        board
+            .cards()
+            .update(1, |card| card.description().push_str("Fails"))
+    })?;
 
     // The phone needs only the ID of the document.
     let mut phone = Document::<Board>::with_id(laptop.id())?;
