@@ -5,6 +5,7 @@ mod faults;
 mod formats;
 mod schedules;
 mod simulation;
+mod structs;
 
 use crdt::document::Path;
 use crdt::{AddWinsSet, Document, ObjectId, OrMap};

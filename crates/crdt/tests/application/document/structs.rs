@@ -1,0 +1,176 @@
+//! Documents of derived structs, lists and text.
+
+use crdt::document::{DocumentError, Segment};
+use crdt::{Counter, Crdt, Document, List, Register, Shape, Text};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::simulation::Random;
+use super::{ID, printed};
+
+#[derive(Crdt)]
+struct Card {
+    votes: Counter,
+    notes: Text,
+}
+
+#[derive(Crdt)]
+struct Board {
+    title: Register<String>,
+    cards: List<Card>,
+}
+
+mod older {
+    #[derive(crdt::Crdt)]
+    pub(super) struct Board {
+        pub(super) title: crdt::Register<String>,
+    }
+}
+
+/// Exchanges enough messages for a sync without loss, and returns the paths that changed in `b`.
+fn sync<A, B>(a: &mut Document<A>, b: &mut Document<B>) -> Result<Vec<String>, DocumentError>
+where
+    A: Crdt + Shape + Serialize + DeserializeOwned,
+    B: Crdt + Shape + Serialize + DeserializeOwned,
+{
+    let mut changed = Vec::new();
+    for _ in 0..4 {
+        if let Some(message) = a.sync_message("b")? {
+            changed.extend(printed(&b.receive("a", &message)?));
+        }
+        if let Some(message) = b.sync_message("a")? {
+            a.receive("b", &message)?;
+        }
+    }
+    Ok(changed)
+}
+
+type Outcome = Result<(), Box<dyn std::error::Error>>;
+
+#[test]
+fn paths_name_fields_and_list_items() -> Outcome {
+    let mut a = Document::<Board>::with_id(ID)?;
+    for notes in ["first", "second"] {
+        a.change(|board| board.cards().push(|card| card.notes().insert(0, notes)))?;
+    }
+    let mut b = Document::<Board>::open(&a.save()?)?;
+    a.change(|board| board.cards().update(1, |card| card.votes().add(1)))?;
+    let paths = b.merge(&a.save()?)?;
+    let [
+        Segment::Field("cards"),
+        Segment::Item(item),
+        Segment::Field("votes"),
+    ] = paths[0][..]
+    else {
+        panic!("{paths:?}");
+    };
+    assert_eq!((paths.len(), b.cards.index_of(item)), (1, Some(1)));
+
+    a.change(|board| board.cards().update(1, |card| card.notes().remove(0..3)))??;
+    assert_eq!(sync(&mut a, &mut b)?, [format!("/cards/{item}/notes")]);
+    let card = format!("/cards/{item}");
+    a.change(|board| board.cards().move_item(1, 0))?;
+    let moved = sync(&mut a, &mut b)?;
+    a.change(|board| board.cards().remove(0))?;
+    let removed = sync(&mut a, &mut b)?;
+    for paths in [moved, removed] {
+        let is_card_or_list = |path: &String| path.starts_with(&card) || path == "/cards";
+        assert!(
+            !paths.is_empty() && paths.iter().all(is_card_or_list),
+            "{paths:?}"
+        );
+    }
+    assert_eq!(*a, *b);
+    Ok(())
+}
+
+#[test]
+fn keystroke_in_a_long_text_sends_a_small_message() -> Outcome {
+    let [mut a, mut b] = [1, 2].map(|random| Document::<Board>::new_with_random(ID, random));
+    let text = "word ".repeat(2_000);
+    a.change(|board| board.cards().push(|card| card.notes().insert(0, &text)))?;
+    sync(&mut a, &mut b)?;
+    for at in [5_000, 17, 9_000] {
+        a.change(|board| (board.cards()).update(0, |card| card.notes().splice(at..at + 1, "x")))??;
+        let size = a.sync_message("b")?.map_or(0, |message| message.len());
+        assert!((1..200).contains(&size), "{size} bytes");
+        sync(&mut a, &mut b)?;
+        assert_eq!(a.save()?, b.save()?);
+    }
+    Ok(())
+}
+
+#[test]
+fn older_program_refuses_data_in_a_new_field_until_it_is_upgraded() -> Outcome {
+    use older::BoardEdit as _;
+
+    let mut old = Document::<older::Board>::with_id(ID)?;
+    let mut new = Document::<Board>::with_id(ID)?;
+    old.change(|board| board.title().set("Launch"));
+    assert_eq!(sync(&mut old, &mut new)?, ["/title"]);
+
+    new.change(|board| board.cards().push(|card| card.votes().add(1)));
+    let file = old.save()?;
+    let refused = sync(&mut old, &mut new);
+    assert!(
+        matches!(refused, Err(DocumentError::Envelope(_))),
+        "{refused:?}"
+    );
+    assert_eq!(old.save()?, file);
+
+    let mut upgraded = Document::<Board>::open(&file)?;
+    sync(&mut upgraded, &mut new)?;
+    assert_eq!((upgraded.cards.len(), &*upgraded), (1, &*new));
+    Ok(())
+}
+
+/// Makes one random edit. An edit at a position that does not exist is refused and changes nothing.
+fn edit(doc: &mut Document<Board>, random: &mut Random) {
+    let [kind, index, at] = [8, 3, 3].map(|bound| random.below(bound));
+    let _refused = doc.change(|board| {
+        let mut cards = board.cards();
+        match kind {
+            0 | 1 => cards.insert(index, |card| card.notes().push_str("note")),
+            2 => cards.remove(index),
+            3 => cards.move_item(index, at),
+            4 => cards.update(index, |card| card.votes().add(1)),
+            5 => cards.update(index, |card| card.notes().remove(at..at + 2))?,
+            _ => cards.update(index, |card| card.notes().insert(at, "ab"))?,
+        }
+    });
+}
+
+#[test]
+fn boards_converge_through_lossy_sync_merges_and_old_files() -> Outcome {
+    for seed in 0..20 {
+        let mut random = Random(seed);
+        let [mut a, mut b] =
+            [(); 2].map(|()| Document::<Board>::new_with_random(ID, random.next()));
+        let mut files = vec![a.save()?];
+        for _ in 0..150 {
+            let (doc, peer, [name, peer_name]) = match random.below(2) {
+                0 => (&mut a, &mut b, ["a", "b"]),
+                _ => (&mut b, &mut a, ["b", "a"]),
+            };
+            let file = &files[random.below(files.len())];
+            match random.below(30) {
+                0 => *doc = Document::open_with_random(file, random.next())?,
+                1 => drop(doc.merge(file)?),
+                2..5 => files.push(doc.save()?),
+                5..17 => edit(doc, &mut random),
+                17..20 => drop(doc.sync_message(peer_name)?),
+                _ => {
+                    if let Some(message) = doc.sync_message(peer_name)? {
+                        let before = Board::clone(peer);
+                        let paths = peer.receive(name, &message)?;
+                        assert_eq!(paths.is_empty(), before == **peer, "seed {seed}");
+                    }
+                }
+            }
+        }
+        sync(&mut a, &mut b)?;
+        assert_eq!(a.save()?, b.save()?, "seed {seed}");
+        assert!(a.cards.iter().eq(b.cards.iter()), "seed {seed}");
+    }
+    Ok(())
+}
