@@ -1,4 +1,4 @@
-use crdt::{CausalReplica, Counter, Crdt, LwwCell, LwwRegister, OrMap, PnCounter};
+use crdt::{CausalReplica, Counter, Crdt, List, LwwCell, LwwRegister, OrMap, PnCounter};
 
 struct NotDerived;
 
@@ -13,6 +13,7 @@ struct Card {
     votes: PnCounter,
     scores: OrMap<String, u64>,
     inner: NotDerived,
+    names: List<String>,
     correct: Counter,
 }
 

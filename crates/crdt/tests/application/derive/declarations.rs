@@ -3,7 +3,10 @@
 use std::fmt::{self, Display};
 
 use crdt::laws::Generate;
-use crdt::{AddWinsSet, Crdt, DotSet, DotStore as _, Enveloped, MvCell, OrMap, Shape};
+use crdt::{
+    AddWinsSet, Crdt, Document, DotSet, DotStore as _, Enveloped, List, MvCell, ObjectId, OrMap,
+    Shape,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -59,6 +62,22 @@ fn struct_lacks_only_the_traits_that_its_values_lack() {
     );
     assert!(implements!(Tree<Plain, Plain>: Crdt));
     assert!(implements!(Board: Send) && implements!(Board: Sync));
+}
+
+#[test]
+fn struct_that_contains_itself_through_a_list_is_lawful_and_can_be_saved() {
+    #[derive(Crdt)]
+    struct Outline {
+        text: MvCell<u8>,
+        children: List<Outline>,
+    }
+    assert_eq!(crdt::laws::check::<Outline>(), Ok(()));
+    let mut document = Document::<Outline>::new_with_random(ObjectId(1), 1);
+    document.change(|root| root.children().push(|child| child.text().set(7)));
+    let file = document.save().expect("the outline encodes");
+    let opened = Document::<Outline>::open_with_random(&file, 2).expect("the file opens");
+    let child = opened.children.get(0).expect("the child was saved");
+    assert!(child.text.values().eq([&7]));
 }
 
 #[test]

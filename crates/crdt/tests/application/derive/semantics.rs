@@ -112,7 +112,7 @@ fn removing_a_struct_from_a_map_keeps_only_concurrent_changes() {
     let tagged = b.change(|board| {
         board
             .cards()
-            .update(7, |card| card.tags().add("new".into()))
+            .update(7, |card| card.tags().add("new".into()));
     });
     a.join(&tagged).expect("the IDs differ");
     b.join(&removed).expect("the IDs differ");
