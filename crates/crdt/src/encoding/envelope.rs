@@ -1,6 +1,6 @@
 //! Bytes that say what they are: for files, and for peers of another version.
 
-mod depth;
+pub(crate) mod depth;
 mod shape;
 
 use alloc::vec::Vec;

@@ -19,18 +19,18 @@ pub const MAX_ENVELOPE_DEPTH: usize = 128;
 
 /// Records whether the limit was reached, because postcard discards the text of custom errors.
 #[derive(Default)]
-pub(super) struct Limit {
+pub(crate) struct Limit {
     is_exceeded: Cell<bool>,
 }
 
 impl Limit {
     /// Wraps an outermost value or a deserialiser.
-    pub(super) fn apply<T>(&self, inner: T) -> Limited<'_, T> {
+    pub(crate) fn apply<T>(&self, inner: T) -> Limited<'_, T> {
         let (limit, levels) = (self, 0);
         Depth { limit, levels }.wrap(inner)
     }
 
-    pub(super) fn is_exceeded(&self) -> bool {
+    pub(crate) fn is_exceeded(&self) -> bool {
         self.is_exceeded.get()
     }
 }
@@ -58,7 +58,7 @@ impl<'a> Depth<'a> {
 }
 
 /// Forwards every call to `inner`, and wraps the objects that the call passes on.
-pub(super) struct Limited<'a, T> {
+pub(crate) struct Limited<'a, T> {
     inner: T,
     depth: Depth<'a>,
 }
