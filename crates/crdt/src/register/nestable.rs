@@ -15,9 +15,9 @@ use crate::{Cell, Crdt, Dot, DotFun, DotStore, Edit, Float, InvalidBytes, Knows,
 /// [`get`](Self::get) picks the same winner among them on every replica: the write with the latest
 /// time, and among those the write with the greatest dot (replica ID first).
 ///
-/// [`set`](Edit#method.set) needs no clock. Its time is one above the times that it replaces, so
+/// `set` on an [`Edit`] needs no clock. Its time is one above the times that it replaces, so
 /// the longer chain of writes wins. To let the most recent write win, use
-/// [`set_at`](Edit#method.set_at) on all replicas.
+/// `set_at` on all replicas.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
