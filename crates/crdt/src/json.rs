@@ -1,5 +1,170 @@
-//! JSON.
+//! A schemaless document: [`Json`], the [`Pointer`]s into it, and its [`Conflict`]s.
 
-/// JSON.
-#[derive(Debug)]
-pub struct Json;
+mod assign;
+mod diff;
+mod edit;
+mod error;
+mod generate;
+mod node;
+mod pointer;
+mod store;
+mod wire;
+
+pub use error::JsonError;
+pub use pointer::{Pointer, Step};
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt::{self, Write as _};
+use serde_json::Value;
+
+use crate::Text;
+use node::{Head, Node};
+
+/// The maximum number of steps from the root of a [`Json`] document to a value.
+///
+/// The limit bounds recursion. It also keeps the serialised state within
+/// [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH) and within the recursion limit of
+/// `serde_json`, with room for enclosing types.
+pub const MAX_JSON_DEPTH: usize = 20;
+
+/// A JSON document that replicas can edit concurrently, for data whose schema is not known at
+/// compile time.
+///
+/// Objects merge by key like an [`OrMap`](crate::OrMap), arrays merge like a [`List`](crate::List),
+/// and the other values are last-writer-wins [`Register`](crate::Register)s. A string is replaced
+/// as a whole, unless `set_text` has made it a [`Text`]. A new document reads as `null`.
+///
+/// Write with the methods of [`Edit<Json>`](crate::Edit): `set`, `remove`, `insert`, `push`,
+/// `move_item`, `set_text` and `splice`. Each takes a [`Pointer`], and changes nothing if it fails.
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | changes to different keys or items | both apply |
+/// | two objects, two arrays or two texts are written to one place | their contents merge |
+/// | other different values are written to one place | one wins, as in a `Register`; the others are [conflicts](Self::conflicts) |
+/// | a change inside a container, and its replacement by another type | the replacement wins; the container, with only that change, is a conflict |
+/// | a change inside an object, and its removal | the object stays, with only that change |
+///
+/// **Order and join.** Each place holds a register, an object, an array and a text, which are
+/// compared and joined separately. The register selects the one that readers see.
+///
+/// **Invariants.** No value is more than [`MAX_JSON_DEPTH`] steps from the root. Numbers are
+/// finite. Decoding checks both in every format.
+///
+/// **Cost.** One event for each value, including each object and array. An edit costs one map or
+/// list update per step of its pointer, plus a comparison of the new value with the old one.
+///
+/// ```
+/// use crdt::{CausalReplica, Json, ObjectId, ReplicaId};
+/// use serde_json::json;
+///
+/// let mut a = CausalReplica::<Json>::new(ObjectId(1), ReplicaId(1));
+/// let mut b = CausalReplica::<Json>::new(ObjectId(1), ReplicaId(2));
+/// let card = json!({"title": "Tea", "tags": ["hot"]});
+/// b.join(&a.change(|doc| doc.set("", &card).expect("not too deep")))?;
+///
+/// let from_a = a.change(|doc| {
+///     doc.set("/title", &json!("Green tea")).expect("the root is an object");
+///     doc.push("/tags", &json!("green")).expect("the tags are an array");
+/// });
+/// let from_b = b.change(|doc| doc.set("/title", &json!(7)).expect("the root is an object"));
+/// a.join(&from_b)?;
+/// b.join(&from_a)?;
+/// assert_eq!(a.to_value(), json!({"title": 7, "tags": ["hot", "green"]}));
+/// let conflict = &b.conflicts()[0];
+/// assert_eq!(conflict.pointer, "/title");
+/// assert_eq!(conflict.values, [json!(7), json!("Green tea")]);
+/// # Ok::<(), crdt::IdentityReused>(())
+/// ```
+///
+/// **Conversion.** A [`Value`] is stored without loss: `u64`, `i64` and `f64` numbers stay
+/// distinct, and empty containers are kept. Keys are read in ascending order. With the
+/// `arbitrary_precision` feature of `serde_json`, other numbers are rounded to `f64`. `Serialize`
+/// writes the replicated state; for plain JSON use [`to_value`](Self::to_value) or `Display`.
+///
+/// **When not to use it.** If you know the schema, derive [`Crdt`](crate::Crdt) for a struct. The
+/// compiler then checks the types, and fields can be counters and sets.
+///
+/// Source: Kleppmann, Beresford, *A Conflict-Free Replicated JSON Datatype*, 2017.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+pub struct Json {
+    root: Node,
+}
+
+/// Different values that were written concurrently to one place of a [`Json`] document.
+///
+/// To resolve the conflict, `set` the pointer to any value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Conflict {
+    /// The place, as a JSON Pointer.
+    pub pointer: String,
+    /// The concurrent values, at least two. The first is the one that readers see.
+    pub values: Vec<Value>,
+}
+
+impl Json {
+    /// Returns the whole document, with the winner of each conflict.
+    pub fn to_value(&self) -> Value {
+        self.root.to_value()
+    }
+
+    /// Returns a copy of the value at `pointer`, or `None` if there is no such value.
+    pub fn get<'a>(&self, pointer: impl Into<Pointer<'a>>) -> Option<Value> {
+        pointer.into().find(&self.root).map(Node::to_value)
+    }
+
+    /// Returns the [`Text`] at `pointer`, for example to make a cursor.
+    ///
+    /// Returns `None` if the value is not a text, or if the text is empty and has no history.
+    pub fn text<'a>(&self, pointer: impl Into<Pointer<'a>>) -> Option<&Text> {
+        let node = pointer.into().find(&self.root)?;
+        node.text().filter(|_| node.head() == Some(&Head::Text))
+    }
+
+    /// Returns the conflicts in the document, outermost first. Visits every value.
+    ///
+    /// Conflicts inside a losing container have no pointer. They are listed once that container has
+    /// been chosen with `set`.
+    pub fn conflicts(&self) -> Vec<Conflict> {
+        let mut conflicts = Vec::new();
+        collect_conflicts(&self.root, &mut String::new(), &mut conflicts);
+        conflicts
+    }
+}
+
+fn collect_conflicts(node: &Node, pointer: &mut String, conflicts: &mut Vec<Conflict>) {
+    let heads = node.heads();
+    if heads.len() > 1 {
+        conflicts.push(Conflict {
+            pointer: pointer.clone(),
+            values: heads.iter().map(|head| node.value_as(head)).collect(),
+        });
+    }
+    let length = pointer.len();
+    let mut enter = |token: &dyn fmt::Display, child| {
+        // Writing to a string cannot fail.
+        let _ = write!(pointer, "/{token}");
+        collect_conflicts(child, pointer, conflicts);
+        pointer.truncate(length);
+    };
+    match heads.first() {
+        Some(Head::Object) => (node.entries()).for_each(|(k, v)| enter(&pointer::escape(k), v)),
+        Some(Head::Array) => (node.items().enumerate()).for_each(|(i, v)| enter(&i, v)),
+        _ => {}
+    }
+}
+
+impl From<&Json> for Value {
+    fn from(json: &Json) -> Self {
+        json.to_value()
+    }
+}
+
+impl fmt::Display for Json {
+    /// Formats the document as JSON text. `{:#}` indents it.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_value().fmt(f)
+    }
+}

@@ -1,0 +1,201 @@
+//! The mutators of a document. Each checks its arguments first, so that an error changes nothing.
+
+use alloc::sync::Arc;
+use core::ops::Range;
+use serde_json::Value;
+
+use super::assign::{assign, assign_text, check, discard, in_range, keep_present};
+use super::error::TOO_DEEP;
+use super::node::{Head, NodeEdit, edit_array, edit_object, edit_text, register};
+use super::pointer::Hop;
+use super::{Json, JsonError, MAX_JSON_DEPTH, Pointer};
+use crate::{DotStore as _, Edit, Text};
+
+impl Edit<'_, Json> {
+    /// Makes the value at `pointer` equal to `value`, and resolves a conflict at that place.
+    ///
+    /// Missing keys are created, with objects for missing parents. A last token of `-` appends to
+    /// an array. Only the parts that differ generate events, so you can read the document, modify
+    /// the [`Value`] and write it back without overwriting concurrent changes to other parts. A
+    /// text stays a text if it is set to a string.
+    ///
+    /// Arrays and texts are compared by their shortest edit script. If that has more than 256
+    /// insertions and deletions, everything between the first and the last difference is rewritten.
+    /// A reordered item is removed and inserted; to keep its identity, use `move_item`.
+    ///
+    /// # Errors
+    /// [`JsonError`] if the pointer is malformed, leads through a value of another type or past the
+    /// end of an array, or if the result would be deeper than [`MAX_JSON_DEPTH`].
+    #[doc(alias("assign", "reconcile"))]
+    pub fn set<'a>(
+        &mut self,
+        pointer: impl Into<Pointer<'a>>,
+        value: &Value,
+    ) -> Result<(), JsonError> {
+        let hops = pointer.into().route(&self.root)?.hops;
+        check(value, MAX_JSON_DEPTH - hops.len())?;
+        self.at(&hops, &mut |node| assign(node, value, true));
+        Ok(())
+    }
+
+    /// Makes the value at `pointer` a [`Text`] with the contents `text`, so that concurrent edits
+    /// of the string merge.
+    ///
+    /// Let one replica create the text. If two do so concurrently, it contains both strings.
+    ///
+    /// # Errors
+    /// [`JsonError`] under the same conditions as `set`.
+    pub fn set_text<'a>(
+        &mut self,
+        pointer: impl Into<Pointer<'a>>,
+        text: &str,
+    ) -> Result<(), JsonError> {
+        let hops = pointer.into().route(&self.root)?.hops;
+        self.at(&hops, &mut |node| assign_text(node, text, true));
+        Ok(())
+    }
+
+    /// Removes the key or the item at `pointer`. Removing the root makes the document read as
+    /// `null`.
+    ///
+    /// # Errors
+    /// [`JsonError`] if the pointer is malformed or names no value.
+    pub fn remove<'a>(&mut self, pointer: impl Into<Pointer<'a>>) -> Result<(), JsonError> {
+        let route = pointer.into().route(&self.root)?;
+        route.node.ok_or_else(|| route.not_found())?;
+        let mut hops = route.hops;
+        let last = hops.pop();
+        self.at(&hops, &mut |parent| match &last {
+            Some(Hop::Key(key)) => {
+                keep_present(parent);
+                edit_object(parent, |object| object.remove(key));
+            }
+            Some(Hop::Index(index)) => {
+                keep_present(parent);
+                edit_array(parent, |array| in_range(array.remove(*index)));
+            }
+            _ => discard(parent, true),
+        });
+        Ok(())
+    }
+
+    /// Inserts `value` into the array at `pointer`, so that it has the index `index`.
+    ///
+    /// # Errors
+    /// [`JsonError`] if the pointer names no array, `index` is greater than the array's length, or
+    /// the result would be deeper than [`MAX_JSON_DEPTH`].
+    pub fn insert<'a>(
+        &mut self,
+        pointer: impl Into<Pointer<'a>>,
+        index: usize,
+        value: &Value,
+    ) -> Result<(), JsonError> {
+        self.insert_item(&pointer.into(), Some(index), value)
+    }
+
+    /// Appends `value` to the array at `pointer`.
+    ///
+    /// # Errors
+    /// [`JsonError`] if the pointer names no array, or the result would be deeper than
+    /// [`MAX_JSON_DEPTH`].
+    pub fn push<'a>(
+        &mut self,
+        pointer: impl Into<Pointer<'a>>,
+        value: &Value,
+    ) -> Result<(), JsonError> {
+        self.insert_item(&pointer.into(), None, value)
+    }
+
+    /// Moves the item at index `from` of the array at `pointer`, so that it has the index `to`.
+    /// Concurrent changes to the item follow it.
+    ///
+    /// # Errors
+    /// [`JsonError`] if the pointer names no array, or an index is not less than its length.
+    pub fn move_item<'a>(
+        &mut self,
+        pointer: impl Into<Pointer<'a>>,
+        from: usize,
+        to: usize,
+    ) -> Result<(), JsonError> {
+        let route = pointer.into().route(&self.root)?;
+        let len = route.container(&Head::Array)?.item_count();
+        route.check(from.max(to) < len, from.max(to), len)?;
+        let hops = route.hops;
+        self.at(&hops, &mut |node| {
+            edit_array(node, |array| in_range(array.move_item(from, to)));
+        });
+        Ok(())
+    }
+
+    /// Replaces the characters in `range` of the text at `pointer` with `inserted`. Positions count
+    /// Unicode scalar values.
+    ///
+    /// # Errors
+    /// [`JsonError`] if the pointer names no text made by `set_text`, or the range is reversed or
+    /// ends past the text.
+    pub fn splice<'a>(
+        &mut self,
+        pointer: impl Into<Pointer<'a>>,
+        range: Range<usize>,
+        inserted: &str,
+    ) -> Result<(), JsonError> {
+        let route = pointer.into().route(&self.root)?;
+        let len = route.container(&Head::Text)?.text().map_or(0, Text::len);
+        let Range { start, end } = range;
+        if end < start {
+            return Err(JsonError::ReversedRange { start, end });
+        }
+        route.check(end <= len, end, len)?;
+        let hops = route.hops;
+        self.at(&hops, &mut |node| {
+            keep_present(node);
+            edit_text(node, |text| in_range(text.splice(start..end, inserted)));
+        });
+        Ok(())
+    }
+
+    fn insert_item(
+        &mut self,
+        pointer: &Pointer<'_>,
+        index: Option<usize>,
+        value: &Value,
+    ) -> Result<(), JsonError> {
+        let route = pointer.route(&self.root)?;
+        let len = route.container(&Head::Array)?.item_count();
+        let index = index.unwrap_or(len);
+        route.check(index <= len, index, len)?;
+        let hops = route.hops;
+        let levels = (MAX_JSON_DEPTH - hops.len()).checked_sub(1);
+        check(value, levels.ok_or(TOO_DEEP)?)?;
+        self.at(&hops, &mut |node| {
+            edit_array(node, |array| {
+                in_range(array.insert(index, |item| assign(item, value, false)));
+            });
+        });
+        Ok(())
+    }
+
+    fn at(&mut self, hops: &[Hop], change: &mut dyn FnMut(&mut NodeEdit<'_>)) {
+        let (store, delta, events) = self.parts();
+        let mut root = Edit::new(&mut store.root, &mut delta.root, events);
+        descend(&mut root, hops, change);
+    }
+}
+
+/// Applies `change` to the place that `hops` lead to, and creates the objects on the way.
+fn descend(node: &mut NodeEdit<'_>, hops: &[Hop], change: &mut dyn FnMut(&mut NodeEdit<'_>)) {
+    let Some((hop, rest)) = hops.split_first() else {
+        return change(node);
+    };
+    let inner = |child: &mut NodeEdit<'_>| descend(child, rest, change);
+    match hop {
+        Hop::Key(key) => {
+            if node.is_bottom() {
+                register(node).set(Head::Object);
+            }
+            edit_object(node, |object| object.update(Arc::clone(key), inner));
+        }
+        Hop::Index(index) => edit_array(node, |array| in_range(array.update(*index, inner))),
+        Hop::Append => edit_array(node, |array| in_range(array.insert(array.len(), inner))),
+    }
+}

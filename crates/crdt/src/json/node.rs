@@ -1,0 +1,184 @@
+//! One place of a document, and how its value is read.
+
+use alloc::string::ToString as _;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use serde_json::{Number, Value};
+
+use super::store::Boxed;
+use crate::encoding::wire::number;
+use crate::{DotMap, Edit, Float, List, Register, Text};
+
+/// What a write to a place says: the value itself, or the type of container that holds the value.
+///
+/// The event of a container keeps the place present while the container is empty. The order of the
+/// variants is part of the serialised form.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Head {
+    Null,
+    Bool(bool),
+    Unsigned(#[serde(with = "number")] u64),
+    Negative(#[serde(with = "number")] i64),
+    Float(Float),
+    String(Arc<str>),
+    Object,
+    Array,
+    Text,
+}
+
+impl Head {
+    /// Returns `None` for a number that exceeds the range of `f64`.
+    pub(super) fn of_number(number: &Number) -> Option<Self> {
+        let unsigned = number.as_u64().map(Self::Unsigned);
+        let negative = || number.as_i64().filter(|n| *n < 0).map(Self::Negative);
+        let float = || number.as_f64().map(|float| Self::Float(Float(float)));
+        unsigned.or_else(negative).or_else(float)
+    }
+
+    pub(super) const fn type_name(&self) -> &'static str {
+        match self {
+            Self::Null => "null",
+            Self::Bool(_) => "a boolean",
+            Self::Unsigned(_) | Self::Negative(_) | Self::Float(_) => "a number",
+            Self::String(_) => "a plain string",
+            Self::Object => "an object",
+            Self::Array => "an array",
+            Self::Text => "a text made by `set_text`",
+        }
+    }
+}
+
+pub(super) type Object = DotMap<Arc<str>, Node>;
+
+/// Most places have no container, and most containers are objects.
+pub(super) type Containers = Boxed<(Object, (Boxed<List<Node>>, Boxed<Text>))>;
+
+/// The events of one place. Several of its parts have events only after concurrent writes.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+pub(super) struct Node {
+    pub(super) parts: (Register<Head>, Containers),
+}
+
+impl Node {
+    /// Returns the head that readers see, or `None` if the place has no events.
+    pub(super) fn head(&self) -> Option<&Head> {
+        self.parts.0.get().or_else(|| self.implied_heads().next())
+    }
+
+    /// Returns the distinct concurrent heads, starting with [`head`](Self::head).
+    pub(super) fn heads(&self) -> Vec<&Head> {
+        let mut seen = alloc::collections::BTreeSet::new();
+        let heads = self.parts.0.values().chain(self.implied_heads());
+        heads.filter(|head| seen.insert(*head)).collect()
+    }
+
+    /// A concurrent change inside a container outlives the removal of the container's head.
+    fn implied_heads(&self) -> impl Iterator<Item = &Head> {
+        let heads = [
+            self.object().map(|_| &Head::Object),
+            self.array().map(|_| &Head::Array),
+            self.text().map(|_| &Head::Text),
+        ];
+        heads.into_iter().flatten()
+    }
+
+    pub(super) fn object(&self) -> Option<&Object> {
+        let (object, _) = self.parts.1.get()?;
+        (!object.is_empty()).then_some(object)
+    }
+
+    pub(super) fn array(&self) -> Option<&List<Self>> {
+        let (_, (array, _)) = self.parts.1.get()?;
+        array.get()
+    }
+
+    pub(super) fn text(&self) -> Option<&Text> {
+        let (_, (_, text)) = self.parts.1.get()?;
+        text.get()
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&Arc<str>, &Self)> {
+        self.object().into_iter().flatten()
+    }
+
+    pub(super) fn items(&self) -> impl Iterator<Item = &Self> {
+        self.array().into_iter().flat_map(|array| array.iter())
+    }
+
+    pub(super) fn item_count(&self) -> usize {
+        self.array().map_or(0, List::len)
+    }
+
+    pub(super) fn text_string(&self) -> alloc::string::String {
+        self.text().map(Text::to_string).unwrap_or_default()
+    }
+
+    pub(super) fn to_value(&self) -> Value {
+        self.head().map_or(Value::Null, |head| self.value_as(head))
+    }
+
+    /// Returns the value that this place has if `head` wins.
+    pub(super) fn value_as(&self, head: &Head) -> Value {
+        match head {
+            Head::Null => Value::Null,
+            Head::Bool(value) => (*value).into(),
+            Head::Unsigned(value) => (*value).into(),
+            Head::Negative(value) => (*value).into(),
+            Head::Float(value) => value.0.into(),
+            Head::String(value) => (&**value).into(),
+            Head::Object => (self.entries().map(|(key, node)| (&**key, node.to_value()))).collect(),
+            Head::Array => self.items().map(Self::to_value).collect(),
+            Head::Text => self.text_string().into(),
+        }
+    }
+
+    /// Returns `true` if this place reads as `value`.
+    pub(super) fn matches(&self, value: &Value) -> bool {
+        match (self.head().unwrap_or(&Head::Null), value) {
+            (Head::Null, Value::Null) => true,
+            (Head::Bool(held), Value::Bool(new)) => held == new,
+            (held, Value::Number(new)) => Head::of_number(new).as_ref() == Some(held),
+            (Head::String(held), Value::String(new)) => **held == **new,
+            (Head::Text, Value::String(new)) => self.text_string() == *new,
+            (Head::Object, Value::Object(new)) => {
+                self.object().map_or(0, Object::len) == new.len()
+                    && (self.entries()).all(|(k, v)| new.get(&**k).is_some_and(|n| v.matches(n)))
+            }
+            (Head::Array, Value::Array(new)) => {
+                self.item_count() == new.len() && self.items().zip(new).all(|(v, n)| v.matches(n))
+            }
+            _ => false,
+        }
+    }
+}
+
+/// An edit of one place. The operations are functions, to keep them out of the API of [`Edit`].
+pub(super) type NodeEdit<'a> = Edit<'a, Node>;
+
+pub(super) const fn register<'a>(node: &'a mut NodeEdit<'_>) -> Edit<'a, Register<Head>> {
+    let (store, delta, events) = node.parts();
+    Edit::new(&mut store.parts.0, &mut delta.parts.0, events)
+}
+
+pub(super) const fn containers<'a>(node: &'a mut NodeEdit<'_>) -> Edit<'a, Containers> {
+    let (store, delta, events) = node.parts();
+    Edit::new(&mut store.parts.1, &mut delta.parts.1, events)
+}
+
+pub(super) fn edit_object(node: &mut NodeEdit<'_>, change: impl FnOnce(&mut Edit<'_, Object>)) {
+    Boxed::edit(&mut containers(node), |all| change(&mut all.first()));
+}
+
+pub(super) fn edit_array(node: &mut NodeEdit<'_>, change: impl FnOnce(&mut Edit<'_, List<Node>>)) {
+    Boxed::edit(&mut containers(node), |all| {
+        Boxed::edit(&mut all.second().first(), change);
+    });
+}
+
+pub(super) fn edit_text(node: &mut NodeEdit<'_>, change: impl FnOnce(&mut Edit<'_, Text>)) {
+    Boxed::edit(&mut containers(node), |all| {
+        Boxed::edit(&mut all.second().second(), change);
+    });
+}

@@ -1,0 +1,239 @@
+//! Addresses of the values in a document.
+
+use alloc::borrow::Cow;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use core::ops::Bound;
+use smallvec::SmallVec;
+
+use super::error::TOO_DEEP;
+use super::node::{Head, Node};
+use super::{JsonError, MAX_JSON_DEPTH};
+use crate::Dot;
+use crate::document::{Path, Segment};
+
+/// The address of a value in a [`Json`](super::Json) document. Methods convert it from one of
+/// these:
+///
+/// | Argument | Example | Notes |
+/// |---|---|---|
+/// | a JSON Pointer (RFC 6901) | `"/cards/0/title"` | `""` is the root; write `~1` for `/` and `~0` for `~` in a key; `-` is the end of an array |
+/// | a slice of [`Step`]s | `&[Step::Key("cards"), Step::Index(0)]` | needs no escaping, and never takes a key for an index |
+/// | a [`Path`], or a slice of its segments | a path that a join reported | follows an item that has moved |
+#[derive(Debug, Clone)]
+pub struct Pointer<'a>(Result<SmallVec<[Token<'a>; 4]>, JsonError>);
+
+/// One typed step of a [`Pointer`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Step<'a> {
+    /// A key of an object.
+    Key(&'a str),
+    /// An index of an array.
+    Index(usize),
+    /// An item of an array, by the dot that created it, as in [`Segment::Item`].
+    Item(Dot),
+}
+
+#[derive(Debug, Clone)]
+enum Token<'a> {
+    /// A token of a JSON Pointer: a key in an object, and an index in an array.
+    Untyped(Cow<'a, str>),
+    Typed(Step<'a>),
+}
+
+/// A step that has been checked against a document.
+pub(super) enum Hop {
+    Key(Arc<str>),
+    Index(usize),
+    /// A new item at the end of an array.
+    Append,
+}
+
+/// The way to a place, and the place unless a write has yet to create it.
+pub(super) struct Route<'n> {
+    pub(super) hops: SmallVec<[Hop; 4]>,
+    pub(super) node: Option<&'n Node>,
+}
+
+impl Pointer<'_> {
+    /// Returns the existing place that this pointer names.
+    pub(super) fn find<'n>(&self, root: &'n Node) -> Option<&'n Node> {
+        self.route(root).ok()?.node
+    }
+
+    /// Follows the pointer from `root`. Missing keys are allowed, and missing items are not.
+    pub(super) fn route<'n>(&self, root: &'n Node) -> Result<Route<'n>, JsonError> {
+        let tokens = self.0.as_ref().map_err(Clone::clone)?;
+        if tokens.len() > MAX_JSON_DEPTH {
+            return Err(TOO_DEEP);
+        }
+        let (hops, node) = (SmallVec::new(), Some(root));
+        let mut route = Route { hops, node };
+        for token in tokens {
+            route.follow(token)?;
+        }
+        Ok(route)
+    }
+}
+
+impl<'n> Route<'n> {
+    /// Returns the place, which must exist and have the head `expected`.
+    pub(super) fn container(&self, expected: &Head) -> Result<&'n Node, JsonError> {
+        match self.node {
+            Some(node) if node.head() == Some(expected) => Ok(node),
+            _ => Err(self.wrong_type(expected.type_name())),
+        }
+    }
+
+    /// Checks that `index` is valid in a sequence of length `len`, for which `is_valid` says so.
+    pub(super) fn check(&self, is_valid: bool, index: usize, len: usize) -> Result<(), JsonError> {
+        is_valid.then_some(()).ok_or_else(|| JsonError::OutOfRange {
+            pointer: self.pointer(),
+            index,
+            len,
+        })
+    }
+
+    pub(super) fn not_found(&self) -> JsonError {
+        let pointer = self.pointer();
+        JsonError::NotFound { pointer }
+    }
+
+    fn follow(&mut self, token: &Token<'_>) -> Result<(), JsonError> {
+        let is_array = self.node.and_then(Node::head) == Some(&Head::Array);
+        let step = match token {
+            Token::Typed(step) => *step,
+            Token::Untyped(text) if is_array && text == "-" => {
+                self.enter(Hop::Append, None);
+                return Ok(());
+            }
+            Token::Untyped(text) => match parse_index(text).filter(|_| is_array) {
+                Some(index) => Step::Index(index),
+                None => Step::Key(text),
+            },
+        };
+        match step {
+            Step::Key(key) => self.follow_key(key),
+            Step::Index(index) => self.follow_index(index),
+            Step::Item(dot) => {
+                let array = self.container(&Head::Array)?.array();
+                let index = array.and_then(|array| array.index_of(dot));
+                self.follow_index(index.ok_or_else(|| JsonError::NotFound {
+                    pointer: format!("{}/{dot}", self.pointer()),
+                })?)
+            }
+        }
+    }
+
+    fn follow_key(&mut self, key: &str) -> Result<(), JsonError> {
+        if !matches!(self.node.and_then(Node::head), None | Some(Head::Object)) {
+            return Err(self.wrong_type(Head::Object.type_name()));
+        }
+        let only = (Bound::Included(key), Bound::Included(key));
+        let object = self.node.and_then(Node::object);
+        match object.and_then(|object| object.range::<str, _>(only).next()) {
+            Some((held, child)) => self.enter(Hop::Key(Arc::clone(held)), Some(child)),
+            None => self.enter(Hop::Key(key.into()), None),
+        }
+        Ok(())
+    }
+
+    fn follow_index(&mut self, index: usize) -> Result<(), JsonError> {
+        let node = self.container(&Head::Array)?;
+        let item = node.array().and_then(|array| array.get(index));
+        self.check(item.is_some(), index, node.item_count())?;
+        self.enter(Hop::Index(index), item);
+        Ok(())
+    }
+
+    fn enter(&mut self, hop: Hop, node: Option<&'n Node>) {
+        self.hops.push(hop);
+        self.node = node;
+    }
+
+    fn wrong_type(&self, expected: &'static str) -> JsonError {
+        match self.node {
+            None => self.not_found(),
+            Some(node) => JsonError::WrongType {
+                pointer: self.pointer(),
+                expected,
+                found: node.head().unwrap_or(&Head::Null).type_name(),
+            },
+        }
+    }
+
+    fn pointer(&self) -> String {
+        let tokens = self.hops.iter().map(|hop| match hop {
+            Hop::Key(key) => format!("/{}", escape(key)),
+            Hop::Index(index) => format!("/{index}"),
+            Hop::Append => "/-".into(),
+        });
+        tokens.collect()
+    }
+}
+
+/// RFC 6901 allows no sign and no leading zero.
+fn parse_index(text: &str) -> Option<usize> {
+    let is_plain = text == "0" || !text.starts_with(['0', '+']);
+    text.parse().ok().filter(|_| is_plain)
+}
+
+pub(super) fn escape(key: &str) -> String {
+    key.replace('~', "~0").replace('/', "~1")
+}
+
+fn unescape(token: &str) -> Option<Cow<'_, str>> {
+    if !token.contains('~') {
+        return Some(token.into());
+    }
+    let is_valid = (token.split('~').skip(1)).all(|rest| rest.starts_with(['0', '1']));
+    is_valid.then(|| token.replace("~1", "/").replace("~0", "~").into())
+}
+
+impl<'a> From<&'a str> for Pointer<'a> {
+    fn from(pointer: &'a str) -> Self {
+        let mut tokens = pointer.split('/');
+        let tokens = (tokens.next() == Some("")).then_some(tokens);
+        let parsed = tokens.and_then(|all| all.map(|t| unescape(t).map(Token::Untyped)).collect());
+        Self(parsed.ok_or_else(|| JsonError::InvalidPointer {
+            pointer: pointer.into(),
+        }))
+    }
+}
+
+impl<'a> From<&'a String> for Pointer<'a> {
+    fn from(pointer: &'a String) -> Self {
+        pointer.as_str().into()
+    }
+}
+
+impl<'a> From<&[Step<'a>]> for Pointer<'a> {
+    fn from(steps: &[Step<'a>]) -> Self {
+        Self(Ok(steps.iter().copied().map(Token::Typed).collect()))
+    }
+}
+
+impl<'a, const N: usize> From<&[Step<'a>; N]> for Pointer<'a> {
+    fn from(steps: &[Step<'a>; N]) -> Self {
+        steps.as_slice().into()
+    }
+}
+
+impl<'a> From<&'a [Segment]> for Pointer<'a> {
+    fn from(segments: &'a [Segment]) -> Self {
+        let steps = segments.iter().map(|segment| match segment {
+            Segment::Field(name) => Step::Key(name),
+            Segment::Key(key) => Step::Key(key),
+            Segment::Item(dot) => Step::Item(*dot),
+        });
+        Self(Ok(steps.map(Token::Typed).collect()))
+    }
+}
+
+impl<'a> From<&'a Path> for Pointer<'a> {
+    fn from(path: &'a Path) -> Self {
+        path[..].into()
+    }
+}

@@ -1,0 +1,204 @@
+//! A document and its places as dot stores.
+
+use alloc::boxed::Box;
+
+use super::Json;
+use super::node::Node;
+use crate::causal::live_digest;
+use crate::document::Paths;
+use crate::{
+    CausalContext, Cell, Crdt, Dot, DotRange, DotStore, Edit, InvalidBytes, Knows, Stable,
+    Timestamp,
+};
+
+/// A store that takes one word while it is empty, and that may contain its own type.
+///
+/// Invariant: a box never holds bottom.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+pub(super) struct Boxed<S>(Option<Box<S>>);
+
+impl<S: DotStore> Boxed<S> {
+    pub(super) fn new(store: S) -> Self {
+        Self((!store.is_bottom()).then(|| Box::new(store)))
+    }
+
+    pub(super) fn get(&self) -> Option<&S> {
+        self.0.as_deref()
+    }
+
+    pub(super) fn edit(edit: &mut Edit<'_, Self>, change: impl FnOnce(&mut Edit<'_, S>)) {
+        let (store, delta, events) = edit.parts();
+        store.modify(|store| delta.modify(|delta| change(&mut Edit::new(store, delta, events))));
+    }
+
+    fn modify<R>(&mut self, change: impl FnOnce(&mut S) -> R) -> R {
+        let result = change(self.0.get_or_insert_default());
+        self.0.take_if(|store| store.is_bottom());
+        result
+    }
+
+    /// Erases the type of an iterator over the store, which would otherwise contain itself.
+    fn erased<'a, I: Iterator + 'a>(
+        &'a self,
+        iter: fn(&'a S) -> I,
+    ) -> Option<Box<dyn Iterator<Item = I::Item> + 'a>> {
+        Some(Box::new(iter(self.get()?)))
+    }
+}
+
+impl<S: DotStore> DotStore for Boxed<S> {
+    fn is_bottom(&self) -> bool {
+        self.0.is_none()
+    }
+
+    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.erased(S::dots).into_iter().flatten()
+    }
+
+    fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
+        self.erased(S::dot_ranges).into_iter().flatten()
+    }
+
+    fn is_live(&self, dot: Dot) -> bool {
+        self.get().is_some_and(|store| store.is_live(dot))
+    }
+
+    fn live_of(&self, events: &CausalContext) -> CausalContext {
+        let live = self.get().map(|store| store.live_of(events));
+        live.unwrap_or_default()
+    }
+
+    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+        match other.get() {
+            Some(other) => self.modify(|store| store.join(mine, other, theirs)),
+            None if self.is_bottom() => false,
+            None => self.modify(|store| store.join(mine, &S::default(), theirs)),
+        }
+    }
+
+    fn unknown_to(&self, known: &impl Knows) -> Self {
+        let unknown = self.get().map(|store| Self::new(store.unknown_to(known)));
+        unknown.unwrap_or_default()
+    }
+
+    fn conflict(&self, other: &Self) -> Option<Dot> {
+        self.get()?.conflict(other.get()?)
+    }
+
+    fn purge(&mut self, stable: &Stable) -> CausalContext {
+        match self.is_bottom() {
+            true => CausalContext::default(),
+            false => self.modify(|store| store.purge(stable)),
+        }
+    }
+
+    fn mark_count(&self) -> usize {
+        self.get().map_or(0, S::mark_count)
+    }
+
+    fn heap_bytes(&self) -> usize {
+        let bytes = |store: &S| size_of::<S>() + store.heap_bytes();
+        self.get().map_or(0, bytes)
+    }
+
+    fn live_digest(&self) -> Option<u128> {
+        self.get().map(live_digest)
+    }
+}
+
+/// Implements [`DotStore`] and [`Cell`] for a struct with the single field `$field`.
+macro_rules! forward {
+    ($type:ty, $field:ident) => {
+        impl DotStore for $type {
+            fn is_bottom(&self) -> bool {
+                self.$field.is_bottom()
+            }
+
+            fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+                self.$field.dots()
+            }
+
+            fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
+                self.$field.dot_ranges()
+            }
+
+            fn is_live(&self, dot: Dot) -> bool {
+                self.$field.is_live(dot)
+            }
+
+            fn live_of(&self, events: &CausalContext) -> CausalContext {
+                self.$field.live_of(events)
+            }
+
+            fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+                self.$field.join(mine, &other.$field, theirs)
+            }
+
+            fn unknown_to(&self, known: &impl Knows) -> Self {
+                let $field = self.$field.unknown_to(known);
+                Self { $field }
+            }
+
+            fn conflict(&self, other: &Self) -> Option<Dot> {
+                self.$field.conflict(&other.$field)
+            }
+
+            fn purge(&mut self, stable: &Stable) -> CausalContext {
+                self.$field.purge(stable)
+            }
+
+            fn mark_count(&self) -> usize {
+                self.$field.mark_count()
+            }
+
+            fn heap_bytes(&self) -> usize {
+                self.$field.heap_bytes()
+            }
+
+            fn live_digest(&self) -> Option<u128> {
+                self.$field.live_digest()
+            }
+        }
+
+        impl Cell for $type {
+            const PROVES_ITSELF: bool = false;
+
+            fn is_visible(&self) -> bool {
+                !self.is_bottom()
+            }
+
+            fn tombstone(&self) -> Option<Timestamp> {
+                None
+            }
+
+            /// Always succeeds, because decoding checks every invariant.
+            fn validate(&self) -> Result<(), InvalidBytes> {
+                Ok(())
+            }
+        }
+    };
+}
+
+forward!(Node, parts);
+forward!(Json, root);
+
+impl Crdt for Node {
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        self.parts.0.locate(dots, paths);
+        if let Some(object) = self.object() {
+            object.locate(dots, paths);
+        }
+        if let Some(array) = self.array() {
+            array.locate(dots, paths);
+        }
+        if let Some(text) = self.text() {
+            text.locate(dots, paths);
+        }
+    }
+}
+
+impl Crdt for Json {
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        self.root.locate(dots, paths);
+    }
+}

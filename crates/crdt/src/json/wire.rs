@@ -1,0 +1,131 @@
+//! The serialised form: each place is a list of its register, object, array and text, without the
+//! empty containers at its end.
+
+use core::fmt;
+use serde::de::{Error, SeqAccess, Unexpected, Visitor};
+use serde::ser::SerializeSeq as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::error::TOO_DEEP;
+use super::node::{Head, Node, Object};
+use super::store::Boxed;
+use super::{Json, MAX_JSON_DEPTH};
+use crate::encoding::envelope::{JSON, depth::Limit};
+use crate::{DotStore, Enveloped, InvalidBytes, List, Register, Shape, Text, shape_of};
+
+impl Shape for Json {
+    const SHAPE: u32 = shape_of("crdt", &[JSON as u32]);
+}
+
+impl Enveloped for Json {
+    const KIND: u16 = JSON;
+}
+
+impl Serialize for Json {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.root.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Json {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        // The limit stops the recursion in formats that have none. The exact depth is checked after.
+        let limit = Limit::default();
+        match Node::deserialize(limit.apply(deserializer)) {
+            Ok(root) if fits(&root, MAX_JSON_DEPTH) => Ok(Self { root }),
+            Err(error) if !limit.is_exceeded() => Err(error),
+            _ => Err(D::Error::custom(TOO_DEEP)),
+        }
+    }
+}
+
+fn fits(node: &Node, levels: usize) -> bool {
+    let mut children = node.entries().map(|(_, child)| child).chain(node.items());
+    children.all(|child| levels > 0 && fits(child, levels - 1))
+}
+
+fn container_count(node: &Node) -> usize {
+    match (node.object(), node.array(), node.text()) {
+        (_, _, Some(_)) => 3,
+        (_, Some(_), _) => 2,
+        (object, ..) => object.is_some().into(),
+    }
+}
+
+impl Serialize for Node {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let count = container_count(self);
+        let mut parts = serializer.serialize_seq(Some(1 + count))?;
+        parts.serialize_element(&self.parts.0)?;
+        if count >= 1 {
+            parts.serialize_element(self.object().unwrap_or(&Object::default()))?;
+        }
+        if count >= 2 {
+            parts.serialize_element(self.array().unwrap_or(&List::default()))?;
+        }
+        if let Some(text) = self.text() {
+            parts.serialize_element(text)?;
+        }
+        parts.end()
+    }
+}
+
+impl<'de> Deserialize<'de> for Node {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(Parts)
+    }
+}
+
+struct Parts;
+
+impl<'de> Visitor<'de> for Parts {
+    type Value = Node;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the state of a JSON value: a list of a register and up to three containers")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Node, A::Error> {
+        let register: Option<Register<Head>> = parts.next_element()?;
+        let register = register.ok_or_else(|| A::Error::invalid_length(0, &self))?;
+        register.values().try_for_each(check_number)?;
+        let mut count = 0;
+        let object: Object = next_part(&mut parts, 0, &mut count)?;
+        let array: List<Node> = next_part(&mut parts, 1, &mut count)?;
+        let text: Text = next_part(&mut parts, 2, &mut count)?;
+        if count == 3 && parts.next_element::<()>()?.is_some() {
+            return Err(A::Error::invalid_length(5, &self));
+        }
+        let containers = Boxed::new((object, (Boxed::new(array), Boxed::new(text))));
+        let parts = (register, containers);
+        let node = Node { parts };
+        let empty = InvalidBytes::Empty("the last container of a JSON value");
+        match container_count(&node) == count {
+            true => Ok(node),
+            false => Err(A::Error::custom(empty)),
+        }
+    }
+}
+
+/// Reads container number `index`, unless the list has ended. `count` counts those that were read.
+fn next_part<'de, A, T>(parts: &mut A, index: usize, count: &mut usize) -> Result<T, A::Error>
+where
+    A: SeqAccess<'de>,
+    T: DotStore + Deserialize<'de>,
+{
+    let part = match *count == index {
+        true => parts.next_element()?,
+        false => None,
+    };
+    *count += usize::from(part.is_some());
+    Ok(part.unwrap_or_default())
+}
+
+fn check_number<E: Error>(head: &Head) -> Result<(), E> {
+    let (found, expected) = match *head {
+        Head::Negative(n) if n >= 0 => (Unexpected::Signed(n), "a negative integer"),
+        Head::Float(n) if !n.0.is_finite() => (Unexpected::Float(n.0), "a finite number"),
+        _ => return Ok(()),
+    };
+    Err(E::invalid_value(found, &expected))
+}
