@@ -332,6 +332,7 @@ fn decoding_refuses_states_that_no_edit_produces() {
 }
 
 #[test]
-fn place_takes_at_most_72_bytes() {
+fn place_is_thread_safe_and_takes_at_most_72_bytes() {
+    let _: &(dyn Send + Sync) = &Json::default();
     assert!(size_of::<Json>() <= 72, "{}", size_of::<Json>());
 }
