@@ -144,7 +144,7 @@ impl Run {
         let Content::Text(text) = &self.content else {
             return "";
         };
-        if text.len() == self.len.into() {
+        if text.len() == usize::from(self.len) {
             return &text[from.into()..to.into()];
         }
         let rest = split_chars(text, from).1;
