@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use self::spans::{At, Span, Spans};
 use super::position::{Size, Unit, measure};
-use super::run::{Anchor, Run, Side, first, last, plus, range};
+use super::run::{Anchor, Run, Side, first, last, offset_in, plus, range};
 use super::runs::Runs;
 use crate::collections::small_map::SmallMap;
 use crate::{CausalContext, Dot, DotRange, ReplicaId};
@@ -120,7 +120,7 @@ impl Order {
             Side::Right => Anchor::new(plus(span.node, span.len - 1), side),
         };
         if is_new {
-            self.add_child(parent, leaf(node, len, anchor, size));
+            self.add_child(parent, side, leaf(node, len, size));
         }
         (anchor, is_new)
     }
@@ -152,23 +152,19 @@ impl Order {
 
     /// Applies a join that adds the runs `new` and removes the events `obsolete`, all of which are
     /// in `runs`. New positions of list items are hidden.
-    pub(super) fn follow(
-        &mut self,
-        runs: &Runs,
-        new: &mut [Run],
-        obsolete: &CausalContext,
-    ) -> bool {
-        if new.len() > MAX_FOLLOWED_RUNS {
+    pub(super) fn follow(&mut self, runs: &Runs, new: &Runs, obsolete: &CausalContext) -> bool {
+        let mut waiting: SmallVec<[&Run; 4]> = new.iter().take(MAX_FOLLOWED_RUNS + 1).collect();
+        if waiting.len() > MAX_FOLLOWED_RUNS
+            || !(obsolete.is_empty() || keeps_nodes(runs, new, obsolete))
+        {
             return false;
         }
         // A writer's parents precede their children in this order.
-        new.sort_unstable_by_key(Run::node);
-        if !obsolete.is_empty() && !keeps_nodes(runs, new, obsolete) {
-            return false;
-        }
-        let mut waiting: SmallVec<[&Run; 2]> = new.iter().collect();
+        waiting.sort_unstable_by_key(|run| run.node());
         for _ in 0..PASSES {
-            waiting.retain(|run| !self.declare(runs, run));
+            if !waiting.is_empty() {
+                waiting.retain(|run| !self.declare(runs, run));
+            }
         }
         waiting.is_empty() && obsolete.ranges().all(|nodes| self.hide(runs, nodes))
     }
@@ -177,21 +173,26 @@ impl Order {
     fn declare(&mut self, runs: &Runs, run: &Run) -> bool {
         if !run.is_tombstone() {
             let size = measure(run.text((0, run.len)));
-            return self.place(runs, leaf(run.dot, run.len, run.anchor, size));
+            return self.place(runs, run.anchor, leaf(run.dot, run.len, size));
         }
         let mut done = 0;
         while done < run.len {
             let node = plus(run.node(), done);
             let anchor = run.anchor.along(run.node(), node);
-            if let Some((at, offset)) = self.spans.find(node) {
-                let span = self.spans.get(at);
-                if span.anchor.along(span.node, node) != anchor {
+            if let Some(len) = inserted_at(runs, node, anchor) {
+                done += len;
+            } else if let Some((at, offset)) = self.spans.find(node) {
+                let is_confirmed = match offset {
+                    0 => self.has_child(anchor, node),
+                    _ => anchor == Anchor::chained(node),
+                };
+                if !is_confirmed {
                     return false;
                 }
-                done += span.len - offset;
+                done += self.spans.get(at).len - offset;
             } else {
                 let len = self.spans.gap(node, run.len - done);
-                if !self.place(runs, leaf(node, len, anchor, [0; 3])) {
+                if !self.place(runs, anchor, leaf(node, len, [0; 3])) {
                     return false;
                 }
                 done += len;
@@ -200,73 +201,102 @@ impl Order {
         true
     }
 
+    /// Returns `true` if `node`, which starts a span, is at `anchor`.
+    fn has_child(&self, anchor: Anchor, node: Dot) -> bool {
+        let Some((mut at, offset)) = self.spans.find(anchor.parent()) else {
+            return false;
+        };
+        let (parent, side) = (self.spans.get(at), anchor.side());
+        let mut depth = match side {
+            Side::Left if offset == 0 => -i64::from(parent.opens),
+            Side::Right if offset + 1 == parent.len => -(parent.closes as i64),
+            _ => return false,
+        };
+        while depth >= 0 {
+            let is_child;
+            (at, is_child) = self.step(at, side, &mut depth);
+            if node == { self.spans.get(at).node } {
+                return is_child;
+            }
+        }
+        false
+    }
+
+    /// Steps to the next span on `side` of a parent, and tells whether its first node is a child of
+    /// that parent. `depth` counts the subtrees entered, and is negative beyond the parent's.
+    fn step(&self, at: At, side: Side, depth: &mut i64) -> (At, bool) {
+        let next = match side {
+            Side::Left => self.spans.previous(at),
+            Side::Right => self.spans.next(at),
+        };
+        let at = next.expect("the parentheses are balanced");
+        let (span, before) = (self.spans.get(at), *depth);
+        match side {
+            Side::Left => *depth -= span.excess(),
+            Side::Right => *depth += span.excess(),
+        }
+        (
+            at,
+            span.is_child(if side == Side::Left { *depth } else { before }),
+        )
+    }
+
     /// Adds `span` if its nodes are new and its parent is present.
-    fn place(&mut self, runs: &Runs, span: Span) -> bool {
-        let parent = self.spans.find(span.anchor.parent());
+    fn place(&mut self, runs: &Runs, anchor: Anchor, span: Span) -> bool {
+        let parent = self.spans.find(anchor.parent());
         let Some((at, offset)) = parent.filter(|_| self.is_new(span.node, span.len)) else {
             return false;
         };
-        let parent = match span.anchor.side() {
+        let parent = match anchor.side() {
             Side::Left => self.split(runs, at, offset),
             Side::Right => {
                 self.split(runs, at, offset + 1);
                 at
             }
         };
-        self.add_child(parent, span);
+        self.add_child(parent, anchor.side(), span);
         true
     }
 
-    /// Adds `span` among the children of the first (left side) or last (right side) node of the
-    /// span `parent`.
-    fn add_child(&mut self, parent: At, mut span: Span) {
-        self.note_highest(&span);
-        let at = match span.anchor.side() {
-            Side::Left => self.slot_on_the_left(parent, &mut span),
-            Side::Right => self.slot_on_the_right(parent, &mut span),
+    /// Adds `new` among the children of the first (left side) or last (right side) node of the span
+    /// `parent`.
+    ///
+    /// The search moves away from the parent and skips the subtrees of the siblings that belong
+    /// nearer to it. If `new` becomes the outermost child, it takes over the parentheses that the
+    /// parent and further ancestors have on that side.
+    fn add_child(&mut self, parent: At, side: Side, mut new: Span) {
+        self.note_highest(&new);
+        let beyond = |at: At| if side == Side::Left { at } else { at.after() };
+        let (mut at, mut skipped) = (parent, parent);
+        let mut depth = match side {
+            Side::Left => -i64::from(self.spans.get(parent).opens),
+            Side::Right => -(self.spans.get(parent).closes as i64),
         };
-        self.spans.insert(at, span);
-    }
-
-    /// Skips the subtrees of smaller siblings. If `new` becomes the last child, it takes over the
-    /// parentheses that close its parent and further ancestors.
-    fn slot_on_the_right(&mut self, parent: At, new: &mut Span) -> At {
-        let (mut at, mut subtree) = (parent, parent);
-        let mut depth = -(self.spans.get(parent).closes as i64);
         while depth >= 0 {
-            at = self.spans.next(at).expect("every open subtree closes");
             if depth == 0 {
-                subtree = at;
+                skipped = at;
             }
-            let span = self.spans.get(at);
-            if span.anchor == new.anchor && span.node > new.node {
-                return subtree;
+            let is_child;
+            (at, is_child) = self.step(at, side, &mut depth);
+            let (sibling, node) = (self.spans.get(at).node, new.node);
+            if is_child && (sibling < node) == (side == Side::Left) {
+                self.spans.insert(beyond(skipped), new);
+                return self.spans.split_if_full(parent);
             }
-            depth += span.excess();
         }
-        self.spans.get_mut(at).closes -= depth.unsigned_abs();
-        new.closes += depth.unsigned_abs();
-        at.after()
-    }
-
-    /// The mirror image of [`slot_on_the_right`](Self::slot_on_the_right).
-    fn slot_on_the_left(&mut self, parent: At, new: &mut Span) -> At {
-        let (mut at, mut subtree) = (parent, parent);
-        let mut depth = -i64::from(self.spans.get(parent).opens);
-        while depth >= 0 {
-            at = self.spans.previous(at).expect("every closed subtree opens");
-            if depth == 0 {
-                subtree = at;
+        let (outermost, taken) = (self.spans.get_mut(at), depth.unsigned_abs());
+        match side {
+            Side::Left => {
+                outermost.opens -= taken as u32;
+                new.opens += taken as u32;
             }
-            let span = self.spans.get(at);
-            if span.anchor == new.anchor && span.node < new.node {
-                return subtree.after();
+            Side::Right => {
+                outermost.closes -= taken;
+                new.closes += taken;
             }
-            depth -= span.excess();
         }
-        self.spans.get_mut(at).opens -= depth.unsigned_abs() as u32;
-        new.opens += depth.unsigned_abs() as u32;
-        at
+        self.spans.insert(beyond(at), new);
+        self.spans.split_if_full(parent);
     }
 
     fn hide(&mut self, runs: &Runs, nodes: DotRange) -> bool {
@@ -325,19 +355,25 @@ impl Order {
 }
 
 /// Returns the span of a chain that has no other descendants.
-const fn leaf(node: Dot, len: u16, anchor: Anchor, size: Size<u16>) -> Span {
+const fn leaf(node: Dot, len: u16, size: Size<u16>) -> Span {
     Span {
         node,
         len,
-        anchor,
         size,
         opens: 1,
         closes: len as u64,
     }
 }
 
+/// If an insertion declares `node` at `anchor`, returns the length of its chain from `node` on.
+fn inserted_at(runs: &Runs, node: Dot, anchor: Anchor) -> Option<u16> {
+    let run = runs.get(node).filter(|run| !run.is_tombstone())?;
+    let offset = offset_in(run.dot, run.len, node)?;
+    (run.anchor.along(run.dot, node) == anchor).then_some(run.len - offset)
+}
+
 /// Returns `true` if each obsolete event is an insertion whose node a new tombstone declares.
-fn keeps_nodes(runs: &Runs, new: &[Run], obsolete: &CausalContext) -> bool {
+fn keeps_nodes(runs: &Runs, new: &Runs, obsolete: &CausalContext) -> bool {
     let tombstones = new.iter().filter(|run| run.is_tombstone());
     let mut deleted = CausalContext::default();
     deleted.extend(tombstones.map(|run| range(run.node(), run.len)));

@@ -17,6 +17,11 @@ pub(super) const fn plus(dot: Dot, count: u16) -> Dot {
     Dot::new(dot.replica, dot.counter + count as u64)
 }
 
+/// Returns a number that is ordered like `dot`, and compares without a branch.
+pub(super) const fn key(dot: Dot) -> u128 {
+    (dot.replica.0 as u128) << 64 | dot.counter as u128
+}
+
 /// Returns the `len` dots from `dot` on.
 pub(super) const fn range(dot: Dot, len: u16) -> DotRange {
     DotRange {
@@ -46,7 +51,7 @@ pub(super) enum Side {
     Right,
 }
 
-/// The place of a node in the tree. Packed, because every run and every span has one.
+/// The place of a node in the tree. Packed, because every run has one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(Rust, packed)]
 pub(super) struct Anchor {

@@ -4,7 +4,7 @@ use core::fmt;
 use core::hash::{Hash, Hasher};
 use smallvec::{SmallVec, smallvec};
 
-use super::run::{Anchor, Content, Run, first, last, max_len, offset_in, plus, range};
+use super::run::{Anchor, Content, Run, first, key, last, max_len, offset_in, plus, range};
 use crate::causal::dot_store::digest_of_range;
 use crate::memory_use::spilled_bytes;
 use crate::{CausalContext, Dot, DotRange, DotStore, Events, Knows};
@@ -113,9 +113,8 @@ impl Runs {
         mine: &impl Knows,
         other: &Self,
         theirs: &impl Knows,
-        observe: impl FnOnce(&Self, &mut [Run], &CausalContext),
+        observe: impl FnOnce(&Self, &Self, &CausalContext),
     ) -> bool {
-        let offered = other.live();
         let mut obsolete = match theirs.as_context() {
             Some(seen) => self.live_of(seen),
             None => {
@@ -123,17 +122,21 @@ impl Runs {
                 live.difference(&theirs.unknown_of(&live))
             }
         };
-        let mut unknown = mine.unknown_of(&offered);
-        if !obsolete.is_empty() {
-            unknown = unknown.difference(&obsolete);
+        let is_new = |dots| !mine.knows_any(dots) && !obsolete.knows_any(dots);
+        let unknown;
+        let new = if other.dot_ranges().all(is_new) {
+            other
+        } else {
+            let offered = other.live();
+            unknown = other.only(&mine.unknown_of(&offered).difference(&obsolete));
             obsolete = obsolete.difference(&offered);
-        }
-        if unknown.is_empty() && obsolete.is_empty() {
+            &unknown
+        };
+        if new.is_bottom() && obsolete.is_empty() {
             return false;
         }
-        let mut new: SmallVec<[Run; 2]> = other.slices(&unknown).collect();
         new.iter().for_each(|run| self.insert_copy(run));
-        observe(self, &mut new, &obsolete);
+        observe(self, new, &obsolete);
         for dots in obsolete.ranges() {
             let mut dot = first(dots);
             while dot <= last(dots) {
@@ -151,9 +154,13 @@ impl Runs {
         live
     }
 
-    fn slices(&self, events: &CausalContext) -> impl Iterator<Item = Run> {
-        let slices = |dots| self.within(dots).map(move |run| run.slice(run.clip(dots)));
-        events.ranges().flat_map(slices)
+    /// Returns the part of this store that is in `events`.
+    fn only(&self, events: &CausalContext) -> Self {
+        let mut part = Self::default();
+        for dots in events.ranges() {
+            (self.within(dots)).for_each(|run| part.insert(run.slice(run.clip(dots))));
+        }
+        part
     }
 
     /// Returns `true` if the event before `dot` deleted the node before `node`.
@@ -172,9 +179,11 @@ impl Runs {
         }
         let chunk = match newest[0].dot <= dot {
             true => chunks.len() - 1,
-            false => (chunks.partition_point(|runs| runs[0].dot <= dot)).checked_sub(1)?,
+            false => {
+                (chunks.partition_point(|runs| key(runs[0].dot) <= key(dot))).checked_sub(1)?
+            }
         };
-        let index = chunks[chunk].partition_point(|run| run.dot <= dot);
+        let index = chunks[chunk].partition_point(|run| key(run.dot) <= key(dot));
         Some((chunk, index - 1))
     }
 
@@ -228,7 +237,9 @@ impl Runs {
         };
         if runs.len() == CHUNK_RUNS {
             let keep = index.max(CHUNK_RUNS / 2);
-            let moved: Chunk = runs.drain(keep..).collect();
+            // Appending fills the new chunk, so it gets its final capacity at once.
+            let mut moved = Chunk::with_capacity(if keep == CHUNK_RUNS { keep } else { 0 });
+            moved.extend(runs.drain(keep..));
             runs.shrink_to_fit();
             self.chunks.insert(chunk + 1, moved);
             if index >= keep {
@@ -318,9 +329,7 @@ impl DotStore for Runs {
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {
-        let mut unknown = Self::default();
-        (self.slices(&known.unknown_of(&self.live()))).for_each(|run| unknown.insert(run));
-        unknown
+        self.only(&known.unknown_of(&self.live()))
     }
 
     fn conflict(&self, other: &Self) -> Option<Dot> {

@@ -101,7 +101,7 @@ impl Index {
     pub(super) fn follow(
         &mut self,
         runs: &Runs,
-        new: &mut [Run],
+        new: &Runs,
         obsolete: &CausalContext,
         hidden: &mut Vec<Dot>,
     ) -> bool {

@@ -6,9 +6,18 @@ use alloc::vec::Vec;
 
 use super::spans::Span;
 use crate::Dot;
-use crate::sequence::position::measure;
-use crate::sequence::run::{Anchor, Content, Run, Side, offset_in, plus};
+use crate::sequence::position::{Size, measure};
+use crate::sequence::run::{Anchor, Content, Run, Side, key, offset_in, plus};
 use crate::sequence::runs::Runs;
+
+/// A chain of nodes. Only the first has left children, and only the last has right children
+/// outside the piece.
+struct Piece {
+    node: Dot,
+    len: u16,
+    anchor: Anchor,
+    size: Size<u16>,
+}
 
 /// Returns the spans in reading order, and the parents that no event declares.
 ///
@@ -31,11 +40,10 @@ pub(super) fn traverse(
     (in_order(&pieces, &parents), missing)
 }
 
-/// Cuts the declared nodes into disjoint chains, sorted by dot. Only the first node of a piece has
-/// left children, and only the last has right children outside the piece.
-fn pieces(runs: &Runs, is_current: &dyn Fn(&Run) -> bool) -> Vec<Span> {
+/// Cuts the declared nodes into disjoint pieces, sorted by dot.
+fn pieces(runs: &Runs, is_current: &dyn Fn(&Run) -> bool) -> Vec<Piece> {
     let mut declared: Vec<(Dot, &Run)> = runs.iter().map(|run| (run.node(), run)).collect();
-    declared.sort_by_key(|(node, _)| *node);
+    declared.sort_unstable_by_key(|(node, _)| key(*node));
     let mut cuts: Vec<Dot> = Vec::with_capacity(3 * declared.len());
     cuts.extend(declared.iter().map(|(node, _)| *node));
     let insertions = runs.iter().filter(|run| !run.is_tombstone());
@@ -46,7 +54,8 @@ fn pieces(runs: &Runs, is_current: &dyn Fn(&Run) -> bool) -> Vec<Span> {
         Side::Left => run.anchor.parent(),
         Side::Right => plus(run.anchor.parent(), 1),
     }));
-    cuts.sort();
+    // The stable sort merges the two ascending parts instead of sorting them again.
+    cuts.sort_by_key(|cut| key(*cut));
     cuts.dedup();
 
     let mut pieces = Vec::with_capacity(cuts.len());
@@ -72,23 +81,21 @@ fn pieces(runs: &Runs, is_current: &dyn Fn(&Run) -> bool) -> Vec<Span> {
                 _ => [is_current(run).into(); 3],
             })
         });
-        pieces.push(Span {
+        pieces.push(Piece {
             node,
             len,
             anchor,
             size: size.unwrap_or_default(),
-            opens: 0,
-            closes: 0,
         });
     }
     pieces
 }
 
-fn parent_of(pieces: &[Span], piece: usize) -> Option<usize> {
+fn parent_of(pieces: &[Piece], piece: usize) -> Option<usize> {
     let parent = pieces[piece].anchor.parent();
     let contains = |i: &usize| offset_in(pieces[*i].node, pieces[*i].len, parent).is_some();
     piece.checked_sub(1).filter(contains).or_else(|| {
-        let after = pieces.partition_point(|piece| piece.node <= parent);
+        let after = pieces.partition_point(|piece| key(piece.node) <= key(parent));
         after.checked_sub(1).filter(contains)
     })
 }
@@ -110,7 +117,7 @@ fn break_cycles(parents: &mut [Option<usize>]) {
     }
 }
 
-fn in_order(pieces: &[Span], parents: &[Option<usize>]) -> Vec<Span> {
+fn in_order(pieces: &[Piece], parents: &[Option<usize>]) -> Vec<Span> {
     enum Step {
         Enter(usize),
         Emit(usize),
@@ -141,9 +148,15 @@ fn in_order(pieces: &[Span], parents: &[Option<usize>]) -> Vec<Span> {
                 steps.extend(left.map(Step::Enter));
             }
             Step::Emit(piece) => {
+                let Piece {
+                    node, len, size, ..
+                } = pieces[piece];
                 let span = Span {
+                    node,
+                    len,
+                    size,
                     opens: core::mem::take(&mut opens),
-                    ..pieces[piece]
+                    closes: 0,
                 };
                 if !spans.last_mut().is_some_and(|last| last.append(&span)) {
                     spans.push(span);

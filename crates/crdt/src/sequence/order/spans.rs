@@ -8,10 +8,10 @@ use core::iter::successors;
 use crate::Dot;
 use crate::collections::lazy::Lazy;
 use crate::sequence::position::{Size, Unit};
-use crate::sequence::run::{Anchor, BLOCK, offset_in, plus};
+use crate::sequence::run::{BLOCK, offset_in, plus};
 
 /// The largest number of spans in a leaf page between two operations.
-const LEAF_SPANS: usize = 24;
+const LEAF_SPANS: usize = 32;
 
 /// The largest number of children of an inner page.
 const BRANCHING: usize = 16;
@@ -25,10 +25,10 @@ const GROWTH_SPANS: usize = 4;
 /// The shape of the tree is stored as balanced parentheses, with one pair around each subtree.
 /// Between two nodes of a span there is exactly one opening parenthesis.
 #[derive(Debug, Clone, Copy)]
+#[repr(Rust, packed(4))]
 pub(super) struct Span {
     pub(super) node: Dot,
     pub(super) len: u16,
-    pub(super) anchor: Anchor,
     /// Zero if the nodes are hidden.
     pub(super) size: Size<u16>,
     /// The number of subtrees that start at the first node; zero if that node has a left child.
@@ -47,11 +47,16 @@ impl Span {
         i64::from(self.opens) + i64::from(self.len) - 1 - self.closes as i64
     }
 
+    /// Returns `true` if the first node is the root of a subtree that starts at depth 0, given the
+    /// `depth` of parentheses before the span.
+    pub(super) fn is_child(&self, depth: i64) -> bool {
+        depth + i64::from(self.opens) == 1
+    }
+
     /// Appends `next` if it continues this span. Returns `true` if it did.
     pub(super) fn append(&mut self, next: &Self) -> bool {
-        let continues = next.node == plus(self.node, self.len)
+        let continues = plus(self.node, self.len) == { next.node }
             && (self.closes, next.opens) == (0, 1)
-            && next.anchor == Anchor::chained(next.node)
             && self.is_visible() == next.is_visible()
             && u64::from(self.len + next.len) <= BLOCK;
         if continues {
@@ -96,6 +101,8 @@ struct Page {
 pub(super) struct Spans {
     pages: Vec<Page>,
     root: usize,
+    /// Near the latest change, where the next one is likely. It may address no span.
+    recent: At,
     /// The greatest key at or below a node gives its leaf, and all dots between the two are nodes
     /// of that leaf. Local edits do not need this index.
     leaves: Lazy<BTreeMap<Dot, usize>>,
@@ -106,6 +113,7 @@ impl Spans {
         let mut tree = Self {
             pages: vec![Page::default()],
             root: 0,
+            recent: Self::start(),
             leaves: Lazy::new(),
         };
         let mut leaf = 0;
@@ -202,10 +210,15 @@ impl Spans {
 
     /// Returns the span that contains `node`, and the offset of the node in it.
     pub(super) fn find(&self, node: Dot) -> Option<(At, u16)> {
-        let (_, &leaf) = self.leaves().range(..=node).next_back()?;
-        let mut spans = self.pages[leaf].spans.iter().enumerate();
-        spans.find_map(|(index, span)| {
-            offset_in(span.node, span.len, node).map(|offset| (At { leaf, index }, offset))
+        let search = |leaf: usize, from: usize, count: usize| {
+            let spans = self.pages[leaf].spans.iter().enumerate();
+            spans.skip(from).take(count).find_map(|(index, span)| {
+                offset_in(span.node, span.len, node).map(|offset| (At { leaf, index }, offset))
+            })
+        };
+        search(self.recent.leaf, self.recent.index.saturating_sub(1), 2).or_else(|| {
+            let (_, leaf) = self.leaves().range(..=node).next_back()?;
+            search(*leaf, 0, usize::MAX)
         })
     }
 
@@ -228,6 +241,7 @@ impl Spans {
 
     /// Inserts a span of new nodes before `at`. This invalidates all addresses.
     pub(super) fn insert(&mut self, at: At, span: Span) {
+        self.recent = at;
         self.resize(at.leaf, [0; 3], span.size.map(usize::from));
         let previous = self.pages[at.leaf].spans[..at.index].last_mut();
         if !previous.is_some_and(|previous| previous.append(&span)) {
@@ -236,19 +250,18 @@ impl Spans {
                 leaves.insert(span.node, at.leaf);
             }
         }
-        self.split_if_full(at.leaf);
+        self.split_if_full(at);
     }
 
     /// Splits a span after `len` nodes of size `size`, and returns the address of the second part.
     ///
-    /// The leaf may be too full until the next `insert` or `set_size` in it.
+    /// The leaf may be too full until the next `insert`, `set_size` or `split_if_full` in it.
     pub(super) fn split(&mut self, at: At, len: u16, size: Size<u16>) -> At {
         let span = self.get_mut(at);
         let node = plus(span.node, len);
         let rest = Span {
             node,
             len: span.len - len,
-            anchor: Anchor::chained(node),
             size: core::array::from_fn(|unit| span.size[unit] - size[unit]),
             opens: 1,
             closes: span.closes,
@@ -260,6 +273,7 @@ impl Spans {
 
     /// Shows or hides a span. This invalidates all addresses.
     pub(super) fn set_size(&mut self, at: At, size: Size<u16>) {
+        self.recent = at;
         let before = core::mem::replace(&mut self.get_mut(at).size, size);
         self.resize(at.leaf, before.map(usize::from), size.map(usize::from));
         let spans = &mut self.pages[at.leaf].spans;
@@ -270,7 +284,7 @@ impl Spans {
                 spans.remove(index);
             }
         }
-        self.split_if_full(at.leaf);
+        self.split_if_full(at);
     }
 
     fn leaves(&self) -> &BTreeMap<Dot, usize> {
@@ -299,7 +313,8 @@ impl Spans {
         }
     }
 
-    fn split_if_full(&mut self, leaf: usize) {
+    /// Splits the leaf of an address if it is too full. This invalidates all addresses.
+    pub(super) fn split_if_full(&mut self, At { leaf, .. }: At) {
         let spans = &mut self.pages[leaf].spans;
         if spans.len() <= LEAF_SPANS {
             return;
@@ -347,6 +362,9 @@ impl Spans {
         page.parent = Some(parent);
         for child in &page.children {
             self.pages[*child].parent = Some(new);
+        }
+        if self.pages.capacity() < new + 2 {
+            self.pages.reserve_exact(2 + new / 8);
         }
         self.pages.push(page);
         if left == self.root {
