@@ -82,12 +82,12 @@ impl Runs {
     /// Replaces the live insertions `dots` with tombstones, here and in `delta`.
     pub(super) fn delete(&mut self, delta: &mut Self, events: &mut Events, dots: DotRange) {
         events.supersede_run(dots);
+        delta.remove(dots);
         let mut node = first(dots);
         while node <= last(dots) {
             let dot = events.next_dot();
             let most = (dots.last - node.counter + 1).min(max_len(dot).into());
             let (anchor, len) = (self.cut(node, most as u16)).expect("deleted events are live");
-            delta.cut(node, len);
             // A single deletion is most often a backspace, unless it follows its left neighbour.
             let is_forwards = dots.first < dots.last || self.follows_deletion(dot, node);
             let content = match is_forwards {
@@ -137,15 +137,21 @@ impl Runs {
         }
         new.iter().for_each(|run| self.insert_copy(run));
         observe(self, new, &obsolete);
-        for dots in obsolete.ranges() {
-            let mut dot = first(dots);
-            while dot <= last(dots) {
-                let most = (dots.last - dot.counter + 1).min(u16::MAX.into());
-                let (_, len) = (self.cut(dot, most as u16)).expect("obsolete events were live");
-                dot = plus(dot, len);
-            }
-        }
+        obsolete.ranges().for_each(|dots| self.remove(dots));
         true
+    }
+
+    /// Removes those of the events `dots` that are live.
+    fn remove(&mut self, mut dots: DotRange) {
+        while dots.first <= dots.last {
+            let Some(run) = self.within(dots).next() else {
+                return;
+            };
+            let (from, to) = run.clip(dots);
+            let dot = plus(run.dot, from);
+            self.cut(dot, to - from);
+            dots.first = plus(dot, to - from).counter;
+        }
     }
 
     fn live(&self) -> CausalContext {

@@ -29,11 +29,14 @@ pub(crate) fn exchange<S: DotStore>(a: &mut CausalReplica<S>, b: &mut CausalRepl
 /// Checks the laws with proptest, with quickcheck and exhaustively in a small scope.
 pub(crate) fn check_laws<T: Generate>() {
     let laws = |script| Ok(check_script::<Generated<T>>(&script)?);
-    let mut runner = TestRunner::new(Config::with_cases(12));
+    let mut runner = TestRunner::new(Config {
+        failure_persistence: None,
+        ..Config::with_cases(32)
+    });
     runner.run(&Script::strategy(0..20), laws).unwrap();
     let laws: fn(Script) -> bool = |script| check_script::<Generated<T>>(&script).is_ok();
     let quickcheck = quickcheck::QuickCheck::new().rng(quickcheck::Gen::new(20));
-    quickcheck.tests(12).quickcheck(laws);
+    quickcheck.tests(32).quickcheck(laws);
     let scope = SmallScope::of([(0, 1), (3, 7)]).with(2, 2);
     assert!(check_small_scope::<Generated<T>>(&scope).unwrap() > 20);
 }
@@ -141,6 +144,17 @@ fn concurrent_typing_does_not_interleave_in_either_direction() {
             assert_eq!([read(a), read(b)], [expected.as_str(); 2]);
         }
     }
+}
+
+#[test]
+fn change_that_removes_old_and_own_characters_at_once_sends_neither() {
+    let [mut a, mut b] = two_replicas_of("ab");
+    let delta = a.change(|text| {
+        text.push_str("cd");
+        text.remove(1..3).unwrap();
+    });
+    b.join(&delta).unwrap();
+    assert_eq!((read(&b), b.state()), ("ad".into(), a.state()));
 }
 
 #[test]
