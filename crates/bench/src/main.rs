@@ -1,11 +1,11 @@
-//! Ours beside the crates of others: `cargo bench-peers types|store|server [--quick] [--json] [--only <part of a name>]`.
+//! Ours beside the crates of others: `cargo bench-peers types|text|store|server`; see `--help`.
 
 #![cfg_attr(
     not(feature = "peers"),
     allow(dead_code, reason = "the other commands need it")
 )]
 
-#[cfg(feature = "peers")]
+#[cfg(any(feature = "documents", feature = "peers"))]
 mod alloc;
 #[cfg(feature = "peers")]
 mod data;
@@ -19,18 +19,26 @@ mod rows;
 mod server;
 #[cfg(feature = "peers")]
 mod store;
+#[cfg(feature = "documents")]
+mod text;
 
 use pico_args::Arguments;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use crate::report::{Options, Report};
+
+type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
 
 const USAGE: &str = "\
 Runs the data types or the store beside the crates of others, in this process; or our server beside others.
 
 usage: cargo bench-peers types|store|server [--quick] [--json] [--only <part of a row's name>]
+       cargo bench-peers text --traces <folder> [--quick] [--json] [--only <part of a row's name>]
 
-  --quick   fewer repetitions, nothing of 1,000,000 elements; done in a minute
+  --traces  the folder with automerge-paper, seph-blog1, rustcode, sveltecomponent and
+            friendsforever, each as <name>.json.gz, from https://github.com/josephg/editing-traces
+  --quick   fewer repetitions, nothing of 1,000,000 elements, no automerge on long traces
   --json    one object per row, and a last one with the number of rows
   --only    the rows whose name has this part
 ";
@@ -45,7 +53,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(mut arguments: Arguments) -> Result<(), Box<dyn std::error::Error>> {
+fn run(mut arguments: Arguments) -> Fallible<()> {
     if arguments.contains(["-h", "--help"]) {
         print!("{USAGE}");
         return Ok(());
@@ -56,21 +64,33 @@ fn run(mut arguments: Arguments) -> Result<(), Box<dyn std::error::Error>> {
         json: arguments.contains("--json"),
         only: arguments.opt_value_from_str("--only")?,
     };
+    let traces: Option<PathBuf> = arguments.opt_value_from_str("--traces")?;
     let rest = arguments.finish();
     if !rest.is_empty() {
         return Err(format!("unknown arguments: {rest:?}").into());
     }
-    let rows = match command.as_deref() {
-        #[cfg(feature = "peers")]
-        Some("types") => rows::types,
-        #[cfg(feature = "peers")]
-        Some("store") => store::rows,
-        Some("server") => server::rows,
-        Some(other) => return Err(format!("unknown command: {other}").into()),
-        None => return Err("a command is missing".into()),
-    };
     let mut report = Report::new(options);
-    rows(&mut report);
+    match (command.as_deref(), traces) {
+        #[cfg(feature = "documents")]
+        (Some("text"), traces) => {
+            text::rows(
+                &mut report,
+                &traces.ok_or("`text` needs --traces <folder>")?,
+            )?;
+        }
+        (Some("types" | "store" | "server"), Some(_)) => {
+            return Err("only `text` takes --traces".into());
+        }
+        (Some("types"), None) => {
+            #[cfg(feature = "peers")]
+            rows::types(&mut report);
+        }
+        #[cfg(feature = "peers")]
+        (Some("store"), None) => store::rows(&mut report),
+        (Some("server"), None) => server::rows(&mut report),
+        (Some(other), _) => return Err(format!("unknown command: {other}").into()),
+        (None, _) => return Err("a command is missing".into()),
+    }
     report.finish();
     Ok(())
 }
