@@ -9,6 +9,8 @@
 mod alloc;
 #[cfg(feature = "peers")]
 mod data;
+#[cfg(feature = "documents")]
+mod json;
 mod measure;
 #[cfg(feature = "peers")]
 mod peers;
@@ -77,6 +79,7 @@ fn run(mut arguments: Arguments) -> Fallible<()> {
                 &mut report,
                 &traces.ok_or("`text` needs --traces <folder>")?,
             )?;
+            json::rows(&mut report);
         }
         (Some("types" | "store" | "server"), Some(_)) => {
             return Err("only `text` takes --traces".into());
