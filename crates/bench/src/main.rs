@@ -14,6 +14,7 @@ mod json;
 mod measure;
 #[cfg(feature = "peers")]
 mod peers;
+mod persistent;
 mod report;
 mod row;
 #[cfg(feature = "peers")]
@@ -87,6 +88,7 @@ fn run(mut arguments: Arguments) -> Fallible<()> {
         (Some("types"), None) => {
             #[cfg(feature = "peers")]
             rows::types(&mut report);
+            persistent::rows(&mut report);
         }
         #[cfg(feature = "peers")]
         (Some("store"), None) => store::rows(&mut report),
