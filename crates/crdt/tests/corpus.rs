@@ -58,3 +58,9 @@ fn the_corpus_of_envelope_finds_nothing() {
 fn the_corpus_of_upkeep_finds_nothing() {
     replay("upkeep", crdt_model::upkeep);
 }
+
+/// Text, lists, JSON and derived structs obey the laws, and damaged bytes cause no panic.
+#[test]
+fn the_corpus_of_application_finds_nothing() {
+    replay("application", crdt_model::application);
+}

@@ -2,6 +2,7 @@
 //!
 //! A body that returns has found nothing; it panics on what it finds.
 
+mod application;
 mod causal_decoded;
 mod causal_script;
 mod decoding;
@@ -12,6 +13,7 @@ mod map_script;
 mod plain_decoded;
 mod upkeep;
 
+pub use application::application;
 pub use causal_decoded::causal_decoded;
 pub use causal_script::causal_script;
 pub use envelope::envelope;

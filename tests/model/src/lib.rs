@@ -23,7 +23,7 @@ pub mod subjects;
 mod world;
 
 pub use copy::copy_of;
-pub use fuzz::{causal_decoded, causal_script, envelope, join_decoded};
+pub use fuzz::{application, causal_decoded, causal_script, envelope, join_decoded};
 pub use fuzz::{laws, map_script, plain_decoded, upkeep};
 pub use kind::{Content, Counters, Event, KEYS, Key, Kind, Lww, Mv, Sets, Value};
 pub use own_type::{GameResult, HighScores, Machine, own_type, own_type_planted};

@@ -1,0 +1,139 @@
+//! Text, lists, JSON and derived structs: generated histories, and damaged copies of their bytes.
+
+use arbitrary::{Arbitrary as _, Unstructured};
+use crdt::laws::{
+    Choices, Generate, Generated, Script, check_delta, check_lattice, check_script, reached_states,
+};
+use crdt::{
+    AddWinsSet, Causal, CausalReplica, Counter, Crdt, Document, Float, Json, Lattice as _, List,
+    ObjectId, OrMap, Register, ReplicaId, Text,
+};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::decoding::take;
+use super::{round_trip, text_round_trip};
+
+/// The longest script, which keeps one input fast.
+const MAX_STEPS: usize = 32;
+
+#[derive(Crdt)]
+struct Card {
+    weight: Register<Float>,
+    tags: AddWinsSet<u8>,
+    votes: Counter,
+    notes: OrMap<bool, Text>,
+}
+
+/// Replacements of single bytes, as `(position, new value)`.
+type Damage = Vec<(u16, u8)>;
+
+/// Checks the laws on a generated history. Then damages the bytes of its states, and checks that
+/// whatever still decodes is safe to read, join and edit.
+///
+/// The first byte chooses the type. The damage and the script follow.
+///
+/// # Panics
+/// If a law does not hold, or if the library panics.
+pub fn application(bytes: &[u8]) {
+    let mut input = Unstructured::new(bytes);
+    let Ok((kind, damage, mut script)) = <(u8, Damage, Script)>::arbitrary(&mut input) else {
+        return;
+    };
+    script.steps.truncate(MAX_STEPS);
+    match kind % 5 {
+        0 => check::<Text>(&script, &damage),
+        1 => check::<List<Register<u8>>>(&script, &damage),
+        2 => check::<List<Card>>(&script, &damage),
+        3 => check::<Json>(&script, &damage),
+        _ => check_document(script.steps.len(), &damage),
+    }
+}
+
+fn check<T: Generate + Serialize + DeserializeOwned>(script: &Script, damage: &Damage) {
+    if damage.is_empty() {
+        return check_script::<Generated<T>>(script).unwrap_or_else(|law| panic!("{law}"));
+    }
+    let states = reached_states::<Generated<T>>(script).unwrap_or_else(|law| panic!("{law}"));
+    let (last, middle) = (&states[states.len() - 1], &states[states.len() / 2]);
+    for state in [last, middle] {
+        let bytes = postcard::to_stdvec(state).expect("states encode");
+        let Some((damaged, _)) = take::<Causal<T>>(&damaged(bytes, damage)) else {
+            continue;
+        };
+        text_round_trip(&damaged);
+        if [last, middle]
+            .iter()
+            .all(|other| damaged.conflict(other).is_none())
+        {
+            check_lattice(&damaged, last, middle).unwrap_or_else(|law| panic!("{law}"));
+        }
+        edit(damaged.clone().joined(last));
+        edit(last.clone().joined(&damaged));
+        edit(damaged);
+    }
+}
+
+/// Checks that edits of `state` equal their deltas, and that the result survives encoding.
+fn edit<T: Generate + Serialize + DeserializeOwned>(state: Causal<T>) {
+    let Ok(mut replica) = CausalReplica::restore(ObjectId(1), ReplicaId(u64::MAX), state) else {
+        return;
+    };
+    let mut choices = Choices::new(replica.state().context().event_count());
+    for _ in 0..3 {
+        let before = replica.state().clone();
+        let delta = replica.change(|edit| T::generate(edit, &mut choices));
+        check_delta(&before, replica.state(), &delta).unwrap_or_else(|law| panic!("{law}"));
+    }
+    // With two payloads for one dot, a join may keep both, and decoding then refuses the state.
+    let mut dots: Vec<_> = replica.dots().take(1_000).collect();
+    dots.sort();
+    if dots.windows(2).all(|pair| pair[0] != pair[1]) {
+        round_trip(replica.state());
+    }
+}
+
+/// Damages each message and file behind a valid checksum. Refused bytes must change nothing.
+fn check_document(rounds: usize, damage: &Damage) {
+    let [mut a, mut b] = [1, 2].map(|id| Document::<List<Card>>::new_with_random(ObjectId(1), id));
+    let mut choices = Choices::new(rounds as u64);
+    for round in 0..rounds.min(8) {
+        a.change(|cards| List::generate(cards, &mut choices));
+        let before = b.clone();
+        if let Ok(file) = a.save() {
+            let file = resealed(file, damage);
+            let _refused_or_opened = Document::<List<Card>>::open_with_random(&file, 3);
+        }
+        if let Ok(Some(message)) = a.sync_message("peer") {
+            // The first rounds establish the link, so that later messages carry deltas.
+            let message = if round < 3 {
+                message
+            } else {
+                resealed(message, damage)
+            };
+            if b.receive("peer", &message).is_err() {
+                assert_eq!(*b, before, "a refused message changed the document");
+            }
+        }
+        std::mem::swap(&mut a, &mut b);
+    }
+}
+
+fn damaged(mut bytes: Vec<u8>, damage: &Damage) -> Vec<u8> {
+    for &(position, value) in damage {
+        let position = usize::from(position) % bytes.len();
+        bytes[position] = value;
+    }
+    bytes
+}
+
+/// Damages the payload of an envelope, and replaces its checksum.
+fn resealed(mut envelope: Vec<u8>, damage: &Damage) -> Vec<u8> {
+    const VERSION_END: usize = 5;
+    const HEADER: usize = 11;
+    envelope.truncate(envelope.len() - 4);
+    let payload = damaged(envelope.split_off(HEADER), damage);
+    envelope.extend(payload);
+    envelope.extend(crc32fast::hash(&envelope[VERSION_END..]).to_le_bytes());
+    envelope
+}
