@@ -1,31 +1,43 @@
-//! Delta-state CRDTs (conflict-free replicated data types): registers, counters, flags, sets and
-//! nested maps, with the clocks and causal contexts that they need.
+//! Delta-state CRDTs (conflict-free replicated data types): structs, lists, text, JSON, registers,
+//! counters, flags, sets and maps, with the clocks and causal contexts that they need.
+//!
+//! **To keep application state on several devices, start with the [`document`] module.** You
+//! describe the state as a struct, and one handle edits, saves and syncs it. The rest of this page
+//! covers the types, and the lower-level API for programs that move deltas themselves.
 //!
 //! Each replica changes its own copy of a value and sends the other replicas a *delta*, a small
 //! state that describes the change. The receiver merges the delta with a *join*. Every type is a
 //! join-semilattice, so replicas that have joined the same deltas have the same state, regardless
 //! of order and duplicates. A lost delta can be made up for later.
 //!
-//! The crate does no I/O and has no built-in time source, randomness, storage, networking or
-//! membership. You pass in physical time and replica IDs as arguments, and you deliver the
-//! messages.
+//! The crate does no I/O and has no built-in time source, storage, networking or membership. You
+//! pass in physical time and replica IDs as arguments, and you deliver the messages. Only the
+//! optional `getrandom` feature asks the operating system for random IDs.
 //!
-//! Most programs need one data type from the table below, a [`ReplicaId`] for each writer, and a
-//! [`CausalReplica`] to change causal types. The [modules](#modules) group all names by subject;
-//! [`store`] holds the types that only a replicated key-value store needs.
+//! The [modules](#modules) group all names by subject; [`store`] holds the types that only a
+//! replicated key-value store needs.
 //!
 //! # Which type
 //!
+//! Every type that is listed as "[`Causal`] of" nests in structs, lists and maps, unless its row
+//! says otherwise. The other types stand alone, or compose as plain lattices.
+//!
 //! | You need | Use | Notes |
 //! |---|---|---|
-//! | a value where the last write wins | [`LwwRegister`] | fixed tie-breaking order; keeps no history |
+//! | a record with named fields | [`Causal`] of a struct with `#[derive(Crdt)]` | each field merges separately; fields can be added and renamed |
+//! | editable text | [`Causal`] of [`Text`] | concurrent runs do not interleave; has stable cursors |
+//! | ordered items | [`Causal`] of [`List`] | insert, update, remove and move |
+//! | a document without a schema | [`Causal`] of `Json` | converts from and to `serde_json::Value` |
+//! | a field where the last write wins | [`Causal`] of [`Register`] | needs no clock; can be removed with its record |
+//! | a counter in a record | [`Causal`] of [`Counter`] | one total per writer; can be removed with its record |
+//! | a value of its own where the last write wins | [`LwwRegister`] | fixed tie-breaking order; keeps no history |
 //! | a value that loses no concurrent write | [`Causal`] of [`MvCell`] | keeps concurrent values until a write that has observed them replaces them |
 //! | a multi-value register without a shared causal context | [`MvRegister`] | each version has its own vector clock |
 //! | the versions of one key in a Dynamo-style store | [`Causal`] of [`Siblings`] | a client writes with the context of its read; blind writes become siblings |
 //! | a counter that only increases | [`GCounter`] | one number per replica |
 //! | a counter that increases and decreases | [`PnCounter`] | two numbers per replica |
-//! | a counter that can be reset or stored in a map | [`Causal`] of [`ResettableCounter`] | a reset cancels exactly the increments that it observed |
-//! | a resettable counter that stays small in a busy store | [`Causal`] of [`RunningTotalCounter`] | one total per writer; a reset frees no memory |
+//! | a counter with exact resets | [`Causal`] of [`ResettableCounter`] | a reset cancels exactly the increments that it observed; can grow with each increment |
+//! | a resettable counter that stays small in a busy store | [`Causal`] of [`RunningTotalCounter`] | one total per writer; a reset frees no memory; cannot be removed, so it does not nest |
 //! | a boolean flag | [`Causal`] of [`EnableWinsFlag`] or [`DisableWinsFlag`] | they differ in whether a concurrent enable or disable wins |
 //! | a set that only grows | [`GSet`] | no metadata |
 //! | a set where an add wins over a concurrent remove | [`Causal`] of [`AddWinsSet`] | OR-Set; no tombstones; constant-time lookups |
@@ -35,7 +47,7 @@
 //! | a map where the last write to each key wins | [`LwwMap`] | joins two maps in one ordered pass |
 //! | a map of CRDTs, nested to any depth | [`Causal`] of [`OrMap`] | removing a key removes exactly the updates that the remover observed |
 //! | a large map for a replicated key-value store | [`MapReplica`] | computes the writes that a peer lacks; garbage-collects tombstones safely |
-//! | to compose your own lattice | [`Pair`], [`LexicographicPair`], [`MapOf`], [`Max`], [`Min`], [`SetUnion`] | each composition is again a lattice |
+//! | to compose your own lattice | `#[derive(Lattice)]`, [`Pair`], [`LexicographicPair`], [`MapOf`], [`Max`], [`Min`], [`SetUnion`] | each composition is again a lattice |
 //! | to track the events that a peer has seen | [`CausalContext`] | compact; allows gaps; returns differences as ranges |
 //! | to compare histories that have no gaps | [`VersionVector`] | one pass; no allocation for a few replicas |
 //! | timestamps that respect causality | [`LamportClock`], [`HybridClock`], [`SharedHybridClock`] | system clocks alone do not respect causality |
@@ -45,10 +57,9 @@
 //!
 //! Values, keys and elements must implement `Ord`, and in causal types also `Hash` ([`AddWinsSet`]
 //! needs only `Eq` and `Hash`). The order gives equal states the same encoding and breaks every
-//! tie. `f64` and `serde_json::Value` do not implement `Ord`. Store their bits (`f64::to_bits`) or
-//! their text, or use an ordered wrapper such as `OrderedFloat` from the `ordered-float` crate.
+//! tie. `f64` and `serde_json::Value` do not implement `Ord`; use [`Float`] and `Json` instead.
 //!
-//! # A short tour
+//! # The lower-level API
 //!
 //! ## Changing a value
 //!
@@ -115,13 +126,17 @@
 //!
 //! | Feature | Provides |
 //! |---|---|
+//! | `derive` | `#[derive(Crdt)]` and `#[derive(Lattice)]` |
 //! | `serde` | serialisation of all data types, with validation on decoding |
-//! | `postcard` | a versioned binary envelope format |
+//! | `postcard` | a versioned binary envelope format, and `Document` |
+//! | `getrandom` | `postcard`, and constructors of `Document` that choose their own random IDs |
+//! | `json` | the `Json` type |
+//! | `im` | persistent sets and maps as lattices, in `lattice::persistent` |
 //! | `proptest`, `quickcheck`, `arbitrary` | generators of operation scripts for the checks in [`laws`] |
 //!
 //! The crate is `no_std`. It needs `alloc` and atomic compare-and-swap on pointers. It builds for
-//! targets without `std` with no features and with `serde` and `postcard`; `.ci/run` checks this.
-//! The `proptest`, `quickcheck` and `arbitrary` features need `std`. [`SharedHybridClock`] is
+//! targets without `std` with the features `derive`, `serde`, `postcard` and `json`; `.ci/run`
+//! checks this. The other features need `std` or an operating system. [`SharedHybridClock`] is
 //! available only on targets with 64-bit atomics.
 //!
 //! The [`encoding`] module lists the supported serde formats and the types that cannot be
