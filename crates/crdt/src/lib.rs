@@ -130,7 +130,7 @@
 //! | `serde` | serialisation of all data types, with validation on decoding |
 //! | `postcard` | a versioned binary envelope format, and `Document` |
 //! | `getrandom` | `postcard`, and constructors of `Document` that choose their own random IDs |
-//! | `json` | the `Json` type |
+//! | `json` | `postcard`, and the `Json` type |
 //! | `im` | persistent sets and maps as lattices, in `lattice::persistent` |
 //! | `proptest`, `quickcheck`, `arbitrary` | generators of operation scripts for the checks in [`laws`] |
 //!
