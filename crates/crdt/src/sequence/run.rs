@@ -184,12 +184,19 @@ impl Run {
         match &mut self.content {
             Content::Text(text) => {
                 text.truncate(bytes);
-                if text.capacity() > 2 * bytes + 16 {
-                    text.shrink_to_fit();
-                }
                 self.len = len;
+                self.shrink();
             }
             _ => *self = self.slice((0, len)),
+        }
+    }
+
+    /// Frees the spare capacity of a run that is unlikely to grow, if that is worth reallocating.
+    pub(super) fn shrink(&mut self) {
+        if let Content::Text(text) = &mut self.content
+            && text.capacity() > text.len() + 8
+        {
+            text.shrink_to_fit();
         }
     }
 

@@ -13,7 +13,7 @@ use crate::{CausalContext, Dot, DotRange, DotStore, Events, Knows};
 const CHUNK_RUNS: usize = 32;
 
 /// The number of runs by which a chunk grows. Doubling would leave a quarter of the memory unused.
-const GROWTH_RUNS: usize = 4;
+const GROWTH_RUNS: usize = 2;
 
 type Chunk = SmallVec<[Run; 1]>;
 
@@ -203,6 +203,7 @@ impl Runs {
             return Some((0, 0));
         };
         if !self.append_at((chunk, index), run) {
+            self.chunks[chunk][index].shrink();
             return Some((chunk, index + 1));
         }
         self.merge_next((chunk, index));
@@ -238,15 +239,20 @@ impl Runs {
 
     fn insert_at(&mut self, (mut chunk, mut index): Place, run: Run) {
         self.digest = self.digest.wrapping_add(digest_of_range(run.dots()));
+        let count = self.chunks.len();
         let Some(runs) = self.chunks.get_mut(chunk) else {
             return self.chunks = smallvec![Chunk::from_buf([run])];
         };
         if runs.len() == CHUNK_RUNS {
             let keep = index.max(CHUNK_RUNS / 2);
             // Appending fills the new chunk, so it gets its final capacity at once.
-            let mut moved = Chunk::with_capacity(if keep == CHUNK_RUNS { keep } else { 0 });
+            let is_appended = keep == CHUNK_RUNS && chunk + 1 == count;
+            let mut moved = Chunk::with_capacity(CHUNK_RUNS - if is_appended { 0 } else { keep });
             moved.extend(runs.drain(keep..));
             runs.shrink_to_fit();
+            if count == self.chunks.capacity() {
+                self.chunks.reserve_exact(1 + count / 8);
+            }
             self.chunks.insert(chunk + 1, moved);
             if index >= keep {
                 (chunk, index) = (chunk + 1, 0);

@@ -42,7 +42,7 @@ use crate::{
 /// a delta that arrived out of order.
 ///
 /// **Metadata of deletions.** Deleted characters are not stored. Each deleted run leaves a
-/// tombstone with its place in the order, of about 120 bytes in memory and 5 bytes encoded.
+/// tombstone with its place in the order, of about 100 bytes in memory and 5 bytes encoded.
 /// [`purge`](crate::CausalReplica::purge) keeps these tombstones, because other characters and
 /// cursors refer to them. Removing the whole text from its map or list removes them too.
 ///

@@ -11,13 +11,13 @@ use crate::sequence::position::{Size, Unit};
 use crate::sequence::run::{BLOCK, offset_in, plus};
 
 /// The largest number of spans in a leaf page between two operations.
-const LEAF_SPANS: usize = 32;
+const LEAF_SPANS: usize = 40;
 
 /// The largest number of children of an inner page.
 const BRANCHING: usize = 16;
 
 /// The number of spans by which a leaf grows. Doubling would leave a quarter of the memory unused.
-const GROWTH_SPANS: usize = 4;
+const GROWTH_SPANS: usize = 2;
 
 /// A chain of `len` nodes from `node` on that are adjacent in the order, and all visible or all
 /// hidden.
