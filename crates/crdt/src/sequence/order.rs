@@ -349,7 +349,7 @@ impl Order {
         let nodes = range(span.node, span.len);
         match self.highest.get_mut(nodes.replica) {
             Some(highest) => *highest = nodes.last.max(*highest),
-            None => drop(self.highest.insert(nodes.replica, nodes.last)),
+            None => self.highest.insert(nodes.replica, nodes.last),
         }
     }
 }

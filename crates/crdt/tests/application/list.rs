@@ -206,7 +206,7 @@ fn changes_with_a_read_context_are_concurrent_with_later_ones() {
     });
     a.join(&delta).unwrap();
     let delta = a.change_seen(&seen, |list| {
-        list.remove(0).and(list.move_item(2, 0)).unwrap()
+        list.remove(0).and(list.move_item(2, 0)).unwrap();
     });
     b.join(&delta.unwrap()).unwrap();
     assert_eq!([read(&a), read(&b)], ["[!, c, a]"; 2]);
