@@ -14,14 +14,15 @@ use crate::text::effort;
 
 const CARDS: usize = 1_000;
 
-/// The edits that each of two replicas makes before they merge.
-const CONCURRENT_EDITS: usize = 100;
+/// The number of changes in the row of edits, and on each side of a merge.
+const EDITS: usize = 100;
 
 #[derive(Clone, Copy)]
 enum Work {
     Build,
     Edit,
-    Merge,
+    FirstMerge,
+    SecondMerge,
     Encode,
 }
 
@@ -30,7 +31,8 @@ pub fn rows(report: &mut Report) {
     for (work, name) in [
         (Work::Build, "build 1,000 records in one change"),
         (Work::Edit, "edit a nested field, 100 changes"),
-        (Work::Merge, "merge 100 concurrent changes"),
+        (Work::FirstMerge, "merge 100 changes, first after loading"),
+        (Work::SecondMerge, "merge 100 more changes"),
         (Work::Encode, "encode"),
     ] {
         let row = Row::new(format!("JSON document: {name}"), Unit::Milliseconds);
@@ -57,17 +59,24 @@ fn enter<'a, D: Document + 'a>(contest: Contest<'a>, work: Work, board: &'a Valu
     match work {
         Work::Build => contest.time(D::SIDE, 1, || (), move |()| build(), read),
         Work::Edit => {
-            let edit = |document| vote(document, 0..CONCURRENT_EDITS);
+            let edit = |document| vote(document, 0..EDITS);
             contest.time(D::SIDE, 1, build, edit, read)
         }
-        Work::Merge => {
+        Work::FirstMerge | Work::SecondMerge => {
             let mut base = build();
-            let other = D::load(&base.save(), 2);
-            let mut other = vote(other, CONCURRENT_EDITS..2 * CONCURRENT_EDITS);
-            let message = other.changes_since(&mut base);
             let saved = base.save();
+            let mut other = vote(D::load(&saved, 2), EDITS..2 * EDITS);
+            let mut message = other.changes_since(&mut base);
+            let earlier = matches!(work, Work::SecondMerge).then(|| {
+                base.merge(&message);
+                let next = vote(other, 2 * EDITS..3 * EDITS).changes_since(&mut base);
+                std::mem::replace(&mut message, next)
+            });
             let setup = move || {
-                let document = vote(D::load(&saved, 3), 0..CONCURRENT_EDITS);
+                let mut document = vote(D::load(&saved, 3), 0..EDITS);
+                if let Some(earlier) = &earlier {
+                    document.merge(earlier);
+                }
                 // Reading finishes the loading of a library that loads lazily.
                 document.value();
                 document

@@ -28,7 +28,7 @@ pub trait Document {
     /// Sets `key` in the object at `path` in one change.
     fn set(&mut self, path: &[&str], key: &str, number: i64);
 
-    /// Encodes the changes since this replica was loaded from `base`.
+    /// Encodes the changes that `base` lacks: those since loading or since the previous call.
     fn changes_since(&mut self, base: &mut Self) -> Vec<u8>;
 
     /// Decodes and applies the result of [`Self::changes_since`].
