@@ -5,8 +5,8 @@ use crdt::laws::{
     Choices, Generate, Generated, Script, check_delta, check_lattice, check_script, reached_states,
 };
 use crdt::{
-    AddWinsSet, Causal, CausalReplica, Counter, Crdt, Document, Float, Json, Lattice as _, List,
-    ObjectId, OrMap, Register, ReplicaId, Text,
+    AddWinsSet, Causal, CausalContext, CausalReplica, Counter, Crdt, Document, Float, Json,
+    Lattice as _, List, ObjectId, OrMap, Register, ReplicaId, Text,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -42,19 +42,30 @@ pub fn application(bytes: &[u8]) {
     };
     script.steps.truncate(MAX_STEPS);
     match kind % 5 {
-        0 => check::<Text>(&script, &damage),
-        1 => check::<List<Register<u8>>>(&script, &damage),
-        2 => check::<List<Card>>(&script, &damage),
-        3 => check::<Json>(&script, &damage),
+        0 => check(&script, &damage, Text::to_string),
+        1 => check(&script, &damage, List::<Register<u8>>::to_string),
+        2 => check(&script, &damage, read_cards),
+        3 => check(&script, &damage, |json: &Json| json.to_value().to_string()),
         _ => check_document(script.steps.len(), &damage),
     }
 }
 
-fn check<T: Generate + Serialize + DeserializeOwned>(script: &Script, damage: &Damage) {
+fn read_cards(cards: &List<Card>) -> String {
+    let notes = cards.iter().map(|card| card.notes.to_string());
+    format!("{:?}", cards.ids().zip(notes).collect::<Vec<_>>())
+}
+
+fn check<T>(script: &Script, damage: &Damage, read: fn(&T) -> String)
+where
+    T: Generate + Serialize + DeserializeOwned,
+{
     if damage.is_empty() {
         return check_script::<Generated<T>>(script).unwrap_or_else(|law| panic!("{law}"));
     }
     let states = reached_states::<Generated<T>>(script).unwrap_or_else(|law| panic!("{law}"));
+    states
+        .iter()
+        .for_each(|state| check_reading(state.store(), read));
     let (last, middle) = (&states[states.len() - 1], &states[states.len() / 2]);
     for state in [last, middle] {
         let bytes = postcard::to_stdvec(state).expect("states encode");
@@ -68,14 +79,20 @@ fn check<T: Generate + Serialize + DeserializeOwned>(script: &Script, damage: &D
         {
             check_lattice(&damaged, last, middle).unwrap_or_else(|law| panic!("{law}"));
         }
-        edit(damaged.clone().joined(last));
-        edit(last.clone().joined(&damaged));
-        edit(damaged);
+        edit(damaged.clone().joined(last), read);
+        edit(last.clone().joined(&damaged), read);
+        edit(damaged, read);
     }
 }
 
+/// Checks that the incrementally updated indices of `store` give the same result as new ones.
+fn check_reading<T: Crdt>(store: &T, read: fn(&T) -> String) {
+    let rebuilt = store.unknown_to(&CausalContext::default());
+    assert_eq!(read(store), read(&rebuilt), "{store:?}");
+}
+
 /// Checks that edits of `state` equal their deltas, and that the result survives encoding.
-fn edit<T: Generate + Serialize + DeserializeOwned>(state: Causal<T>) {
+fn edit<T: Generate + Serialize + DeserializeOwned>(state: Causal<T>, read: fn(&T) -> String) {
     let Ok(mut replica) = CausalReplica::restore(ObjectId(1), ReplicaId(u64::MAX), state) else {
         return;
     };
@@ -85,6 +102,7 @@ fn edit<T: Generate + Serialize + DeserializeOwned>(state: Causal<T>) {
         let delta = replica.change(|edit| T::generate(edit, &mut choices));
         check_delta(&before, replica.state(), &delta).unwrap_or_else(|law| panic!("{law}"));
     }
+    check_reading(replica.state().store(), read);
     // With two payloads for one dot, a join may keep both, and decoding then refuses the state.
     let mut dots: Vec<_> = replica.dots().take(1_000).collect();
     dots.sort();
