@@ -66,7 +66,7 @@ use crate::{Cell, Crdt, Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timest
 /// `low + high * 2^64`, because not every format supports `i128`.
 ///
 /// Source: Baquero, Almeida, Lerche, *The Problem with Embedded CRDT Counters and a Solution*,
-/// PaPoC 2016, which describes these semantics for the counters in Riak's maps.
+/// PaPoC 2016, on the anomalies of counters in maps.
 #[doc(alias = "embedded counter")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(
