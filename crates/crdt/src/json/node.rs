@@ -1,5 +1,6 @@
 //! One place of a document, and how its value is read.
 
+use alloc::string::String;
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -111,7 +112,7 @@ impl Node {
         self.array().map_or(0, List::len)
     }
 
-    pub(super) fn text_string(&self) -> alloc::string::String {
+    pub(super) fn text_string(&self) -> String {
         self.text().map(Text::to_string).unwrap_or_default()
     }
 

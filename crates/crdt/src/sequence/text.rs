@@ -1,5 +1,6 @@
 //! Collaborative plain text.
 
+use alloc::string::String;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 use core::ops::{Range, RangeBounds};
@@ -406,7 +407,7 @@ impl fmt::Display for Text {
     /// Writes the characters. Width and precision apply as they do for `str`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match f.width().or(f.precision()) {
-            Some(_) => f.pad(&self.chunks().collect::<alloc::string::String>()),
+            Some(_) => f.pad(&self.chunks().collect::<String>()),
             None => self.chunks().try_for_each(|chunk| f.write_str(chunk)),
         }
     }
