@@ -103,26 +103,22 @@ fn edit<T: Generate + Serialize + DeserializeOwned>(state: Causal<T>, read: fn(&
         check_delta(&before, replica.state(), &delta).unwrap_or_else(|law| panic!("{law}"));
     }
     check_reading(replica.state().store(), read);
-    // With two payloads for one dot, a join may keep both, and decoding then refuses the state.
-    let mut dots: Vec<_> = replica.dots().take(1_000).collect();
-    dots.sort();
-    if dots.windows(2).all(|pair| pair[0] != pair[1]) {
-        round_trip(replica.state());
-    }
+    round_trip(replica.state());
 }
 
-/// Damages each message and file behind a valid checksum. Refused bytes must change nothing.
+/// Damages each message and file behind a valid checksum. Refused bytes must change nothing, and
+/// accepted bytes must leave a document that can be saved and opened.
 fn check_document(rounds: usize, damage: &Damage) {
     let [mut a, mut b] = [1, 2].map(|id| Document::<List<Card>>::new_with_random(ObjectId(1), id));
     let mut choices = Choices::new(rounds as u64);
     for round in 0..rounds.min(8) {
         a.change(|cards| List::generate(cards, &mut choices));
         let before = b.clone();
-        if let Ok(file) = a.save() {
-            let file = resealed(file, damage);
-            let _refused_or_opened = Document::<List<Card>>::open_with_random(&file, 3);
-        }
-        if let Ok(Some(message)) = a.sync_message("peer") {
+        let file = a.save().expect("a small document can be saved");
+        let open = |file: &[u8]| Document::<List<Card>>::open_with_random(file, u64::MAX);
+        assert_eq!(*open(&file).expect("a saved document opens"), *a);
+        let _refused_or_opened = open(&resealed(file, damage));
+        if let Some(message) = a.sync_message("peer").expect("a small message encodes") {
             // The first rounds establish the link, so that later messages carry deltas.
             let message = if round < 3 {
                 message
