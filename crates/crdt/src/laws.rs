@@ -5,7 +5,7 @@
 //!
 //! | input | function | what it checks |
 //! |---|---|---|
-//! | a derived struct, or any composition of this crate's causal types | [`check`] | all laws, on generated changes; needs no other code |
+//! | a derived struct, or any composition of this crate's [`Crdt`](trait@crate::Crdt) types | [`check`] | all laws, on generated changes; your own key and value types need [`Sample`] |
 //! | two or three states | [`check_lattice`], [`check_delta`], [`check_difference`], [`check_least_difference`] | the laws, on those states |
 //! | two states and an encoding | [`check_canonical`] | round trips, and that each state has one encoding |
 //! | a [`Subject`] | [`check_script`] on generated [`Script`]s | the specification and all laws, on the states that a script reaches |

@@ -20,7 +20,7 @@ pub struct LawViolation {
 }
 
 impl LawViolation {
-    /// The same violation, found behind the first `steps` steps of a script.
+    /// Attaches the first `steps` steps of `script`, which reproduce the violation.
     pub(super) fn in_script(mut self, script: &Script, steps: usize) -> Self {
         let steps = script.steps.iter().take(steps).copied();
         self.script = Some(Script::new(script.replicas, steps));
