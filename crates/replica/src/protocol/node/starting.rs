@@ -42,17 +42,7 @@ impl<P: Policy> Node<P> {
         random: u64,
         now: Now,
     ) -> Result<Self, StorageError> {
-        config.check_durable()?;
-        Self::start(config, random, |config, random| {
-            let restored = match storage(config.partition) {
-                Some(storage) => Partition::restore(config.clone(), storage, random, now)?,
-                None => None,
-            };
-            match restored {
-                Some(partition) => Ok(partition),
-                None => Ok(Partition::recover(config, random, now)?),
-            }
-        })
+        Self::load(config, storage, random, now, Partition::restore)
     }
 
     /// Starts a node from storage that may be incomplete or out of date.
@@ -70,16 +60,25 @@ impl<P: Policy> Node<P> {
         random: u64,
         now: Now,
     ) -> Result<Self, StorageError> {
+        Self::load(config, storage, random, now, Partition::recover_with)
+    }
+
+    /// Starts each partition with `load`, or recovers it from other replicas if it has no data.
+    fn load<'s>(
+        config: Config,
+        storage: impl Fn(PartitionId) -> Option<&'s dyn Storage>,
+        random: u64,
+        now: Now,
+        load: impl Fn(Config, &'s dyn Storage, u64, Now) -> Result<Option<Partition<P>>, StorageError>,
+    ) -> Result<Self, StorageError> {
         config.check_durable()?;
         Self::start(config, random, |config, random| {
-            let recovered = match storage(config.partition) {
-                Some(storage) => Partition::recover_with(config.clone(), storage, random, now)?,
-                None => None,
-            };
-            match recovered {
-                Some(partition) => Ok(partition),
-                None => Ok(Partition::recover(config, random, now)?),
+            if let Some(storage) = storage(config.partition)
+                && let Some(partition) = load(config.clone(), storage, random, now)?
+            {
+                return Ok(partition);
             }
+            Ok(Partition::recover(config, random, now)?)
         })
     }
 
