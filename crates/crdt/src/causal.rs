@@ -26,6 +26,7 @@ mod knows;
 mod merge_report;
 mod pair;
 pub(crate) mod ranges;
+mod read_context;
 mod remove_wins;
 mod replica;
 mod stable;
@@ -43,8 +44,9 @@ pub(crate) use edit::{describe_minted, minted_before};
 pub use join_error::JoinError;
 pub use knows::Knows;
 pub use merge_report::MergeReport;
+pub use read_context::{ReadContext, ReadContextError};
 pub(crate) use remove_wins::RemoveWins;
-pub use replica::{CausalReplica, IdentityReused, ObjectId, ReadContext, ReadContextError};
+pub use replica::{CausalReplica, IdentityReused, ObjectId};
 pub use stable::{BehindFrontier, Frontier, NotStable, Report, Stability, Stable};
 pub use version_vector::VersionVector;
 
