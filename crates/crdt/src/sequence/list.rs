@@ -280,6 +280,10 @@ impl<T: Crdt> Edit<'_, List<T>> {
         let is_claimed = id.is_none()
             && (index.positions.current(item).is_some()
                 || index.unplaced.binary_search(&item).is_ok());
+        // An index that was rebuilt during `place_up_to` lists the item as unplaced again.
+        if let Ok(unplaced) = index.unplaced.binary_search(&item) {
+            index.unplaced.remove(unplaced);
+        }
         let (anchor, is_ordered) = index.order.insert(runs, at, dot, [1; 3]);
         index.positions.0.insert((item, dot));
         let run = Run {

@@ -267,3 +267,23 @@ fn list_round_trips_and_mutated_bytes_are_rejected_or_editable() {
     }
     assert!(accepted > 50, "{accepted}");
 }
+
+/// Giving the first of them a position discards the index, and the new index lists the others again.
+#[test]
+fn items_that_outlive_their_list_appear_once_after_an_insertion_behind_them() {
+    type Lists = OrMap<u8, List<crdt::Register<u8>>>;
+    let [mut a, mut b] = [1, 2].map(replica::<Lists>);
+    let pushed = a.change(|lists| {
+        lists.update(0, |list| (0..3).for_each(|n| list.push(|item| item.set(n))));
+    });
+    b.join(&pushed).unwrap();
+    let _ = a.change(|lists| {
+        lists.update(0, |list| {
+            (0..3_u8).for_each(|n| list.update(n.into(), |item| item.set(10 + n)).unwrap());
+        });
+    });
+    a.join(&b.change(|lists| lists.remove(&0))).unwrap();
+    let _ = a.change(|lists| lists.update(0, |list| list.push(|item| item.set(13))));
+    let items = a.get(&0).unwrap().iter().filter_map(|item| item.get());
+    assert_eq!(items.copied().collect::<Vec<u8>>(), [10, 11, 12, 13]);
+}
