@@ -52,10 +52,15 @@ impl Subject for Counting {
         let increments = || history.events().filter(|event| event.op.is_some());
         let is_cut_after = |last: &Event<Self::Op>| {
             let next = increments().find(|e| e.replica() == last.replica() && e.dot > last.dot);
-            let mut resets = history.events().filter(|event| event.op.is_none());
-            resets.any(|reset| {
-                history.sees(reset, last) && next.is_none_or(|next| history.sees(next, reset))
-            })
+            // A reset that has seen the removal of the total removes nothing, so its delta is empty.
+            let mut removals: Vec<&Event<Self::Op>> = Vec::new();
+            for reset in history.events().filter(|event| event.op.is_none()) {
+                let is_removed = removals.iter().any(|earlier| history.sees(reset, earlier));
+                if history.sees(reset, last) && !is_removed {
+                    removals.push(reset);
+                }
+            }
+            (removals.iter()).any(|reset| next.is_none_or(|next| history.sees(next, reset)))
         };
         let counted = increments().filter(|event| {
             let mut since =
