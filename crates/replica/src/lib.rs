@@ -92,6 +92,7 @@ mod api;
 #[cfg(feature = "check")]
 pub mod check;
 mod driver;
+pub mod policies;
 pub mod protocol;
 #[cfg(feature = "sim")]
 pub mod sim;
@@ -105,6 +106,7 @@ pub use api::config::{
     ClockKind, Config, ConfigError, GivenUp, Gossip, MAX_NODES, MAX_OPERATION_MEMORY,
     MAX_PARTITIONS,
 };
+pub use api::execution::{Execution, Mode};
 pub use api::identity::{NodeId, incarnation, incarnation_number, node_of};
 pub use api::operation::{Operation, OperationAnswer, OperationId};
 pub use api::policy::{

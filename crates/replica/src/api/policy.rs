@@ -7,6 +7,8 @@ use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 use std::hash::Hash;
 
+use crate::Execution;
+
 /// A conflict resolution policy: defines the state stored under each key and the writes that
 /// clients can apply to it.
 ///
@@ -32,12 +34,99 @@ pub trait Policy: Debug + Send + Sync + 'static {
     #[doc(alias = "last writer wins")]
     const BY_TIME: bool;
 
+    /// Whether cells can have a [deadline](Self::deadline) or [remains](Self::has_remains).
+    ///
+    /// A last-writer-wins policy that sets this constant may *amend* an entry: replace it with one
+    /// that has the same [timestamp](Self::time_of), in [`Mode::AfterRead`](crate::Mode::AfterRead)
+    /// or in [`expire`](Self::expire). Replicas therefore keep a tombstone until all of them have
+    /// seen it.
+    const EXPIRES: bool = false;
+
+    /// Whether the policy supports [`Mode::Atomic`](crate::Mode::Atomic).
+    ///
+    /// The policy must be last-writer-wins, and implement [`rewrite`](Self::rewrite). The
+    /// coordinator may [`execute`](Self::execute) several writes in one [`Edit`] with one
+    /// timestamp. Each must replace the entry of the previous one.
+    const OFFERS_ATOMIC: bool = false;
+
     /// Applies `write` to a key's cell. Returns `false` if the write has no effect because the
     /// stored state wins.
     ///
     /// A write replaces only state that its client has seen. The [`Edit`] tracks that causal
     /// context.
     fn apply(edit: &mut Edit<'_, Self::Cell>, write: &Self::Write, timestamp: Timestamp) -> bool;
+
+    /// Applies `write` like [`apply`](Self::apply), with access to the time and the reply.
+    ///
+    /// The protocol applies every write through this method. The default implementation calls
+    /// `apply` and leaves the reply empty. An implementation that returns `false` must not have
+    /// changed the cell.
+    fn execute(
+        edit: &mut Edit<'_, Self::Cell>,
+        write: &Self::Write,
+        execution: &mut Execution,
+    ) -> bool {
+        Self::apply(edit, write, execution.timestamp)
+    }
+
+    /// Returns the reply to an operation in [`Mode::Read`](crate::Mode::Read) at the time
+    /// `unix_ms`. The default implementation returns an empty reply.
+    fn query(cell: &Self::Cell, query: &Self::Write, unix_ms: u64) -> Bytes {
+        let _none = (cell, query, unix_ms);
+        Bytes::new()
+    }
+
+    /// Writes the contents of the cell again, as a new event with a higher `timestamp`. An empty
+    /// cell becomes a tombstone.
+    ///
+    /// Only policies that [offer atomic operations](Self::OFFERS_ATOMIC) implement this method.
+    fn rewrite(edit: &mut Edit<'_, Self::Cell>, timestamp: Timestamp) {
+        let _none = (edit, timestamp);
+    }
+
+    /// Returns the time, in milliseconds since the Unix epoch, from which the cell is expired.
+    ///
+    /// From that time on, reads return [`as_of`](Self::as_of), and a replica calls
+    /// [`expire`](Self::expire) soon after. The method must take constant time.
+    #[doc(alias = "ttl")]
+    fn deadline(cell: &Self::Cell) -> Option<u64> {
+        let _none = cell;
+        None
+    }
+
+    /// Returns what a read finds in a cell whose [deadline](Self::deadline) is at or before
+    /// `unix_ms`. The default implementation returns an empty cell.
+    fn as_of(cell: &Self::Cell, unix_ms: u64) -> Self::Cell {
+        let _none = (cell, unix_ms);
+        Self::Cell::default()
+    }
+
+    /// Removes the expired contents of a cell whose [deadline](Self::deadline) is at or before
+    /// `execution.unix_ms`. Afterwards the cell must have no such deadline.
+    ///
+    /// One replica calls this method once it has every write that a quorum acknowledged before the
+    /// deadline. The change replicates like a write. It must not remove a later write.
+    fn expire(edit: &mut Edit<'_, Self::Cell>, execution: &Execution) {
+        let _none = (edit, execution);
+    }
+
+    /// Returns whether the cell has no value, but holds events that are needed only until
+    /// concurrent writes have arrived. The totals of a deleted counter are an example.
+    ///
+    /// The method must take constant time for a cell that has a value.
+    fn has_remains(cell: &Self::Cell) -> bool {
+        let _none = cell;
+        false
+    }
+
+    /// Removes the [remains](Self::has_remains) of a deleted key.
+    ///
+    /// A replica calls this method once every replica has seen the cell's events, and this replica
+    /// has every write that was issued without knowledge of them. The change replicates like a
+    /// write, so it may be concurrent with writes that have seen the remains.
+    fn forget(edit: &mut Edit<'_, Self::Cell>) {
+        let _none = edit;
+    }
 
     /// Returns the timestamp that the client supplied with `write`, if any. The default
     /// implementation returns `None`.

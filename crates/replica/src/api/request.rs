@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 use crate::api::policy::LwwWrite;
-use crate::{Operation, OperationId};
+use crate::{Mode, Operation, OperationId};
 
 pub use error::RequestError;
 pub use outcome::{Met, Outcome};
@@ -128,6 +128,19 @@ pub enum Command<W = LwwWrite> {
         /// replace them too, also pass the read's `seen` to [`Request::after`].
         context: Option<CausalContext>,
     },
+    /// Executes an operation at the coordinator, and returns the operation's reply in
+    /// [`Outcome::Executed`].
+    ///
+    /// The request cannot have an idempotency key or use [`Level::Sloppy`]. It fails until
+    /// [all nodes are upgraded](crate::Partition::handle_upgraded) from version 0.1.0.
+    Execute {
+        /// The key to read or write.
+        key: Bytes,
+        /// The operation.
+        write: W,
+        /// What the operation must see, and whether it may change the key.
+        mode: Mode,
+    },
 }
 
 impl Command {
@@ -172,16 +185,32 @@ impl<W> Command<W> {
         }
     }
 
+    /// Creates a command that executes `write` on `key` and returns its reply.
+    pub const fn execute(key: Bytes, write: W, mode: Mode) -> Self {
+        Self::Execute { key, write, mode }
+    }
+
     /// Returns the key that this command reads or writes.
     pub const fn key(&self) -> &Bytes {
         match self {
-            Self::Get { key } | Self::Write { key, .. } => key,
+            Self::Get { key } | Self::Write { key, .. } | Self::Execute { key, .. } => key,
         }
     }
 
     /// Returns `true` if this command is a write, including a delete.
     pub const fn is_write(&self) -> bool {
-        matches!(self, Self::Write { .. })
+        self.written().is_some()
+    }
+
+    /// Returns the change that this command applies, or `None` if the command only reads.
+    pub const fn written(&self) -> Option<&W> {
+        match self {
+            Self::Get { .. }
+            | Self::Execute {
+                mode: Mode::Read, ..
+            } => None,
+            Self::Write { write, .. } | Self::Execute { write, .. } => Some(write),
+        }
     }
 }
 

@@ -319,8 +319,7 @@ impl Session {
     /// request itself has succeeded.
     #[doc(alias = "observe", alias = "record")]
     pub fn note<C>(&mut self, key: &[u8], outcome: &Outcome<C>) -> Result<(), TokenTooLarge> {
-        let is_write = matches!(outcome, Outcome::Written { .. });
-        self.note_seen(key, outcome.seen(), outcome.stable(), is_write)
+        self.note_seen(key, outcome.seen(), outcome.stable(), outcome.is_write())
     }
 
     /// Records a completed request for `key` like [`note`](Self::note), for drivers that do not

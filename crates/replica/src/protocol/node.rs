@@ -413,6 +413,19 @@ impl<P: Policy> Node<P> {
         }
     }
 
+    /// Reports to all partitions that no node runs version 0.1.0. See
+    /// [`Partition::handle_upgraded`].
+    pub fn handle_upgraded(&mut self) {
+        for partition in self.partitions.values_mut() {
+            partition.handle_upgraded();
+        }
+    }
+
+    /// Returns whether any partition knows that [all nodes are upgraded](Self::handle_upgraded).
+    pub fn is_upgraded(&self) -> bool {
+        self.partitions.values().any(Partition::is_upgraded)
+    }
+
     /// Stops `partition` because the driver could not commit its last batch. The other partitions
     /// keep running.
     ///

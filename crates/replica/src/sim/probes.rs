@@ -73,6 +73,7 @@ fn of_nodes(counters: Counters) -> Vec<(&'static str, u64)> {
         messages_sent_again,
         times_ahead,
         refused_by_clock,
+        ..
     } = counters;
     vec![
         ("writes minted again", writes_minted_again),

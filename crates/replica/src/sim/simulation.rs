@@ -587,10 +587,10 @@ impl Simulation {
 
 /// What the history says of a command.
 fn action_of(command: &Command) -> Action {
-    match command {
-        Command::Get { .. } => Action::Read(None),
-        Command::Write { write, .. } => Action::Write(write.value.clone()),
-    }
+    let written = command.written();
+    written.map_or(Action::Read(None), |write| {
+        Action::Write(write.value.clone())
+    })
 }
 
 fn counters_of<P: Simulated>(node: &Node<P>) -> impl Iterator<Item = Counters> + '_ {

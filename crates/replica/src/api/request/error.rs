@@ -345,6 +345,29 @@ pub enum RequestError {
          idempotency key; use another level"
     )]
     SloppyNotOffered,
+    /// The request needs a feature that nodes of version 0.1.0 lack, and the driver has not
+    /// [reported](crate::Partition::handle_upgraded) that no such node remains. Nothing was changed.
+    #[error(
+        "this operation needs every node to run a version later than 0.1.0; upgrade the remaining \
+         nodes"
+    )]
+    NotUpgraded,
+    /// A [`Command::Execute`](crate::Command::Execute) had an idempotency key or used
+    /// [`Level::Sloppy`]. Nothing was changed.
+    #[error("an operation that returns a reply cannot have an idempotency key or use level Sloppy")]
+    ExecuteNotOffered,
+    /// The store's policy does not [offer](crate::Policy::OFFERS_ATOMIC) atomic operations. Nothing
+    /// was changed.
+    #[error("the values of this store do not support compare-and-set")]
+    AtomicNotOffered,
+    /// An atomic operation on the same key started while this write was in flight, so too few
+    /// replicas confirmed the write. The write may still take effect.
+    #[doc(alias = "contention")]
+    #[error(
+        "a concurrent compare-and-set on the same key interrupted the write; the write may still \
+         take effect"
+    )]
+    Preempted,
 }
 
 impl RequestError {
@@ -380,6 +403,7 @@ impl RequestError {
             }
             | Self::ClockExhausted { may_take_effect } => *may_take_effect,
             Self::StorageFailed { .. }
+            | Self::Preempted
             | Self::OutcomeUnknown { .. }
             | Self::NodeFailedUnderWrite(_) => true,
             _ => false,

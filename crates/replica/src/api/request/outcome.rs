@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::{Floor, Level};
+use crate::Mode;
 use crate::protocol::message::StoredCell;
 
 /// The result of a successful [`Request`](super::Request).
@@ -53,6 +54,21 @@ pub enum Outcome<C = StoredCell> {
         /// The number of replicas that have stored the write, including the coordinator.
         acknowledged: usize,
         /// The consistency guarantees that this write met.
+        met: Met,
+    },
+    /// The result of a [`Command::Execute`](super::Command::Execute).
+    Executed {
+        /// The operation's reply, as the policy encoded it.
+        reply: Bytes,
+        /// The mode that the request asked for.
+        mode: Mode,
+        /// Whether the operation changed the key at the coordinator.
+        took_effect: bool,
+        /// The writes that the session's later requests must observe.
+        seen: Floor,
+        /// The writes that every replica of the key has. A session can remove them from its token.
+        stable: Arc<CausalContext>,
+        /// The consistency guarantees that the operation met.
         met: Met,
     },
 }
@@ -103,15 +119,38 @@ impl<C> Outcome<C> {
     /// Returns the consistency guarantees that the request met.
     pub const fn met(&self) -> Met {
         match self {
-            Self::Read { met, .. } | Self::Written { met, .. } => *met,
+            Self::Read { met, .. } | Self::Written { met, .. } | Self::Executed { met, .. } => *met,
         }
+    }
+
+    /// Returns the reply of a [`Command::Execute`](super::Command::Execute), or `None` for any other
+    /// command.
+    pub const fn reply(&self) -> Option<&Bytes> {
+        match self {
+            Self::Executed { reply, .. } => Some(reply),
+            Self::Read { .. } | Self::Written { .. } => None,
+        }
+    }
+
+    /// Returns whether the request was allowed to change the key.
+    pub const fn is_write(&self) -> bool {
+        !matches!(
+            self,
+            Self::Read { .. }
+                | Self::Executed {
+                    mode: Mode::Read,
+                    ..
+                }
+        )
     }
 
     /// Returns the writes that the request observed. A session adds them to its causal
     /// dependencies.
     pub const fn seen(&self) -> &Floor {
         match self {
-            Self::Read { seen, .. } | Self::Written { seen, .. } => seen,
+            Self::Read { seen, .. } | Self::Written { seen, .. } | Self::Executed { seen, .. } => {
+                seen
+            }
         }
     }
 
@@ -119,7 +158,9 @@ impl<C> Outcome<C> {
     /// [`Partition::stable`](crate::Partition::stable).
     pub const fn stable(&self) -> &Arc<CausalContext> {
         match self {
-            Self::Read { stable, .. } | Self::Written { stable, .. } => stable,
+            Self::Read { stable, .. }
+            | Self::Written { stable, .. }
+            | Self::Executed { stable, .. } => stable,
         }
     }
 }
@@ -130,7 +171,7 @@ impl Outcome {
     pub fn value(&self) -> Option<&Bytes> {
         match self {
             Self::Read { cell, .. } => cell.value(),
-            Self::Written { .. } => None,
+            Self::Written { .. } | Self::Executed { .. } => None,
         }
     }
 
@@ -140,6 +181,7 @@ impl Outcome {
         match self {
             Self::Read { cell, .. } => cell.timestamp(),
             Self::Written { timestamp, .. } => Some(*timestamp),
+            Self::Executed { .. } => None,
         }
     }
 }

@@ -117,6 +117,7 @@ impl<P: Policy> Coordinator<P> {
         let timer = self.start_timer(cx, timeout_ms);
         match command {
             Command::Get { key } => self.start_read(cx, id, key, level, floor, timer),
+            Command::Execute { .. } => cx.reply(id, Err(RequestError::NotUpgraded)),
             Command::Write {
                 key,
                 write,

@@ -101,6 +101,36 @@ impl<P: Policy> Partition<P> {
         Ok(is_satisfied.then(|| sessions::read_outcome(&self.cx, key, 1, met)))
     }
 
+    /// Serves a read like [`read_one`](Self::read_one) at the wall-clock time `unix_ms`, which
+    /// decides whether the key has expired.
+    ///
+    /// # Errors
+    /// The same as for `read_one`.
+    pub fn read_one_at(
+        &self,
+        key: &Bytes,
+        floor: &Floor,
+        unix_ms: u64,
+    ) -> Result<Option<Outcome<P::Cell>>, RequestError> {
+        let _later = unix_ms;
+        self.read_one(key, floor)
+    }
+
+    /// Returns whether this node knows that [all nodes are upgraded](Self::handle_upgraded).
+    pub const fn is_upgraded(&self) -> bool {
+        self.cx.is_upgraded
+    }
+
+    /// Returns the number of keys that have a [deadline](Policy::deadline).
+    pub fn expiring_count(&self) -> usize {
+        0
+    }
+
+    /// Returns the number of deleted keys whose [remains](Policy::has_remains) are still stored.
+    pub fn remains_count(&self) -> usize {
+        0
+    }
+
     /// Returns this node's CRDT state for `key` without contacting other replicas, like a read at
     /// level `One`.
     ///

@@ -95,6 +95,21 @@ pub struct Counters {
     /// Number of writes rejected because this node's clock was too far ahead of a majority of the
     /// replicas.
     pub refused_by_clock: u64,
+    /// Number of rounds of atomic operations that this node completed as their coordinator.
+    pub atomic_rounds: u64,
+    /// Number of rounds of atomic operations that this node restarted because of contention.
+    pub ballots_refused: u64,
+    /// Number of writes and write-backs that this replica did not confirm because an atomic
+    /// operation had started.
+    pub fenced_writes: u64,
+    /// Number of writes to large values that this node sent as a delta.
+    pub deltas_sent: u64,
+    /// Number of deltas that this replica could not join because it lacked an earlier write.
+    pub deltas_refused: u64,
+    /// Number of expired keys that this node removed.
+    pub keys_expired: u64,
+    /// Number of deleted keys whose remains this node removed.
+    pub remains_forgotten: u64,
 }
 
 impl Counters {
@@ -102,6 +117,13 @@ impl Counters {
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
         Self {
+            atomic_rounds: self.atomic_rounds + other.atomic_rounds,
+            ballots_refused: self.ballots_refused + other.ballots_refused,
+            fenced_writes: self.fenced_writes + other.fenced_writes,
+            deltas_sent: self.deltas_sent + other.deltas_sent,
+            deltas_refused: self.deltas_refused + other.deltas_refused,
+            keys_expired: self.keys_expired + other.keys_expired,
+            remains_forgotten: self.remains_forgotten + other.remains_forgotten,
             writes_minted_again: self.writes_minted_again + other.writes_minted_again,
             superseded_answers: self.superseded_answers + other.superseded_answers,
             read_repairs: self.read_repairs + other.read_repairs,
@@ -201,6 +223,13 @@ mod tests {
     #[test]
     fn plus_adds_each_counter_to_the_same_counter() {
         let numbered = |by: u64| Counters {
+            atomic_rounds: 50 * by,
+            ballots_refused: 51 * by,
+            fenced_writes: 52 * by,
+            deltas_sent: 53 * by,
+            deltas_refused: 54 * by,
+            keys_expired: 55 * by,
+            remains_forgotten: 56 * by,
             writes_minted_again: by,
             superseded_answers: 2 * by,
             read_repairs: 3 * by,

@@ -108,7 +108,7 @@ impl Lags {
                     writes: missed.count() as u64,
                 });
             }
-            Outcome::Written { .. } => {}
+            Outcome::Written { .. } | Outcome::Executed { .. } => {}
         }
     }
 }

@@ -1,0 +1,67 @@
+//! Operations that compute their reply at the coordinator.
+
+use bytes::Bytes;
+use crdt::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// What the coordinator of a [`Command::Execute`](crate::Command::Execute) must know about the key
+/// before it executes the operation.
+///
+/// | Mode | The operation sees | Rounds at `Quorum` |
+/// |---|---|---|
+/// | [`Read`](Self::Read) | what a read at the request's level returns | 1 |
+/// | [`Blind`](Self::Blind) | the coordinator's own copy | 1 |
+/// | [`AfterRead`](Self::AfterRead) | what a read at the request's level returns | 2 |
+/// | [`Atomic`](Self::Atomic) | the latest value, which cannot change before the write | 2 |
+///
+/// A coordinator executes the operations on one key in the order of their arrival. Operations that
+/// wait together share their rounds. The exception is an operation in mode `Read`, which may also
+/// see an operation that arrives before the read completes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Mode {
+    /// Reads the key, and replies with the result of [`Policy::query`](crate::Policy::query).
+    Read,
+    /// Writes the key like [`Command::Write`](crate::Command::Write).
+    Blind,
+    /// Reads the key, and then writes it. Another coordinator may write the key in between.
+    ///
+    /// An operation that has no effect takes only the first round. At
+    /// [`Level::Linearizable`](crate::Level::Linearizable), this mode is the same as `Atomic`.
+    AfterRead,
+    /// Reads and writes the key in one linearizable step, without a leader.
+    ///
+    /// This mode requires a policy that [offers it](crate::Policy::OFFERS_ATOMIC), in a store that
+    /// offers [`Level::Linearizable`](crate::Level::Linearizable). It needs a write quorum at every
+    /// level, and all replicas at level `All`.
+    ///
+    /// Two atomic operations on one key never see the same version of it. An atomic operation may
+    /// overwrite a write at level `One` without having seen that write.
+    ///
+    /// Source: Rystsov, *CASPaxos: Replicated State Machines without logs*, 2018.
+    #[doc(alias = "compare-and-set", alias = "CAS", alias = "read-modify-write")]
+    Atomic,
+}
+
+/// The inputs and the reply of one call to [`Policy::execute`](crate::Policy::execute).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Execution {
+    /// The timestamp of the write.
+    pub timestamp: Timestamp,
+    /// The coordinator's wall-clock time in milliseconds since the Unix epoch.
+    pub unix_ms: u64,
+    /// The reply for the client, in an encoding of the policy's choice. It is empty initially.
+    pub reply: Bytes,
+}
+
+impl Execution {
+    /// Creates an execution with an empty reply.
+    pub const fn new(timestamp: Timestamp, unix_ms: u64) -> Self {
+        Self {
+            timestamp,
+            unix_ms,
+            reply: Bytes::new(),
+        }
+    }
+}

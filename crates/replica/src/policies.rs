@@ -1,0 +1,6 @@
+//! Policies for applications: registers with expiry and compare-and-set, causal values with expiry,
+//! and tables with two-part keys.
+
+pub mod expiring;
+pub mod register;
+pub mod table;

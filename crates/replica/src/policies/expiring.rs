@@ -1,0 +1,1 @@
+//! Expiry for causal values.

@@ -1,0 +1,1 @@
+//! Last-writer-wins registers with expiry and compare-and-set.
