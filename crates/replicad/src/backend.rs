@@ -19,7 +19,8 @@ use crate::backend::explanation::KeyExplanation;
 use crate::backend::verification::ClusterVerification;
 use crate::limits::Limits;
 use crate::model::store::{
-    ConflictPolicy, Contents, PendingAnswer, ScannedPage, Space, StoreAnswer, StoreRequest,
+    ConflictPolicy, Contents, KeyPage, Kinds, NotUpgraded, PendingAnswer, PendingSteps,
+    RecordProbe, ScannedPage, Space, StepRequest, StoreAnswer, StoreRequest,
 };
 use crate::telemetry::metrics::RequestMetrics;
 use replica_runtime::cluster::ClusterId;
@@ -37,6 +38,39 @@ pub trait Backend: Send + Sync + 'static {
     /// another one wins over it, and a read submitted after a write sees it or something newer. Requests
     /// that are forwarded may overtake each other.
     fn submit(&self, request: StoreRequest) -> PendingAnswer;
+
+    /// Submits a request for a string like [`submit`](Self::submit), and also finds out whether
+    /// the key has no record. The default implementation never reports to the probe.
+    fn submit_probing(&self, request: StoreRequest, probe: RecordProbe) -> PendingAnswer {
+        let _ = probe;
+        self.submit(request)
+    }
+
+    /// Hands a list of steps to the node, which queues it before this method returns.
+    ///
+    /// Steps and the requests of [`submit`](Self::submit) share one queue. A replica of the key
+    /// executes its lists of steps in the order of the calls. A request of `submit` can overtake
+    /// steps that are still reading, and a read can see steps that were submitted after it.
+    ///
+    /// Steps fail until the cluster [is upgraded](Self::is_upgraded).
+    fn submit_steps(&self, request: StepRequest) -> PendingSteps {
+        let _ = request;
+        Box::pin(ready(Err(NotUpgraded::default().into())))
+    }
+
+    /// Returns whether this node knows that no node runs version 0.1.0. Once it does, it always
+    /// will.
+    fn is_upgraded(&self) -> bool {
+        self.check_upgraded().is_ok()
+    }
+
+    /// Checks that the cluster [is upgraded](Self::is_upgraded).
+    ///
+    /// # Errors
+    /// Names the nodes that are old, or whose version is unknown.
+    fn check_upgraded(&self) -> Result<(), NotUpgraded> {
+        Err(NotUpgraded::default())
+    }
 
     /// Answers a read at level `One` at once, if what is durable in the local replica is enough. `None` says
     /// nothing but that the request is to be submitted. Whoever has submitted others and not been answered
@@ -86,6 +120,12 @@ pub trait Backend: Send + Sync + 'static {
         }
     }
 
+    /// Returns what the local replica holds under a key like [`contents`](Self::contents),
+    /// including a hash. An expired key holds nothing.
+    fn kinds(&self, key: &Bytes) -> Kinds {
+        self.contents(key).into()
+    }
+
     /// What the node knows of a key in each space: the local replica and what
     /// is known of others, without asking them.
     ///
@@ -105,6 +145,21 @@ pub trait Backend: Send + Sync + 'static {
         after: Option<Bytes>,
         limit: usize,
     ) -> BoxFuture<Result<ScannedPage, RequestError>>;
+
+    /// Returns a page of keys like [`scan`](Self::scan), including the keys of hashes. Expired keys
+    /// are left out.
+    ///
+    /// # Errors
+    ///
+    /// If the node has failed or is recovering.
+    fn scan_kinds(
+        &self,
+        after: Option<Bytes>,
+        limit: usize,
+    ) -> BoxFuture<Result<KeyPage, RequestError>> {
+        let page = self.scan(after, limit);
+        Box::pin(async { page.await.map(KeyPage::from) })
+    }
 
     /// How many keys of the local replica hold something. A key that is in both spaces may count twice.
     ///

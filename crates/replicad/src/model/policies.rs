@@ -2,6 +2,7 @@
 
 mod counter;
 mod members;
+mod record;
 mod strings;
 mod types;
 
@@ -13,6 +14,7 @@ use crate::model::store::{ConflictPolicy, Contents, Operation, Space, StoreAnswe
 
 pub use counter::{Count, Counter};
 pub use members::{MEMBER_BYTES, Members};
+pub use record::{RecordError, RecordReply, RecordResult, RecordStep, RecordSummary, ScanRange};
 pub(crate) use types::Told;
 pub use types::{MAX_SET_BYTES, MadeWrite, StoredRecord, TypedWrite, Types};
 

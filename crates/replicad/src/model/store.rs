@@ -4,7 +4,11 @@
 //! the store's [`ConflictPolicy`], and [`Space::Types`], whose values merge by themselves. The words here
 //! are translated into those of `replica` by the policies.
 
+mod kinds;
+mod probe;
 mod session;
+mod steps;
+mod upgrade;
 
 use bytes::Bytes;
 use crdt::{CausalContext, Timestamp};
@@ -16,9 +20,14 @@ use tokio::sync::oneshot;
 use crate::model::policies::Members;
 
 pub use crate::backpressure::share::{Allowance, Refusal, Share};
+pub use kinds::{KeyPage, Kinds};
+pub use probe::{Absence, RecordProbe};
 pub use replica_runtime::cluster::ConflictPolicy;
 pub use replica_runtime::disk::Space;
 pub use session::{InvalidSession, StoreSession};
+pub(crate) use steps::Executed;
+pub use steps::{PendingSteps, StepAnswer, StepError, StepRequest, StepResults, Steps};
+pub use upgrade::NotUpgraded;
 
 /// One operation on one key, with what it is asked for.
 #[derive(Debug, Clone, PartialEq, Eq)]

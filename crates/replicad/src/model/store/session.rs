@@ -2,7 +2,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use replica::{Guarantees, InvalidToken, Placement, Session, Token, TokenTooLarge};
+use crdt::CausalContext;
+use replica::{Floor, Guarantees, InvalidToken, Placement, Session, Token, TokenTooLarge};
 
 use super::{Operation, Space, StoreAnswer, StoreRequest};
 
@@ -98,13 +99,19 @@ impl StoreSession {
     /// The request, asking for no less than the session has seen.
     #[must_use]
     pub fn follow(&self, mut request: StoreRequest) -> StoreRequest {
-        let session = self.of(request.operation.space());
-        let floor = match request.operation.is_write() {
-            true => session.floor_of_writes(&request.key),
-            false => session.floor_of_reads(&request.key),
-        };
-        request.floor.join(&floor);
+        let (space, is_write) = (request.operation.space(), request.operation.is_write());
         request
+            .floor
+            .join(&self.floor(space, &request.key, is_write));
+        request
+    }
+
+    /// Returns the writes that the session's next read or write of `key` must observe.
+    pub fn floor(&self, space: Space, key: &[u8], is_write: bool) -> Floor {
+        match is_write {
+            true => self.of(space).floor_of_writes(key),
+            false => self.of(space).floor_of_reads(key),
+        }
     }
 
     /// Takes note of the answer to an operation on a key, and drops what every owner has: what is left of a session, however
@@ -118,12 +125,27 @@ impl StoreSession {
         operation: &Operation,
         answer: &StoreAnswer,
     ) -> Result<(), TokenTooLarge> {
-        let is_write = operation.is_write();
-        let session = match operation.space() {
+        let (space, is_write) = (operation.space(), operation.is_write());
+        self.note_seen(space, key, is_write, answer.seen(), answer.stable())
+    }
+
+    /// Records what a read or write of `key` has observed, like [`note`](Self::note).
+    ///
+    /// # Errors
+    /// Fails if the token has outgrown its limit. The session has recorded the writes all the same.
+    pub fn note_seen(
+        &mut self,
+        space: Space,
+        key: &[u8],
+        is_write: bool,
+        seen: &Floor,
+        stable: &CausalContext,
+    ) -> Result<(), TokenTooLarge> {
+        let session = match space {
             Space::Strings => &mut self.strings,
             Space::Types => &mut self.types,
         };
-        session.note_seen(key, answer.seen(), answer.stable(), is_write)?;
+        session.note_seen(key, seen, stable, is_write)?;
         self.check_size()
     }
 
@@ -140,7 +162,6 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use crdt::{Dot, ReplicaId, Timestamp};
-    use replica::Floor;
     use std::sync::Arc;
 
     use crate::backpressure::share::Share;

@@ -1,0 +1,101 @@
+//! The kinds of value that a key holds.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{Contents, ScannedKey, ScannedPage};
+
+/// The kinds of value that a key holds. Concurrent writes can leave several.
+///
+/// Unlike [`Contents`], this type includes hashes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Kinds {
+    /// A string, or siblings.
+    pub string: bool,
+    /// A counter.
+    pub counter: bool,
+    /// A set.
+    pub set: bool,
+    /// A hash.
+    pub hash: bool,
+}
+
+/// A page of the keys of the local replica.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct KeyPage {
+    /// The keys that hold a value, in ascending order.
+    pub keys: Vec<(Bytes, Kinds)>,
+    /// The key after which the next page starts, or `None` on the last page.
+    pub next: Option<Bytes>,
+}
+
+impl Kinds {
+    /// Returns whether the key holds nothing.
+    pub const fn is_empty(self) -> bool {
+        !(self.string || self.has_record())
+    }
+
+    /// Returns whether the key holds a counter, a set or a hash.
+    pub const fn has_record(self) -> bool {
+        self.counter || self.set || self.hash
+    }
+
+    /// Returns the kinds that are in either.
+    #[must_use]
+    pub const fn union(self, other: Self) -> Self {
+        Self {
+            string: self.string || other.string,
+            counter: self.counter || other.counter,
+            set: self.set || other.set,
+            hash: self.hash || other.hash,
+        }
+    }
+}
+
+impl From<Contents> for Kinds {
+    fn from(contents: Contents) -> Self {
+        Self {
+            string: contents.string,
+            counter: contents.counter,
+            set: contents.set,
+            hash: false,
+        }
+    }
+}
+
+impl From<Kinds> for Contents {
+    /// Leaves out a hash.
+    fn from(kinds: Kinds) -> Self {
+        Self {
+            string: kinds.string,
+            counter: kinds.counter,
+            set: kinds.set,
+        }
+    }
+}
+
+impl From<ScannedPage> for KeyPage {
+    fn from(page: ScannedPage) -> Self {
+        let keys = page.keys.into_iter();
+        Self {
+            keys: keys.map(|it| (it.key, it.contents.into())).collect(),
+            next: page.next,
+        }
+    }
+}
+
+impl From<KeyPage> for ScannedPage {
+    /// Leaves out the keys that hold only a hash.
+    fn from(page: KeyPage) -> Self {
+        let keys = page.keys.into_iter().map(|(key, kinds)| ScannedKey {
+            key,
+            contents: kinds.into(),
+        });
+        Self {
+            keys: keys.filter(|it| !it.contents.is_empty()).collect(),
+            next: page.next,
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Learns from a request for a string that the key has no record either.
+
+use crdt::CausalContext;
+use replica::Floor;
+use std::sync::{Arc, OnceLock};
+
+use crate::backpressure::Aside;
+
+/// Asks, along with a request for a string, whether the key has no record (counter, set or hash).
+///
+/// The replicas report this in the messages that they send anyway. A command that finds no string
+/// therefore needs no second read. Keep a clone of the probe, and call [`absence`](Self::absence)
+/// once the request has succeeded.
+///
+/// | Request | An absence means |
+/// |---|---|
+/// | a read | a read of the record at the same level would have found nothing |
+/// | a write | the coordinator's own copy has no record |
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RecordProbe(Aside<Arc<Probe>>);
+
+#[derive(Debug, Default)]
+struct Probe {
+    floor: Floor,
+    absence: OnceLock<Absence>,
+}
+
+/// The finding that a key has no record. A session notes it like a read in
+/// [`Space::Types`](super::Space::Types).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Absence {
+    /// The writes that the session's later requests must observe.
+    pub seen: Floor,
+    /// The writes that every replica has.
+    pub stable: Arc<CausalContext>,
+}
+
+impl RecordProbe {
+    /// Creates a probe for a session whose reads in [`Space::Types`](super::Space::Types) must
+    /// observe `floor`. Without a session, use [`default`](Self::default).
+    pub fn after(floor: Floor) -> Self {
+        let absence = OnceLock::new();
+        Self(Aside(Arc::new(Probe { floor, absence })))
+    }
+
+    /// Returns the finding that the key has no record. `None` means only that the record must be
+    /// read: it may exist, or too few replicas have reported on it.
+    pub fn absence(&self) -> Option<&Absence> {
+        self.0.0.absence.get()
+    }
+
+    pub(crate) fn floor(&self) -> &Floor {
+        &self.0.0.floor
+    }
+
+    pub(crate) fn report(&self, absence: Absence) {
+        let _first = self.0.0.absence.set(absence);
+    }
+}
