@@ -9,8 +9,10 @@
 //! | find the changes that a peer lacks | [`Digest`] |
 //! | find the keys that a join changed | [`MergeReport`] |
 //! | garbage-collect tombstones | [`Report`], [`Frontier`], [`Stability`], [`Stable`] |
+//! | delete a whole value | [`Clear`] |
 //! | write your own causal type | [`DotStore`], [`DotSet`], [`DotFun`], [`Events`] |
 
+mod clear;
 mod context;
 mod digest;
 mod dot;
@@ -33,6 +35,7 @@ mod stable;
 pub(crate) mod value_index;
 mod version_vector;
 
+pub use clear::{Clear, remove_observed};
 pub use context::{CausalContext, DotRange};
 pub use digest::Digest;
 pub use dot::{Dot, ReplicaId};

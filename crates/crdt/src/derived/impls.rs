@@ -137,6 +137,9 @@ macro_rules! __impl_store {
             }
 
             #[automatically_derived]
+            impl<$($generics)*> $crate::causal::Clear for $Self where $($bounds)* {}
+
+            #[automatically_derived]
             impl<$($generics)*> $crate::Crdt for $Self where $($bounds)* {
                 fn locate(&self, dots: &$crate::CausalContext, paths: &mut $crate::document::Paths) {
                     __store::locate(self, dots, paths);

@@ -2,7 +2,8 @@
 
 use alloc::collections::BTreeMap;
 
-use crate::{DotFun, Edit, ReplicaId};
+use crate::causal::Clear;
+use crate::{CausalContext, DotFun, Edit, ReplicaId};
 
 /// One writer's part of a [`RunningTotalCounter`](super::RunningTotalCounter): its running total,
 /// and the totals that resets have cancelled.
@@ -11,6 +12,13 @@ use crate::{DotFun, Edit, ReplicaId};
 /// serialised form as the counter. Change such a store only with [`Count::add`] and
 /// [`Count::reset`]. The mutators of [`DotFun`], and the removal of an enclosing map key, discard
 /// totals that later increments depend on.
+///
+/// # Forgetting a counter
+///
+/// A reset frees no memory. If every writer uses [`Count::add_restarting`] instead of `add`, a
+/// counter without a [total](Self::total) can be [removed](crate::causal::remove_observed)
+/// completely. The removing replica must know that every replica has seen the counter's events, and
+/// must have every change that was made without knowledge of them.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Count {
@@ -29,6 +37,13 @@ struct Reached {
     number: u64,
     /// The sum of their amounts.
     sum: i128,
+}
+
+impl Reached {
+    fn add(&mut self, amount: i64) {
+        self.number = self.number.saturating_add(1);
+        self.sum = self.sum.saturating_add(amount.into());
+    }
 }
 
 type Totals = BTreeMap<ReplicaId, Reached>;
@@ -56,32 +71,83 @@ impl Count {
     /// Adds `amount`, which may be negative, to the writer's total. Adding zero does nothing.
     pub fn add(counts: &mut Edit<'_, DotFun<Self>>, amount: i64) {
         if amount != 0 {
-            change_own(counts, |own| {
-                own.reached.number = own.reached.number.saturating_add(1);
-                own.reached.sum = own.reached.sum.saturating_add(amount.into());
-            });
+            change_own(counts, |own| own.reached.add(amount));
         }
+    }
+
+    /// Adds `amount` like [`add`](Self::add), but starts a new total if the writer has no
+    /// increment left that counts.
+    ///
+    /// The value of the counter is the same as after `add`, and the two functions can be mixed. The
+    /// new total depends on no earlier event, so the counter can be
+    /// [forgotten](Self#forgetting-a-counter) concurrently. It costs one cancelled total.
+    pub fn add_restarting(counts: &mut Edit<'_, DotFun<Self>>, amount: i64) {
+        if amount == 0 {
+            return;
+        }
+        let dot = counts.parts().2.next_dot();
+        let totals = counts.values().filter_map(|c| c.removed.get(&dot.replica));
+        let gone = totals.map(|total| total.number).max().unwrap_or(0);
+        change_own(counts, |own| {
+            if own.reached.number <= gone {
+                // A cancellation of a forgotten total may still arrive. No total has a number above
+                // twice the counter of its dot, so this one supersedes all such cancellations.
+                let number = dot.counter.saturating_mul(2) - 1;
+                let number = number.max(gone.saturating_add(1));
+                own.reached = Reached { number, sum: 0 };
+                own.removed.insert(dot.replica, own.reached);
+            }
+            own.reached.add(amount);
+        });
     }
 
     /// Cancels the totals that this change has observed.
     ///
     /// Does nothing and returns `false` if [`total`](Self::total) is `None`.
     pub fn reset(counts: &mut Edit<'_, DotFun<Self>>) -> bool {
-        if Self::total(counts).is_none() {
-            return false;
-        }
-        let (store, _, events) = counts.parts();
-        let mut removed = cancelled(store);
-        for (dot, count) in store.iter().filter(|(dot, _)| events.has_seen(*dot)) {
-            raise(&mut removed, dot.replica, count.reached);
-        }
-        change_own(counts, |own| own.removed = removed);
-        true
+        let had_value = counts.has_value();
+        Clear::clear_except(counts, &CausalContext::default());
+        had_value
     }
 
     /// Estimates the heap memory of this count in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
         crate::memory_use::tree_bytes::<(ReplicaId, Reached)>(self.removed.len())
+    }
+}
+
+/// Clearing resets the counter. A spared count keeps all increments of its writer that no earlier
+/// reset has cancelled. Increment a counter that is cleared with [`Count::add_restarting`].
+impl Clear for DotFun<Count> {
+    fn has_value(&self) -> bool {
+        Count::total(self).is_some()
+    }
+
+    fn clear_except(counts: &mut Edit<'_, Self>, spared: &CausalContext) {
+        if !counts.has_value() {
+            return;
+        }
+        let (store, _, events) = counts.parts();
+        let mut removed = cancelled(store);
+        for (dot, count) in store.iter() {
+            if events.has_seen(dot) && !spared.contains(dot) {
+                raise(&mut removed, dot.replica, count.reached);
+            }
+        }
+        change_own(counts, |own| own.removed = removed);
+    }
+
+    fn cleared_except(&self, spared: &CausalContext) -> Self {
+        let mut removed = cancelled(self);
+        for (dot, count) in self.iter().filter(|(dot, _)| !spared.contains(*dot)) {
+            raise(&mut removed, dot.replica, count.reached);
+        }
+        let kept = self.iter().filter(|(dot, _)| spared.contains(*dot));
+        kept.map(|(dot, count)| {
+            let (reached, removed) = (count.reached, removed.clone());
+            (dot, Count { reached, removed })
+        })
+        .collect()
     }
 }
 

@@ -1,0 +1,102 @@
+//! Deleting the whole value of a cell.
+
+use core::fmt::Debug;
+use core::hash::Hash;
+
+use crate::{
+    AddWinsSet, CausalContext, Cell, Counter, Crdt, DisableWinsFlag, DotMap, DotSet, DotStore,
+    Edit, EnableWinsFlag, List, MvCell, Register, RemoveWinsSet, ResettableCounter, Siblings, Text,
+};
+
+/// A cell whose whole value can be deleted, for example when it expires.
+///
+/// The default methods remove the events, as [`OrMap`](crate::OrMap) does for a removed key. That
+/// is correct for most types, so an empty `impl` is usually enough, and `#[derive(Crdt)]` writes
+/// one. A type that must keep events after a deletion overrides all three methods, as
+/// `DotFun<`[`Count`](crate::counter::Count)`>` does.
+///
+/// Once every replica has seen a cell without a value, it must be safe to
+/// [remove all of its events](remove_observed).
+///
+/// ```
+/// use crdt::causal::Clear;
+/// use crdt::{AddWinsSet, CausalContext, CausalReplica, Counter, ObjectId, ReplicaId};
+///
+/// let mut a = CausalReplica::<(Counter, AddWinsSet<u8>)>::new(ObjectId(1), ReplicaId(1));
+/// let _delta = a.change(|record| record.second().add(7));
+/// let _delta = a.change(|record| Clear::clear_except(record, &CausalContext::default()));
+/// assert!(!a.has_value());
+/// ```
+pub trait Clear: Cell {
+    /// Returns `true` if the cell has a value, and `false` if it is empty or deleted.
+    fn has_value(&self) -> bool {
+        self.is_visible()
+    }
+
+    /// Deletes the effect of the events that this change has observed, except those in `spared`.
+    fn clear_except(edit: &mut Edit<'_, Self>, spared: &CausalContext) {
+        const {
+            assert!(
+                !Self::FORGETS_LOSERS,
+                "cannot clear a value whose type discards losing writes, because they could \
+                 reappear; write a tombstone instead"
+            );
+        }
+        remove_observed(edit, spared);
+    }
+
+    /// Returns a cell with the value that [`clear_except`](Self::clear_except) would leave.
+    ///
+    /// The result is for reading. Do not join it into a replica.
+    #[must_use = "this returns a new cell and does not modify the original"]
+    fn cleared_except(&self, spared: &CausalContext) -> Self {
+        self.unknown_to(&live_except(self, spared))
+    }
+}
+
+/// Removes the events that this change has observed, except those in `spared`, whatever they mean
+/// to the store. To delete a value, call [`Clear::clear_except`] instead.
+///
+/// Takes O(n log n) time for a store with n events.
+pub fn remove_observed<S: DotStore>(edit: &mut Edit<'_, S>, spared: &CausalContext) {
+    let (store, delta, events) = edit.parts();
+    let removed = events.make_all_obsolete(&live_except(store, spared));
+    *store = store.unknown_to(&removed);
+    *delta = delta.unknown_to(&removed);
+}
+
+fn live_except(store: &impl DotStore, spared: &CausalContext) -> CausalContext {
+    let live: CausalContext = store.dot_ranges().collect();
+    live.difference(spared)
+}
+
+impl<A: Clear, B: Clear> Clear for (A, B) {
+    fn has_value(&self) -> bool {
+        self.0.has_value() || self.1.has_value()
+    }
+
+    fn clear_except(edit: &mut Edit<'_, Self>, spared: &CausalContext) {
+        A::clear_except(&mut edit.first(), spared);
+        B::clear_except(&mut edit.second(), spared);
+    }
+
+    fn cleared_except(&self, spared: &CausalContext) -> Self {
+        (self.0.cleared_except(spared), self.1.cleared_except(spared))
+    }
+}
+
+impl Clear for Counter {}
+impl Clear for DisableWinsFlag {}
+impl Clear for DotSet {}
+impl Clear for EnableWinsFlag {}
+#[cfg(feature = "json")]
+impl Clear for crate::Json {}
+impl Clear for ResettableCounter {}
+impl Clear for Text {}
+impl<E: Eq + Clone + Debug + Hash> Clear for AddWinsSet<E> {}
+impl<E: Ord + Clone + Debug + Hash> Clear for RemoveWinsSet<E> {}
+impl<K: Ord + Clone + Debug + Hash, S: Cell> Clear for DotMap<K, S> {}
+impl<T: Crdt> Clear for List<T> {}
+impl<V: Ord + Clone + Debug + Hash> Clear for MvCell<V> {}
+impl<V: Ord + Clone + Debug + Hash> Clear for Register<V> {}
+impl<V: Ord + Clone + Debug + Hash> Clear for Siblings<V> {}
