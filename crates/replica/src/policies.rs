@@ -2,5 +2,7 @@
 //! and tables with two-part keys.
 
 pub mod expiring;
+mod forward;
 pub mod register;
+mod replies;
 pub mod table;

@@ -1,0 +1,206 @@
+//! The policy for an application's causal value with a deadline.
+
+use bytes::Bytes;
+use crdt::causal::Clear;
+use crdt::{Dot, Edit, HybridClock, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::marker::PhantomData;
+
+use super::{Expiring, InvalidReply, KeyStep, Ttl};
+use crate::policies::replies;
+use crate::{CausalWrite, Execution, Mode, Policy, Verdict};
+
+/// A policy like [`CausalValue`](crate::CausalValue) whose values can expire.
+///
+/// `W` is your [`CausalWrite`]. Its store must implement [`Clear`], as the nestable types of the
+/// `crdt` crate and derived structs do. [`Expiring`] states the outcomes of concurrent operations
+/// and the cost.
+///
+/// Send an [`Operation`] with [`Command::Execute`](crate::Command::Execute), and decode the reply
+/// with [`Reply::decode`]. [`Command::Get`](crate::Command::Get) reads the value.
+#[derive(Debug)]
+pub struct ExpiringValue<W>(PhantomData<fn() -> W>);
+
+/// A list of steps that the coordinator applies to one key, in order and as one atomic write.
+///
+/// ```
+/// use replica::Mode;
+/// use replica::policies::expiring::{Condition, Expiry, KeyStep, Operation, Step};
+/// # #[derive(Debug)] struct Hit;
+///
+/// // A rate limiter counts a hit, and starts a window of one minute unless one is open.
+/// let window = KeyStep::Expire(Expiry::AfterMs(60_000), Condition::IfUnset);
+/// let hit = Operation::from_iter([Step::Apply(Hit), Step::Key(window)]);
+/// assert_eq!(hit.mode(), Mode::AfterRead);
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Operation<W> {
+    steps: Vec<Step<W>>,
+}
+
+/// One step of an [`Operation`].
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Step<W> {
+    /// Applies a write to the value and keeps the deadline. Replies [`Reply::Changed`].
+    Apply(W),
+    /// Changes the deadline or deletes the key. Replies [`Reply::Changed`].
+    Key(KeyStep),
+    /// Reads the deadline. Replies [`Reply::Ttl`].
+    Ttl,
+}
+
+/// The reply to one [`Step`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Reply {
+    /// Whether the step had an effect. In [`Mode::Read`], no step has one.
+    Changed(bool),
+    /// How long the value lives.
+    Ttl(Ttl),
+}
+
+impl<W> Operation<W> {
+    /// Returns the steps in the order of their execution.
+    pub fn steps(&self) -> &[Step<W>] {
+        &self.steps
+    }
+
+    /// Returns [`Mode::Read`] if no step writes, and [`Mode::AfterRead`] otherwise.
+    ///
+    /// An operation that only adds to the value can use [`Mode::Blind`], which saves a round. A
+    /// coordinator that has missed an extension of the deadline then removes the value at the old
+    /// deadline.
+    pub fn mode(&self) -> Mode {
+        match self.steps.iter().all(|step| matches!(step, Step::Ttl)) {
+            true => Mode::Read,
+            false => Mode::AfterRead,
+        }
+    }
+}
+
+impl<W> From<Step<W>> for Operation<W> {
+    fn from(step: Step<W>) -> Self {
+        Self { steps: vec![step] }
+    }
+}
+
+impl<W> FromIterator<Step<W>> for Operation<W> {
+    fn from_iter<I: IntoIterator<Item = Step<W>>>(steps: I) -> Self {
+        let steps = steps.into_iter().collect();
+        Self { steps }
+    }
+}
+
+impl Reply {
+    /// Decodes the reply to an [`Operation`] into one reply for each step.
+    ///
+    /// # Errors
+    /// [`InvalidReply`] if `reply` does not come from this policy.
+    pub fn decode(reply: &[u8]) -> Result<Vec<Self>, InvalidReply> {
+        replies::decode(reply)
+    }
+}
+
+/// What each step counts towards the size of its operation, so that their number is bounded.
+const STEP_BYTES: usize = 16;
+
+impl<W: CausalWrite<Store: Clear>> Policy for ExpiringValue<W> {
+    type Cell = Expiring<W::Store>;
+    type Write = Operation<W>;
+    const BY_TIME: bool = false;
+    const EXPIRES: bool = true;
+
+    /// Executes `write` at the time of `timestamp`, which must come from a hybrid clock.
+    fn apply(edit: &mut Edit<'_, Self::Cell>, write: &Operation<W>, timestamp: Timestamp) -> bool {
+        let mut execution = Execution::new(timestamp, HybridClock::unix_ms(timestamp));
+        Self::execute(edit, write, &mut execution)
+    }
+
+    fn execute(
+        edit: &mut Edit<'_, Self::Cell>,
+        write: &Operation<W>,
+        execution: &mut Execution,
+    ) -> bool {
+        let (now, mut changed) = (execution.unix_ms, false);
+        let replies = write.steps.iter().map(|step| {
+            let mut has_effect = false;
+            match step {
+                Step::Apply(write) => {
+                    changed |= Expiring::write(edit, now, |store| {
+                        has_effect = write.apply(store);
+                        has_effect
+                    });
+                }
+                Step::Key(step) => has_effect = step.apply(edit, now),
+                Step::Ttl => return Reply::Ttl(edit.ttl(now)),
+            }
+            changed |= has_effect;
+            Reply::Changed(has_effect)
+        });
+        execution.reply = replies::encode(&replies.collect::<Vec<_>>());
+        changed
+    }
+
+    fn query(cell: &Self::Cell, query: &Operation<W>, unix_ms: u64) -> Bytes {
+        let ttl = cell.ttl(unix_ms);
+        let replies = query.steps.iter().map(|step| match step {
+            Step::Ttl => Reply::Ttl(ttl),
+            Step::Apply(_) | Step::Key(_) => Reply::Changed(false),
+        });
+        replies::encode(&replies.collect::<Vec<_>>())
+    }
+
+    fn deadline(cell: &Self::Cell) -> Option<u64> {
+        cell.deadline()
+    }
+
+    fn as_of(cell: &Self::Cell, unix_ms: u64) -> Self::Cell {
+        cell.as_of(unix_ms).into_owned()
+    }
+
+    fn expire(edit: &mut Edit<'_, Self::Cell>, execution: &Execution) {
+        Expiring::expire(edit, execution.unix_ms);
+    }
+
+    fn has_remains(cell: &Self::Cell) -> bool {
+        cell.has_remains()
+    }
+
+    fn forget(edit: &mut Edit<'_, Self::Cell>) {
+        Expiring::forget(edit);
+    }
+
+    fn is_removal(write: &Operation<W>) -> bool {
+        write.steps.iter().all(|step| match step {
+            Step::Apply(write) => write.is_removal(),
+            Step::Key(step) => *step == KeyStep::Delete,
+            Step::Ttl => true,
+        })
+    }
+
+    fn is_deleted(cell: &Self::Cell) -> bool {
+        !cell.store.has_value() || W::is_deleted(&cell.store)
+    }
+
+    fn time_of(_: &Self::Cell) -> Option<Timestamp> {
+        None
+    }
+
+    fn verdict(_: Option<&Self::Cell>, dot: Dot) -> Verdict {
+        Verdict::Holds(dot)
+    }
+
+    fn weight(cell: &Self::Cell) -> usize {
+        W::weight(&cell.store) + cell.lifetime.weight()
+    }
+
+    fn size(write: &Operation<W>) -> usize {
+        let sizes = write.steps.iter().map(|step| match step {
+            Step::Apply(write) => write.size().saturating_add(STEP_BYTES),
+            Step::Key(_) | Step::Ttl => STEP_BYTES,
+        });
+        sizes.fold(0, usize::saturating_add)
+    }
+}
