@@ -185,6 +185,17 @@ impl<K: Ord + Clone> Knowledge<K> {
         self.base.last_counter(replica).max(beyond)
     }
 
+    /// Returns a copy in which `events` are known for all keys.
+    ///
+    /// A replica that sends some events to a peer by other means passes the result to
+    /// [`delta_since`](crate::MapReplica::delta_since), which then leaves those events out.
+    #[must_use = "this returns a new context and does not modify the original"]
+    pub fn with_events(&self, events: &CausalContext) -> Self {
+        let mut extended = self.clone();
+        extended.join_base(events);
+        extended
+    }
+
     /// Those of some events that are known of any key.
     pub(crate) fn known_of_any_key(&self, events: &CausalContext) -> CausalContext {
         let beyond = self.exceptions.named().intersection(events);

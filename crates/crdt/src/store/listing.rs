@@ -27,6 +27,10 @@ pub enum Claim {
 /// A listing is a small state of the same lattice as the map. Listings can therefore be duplicated,
 /// delayed, reordered or lost without corrupting the receiver.
 ///
+/// The cell is complete relative to the claim. A listing from
+/// [`edit_in_place`](crate::MapReplica::edit_in_place) claims only the events of one change, and
+/// has a precondition.
+///
 /// **Invariants.** The [`Claim`] contains all live and covered dots. [`Claim::Itself`] is used only
 /// with a non-empty cell whose writes are totally ordered. The constructor and deserialisation
 /// reject any other listing.

@@ -330,18 +330,21 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// Removes the tombstones with timestamps at or below `horizon`, and returns their keys.
     #[doc(alias = "garbage collection")]
     pub fn purge(&mut self, horizon: Horizon) -> Vec<K> {
-        let mut purged = Vec::new();
-        while let Some((time, _)) = self.tombstones.first() {
-            if *time > horizon.time() {
-                break;
-            }
-            let Some((_, key)) = self.tombstones.pop_first() else {
-                break;
-            };
-            self.map.forget(&key);
-            purged.push(key);
+        self.purge_if(horizon, |_| true)
+    }
+
+    /// Removes the tombstones at or below `horizon` for which `is_free` returns `true`, and returns
+    /// their keys.
+    pub fn purge_if(&mut self, horizon: Horizon, mut is_free: impl FnMut(&C) -> bool) -> Vec<K> {
+        let old = self.tombstones.iter();
+        let old = old.take_while(|(time, _)| *time <= horizon.time());
+        let free = old.filter(|(_, key)| self.map.get(key).is_some_and(&mut is_free));
+        let free: Vec<_> = free.cloned().collect();
+        for tombstone in &free {
+            self.tombstones.remove(tombstone);
+            self.map.forget(&tombstone.1);
         }
-        purged
+        free.into_iter().map(|(_, key)| key).collect()
     }
 
     /// Checks invariants I1 and I4 and the consistency of internal indexes. Intended for tests and

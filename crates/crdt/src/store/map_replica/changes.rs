@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use crate::causal::{Edit, Events, IdentityReused};
 use crate::store::causal_map::{MAX_NAMED, Seen};
 use crate::store::change::{Change, Joined};
-use crate::store::listing::Listing;
+use crate::store::listing::{Claim, KeyListing, Listing};
 use crate::store::map_replica::MapReplica;
 use crate::store::map_replica::checks::LiveBefore;
 use crate::{CausalContext, Cell, Dot, Timestamp};
@@ -123,6 +123,63 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         );
         let listing = self.tell(key, &before, cell, first..=dot);
         Some(Written { dot, listing })
+    }
+
+    /// Changes the cell of `key` like [`edit`](Self::edit), in time proportional to the change, and
+    /// returns a listing with the change alone.
+    ///
+    /// A replica may join the listing only if it has seen every event of `key` that this replica
+    /// had seen before the change. Otherwise it could mark a removed event as seen without having
+    /// that event's effects.
+    ///
+    /// The cell is not copied, so a change cannot be discarded. This method returns `None` only if
+    /// `change` returns `false` and has modified nothing.
+    ///
+    /// # Panics
+    /// If `change` stores a dot that it did not generate. After a panic, including a panic inside
+    /// `change`, the replica must not be used.
+    pub fn edit_in_place(
+        &mut self,
+        key: K,
+        seen: Option<CausalContext>,
+        change: impl FnOnce(&mut Edit<'_, C>) -> bool,
+    ) -> Option<Written<K, C>> {
+        let last = self.minted;
+        let mut events = Events::new(self.id, last, seen);
+        let mut delta = C::default();
+        let (is_kept, then, now) = self.map.change(&key, |cell| {
+            let then = cell.tombstone();
+            let is_kept = change(&mut Edit::new(cell, &mut delta, &mut events));
+            (is_kept, then, cell.tombstone())
+        });
+        if !is_kept && events.mark() == 0 {
+            return None;
+        }
+        events.check_minted(&delta);
+        if events.last() == last {
+            let _bare = events.mint();
+        }
+        Self::index_tombstone(&mut self.tombstones, &key, then, now);
+        let (mut touched, mut covered) = (CausalContext::default(), CausalContext::default());
+        events.note_in(&mut touched, &mut covered);
+        // As in `tell`, removed events that were known for this key alone enter the base.
+        if let Some(beyond) = self.knowledge().of_key(&key).beyond() {
+            let gone = touched.intersection(beyond);
+            if gone.event_count() <= MAX_NAMED {
+                covered.extend(gone.ranges());
+            }
+        }
+        self.minted = events.last();
+        for dot in covered.dots() {
+            self.map.know(dot);
+            self.log.note(dot, key.clone());
+        }
+        let claim = Claim::Context(Arc::new(touched));
+        let listing = KeyListing::new(key, delta, claim, covered.dots());
+        Some(Written {
+            dot: Dot::new(self.id, self.minted),
+            listing: Listing::Key(listing.expect("the delta of an edit is valid")),
+        })
     }
 
     /// Takes note of new events of this replica that have changed a key, and makes the listing that tells
