@@ -4,6 +4,8 @@ use bytes::Bytes;
 use crdt::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::Level;
+
 /// What the coordinator of a [`Command::Execute`](crate::Command::Execute) must know about the key
 /// before it executes the operation.
 ///
@@ -26,14 +28,14 @@ pub enum Mode {
     Blind,
     /// Reads the key, and then writes it. Another coordinator may write the key in between.
     ///
-    /// An operation that has no effect takes only the first round. At
-    /// [`Level::Linearizable`](crate::Level::Linearizable), this mode is the same as `Atomic`.
+    /// An operation that has no effect takes only the first round. An operation that meets an
+    /// atomic one on the same key is repeated atomically, and keeps its first reply.
     AfterRead,
     /// Reads and writes the key in one linearizable step, without a leader.
     ///
     /// This mode requires a policy that [offers it](crate::Policy::OFFERS_ATOMIC), in a store that
-    /// offers [`Level::Linearizable`](crate::Level::Linearizable). It needs a write quorum at every
-    /// level, and all replicas at level `All`.
+    /// offers [`Level::Linearizable`]. It needs a write quorum at every level, and all replicas at
+    /// level `All`. At level `Linearizable`, every operation that may write is atomic.
     ///
     /// Two atomic operations on one key never see the same version of it. An atomic operation may
     /// overwrite a write at level `One` without having seen that write.
@@ -41,6 +43,12 @@ pub enum Mode {
     /// Source: Rystsov, *CASPaxos: Replicated State Machines without logs*, 2018.
     #[doc(alias = "compare-and-set", alias = "CAS", alias = "read-modify-write")]
     Atomic,
+}
+
+impl Mode {
+    pub(crate) fn is_atomic_at(self, level: Level) -> bool {
+        self == Self::Atomic || (self != Self::Read && level == Level::Linearizable)
+    }
 }
 
 /// The inputs and the reply of one call to [`Policy::execute`](crate::Policy::execute).

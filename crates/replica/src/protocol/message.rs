@@ -7,7 +7,8 @@ mod views;
 
 use bytes::Bytes;
 use crdt::{
-    Cell, Closed, Cut, Dot, Knowledge, Listing, LwwCell, OwnerView, Promises, ReplicaId, Timestamp,
+    CausalContext, Cell, Closed, Cut, Dot, Knowledge, Listing, LwwCell, OwnerView, Promises,
+    ReplicaId, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -206,6 +207,86 @@ pub enum Message<C = StoredCell> {
     /// A message to or from a stand-in. Only requests at [`Level::Sloppy`](crate::Level::Sloppy)
     /// cause these messages.
     Hint(HintMessage<C>),
+    /// Replicates a write to a large value, without the rest of the value. A replica that has seen
+    /// the required events treats it like a [`Message::Write`]. Any other replica replies with
+    /// [`Message::DeltaRefused`].
+    ///
+    /// This variant and all later ones are sent only once
+    /// [all nodes are upgraded](crate::Partition::handle_upgraded).
+    Delta {
+        /// The dot that identifies the write to acknowledge.
+        dot: Dot,
+        /// The events that the receiver must have seen for the key.
+        requires: Arc<CausalContext>,
+        /// The changes since those events.
+        listing: Arc<StoreListing<C>>,
+        /// The idempotency keys, as in [`Message::Write`].
+        operations: Vec<(OperationId, Dot)>,
+    },
+    /// Replies to a [`Message::Delta`] whose required events have not arrived.
+    DeltaRefused {
+        /// The dot of the write.
+        dot: Dot,
+        /// The key of the write.
+        key: Bytes,
+        /// The events that the sender has seen for the key.
+        known: Arc<CausalContext>,
+    },
+    /// Asks for a large value like [`Message::Read`]. The [`Message::ReadAnswer`] may contain only
+    /// the changes that the coordinator lacks.
+    ReadSince {
+        /// The number that the coordinator assigned to this read.
+        read: u64,
+        /// The key to read.
+        key: Bytes,
+        /// The digest, as in [`Message::Read`].
+        held: u128,
+        /// Whether the replica must send its causal context for the key.
+        with_knowledge: bool,
+        /// The events that the coordinator has seen for the key.
+        known: Arc<CausalContext>,
+    },
+    /// Starts a round of atomic operations. The replica either promises to confirm no write below
+    /// the ballot and replies with [`Message::ReadAnswer`], or replies with [`Message::Refused`].
+    Prepare {
+        /// The number that the coordinator assigned to this round.
+        read: u64,
+        /// The key to read.
+        key: Bytes,
+        /// The digest, as in [`Message::Read`].
+        held: u128,
+        /// Whether the replica must send its state and causal context even if the digests match.
+        with_knowledge: bool,
+        /// The timestamp at which the coordinator will write.
+        ballot: Timestamp,
+    },
+    /// Rejects a [`Message::Prepare`] or a [`Message::WriteBack`] because of another ballot.
+    Refused {
+        /// The number from the rejected message.
+        read: u64,
+        /// The highest ballot that may apply to the key.
+        fence: Timestamp,
+    },
+    /// Replies to a [`Message::Write`] that the replica has joined but may not confirm.
+    ///
+    /// If the write's timestamp is above `fence`, this reply means [`Message::Superseded`].
+    Fenced {
+        /// The dot of the write.
+        dot: Dot,
+        /// The highest ballot that may apply to the key.
+        fence: Timestamp,
+        /// The greatest of `fence`, the key's timestamp and the replica's clock.
+        time: Timestamp,
+    },
+    /// A [`Message::SyncAnswer`] in a store with expiry or atomic operations.
+    ExtendedSyncAnswer {
+        /// The reply.
+        answer: Box<SyncAnswer<C>>,
+        /// The sender's wall-clock time in milliseconds since the Unix epoch.
+        unix_ms: u64,
+        /// The highest ballot that the sender has promised for any key.
+        fence: Timestamp,
+    },
 }
 
 /// The reply to an anti-entropy request: the writes that the requester lacks, and the sender's
@@ -274,25 +355,43 @@ impl<C> Message<C> {
     pub fn listings(&self) -> &[StoreListing<C>] {
         match self {
             Self::Write { listing, .. }
+            | Self::Delta { listing, .. }
             | Self::Repair { listing }
             | Self::WriteBack { listing, .. } => std::slice::from_ref(listing),
             Self::ReadAnswer { listing, .. } => {
                 listing.as_deref().map_or(&[], std::slice::from_ref)
             }
             Self::SyncAnswer(answer) => &answer.listings,
+            Self::ExtendedSyncAnswer { answer, .. } => &answer.listings,
             Self::TransferAnswer { listings, .. } => listings,
             Self::Hint(hint) => hint.listing().map_or(&[], std::slice::from_ref),
             _ => &[],
         }
     }
 
-    /// The same, to be changed. One that others share is copied.
+    /// Returns whether only an [upgraded](crate::Partition::handle_upgraded) cluster uses this
+    /// message.
+    pub const fn needs_upgrade(&self) -> bool {
+        matches!(
+            self,
+            Self::Delta { .. }
+                | Self::DeltaRefused { .. }
+                | Self::ReadSince { .. }
+                | Self::Prepare { .. }
+                | Self::Refused { .. }
+                | Self::Fenced { .. }
+                | Self::ExtendedSyncAnswer { .. }
+        )
+    }
+
+    /// Returns the deltas mutably. A delta that other messages share is copied.
     fn listings_mut(&mut self) -> &mut [StoreListing<C>]
     where
         C: Clone,
     {
         match self {
             Self::Write { listing, .. }
+            | Self::Delta { listing, .. }
             | Self::Repair { listing }
             | Self::WriteBack { listing, .. }
             | Self::ReadAnswer {
@@ -300,6 +399,7 @@ impl<C> Message<C> {
                 ..
             } => std::slice::from_mut(Arc::make_mut(listing)),
             Self::SyncAnswer(answer) => &mut answer.listings,
+            Self::ExtendedSyncAnswer { answer, .. } => &mut answer.listings,
             Self::TransferAnswer { listings, .. } => listings,
             Self::Hint(hint) => match hint.listing_mut() {
                 Some(listing) => std::slice::from_mut(Arc::make_mut(listing)),

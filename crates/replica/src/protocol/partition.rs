@@ -10,12 +10,13 @@
 //! |---|---|
 //! | [`LocalState`](local_state::LocalState) | the map and the clock; it is the only writer of the map |
 //! | [`Membership`](membership::Membership) | the view of incarnations, and what peers have reported |
+//! | [`Fences`](fences::Fences) | the ballots of atomic operations that this replica has promised |
 //! | [`Coordinator`] | requests in flight and idempotency keys |
 //! | [`AntiEntropy`] | periodic exchanges, full state transfers and audits |
 //! | [`Lifecycle`] | recovery, and whether the node serves |
 //! | [`TombstoneGc`] | the writers' low watermarks |
 //!
-//! The first two are in the [`Context`], which the other four borrow for each call. Those four
+//! The first three are in the [`Context`], which the other four borrow for each call. Those four
 //! never call each other. They return results, and [`Partition`] passes the results on.
 
 mod anti_entropy;
@@ -25,6 +26,7 @@ mod context;
 mod coordinator;
 mod dispatch;
 mod explain;
+mod fences;
 mod gc;
 mod inspect;
 mod lifecycle;
@@ -203,7 +205,7 @@ impl<P: Policy> Partition<P> {
     /// A driver whose nodes have never run version 0.1.0 calls this method at every start.
     #[doc(alias = "rolling upgrade")]
     pub fn handle_upgraded(&mut self) {
-        self.cx.is_upgraded = true;
+        self.cx.local.upgrade();
     }
 
     /// Processes a message that the driver received from the peer `from`.
@@ -222,6 +224,9 @@ impl<P: Policy> Partition<P> {
         if !self.admit(from, &envelope) {
             self.cx.counters.fenced_messages += 1;
             return;
+        }
+        if envelope.message.needs_upgrade() {
+            self.handle_upgraded();
         }
         self.dispatch(from, envelope);
         self.lifecycle.check_reconciled(&mut self.cx);

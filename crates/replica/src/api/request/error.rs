@@ -410,15 +410,21 @@ impl RequestError {
         }
     }
 
-    /// Why a timestamp could not be given, said of a write that was made before and is to be made again.
+    /// Returns this error for a write that has already produced an event, and so may take effect.
     #[must_use]
-    pub(crate) const fn of_a_write_made_before(mut self) -> Self {
-        if let Self::TimestampAhead {
-            may_take_effect, ..
-        }
-        | Self::ClockExhausted { may_take_effect } = &mut self
-        {
-            *may_take_effect = true;
+    pub(crate) fn of_a_write_made_before(mut self) -> Self {
+        match &mut self {
+            Self::TimestampAhead {
+                may_take_effect, ..
+            }
+            | Self::NoMajority {
+                may_take_effect, ..
+            }
+            | Self::Deadline {
+                may_take_effect, ..
+            }
+            | Self::ClockExhausted { may_take_effect } => *may_take_effect = true,
+            _ => {}
         }
         self
     }

@@ -102,7 +102,8 @@ impl<P: Policy> Engine<P> {
                 ..config.of_node(node, peers)
             };
             let (random, now) = (engine.random(), engine.now());
-            let state = Partition::bootstrap(config.clone(), random, now)?;
+            let mut state = Partition::bootstrap(config.clone(), random, now)?;
+            state.handle_upgraded();
             let place = engine.place(node, partition);
             engine.index[place] = u32::try_from(engine.cells.len()).ok();
             engine.cells.push(NodeCell::new(config, state));
@@ -443,6 +444,12 @@ fn is_bulk<C>(message: &Message<C>) -> bool {
         | Message::WriteBack { .. }
         | Message::WrittenBack { .. }
         | Message::Hint(_)
+        | Message::Delta { .. }
+        | Message::DeltaRefused { .. }
+        | Message::ReadSince { .. }
+        | Message::Prepare { .. }
+        | Message::Refused { .. }
+        | Message::Fenced { .. }
         | Message::ReadAnswer { .. } => false,
         Message::Hello { .. }
         | Message::HelloAnswer { .. }
@@ -450,6 +457,7 @@ fn is_bulk<C>(message: &Message<C>) -> bool {
         | Message::Probe { .. }
         | Message::SyncRequest { .. }
         | Message::SyncAnswer(_)
+        | Message::ExtendedSyncAnswer { .. }
         | Message::TransferRequest { .. }
         | Message::TransferAnswer { .. } => true,
     }

@@ -93,6 +93,7 @@ impl<P: Policy> Engine<P> {
         let mut state = cell.enter();
         let recovered = Partition::recover(cell.config.clone(), self.random(), self.now());
         let mut recovered = recovered.expect("the configuration was valid at the start");
+        recovered.handle_upgraded();
         recovered.watch_changes(!state.subscribers.is_empty());
         state.partition = Some(recovered);
         let mut work = Work::default();

@@ -51,7 +51,7 @@ pub fn visit_values<P: Policy>(
             ..
         } => visit_cell(cell),
         NodeMessage::Forward { request, .. } => {
-            if let Command::Write { write, .. } = &request.command
+            if let Command::Write { write, .. } | Command::Execute { write, .. } = &request.command
                 && P::size(write) >= least
             {
                 let _same = P::map_written(write.clone(), &mut shown);
@@ -83,7 +83,9 @@ pub fn map_values<P: Policy>(
             ..
         } => *cell = P::map_values(std::mem::take(cell), map),
         NodeMessage::Forward { request, .. } => {
-            if let Command::Write { write, .. } = &mut request.command {
+            if let Command::Write { write, .. } | Command::Execute { write, .. } =
+                &mut request.command
+            {
                 *write = P::map_written(write.clone(), map);
             }
         }

@@ -12,7 +12,8 @@
 mod audit;
 
 use bytes::Bytes;
-use crdt::{Budget, CausalContext, Cut, Knowledge, Lattice as _, ReplicaId};
+use crdt::{Budget, CausalContext, Cut, Knowledge, Lattice as _, Listing, ReplicaId};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -191,17 +192,35 @@ pub(super) fn note_base<P: Policy>(cx: &mut Context<P>, sender: ReplicaId, base:
 }
 
 /// Returns the entries that a peer with the causal context `remote` lacks, as far as they fit into
-/// one message.
+/// one message. A large value is sent as a delta if its history reaches back far enough.
 pub(super) fn missing_entries<P: Policy>(
     cx: &mut Context<P>,
     remote: &Knowledge<Bytes>,
 ) -> (Vec<StoreListing<P::Cell>>, Extent) {
-    let replica = cx.local.replica();
-    match replica.delta_since(remote, budget(&cx.config), weight::<P>) {
-        Ok(delta) if delta.complete => (delta.listings, Extent::Complete),
-        Ok(delta) => {
+    let (mut listings, mut covered) = (Vec::new(), CausalContext::default());
+    let mut budget = budget(&cx.config);
+    for delta in cx.local.missing_deltas(remote) {
+        if budget.bytes == 0 {
             cx.counters.cut_answers += 1;
-            (delta.listings, Extent::Part)
+            return (listings, Extent::Part);
+        }
+        let bytes = weight::<P>(delta.key(), delta.cell()) + delta.covered().len() * BYTES_OF_RANGE;
+        budget.bytes = budget.bytes.saturating_sub(bytes);
+        covered.extend(delta.covered().iter().copied());
+        listings.push(Listing::Key(delta));
+    }
+    let remote = match covered.is_empty() {
+        true => Cow::Borrowed(remote),
+        false => Cow::Owned(remote.with_events(&covered)),
+    };
+    match cx.local.replica().delta_since(&remote, budget, weight::<P>) {
+        Ok(mut delta) => {
+            listings.append(&mut delta.listings);
+            cx.counters.cut_answers += u64::from(!delta.complete);
+            match delta.complete {
+                true => (listings, Extent::Complete),
+                false => (listings, Extent::Part),
+            }
         }
         Err(crdt::Truncated) => {
             cx.counters.truncated_answers += 1;

@@ -3,6 +3,7 @@
 use crdt::{CausalContext, Timestamp};
 use std::sync::Arc;
 
+use super::fences::Fences;
 use super::local_state::LocalState;
 use super::membership::{Membership, Peers};
 use super::{Counters, Output};
@@ -24,8 +25,7 @@ pub(super) struct Context<P: Policy> {
     pub(super) counters: Counters,
     pub(super) local: LocalState<P>,
     pub(super) members: Membership,
-    /// Whether every node understands the messages that version 0.1.0 lacks.
-    pub(super) is_upgraded: bool,
+    pub(super) fences: Fences,
     /// Distinguishes this start of the node from earlier ones, whose replies may still arrive.
     boot_id: u64,
     /// State of the random number generator.
@@ -40,7 +40,7 @@ impl<P: Policy> Context<P> {
             counters: Counters::default(),
             local: LocalState::new(&config, random),
             members: Membership::new(&config),
-            is_upgraded: false,
+            fences: Fences::default(),
             boot_id: random,
             random,
             outputs: Vec::new(),

@@ -1,8 +1,13 @@
 //! Client requests: coordinating reads and writes, and replying to other coordinators.
 //!
 //! Reads, writes and retries form one part because each can lead to another. A write may start with
-//! a query phase, and a retry queries the replicas before it writes.
+//! a query phase, and a retry queries the replicas before it writes. An operation with a reply
+//! ([`Command::Execute`]) waits in the queue of its key, and then becomes a read or a write.
 
+mod ballots;
+mod executions;
+mod expiry;
+mod jobs;
 mod limits;
 mod operations;
 mod pending_reads;
@@ -10,6 +15,7 @@ mod pending_writes;
 mod reads;
 mod responder;
 mod retries;
+mod sending;
 pub(super) mod sessions;
 mod sloppy;
 #[cfg(test)]
@@ -23,11 +29,15 @@ use super::clock_skew;
 use super::context::Context;
 use crate::protocol::message::Message;
 use crate::{Command, Config, Level, Met, Operation, Policy, Request, RequestError, RequestId};
+use expiry::Sweep;
+use jobs::{Job, Jobs};
 pub(super) use operations::Operations;
-use pending_reads::PendingReads;
+use pending_reads::{PendingReads, Reader};
 use pending_writes::PendingWrites;
 pub(super) use responder::{Query, answer_write};
+use sending::CatchUps;
 use timer::{ResponseTime, Timer};
+pub(super) use write_backs::answer_write_back;
 use writes::NewWrite;
 
 /// The requests in flight at this node, and the idempotency keys that the node remembers.
@@ -35,6 +45,9 @@ use writes::NewWrite;
 pub(super) struct Coordinator<P: Policy> {
     writes: PendingWrites<P::Write>,
     reads: PendingReads<P>,
+    jobs: Jobs<P>,
+    catch_ups: CatchUps,
+    sweep: Sweep,
     operations: Operations,
     response_time: ResponseTime,
 }
@@ -48,6 +61,9 @@ impl<P: Policy> Coordinator<P> {
         Self {
             writes: PendingWrites::default(),
             reads: PendingReads::new(random),
+            jobs: Jobs::default(),
+            catch_ups: CatchUps::default(),
+            sweep: Sweep::default(),
             operations: Operations::new(remembered, config.durable),
             response_time: ResponseTime::default(),
         }
@@ -55,12 +71,17 @@ impl<P: Policy> Coordinator<P> {
 
     /// Returns the number of requests that have no reply yet.
     pub(super) const fn pending(&self) -> usize {
-        self.writes.len() + self.reads.len()
+        self.writes.len() + self.reads.len() + self.jobs.len()
     }
 
     /// Returns a time before which no request times out or needs a retransmission.
     pub(super) fn next_due_ms(&self) -> Option<u64> {
-        let due = [self.writes.due_ms, self.reads.due_ms];
+        let due = [
+            self.writes.due_ms,
+            self.reads.due_ms,
+            self.jobs.due_ms,
+            self.sweep.due_ms,
+        ];
         due.into_iter().flatten().min()
     }
 
@@ -77,10 +98,11 @@ impl<P: Policy> Coordinator<P> {
     /// If one event completes several requests, the result is the one that it was issued for.
     pub(super) fn request_behind_query(&self, message: &Message<P::Cell>) -> Option<RequestId> {
         match message {
-            Message::Write { dot, .. } => self.writes.request_of(*dot),
-            Message::Read { read, .. } | Message::WriteBack { read, .. } => {
-                self.reads.request_of(*read)
-            }
+            Message::Write { dot, .. } | Message::Delta { dot, .. } => self.writes.request_of(*dot),
+            Message::Read { read, .. }
+            | Message::ReadSince { read, .. }
+            | Message::Prepare { read, .. }
+            | Message::WriteBack { read, .. } => self.reads.request_of(*read),
             _ => None,
         }
     }
@@ -88,12 +110,13 @@ impl<P: Policy> Coordinator<P> {
     /// Returns the pending request that another replica replies to with `message`.
     pub(super) fn request_behind_reply(&self, message: &Message<P::Cell>) -> Option<RequestId> {
         match message {
-            Message::Acknowledged { dot, .. } | Message::Superseded { dot, .. } => {
-                self.writes.request_of(*dot)
-            }
-            Message::ReadAnswer { read, .. } | Message::WrittenBack { read } => {
-                self.reads.request_of(*read)
-            }
+            Message::Acknowledged { dot, .. }
+            | Message::Superseded { dot, .. }
+            | Message::Fenced { dot, .. }
+            | Message::DeltaRefused { dot, .. } => self.writes.request_of(*dot),
+            Message::ReadAnswer { read, .. }
+            | Message::WrittenBack { read }
+            | Message::Refused { read, .. } => self.reads.request_of(*read),
             _ => None,
         }
     }
@@ -116,8 +139,23 @@ impl<P: Policy> Coordinator<P> {
         } = request;
         let timer = self.start_timer(cx, timeout_ms);
         match command {
-            Command::Get { key } => self.start_read(cx, id, key, level, floor, timer),
-            Command::Execute { .. } => cx.reply(id, Err(RequestError::NotUpgraded)),
+            Command::Get { key } => {
+                let (request, query) = (id, None);
+                self.start_read(cx, Reader { request, query }, key, level, floor, timer);
+            }
+            Command::Execute { key, write, mode } => {
+                let job = Job {
+                    request: id,
+                    write: Some(write),
+                    mode,
+                    is_atomic: mode.is_atomic_at(level),
+                    met: Met::asked(level, &floor),
+                    floor,
+                    timer,
+                    first_reply: None,
+                };
+                self.enqueue(cx, &key, job);
+            }
             Command::Write {
                 key,
                 write,
@@ -149,7 +187,8 @@ impl<P: Policy> Coordinator<P> {
 
     /// Removes all pending requests without replying, and returns their IDs.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<P> {
-        self.writes.drain().chain(self.reads.drain())
+        let started = self.writes.drain().chain(self.reads.drain());
+        started.chain(self.jobs.drain())
     }
 
     fn start_timer(&self, cx: &Context<P>, timeout_ms: Option<u64>) -> Timer {

@@ -1,14 +1,17 @@
 //! Routing messages and timer ticks to the parts of a partition, and their results to other parts.
 
 use bytes::Bytes;
-use crdt::{Closed, Cut, Dot, DotStore as _, Knowledge, Listing, OwnerView, ReplicaId, Timestamp};
+use crdt::{
+    CausalContext, Closed, Cut, Dot, DotStore as _, Knowledge, Listing, OwnerView, ReplicaId,
+    Timestamp,
+};
 use std::sync::Arc;
 
 use super::Partition;
 use super::anti_entropy::{self, Corrupt};
 use super::coordinator::{self, Query};
 use super::lifecycle::old_disks;
-use super::membership::Admission;
+use super::membership::{Admission, Copied};
 use crate::protocol::message::{Envelope, Extent, Message, StoreListing, SyncAnswer};
 use crate::{NodeId, OperationId, Policy};
 
@@ -103,6 +106,9 @@ impl<P: Policy> Partition<P> {
                 self.coordinator.handle_superseded(cx, id, dot, time);
             }
             (Message::Read { .. } | Message::Audit { .. }, _) if !is_ready => {}
+            (message, Some(id)) if message.needs_upgrade() => {
+                self.dispatch_upgraded(id, message, envelope.clock, &envelope.view);
+            }
             (
                 Message::Read {
                     read,
@@ -119,6 +125,7 @@ impl<P: Policy> Partition<P> {
                     held,
                     with_knowledge,
                     operation,
+                    known: None,
                 };
                 self.coordinator.answer_read(cx, from, query);
             }
@@ -142,7 +149,7 @@ impl<P: Policy> Partition<P> {
             (Message::WriteBack { read, listing }, _) => {
                 self.join(&listing);
                 if self.lifecycle.is_ready() {
-                    self.cx.send(from, Message::WrittenBack { read });
+                    coordinator::answer_write_back(&mut self.cx, from, read, &listing);
                 }
             }
             (Message::WrittenBack { read }, Some(id)) => {
@@ -164,7 +171,7 @@ impl<P: Policy> Partition<P> {
                 Some(id),
             ) => self.handle_sync_request(id, life, &knowledge, want_entries),
             (Message::SyncAnswer(answer), Some(id)) => {
-                self.handle_sync_answer(id, &answer, envelope.clock, &envelope.view);
+                self.handle_sync_answer(id, &answer, envelope.clock, &envelope.view, 0);
             }
             (Message::TransferRequest { from: cut }, _) => {
                 if cx.local.incarnation().is_some() && !self.lifecycle.is_quarantined(cx) {
@@ -180,7 +187,105 @@ impl<P: Policy> Partition<P> {
                 },
                 _,
             ) => self.handle_chunk(from, &cut, &listings, next, &closed),
+            _ => {}
         }
+    }
+
+    /// Handles a message that only an upgraded cluster uses. `clock` and `view` are from its header.
+    fn dispatch_upgraded(
+        &mut self,
+        sender: ReplicaId,
+        message: Message<P::Cell>,
+        clock: Timestamp,
+        view: &Arc<OwnerView>,
+    ) {
+        let (cx, from) = (&mut self.cx, crate::node_of(sender));
+        let query = |read, key, held, with_knowledge, known| Query {
+            read,
+            key,
+            held,
+            with_knowledge,
+            operation: None,
+            known,
+        };
+        match message {
+            Message::Delta {
+                dot,
+                requires,
+                listing,
+                operations,
+            } => {
+                if self.admit_delta(from, dot, &requires, &listing) {
+                    self.handle_write(from, dot, &listing, &operations);
+                }
+            }
+            Message::ExtendedSyncAnswer {
+                answer,
+                unix_ms,
+                fence,
+            } => {
+                // A node that may have lost its promises takes over those of its sources.
+                if !self.lifecycle.is_ready() {
+                    cx.fences.raise_all(fence.min(clock));
+                }
+                self.handle_sync_answer(sender, &answer, clock, view, unix_ms);
+            }
+            _ if !self.lifecycle.is_ready() => {}
+            Message::DeltaRefused { dot, key, known } => {
+                self.coordinator
+                    .handle_delta_refused(cx, from, (dot, key), known);
+            }
+            Message::ReadSince {
+                read,
+                key,
+                held,
+                with_knowledge,
+                known,
+            } => {
+                let query = query(read, key, held, with_knowledge, Some(known));
+                self.coordinator.answer_read(cx, from, query);
+            }
+            Message::Prepare {
+                read,
+                key,
+                held,
+                with_knowledge,
+                ballot,
+            } => {
+                let query = query(read, key, held, with_knowledge, None);
+                self.coordinator.answer_prepare(cx, sender, ballot, query);
+            }
+            Message::Refused { read, fence } => {
+                self.coordinator.handle_refused(cx, from, read, fence)
+            }
+            Message::Fenced { dot, fence, time } => {
+                self.coordinator
+                    .handle_fenced(cx, sender, dot, (fence, time));
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether this node has the events that a delta requires. If it does not, a serving
+    /// node reports what it has.
+    fn admit_delta(
+        &mut self,
+        from: NodeId,
+        dot: Dot,
+        requires: &CausalContext,
+        listing: &StoreListing<P::Cell>,
+    ) -> bool {
+        let (cx, Listing::Key(delta)) = (&mut self.cx, listing) else {
+            return false;
+        };
+        let is_admitted = cx.local.knowledge().of_key(delta.key()).includes(requires);
+        if !is_admitted && self.lifecycle.is_ready() {
+            cx.counters.deltas_refused += 1;
+            let key = delta.key().clone();
+            let known = Arc::new(cx.local.replica().events_of_key(&key));
+            cx.send(from, Message::DeltaRefused { dot, key, known });
+        }
+        is_admitted
     }
 
     /// Runs the periodic work of one sync interval.
@@ -190,6 +295,7 @@ impl<P: Policy> Partition<P> {
         }
         let cx = &mut self.cx;
         self.anti_entropy.tick(cx);
+        self.coordinator.sweep(cx);
         if cx.is_gossip() {
             return;
         }
@@ -250,10 +356,10 @@ impl<P: Policy> Partition<P> {
         for (id, dot) in operations {
             self.coordinator.record_operation(&self.cx, *id, *dot);
         }
-        if let (Listing::Key(_), Some(verdict)) = (listing, verdict)
+        if let (Listing::Key(listing), Some(verdict)) = (listing, verdict)
             && self.lifecycle.is_ready()
         {
-            coordinator::answer_write(&mut self.cx, from, dot, verdict);
+            coordinator::answer_write(&mut self.cx, from, dot, listing, verdict);
         }
     }
 
@@ -304,7 +410,16 @@ impl<P: Policy> Partition<P> {
             unix_ms: cx.local.clock().unix_ms(cx.now).unwrap_or_default(),
         };
         let from = crate::node_of(sender);
-        cx.send(from, Message::SyncAnswer(answer));
+        let (unix_ms, fence) = (cx.now.unix_ms, cx.fences.highest());
+        let message = match cx.local.is_upgraded() && (P::EXPIRES || P::OFFERS_ATOMIC) {
+            true => Message::ExtendedSyncAnswer {
+                answer: Box::new(answer),
+                unix_ms,
+                fence,
+            },
+            false => Message::SyncAnswer(answer),
+        };
+        cx.send(from, message);
         if is_ready && want_entries && !cx.local.knowledge().includes(remote) {
             cx.request_entries_unless_pending(from);
         }
@@ -331,12 +446,14 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Merges an anti-entropy reply. `clock` and `view` are from the header of its message.
+    /// `unix_ms` is the sender's wall-clock time, or zero if that is unknown.
     fn handle_sync_answer(
         &mut self,
         sender: ReplicaId,
         answer: &SyncAnswer<P::Cell>,
         clock: Timestamp,
         view: &Arc<OwnerView>,
+        unix_ms: u64,
     ) {
         let (cx, from) = (&mut self.cx, crate::node_of(sender));
         if answer.to != cx.local.id() || answer.life != cx.boot_id() {
@@ -359,6 +476,10 @@ impl<P: Policy> Partition<P> {
         let peers = self.cx.members.peers_mut();
         peers.note_retired(from, sender, &answer.retired);
         let needs_transfer = self.anti_entropy.note_extent(&self.cx, from, answer.extent);
+        // The reply may contain deltas that build on data that this node has just discarded.
+        if answer.to != self.cx.local.id() {
+            return;
+        }
         let mut grew = false;
         for listing in &answer.listings {
             grew |= self.join(listing);
@@ -375,6 +496,12 @@ impl<P: Policy> Partition<P> {
         // A rejoining peer may know less than it did before its restart.
         if answer.extent == Extent::Complete && !answer.returning {
             cx.members.peers_mut().note_complete(from, sender, view);
+        }
+        if P::EXPIRES && answer.extent == Extent::Complete && answer.reconciled {
+            let (base, unix_ms) = (answer.knowledge.base().clone(), unix_ms.min(cx.now.unix_ms));
+            cx.members
+                .peers_mut()
+                .note_copied(from, sender, Copied { base, unix_ms });
         }
         if let Some(recovery) = self.lifecycle.recovery_mut() {
             recovery.note_peer_state(from, answer.reconciled || answer.returning);

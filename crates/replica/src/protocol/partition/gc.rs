@@ -65,7 +65,7 @@ impl TombstoneGc {
     /// A promise that was sent must still hold after a restart, so the clock is saved with it.
     pub(super) fn promise<P: Policy>(&mut self, cx: &Context<P>) -> Promises {
         let own = Promise {
-            time: cx.local.clock().last(),
+            time: cx.fences.below_open(cx.local.clock().last()),
             counter: cx.local.replica().own_counter(),
         };
         self.is_unsaved |= self.promises.record(cx.local.id(), own);
@@ -80,9 +80,10 @@ impl TombstoneGc {
         self.is_unsaved |= self.promises.join(promises);
     }
 
-    /// Purges the tombstones that no unseen write can be older than. The node must be serving.
+    /// Purges the tombstones and fences that no unseen write can be older than. The node must be
+    /// serving.
     pub(super) fn purge<P: Policy>(&self, cx: &mut Context<P>) {
-        if cx.local.replica().tombstone_count() == 0
+        if (cx.local.replica().tombstone_count() == 0 && !cx.fences.has_pending())
             || !self.report(cx, Timestamp::default(), true).is_free()
         {
             return;
@@ -92,11 +93,14 @@ impl TombstoneGc {
             cx.config.replication_factor as usize,
             cx.local.id(),
             cx.local.knowledge().base(),
-            cx.local.clock().last(),
+            cx.fences.below_open(cx.local.clock().last()),
         );
-        if let Some(horizon) = horizon {
-            cx.counters.tombstones_purged += cx.local.purge(horizon);
-        }
+        let Some(horizon) = horizon else { return };
+        cx.fences.pass(horizon.time());
+        // An amendment keeps its entry's timestamp, so no promise rules it out. Only a replica
+        // that has seen a tombstone can no longer amend the deleted entry.
+        let settled = P::EXPIRES.then(|| cx.peers().settled(cx.local.knowledge().base()));
+        cx.counters.tombstones_purged += cx.local.purge(horizon, settled.as_ref());
     }
 
     /// Returns whether the promises changed since the previous call.

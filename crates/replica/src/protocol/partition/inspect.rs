@@ -83,8 +83,8 @@ impl<P: Policy> Partition<P> {
     /// Serves a read at level `One` from local state, without modifying the partition.
     ///
     /// `floor` holds the session's causal dependencies. Returns `None` if this node has not
-    /// received all of them. The read then needs other replicas, so pass it to
-    /// [`handle_request`](Self::handle_request).
+    /// received all of them, or if the key has a [deadline](Policy::deadline). The read then needs
+    /// other replicas or the time, so pass it to [`handle_request`](Self::handle_request).
     ///
     /// # Errors
     /// Fails if the node is not serving requests, or if the session depends on writes that are
@@ -94,11 +94,9 @@ impl<P: Policy> Partition<P> {
         key: &Bytes,
         floor: &Floor,
     ) -> Result<Option<Outcome<P::Cell>>, RequestError> {
-        self.check_serving()?;
-        sessions::check_nothing_lost(&self.cx, floor)?;
-        let met = Met::asked(Level::One, floor);
-        let is_satisfied = sessions::is_satisfied(&self.cx, key, floor);
-        Ok(is_satisfied.then(|| sessions::read_outcome(&self.cx, key, 1, met)))
+        let may_have_expired = P::EXPIRES && self.cell_local(key)?.and_then(P::deadline).is_some();
+        let outcome = self.read_one_at(key, floor, 0)?;
+        Ok(outcome.filter(|_| !may_have_expired))
     }
 
     /// Serves a read like [`read_one`](Self::read_one) at the wall-clock time `unix_ms`, which
@@ -112,23 +110,26 @@ impl<P: Policy> Partition<P> {
         floor: &Floor,
         unix_ms: u64,
     ) -> Result<Option<Outcome<P::Cell>>, RequestError> {
-        let _later = unix_ms;
-        self.read_one(key, floor)
+        self.check_serving()?;
+        sessions::check_nothing_lost(&self.cx, floor)?;
+        let met = Met::asked(Level::One, floor);
+        let is_satisfied = sessions::is_satisfied(&self.cx, key, floor);
+        Ok(is_satisfied.then(|| sessions::read_outcome(&self.cx, key, None, (1, met), unix_ms)))
     }
 
     /// Returns whether this node knows that [all nodes are upgraded](Self::handle_upgraded).
     pub const fn is_upgraded(&self) -> bool {
-        self.cx.is_upgraded
+        self.cx.local.is_upgraded()
     }
 
     /// Returns the number of keys that have a [deadline](Policy::deadline).
     pub fn expiring_count(&self) -> usize {
-        0
+        self.cx.local.deadlines().expiring_count()
     }
 
     /// Returns the number of deleted keys whose [remains](Policy::has_remains) are still stored.
     pub fn remains_count(&self) -> usize {
-        0
+        self.cx.local.deadlines().remains_count()
     }
 
     /// Returns this node's CRDT state for `key` without contacting other replicas, like a read at

@@ -1,14 +1,17 @@
 //! The node's copy of the partition's data, and the clock that orders its writes.
 
+mod deadlines;
+mod history;
 mod journal;
+mod large_values;
 mod write;
 
 use bytes::Bytes;
 use crdt::{
-    CausalContext, Change, Closed, Dot, Horizon, Interval, Knowledge, MapReplica, ReplicaId,
-    Timestamp,
+    CausalContext, Change, Closed, Dot, DotStore as _, Horizon, Interval, Knowledge, Listing,
+    MapReplica, ReplicaId, Timestamp,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use twox_hash::XxHash3_128;
 
@@ -16,8 +19,11 @@ use super::Counters;
 use crate::protocol::clock::Clock;
 use crate::protocol::message::StoreListing;
 use crate::{Config, Now, Policy};
+use deadlines::Deadlines;
+use history::History;
 use journal::Journal;
 pub(super) use journal::Unsaved;
+pub(super) use large_values::Update;
 pub(super) use write::LocalWrite;
 
 /// The replica ID of a node that has none. No node writes under it.
@@ -37,6 +43,13 @@ pub(super) struct LocalState<P: Policy> {
     changed: Option<BTreeSet<Bytes>>,
     /// Cached digest of the causal context.
     digest: Option<u128>,
+    deadlines: Deadlines,
+    /// The recent changes to each large value, and the keys for which there are any.
+    histories: BTreeMap<Bytes, History<P::Cell>>,
+    with_steps: BTreeSet<Bytes>,
+    /// Whether every node understands the messages and formats that version 0.1.0 lacks.
+    is_upgraded: bool,
+    is_gossip: bool,
 }
 
 impl<P: Policy> LocalState<P> {
@@ -47,7 +60,20 @@ impl<P: Policy> LocalState<P> {
             journal: Journal::new(config.durable),
             changed: None,
             digest: None,
+            deadlines: Deadlines::default(),
+            histories: BTreeMap::new(),
+            with_steps: BTreeSet::new(),
+            is_upgraded: false,
+            is_gossip: config.gossip.is_some(),
         }
+    }
+
+    pub(super) const fn is_upgraded(&self) -> bool {
+        self.is_upgraded
+    }
+
+    pub(super) const fn deadlines(&self) -> &Deadlines {
+        &self.deadlines
     }
 
     pub(super) const fn replica(&self) -> &MapReplica<Bytes, P::Cell> {
@@ -110,12 +136,21 @@ impl<P: Policy> LocalState<P> {
         mut visit: impl FnMut(&P::Cell),
     ) -> bool {
         let exceptions = self.knowledge().exception_count();
+        let step = self.step_of(listing);
+        let mut untracked = Vec::new();
         let joined = self.replica.join_and_see(listing, |key, change, cell| {
             if let Some(timestamp) = P::time_of(cell) {
                 counters.times_ahead += u64::from(self.clock.observe(timestamp, now).is_err());
             }
+            if matches!(listing, Listing::Interval(_)) && self.histories.contains_key(key) {
+                untracked.push((key.clone(), change.is_some()));
+            }
             if let Some(change) = change {
-                self.journal.note_key(key);
+                if step.is_none() {
+                    self.journal.note_key(key);
+                }
+                self.deadlines
+                    .update::<P>(key, (!cell.is_bottom()).then_some(cell));
                 if change != Change::Hidden {
                     notify(&mut self.changed, key);
                 }
@@ -127,6 +162,15 @@ impl<P: Policy> LocalState<P> {
         let Ok(joined) = joined else {
             return false;
         };
+        if let (Some(step), Listing::Key(listing)) = (step, listing) {
+            self.record_step(listing.key(), step);
+        }
+        // A history must have every event that this node has seen for its key.
+        for (key, has_changed) in untracked {
+            if has_changed || joined.knowledge_grew {
+                self.drop_history(&key);
+            }
+        }
         if self.knowledge().exception_count() > exceptions {
             counters.exceptions_left += 1;
         }
@@ -146,6 +190,13 @@ impl<P: Policy> LocalState<P> {
     pub(super) fn resume_clock(&mut self, time: Timestamp) {
         self.clock.resume(time);
         self.journal.note_metadata();
+    }
+
+    /// Durably enables the messages and formats that version 0.1.0 lacks.
+    pub(super) fn upgrade(&mut self) {
+        if !std::mem::replace(&mut self.is_upgraded, true) {
+            self.journal.note_metadata();
+        }
     }
 
     /// Sets the replica ID for future writes. With `None`, the node issues no writes.
@@ -185,9 +236,12 @@ impl<P: Policy> LocalState<P> {
         is_new
     }
 
-    /// Removes the tombstones up to `horizon`, and returns how many there were.
-    pub(super) fn purge(&mut self, horizon: Horizon) -> u64 {
-        let purged = self.replica.purge(horizon);
+    /// Removes the tombstones up to `horizon`, and returns how many there were. With `settled`,
+    /// removes only the tombstones whose events it contains.
+    pub(super) fn purge(&mut self, horizon: Horizon, settled: Option<&CausalContext>) -> u64 {
+        let purged = self.replica.purge_if(horizon, |cell| {
+            settled.is_none_or(|settled| cell.dots().all(|dot| settled.contains(dot)))
+        });
         for key in &purged {
             self.journal.note_key(key);
             // The horizon depends on the local clock. After a restart, this node must still write
@@ -197,8 +251,9 @@ impl<P: Policy> LocalState<P> {
         purged.len() as u64
     }
 
-    /// Removes `events` from the event log.
+    /// Removes `events`, which every replica has, from the event log and the histories.
     pub(super) fn trim_log(&mut self, events: &CausalContext) {
+        self.trim_histories(events);
         let trimmed = self.replica.log_mut().trim(events);
         self.journal.note_trimmed(trimmed);
     }
@@ -222,6 +277,8 @@ impl<P: Policy> LocalState<P> {
         let closed = Arc::clone(self.replica.closed());
         self.replica = with_byte_keys(MapReplica::new(NO_ID), hash_seed);
         self.replica.note_closed(&closed);
+        self.deadlines = Deadlines::default();
+        self.histories.clear();
         self.note_knowledge_changed();
     }
 
@@ -237,6 +294,14 @@ impl<P: Policy> LocalState<P> {
         self.replica.note_closed(closed);
         self.clock.resume(time);
         self.digest = None;
+        for (key, cell) in self.replica.map().entries() {
+            self.deadlines.update::<P>(key, Some(cell));
+        }
+    }
+
+    /// Records the numbers of the stored deltas that were merged into the restored cell of `key`.
+    pub(super) fn note_restored_deltas(&mut self, key: &Bytes, rows: Vec<u64>) {
+        self.journal.note_restored(key, rows);
     }
 
     /// Takes the record of the changes since the previous call.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use crate::protocol::message::StoreListing;
 use crate::{ClockKind, Config, NodeId};
-pub(super) use peers::Peers;
+pub(super) use peers::{Copied, Peers};
 pub(super) use retirement::{Retired, is_retired};
 
 /// The highest incarnation number of a node that is accepted from a third party. A node must report

@@ -1,7 +1,9 @@
 //! The stored form of a partition: writing changes as batches, and reading the state back.
 
+mod deltas;
+
 use bytes::Bytes;
-use crdt::{Closed, Dot, Knowledge, MapReplica, OwnerView, Promises, ReplicaId};
+use crdt::{Closed, Dot, Knowledge, MapReplica, OwnerView, Promises, ReplicaId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -13,6 +15,7 @@ use super::{Lifecycle, Partition, TombstoneGc};
 use crate::protocol::clock::Clock;
 use crate::storage::{Storage, StorageError, Table, WriteBatch};
 use crate::{OperationId, PartitionId, Policy};
+use deltas::StoredDeltas;
 
 /// The key in [`Table::Meta`] of the [`Stored`] state.
 const STATE: &[u8] = b"state";
@@ -26,10 +29,14 @@ const CELL_BYTES: usize = 32;
 /// The encoded size of the state, unless key ranges have additional causal context.
 const STATE_BYTES: usize = 512;
 
-/// The current format: [`Stored`], followed by the number of partitions.
+/// The format once all nodes are upgraded: [`FORMAT`], followed by the highest promised ballot.
+/// [`Table::Meta`] may then hold deltas of large values.
+const FORMAT_UPGRADED: u32 = 7;
+
+/// The format of version 0.1.0: [`Stored`], followed by the number of partitions.
 const FORMAT: u32 = 6;
 
-/// The only other format that is read. It lacks the number of partitions.
+/// The oldest format that is read. It lacks the number of partitions.
 const FORMAT_WITHOUT_PARTITIONS: u32 = 5;
 
 /// Whether a node continues under the replica ID in the storage that it reads.
@@ -75,6 +82,9 @@ impl<P: Policy> Partition<P> {
             let cell = cell.map(|cell| encode(cell, CELL_BYTES + P::weight(cell)));
             changes.push((Table::Cells, key.to_vec(), cell));
         }
+        for (number, row) in unsaved.deltas {
+            changes.push((Table::Meta, deltas::row_key(number), row));
+        }
         for (dot, key) in unsaved.events {
             changes.push((Table::Log, dot_to_bytes(dot), key.map(|key| key.to_vec())));
         }
@@ -100,6 +110,7 @@ impl<P: Policy> Partition<P> {
         unsaved.metadata |= self.cx.members.take_unsaved();
         unsaved.metadata |= self.lifecycle.take_unsaved();
         unsaved.metadata |= self.gc.take_unsaved();
+        unsaved.metadata |= self.cx.fences.take_unsaved();
         (unsaved, self.coordinator.operations_mut().take_unsaved())
     }
 
@@ -107,7 +118,11 @@ impl<P: Policy> Partition<P> {
         let (cx, config) = (&self.cx, &self.cx.config);
         let has_data = self.lifecycle.is_ready() || self.lifecycle.is_returning();
         let stored = Stored {
-            format: FORMAT,
+            format: if self.is_upgraded() {
+                FORMAT_UPGRADED
+            } else {
+                FORMAT
+            },
             node: config.node.0,
             nodes: config.nodes,
             replication_factor: config.replication_factor,
@@ -122,7 +137,13 @@ impl<P: Policy> Partition<P> {
             closed: Arc::clone(cx.local.replica().closed()),
             remembers_since: self.coordinator.operations().since(),
         };
-        encode(&(stored, config.partitions), STATE_BYTES)
+        match self.is_upgraded() {
+            true => encode(
+                &(stored, config.partitions, cx.fences.highest()),
+                STATE_BYTES,
+            ),
+            false => encode(&(stored, config.partitions), STATE_BYTES),
+        }
     }
 
     /// Reads the state from `storage`. Returns `false` if the storage holds none.
@@ -132,27 +153,28 @@ impl<P: Policy> Partition<P> {
         identity: Identity,
     ) -> Result<bool, StorageError> {
         let mut stored = None;
-        let mut operations = Vec::new();
+        let (mut operations, mut deltas) = (Vec::new(), StoredDeltas::<P::Cell>::default());
         storage.scan(Table::Meta, &mut |name, bytes| {
             if name == STATE {
                 stored = Some(self.decode_state(bytes)?);
             } else if let Some(id) = operation_of(name) {
                 operations.push((id, decode("operation", bytes)?));
+            } else if let Some(number) = deltas::number_of(name) {
+                deltas.push(number, decode("delta", bytes)?);
             }
             Ok(())
         })?;
-        let Some((stored, partitions)) = stored else {
+        let Some((stored, partitions, fence)) = stored else {
             return Ok(false);
         };
         self.check_stored(&stored, partitions, identity)?;
         let mut entries = Vec::new();
         storage.scan(Table::Cells, &mut |key, bytes| {
-            entries.push((
-                Bytes::copy_from_slice(key),
-                decode::<P::Cell>("cell", bytes)?,
-            ));
+            let cell = deltas.apply(key, decode("cell", bytes)?)?;
+            entries.push((Bytes::copy_from_slice(key), cell));
             Ok(())
         })?;
+        let rows = deltas.into_rows()?;
         let mut log = Vec::new();
         storage.scan(Table::Log, &mut |dot, key| {
             log.push((dot_from_bytes(dot)?, Bytes::copy_from_slice(key)));
@@ -163,6 +185,13 @@ impl<P: Policy> Partition<P> {
         let cx = &mut self.cx;
         let (time, hash_seed) = (stored.clock.last(), cx.hash_seed());
         cx.local.restore(restored, &stored.closed, time, hash_seed);
+        for (key, numbers) in rows {
+            cx.local.note_restored_deltas(&key, numbers);
+        }
+        if stored.format == FORMAT_UPGRADED {
+            cx.local.upgrade();
+        }
+        cx.fences.raise_all(fence);
         cx.members
             .restore(stored.view.into_owned(), stored.retired.into_owned());
         self.gc = TombstoneGc::restored(stored.promises.into_owned());
@@ -172,17 +201,22 @@ impl<P: Policy> Partition<P> {
         Ok(true)
     }
 
-    /// Decodes the state and the number of partitions that it was written with.
-    fn decode_state(&self, bytes: &[u8]) -> Result<(Stored<'static>, u32), StorageError> {
-        match postcard::take_from_bytes(bytes) {
+    /// Decodes the state, the number of partitions that it was written with, and the highest ballot.
+    fn decode_state(
+        &self,
+        bytes: &[u8],
+    ) -> Result<(Stored<'static>, u32, Timestamp), StorageError> {
+        let (stored, partitions) = match postcard::take_from_bytes(bytes) {
+            Ok((FORMAT_UPGRADED, _)) => return decode("state", bytes),
             Ok((FORMAT_WITHOUT_PARTITIONS, _)) => {
-                Ok((decode("state", bytes)?, self.cx.config.partitions))
+                (decode("state", bytes)?, self.cx.config.partitions)
             }
             Ok((format, _)) if format != FORMAT => {
-                Err(differs("format of the store", format, FORMAT))
+                return Err(differs("format of the store", format, FORMAT_UPGRADED));
             }
-            _ => decode("state", bytes),
-        }
+            _ => decode("state", bytes)?,
+        };
+        Ok((stored, partitions, Timestamp::default()))
     }
 
     fn check_stored(

@@ -1,7 +1,7 @@
 //! The checks that reject a request before it starts.
 
 use super::{Context, Coordinator, clock_skew};
-use crate::{ClockKind, Command, Config, Level, Policy, Request, RequestError};
+use crate::{ClockKind, Command, Config, Level, Mode, Policy, Request, RequestError};
 
 impl<P: Policy> Coordinator<P> {
     pub(super) fn check_limits(
@@ -14,11 +14,16 @@ impl<P: Policy> Coordinator<P> {
         if size > limit {
             return Err(RequestError::KeyTooLarge { size, limit });
         }
-        if let Command::Write { write, .. } = &request.command {
+        if let Command::Write { write, .. } | Command::Execute { write, .. } = &request.command {
             let (size, limit) = (P::size(write), config.max_value_bytes);
             if size > limit {
                 return Err(RequestError::ValueTooLarge { size, limit });
             }
+        }
+        if let Command::Execute { mode, .. } = request.command {
+            check_execute(cx, request, mode)?;
+        }
+        if let Some(write) = request.command.written() {
             if request.operation.is_some() && !self.operations.is_enabled() {
                 return Err(RequestError::OperationsForgotten);
             }
@@ -49,6 +54,27 @@ impl<P: Policy> Coordinator<P> {
             return Err(RequestError::Overloaded { pending, limit });
         }
         Ok(())
+    }
+}
+
+fn check_execute<P: Policy>(
+    cx: &Context<P>,
+    request: &Request<P::Write>,
+    mode: Mode,
+) -> Result<(), RequestError> {
+    if !cx.local.is_upgraded() {
+        return Err(RequestError::NotUpgraded);
+    }
+    if request.operation.is_some() || request.level == Level::Sloppy {
+        return Err(RequestError::ExecuteNotOffered);
+    }
+    if !mode.is_atomic_at(request.level) {
+        return Ok(());
+    }
+    check_linearizable::<P>(&cx.config)?;
+    match P::OFFERS_ATOMIC && !cx.is_gossip() {
+        true => Ok(()),
+        false => Err(RequestError::AtomicNotOffered),
     }
 }
 

@@ -1,7 +1,9 @@
 //! The reads in flight at a coordinator: their purposes and the replies so far.
 
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use crdt::{CausalContext, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::retries::Retry;
 use super::sloppy::SloppyRead;
@@ -42,6 +44,11 @@ pub(super) struct PendingRead<P: Policy> {
     pub(super) queried_digest: u128,
     /// Whether replicas must send their state and causal context even if their digest is the same.
     pub(super) with_knowledge: bool,
+    /// For a large value, the key's causal context when the query was sent. Replicas may then reply
+    /// with deltas, which do not show whether the replica needs a repair.
+    pub(super) known: Option<Arc<CausalContext>>,
+    /// The replicas that have refused the ballot or the write-back.
+    pub(super) refusals: BTreeSet<NodeId>,
     /// The digest of the live events at each replica that has replied. A reply is merged at once,
     /// so it still counts if its sender loses its data later.
     pub(super) replies: BTreeMap<NodeId, u128>,
@@ -53,21 +60,44 @@ pub(super) struct PendingRead<P: Policy> {
 #[derive(Debug)]
 pub(super) enum Purpose<P: Policy> {
     /// Reply to the client.
-    Reply(RequestId),
+    Reply(Reader<P::Write>),
     /// Write the result back, and then reply to the client.
-    Linearize(RequestId),
+    Linearize(Reader<P::Write>),
+    /// Execute the operations in the key's queue. `first` identifies them in logs. With a ballot,
+    /// they are atomic.
+    Round {
+        first: RequestId,
+        ballot: Option<Timestamp>,
+    },
     /// The result is being written back. Reply once a write quorum holds it.
-    WriteBack(Box<WriteBack<P::Cell>>),
+    WriteBack(Box<WriteBack<P>>),
     /// Issue a write.
     Write(Box<NewWrite<P::Write>>),
     /// Find out whether a write was executed, and complete or execute it.
     Retry(Box<Retry<P::Write>>),
 }
 
+/// A client that waits for a read.
+#[derive(Debug)]
+pub(super) struct Reader<W> {
+    pub(super) request: RequestId,
+    /// The query to reply to, or `None` to return the cell.
+    pub(super) query: Option<Box<W>>,
+}
+
 impl<P: Policy> Purpose<P> {
+    /// Returns whether the requests wait in the key's queue, and not in this read.
+    pub(super) fn is_round(&self) -> bool {
+        match self {
+            Self::WriteBack(back) => back.read.is_none(),
+            _ => matches!(self, Self::Round { .. }),
+        }
+    }
+
     pub(super) fn request(&self) -> RequestId {
         match self {
-            Self::Reply(request) | Self::Linearize(request) => *request,
+            Self::Reply(reader) | Self::Linearize(reader) => reader.request,
+            Self::Round { first, .. } => *first,
             Self::WriteBack(back) => back.request,
             Self::Write(write) => write.request,
             Self::Retry(retry) => retry.write.request,
@@ -158,21 +188,25 @@ impl<P: Policy> PendingReads<P> {
         Some(pending)
     }
 
-    /// Removes all reads, and returns the requests of those that are not completed.
+    /// Removes all reads, and returns the requests that wait in them.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<P> {
         self.incomplete = 0;
         let all = std::mem::take(&mut self.reads).into_values();
-        all.filter_map(|read| Some(read.purpose?.request()))
+        let own = all.filter_map(|read| read.purpose.filter(|purpose| !purpose.is_round()));
+        own.map(|purpose| purpose.request())
     }
 
     /// Discards the write-back confirmations of fenced incarnations, and returns their number.
     ///
-    /// Retries start collecting reports again.
+    /// Retries start collecting reports again, and ballots collect promises again.
     pub(super) fn forget_fenced(&mut self, members: &Membership) -> u64 {
         let mut dropped = 0;
         for read in self.reads.values_mut() {
             match &mut read.purpose {
                 Some(Purpose::Retry(retry)) => retry.forget_reports(),
+                Some(Purpose::Round {
+                    ballot: Some(_), ..
+                }) => read.replies.clear(),
                 Some(Purpose::WriteBack(back)) => dropped += back.forget_fenced(members),
                 _ => {}
             }
@@ -182,6 +216,24 @@ impl<P: Policy> PendingReads<P> {
 }
 
 impl<P: Policy> PendingRead<P> {
+    /// Creates a read without replies that needs no session dependencies.
+    pub(super) fn new(purpose: Purpose<P>, key: Bytes, needed: usize, timer: Timer) -> Self {
+        Self {
+            purpose: Some(purpose),
+            key,
+            needed,
+            floor: Floor::default(),
+            met: Met::default(),
+            queried_digest: 0,
+            with_knowledge: false,
+            known: None,
+            refusals: BTreeSet::new(),
+            replies: BTreeMap::new(),
+            sloppy: SloppyRead::default(),
+            timer,
+        }
+    }
+
     /// Returns the operation that a retry asks about.
     pub(super) fn operation(&self) -> Option<OperationId> {
         match &self.purpose {
@@ -191,20 +243,44 @@ impl<P: Policy> PendingRead<P> {
     }
 
     /// Returns how many replicas have replied in the current phase, and how many must.
-    pub(super) fn progress(&self, write_quorum: u32) -> (usize, usize) {
+    pub(super) fn progress(&self) -> (usize, usize) {
         match &self.purpose {
-            Some(Purpose::WriteBack(back)) => (back.holders(), write_quorum as usize),
+            Some(Purpose::WriteBack(back)) => (back.holders(), self.needed),
             _ => (self.replies.len() + 1, self.needed),
         }
     }
 
     pub(super) fn query(&self, read: u64) -> Message<P::Cell> {
-        Message::Read {
-            read,
-            key: self.key.clone(),
-            held: self.queried_digest,
-            with_knowledge: self.with_knowledge,
-            operation: self.operation(),
+        let (key, held) = (self.key.clone(), self.queried_digest);
+        let with_knowledge = self.with_knowledge;
+        match (&self.purpose, self.known.clone()) {
+            (
+                Some(Purpose::Round {
+                    ballot: Some(ballot),
+                    ..
+                }),
+                _,
+            ) => Message::Prepare {
+                read,
+                key,
+                held,
+                with_knowledge,
+                ballot: *ballot,
+            },
+            (_, Some(known)) => Message::ReadSince {
+                read,
+                key,
+                held,
+                with_knowledge,
+                known,
+            },
+            (_, None) => Message::Read {
+                read,
+                key,
+                held,
+                with_knowledge,
+                operation: self.operation(),
+            },
         }
     }
 }

@@ -5,9 +5,10 @@ use crdt::{Dot, ReplicaId, Timestamp};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, VecDeque};
 
+use super::jobs::Job;
 use super::{NewWrite, Timer};
 use crate::protocol::partition::membership::Membership;
-use crate::{Level, Met, NodeId, Now, OperationId, RequestId};
+use crate::{Level, Met, Mode, NodeId, Now, OperationId, RequestId};
 
 /// The writes that this node coordinates and has not completed.
 ///
@@ -54,6 +55,10 @@ pub(super) struct PendingWrite<W> {
     /// Whether the write is reported as having had no effect if it loses at any replica.
     pub(super) has_no_effect_if_lost: bool,
     pub(super) operation: Option<OperationId>,
+    /// The mode and the reply, if the request is an execution.
+    pub(super) executed: Option<(Mode, Bytes)>,
+    /// The operation to repeat atomically if a fence stops the event.
+    pub(super) fallback: Option<Box<Job<W>>>,
     pub(super) met: Met,
     pub(super) timer: Timer,
 }
@@ -72,6 +77,10 @@ pub(super) struct Attempt {
     replies: SmallVec<[(ReplicaId, EventStatus); 4]>,
     /// Nodes that keep the write as a hint. They count only at [`Level::Sloppy`].
     stand_ins: Vec<NodeId>,
+    /// The timestamp of the event. Zero if it is unknown.
+    pub(super) time: Timestamp,
+    /// The replicas that do not confirm the event because of a fence.
+    fenced_at: Vec<NodeId>,
 }
 
 /// The status of an event at a replica that has joined it.
@@ -108,6 +117,8 @@ impl Attempt {
             ordered_after,
             replies: SmallVec::from_slice(&[own]),
             stand_ins: Vec::new(),
+            time: Timestamp::default(),
+            fenced_at: Vec::new(),
         }
     }
 
@@ -132,7 +143,8 @@ impl Attempt {
     /// Returns whether a replica at which this event has lost counts for `request`.
     fn may_lose<W>(&self, request: &PendingWrite<W>) -> bool {
         let is_ordered = |counter| request.dot.counter <= counter;
-        request.reissue.is_none() || self.ordered_after.is_some_and(is_ordered)
+        request.reissue.is_none()
+            || (self.fenced_at.is_empty() && self.ordered_after.is_some_and(is_ordered))
     }
 }
 
@@ -176,9 +188,14 @@ impl<W> PendingWrites<W> {
         self.by_key.keys().cloned().collect()
     }
 
+    /// Returns the pending writes of `key`, in the order of their arrival.
+    pub(super) fn requests(&self, key: &Bytes) -> impl Iterator<Item = &PendingWrite<W>> {
+        self.by_key.get(key).into_iter().flat_map(|w| &w.requests)
+    }
+
     pub(super) fn has_sloppy(&self, key: &Bytes) -> bool {
-        let mut requests = self.by_key.get(key).into_iter().flat_map(|w| &w.requests);
-        requests.any(|request| request.met.level == Level::Sloppy)
+        self.requests(key)
+            .any(|request| request.met.level == Level::Sloppy)
     }
 
     /// Returns the newest pending event of each writer of `key`.
@@ -280,6 +297,41 @@ impl<W> PendingWrites<W> {
             attempt.ordered_after = Some(dot.counter);
         }
         self.take_completed(key, dot)
+    }
+
+    /// Records that a replica with this `fence` has not confirmed `dot`. Returns `false` and records
+    /// nothing if the event is known to be above the fence.
+    pub(super) fn note_fenced(&mut self, from: NodeId, dot: Dot, fence: Timestamp) -> bool {
+        let writes = self.keys.get(&dot).and_then(|key| self.by_key.get_mut(key));
+        let attempt = writes.and_then(|w| w.attempts.iter_mut().find(|a| a.dot == dot));
+        let Some(attempt) = attempt.filter(|attempt| attempt.time <= fence) else {
+            return false;
+        };
+        if !attempt.fenced_at.contains(&from) {
+            attempt.fenced_at.push(from);
+        }
+        true
+    }
+
+    /// Removes the requests that fences keep `dot` from completing and that are not reissued, and
+    /// returns them with their key. Requests stay while a later event may still complete them.
+    pub(super) fn take_fenced(
+        &mut self,
+        dot: Dot,
+        reachable: usize,
+    ) -> Option<(Bytes, Vec<PendingWrite<W>>)> {
+        let writes = self.of_event(dot).filter(|writes| writes.is_newest(dot))?;
+        let attempt = writes.attempts.iter().find(|a| a.dot == dot)?;
+        let possible = reachable.saturating_sub(attempt.fenced_at.len());
+        let key = self.keys.get(&dot)?.clone();
+        let stopped = self.remove(&key, |r| {
+            let is_stopped = r.fallback.is_some() || r.needed > possible;
+            completes(dot, r.dot) && r.reissue.is_none() && is_stopped
+        });
+        Some((
+            key,
+            stopped.into_iter().map(|(request, _)| request).collect(),
+        ))
     }
 
     /// Records that a stand-in keeps the write `dot`, and removes the requests that this completes.

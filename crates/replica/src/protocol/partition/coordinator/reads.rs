@@ -8,23 +8,23 @@ use crdt::{Cell, Listing};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::pending_reads::{PendingRead, Purpose};
-use super::sloppy::SloppyRead;
+use super::pending_reads::{PendingRead, Purpose, Reader};
 use super::{Context, Coordinator, Timer, check_reachable, replicas_needed, sessions};
 use crate::protocol::message::{Message, StoreListing};
-use crate::{Floor, Level, Met, NodeId, OperationAnswer, Policy, RequestId};
+use crate::{Floor, Level, Met, NodeId, OperationAnswer, Outcome, Policy};
 
 impl<P: Policy> Coordinator<P> {
     /// Starts a client's read. Replies at once if the local state suffices.
     pub(super) fn start_read(
         &mut self,
         cx: &mut Context<P>,
-        request: RequestId,
+        reader: Reader<P::Write>,
         key: Bytes,
         level: Level,
         floor: Floor,
         timer: Timer,
     ) {
+        let request = reader.request;
         if let Err(error) = sessions::check_nothing_lost(cx, &floor) {
             return cx.reply(request, Err(error));
         }
@@ -35,12 +35,12 @@ impl<P: Policy> Coordinator<P> {
         let met = Met::asked(level, &floor);
         let is_satisfied = floor.context.is_empty() || sessions::is_satisfied(cx, &key, &floor);
         if needed == 1 && !matches!(level, Level::Linearizable | Level::Sloppy) && is_satisfied {
-            return cx.reply(request, Ok(sessions::read_outcome(cx, &key, 1, met)));
+            return cx.reply(request, Ok(reader.outcome(cx, &key, 1, met)));
         }
         cx.counters.session_waits += u64::from(!is_satisfied);
         let purpose = match level {
-            Level::Linearizable => Purpose::Linearize(request),
-            _ => Purpose::Reply(request),
+            Level::Linearizable => Purpose::Linearize(reader),
+            _ => Purpose::Reply(reader),
         };
         self.query(cx, purpose, key, needed, (floor, met), timer);
     }
@@ -62,17 +62,15 @@ impl<P: Policy> Coordinator<P> {
         if let Err(error) = check_reachable(cx, must_reach) {
             return cx.reply(purpose.request(), Err(error));
         }
+        let is_plain = matches!(purpose, Purpose::Reply(_) | Purpose::Round { .. });
+        let is_large = !matches!(purpose, Purpose::Retry(_)) && cx.local.track(&key);
         let (read, query) = self.reads.insert(PendingRead {
-            with_knowledge: !floor.is_bottom() || !matches!(purpose, Purpose::Reply(_)),
-            purpose: Some(purpose),
+            with_knowledge: !floor.is_bottom() || !is_plain,
             queried_digest: cx.local.live_digest(&key),
-            key,
-            needed,
+            known: is_large.then(|| Arc::new(cx.local.replica().events_of_key(&key))),
             floor,
             met,
-            replies: BTreeMap::new(),
-            sloppy: SloppyRead::default(),
-            timer,
+            ..PendingRead::new(purpose, key, needed, timer)
         });
         for peer in cx.peers().all() {
             cx.send(peer, query.clone());
@@ -170,30 +168,49 @@ impl<P: Policy> Coordinator<P> {
             return;
         }
         match pending.purpose {
-            Some(Purpose::Linearize(request)) => {
-                let outcome = sessions::read_outcome(cx, &key, replicas, met);
-                return self.start_write_back(cx, read, request, outcome);
-            }
+            Some(Purpose::Linearize(_)) => return self.start_write_back(cx, read),
+            Some(Purpose::Round {
+                ballot: Some(_), ..
+            }) => return self.execute_atomically(cx, read),
             Some(Purpose::Retry(_)) => return self.finish_retry(cx, read),
             Some(Purpose::WriteBack(_)) => return,
-            Some(Purpose::Reply(_) | Purpose::Write(_)) | None => {}
+            Some(Purpose::Reply(_) | Purpose::Write(_) | Purpose::Round { .. }) | None => {}
         }
         repair(cx, pending);
         let is_silent = |peer| !pending.replies.contains_key(&peer);
         let awaits_replies = cx.peers().reachable().any(is_silent);
         let limit = cx.config.max_pending;
         match self.reads.complete(read, awaits_replies, limit) {
-            Some(Purpose::Reply(request)) => {
-                cx.reply(request, Ok(sessions::read_outcome(cx, &key, replicas, met)));
+            Some(Purpose::Reply(reader)) => {
+                cx.reply(reader.request, Ok(reader.outcome(cx, &key, replicas, met)));
             }
+            Some(Purpose::Round { .. }) => self.execute_after_read(cx, &key),
             Some(Purpose::Write(write)) => self.start_write(cx, &write),
             _ => {}
         }
     }
 }
 
-/// Sends the local state of the key to each replica whose reply differs from it.
+impl<W> Reader<W> {
+    /// Returns the result of the read, which has merged the states of `replicas` replicas.
+    pub(super) fn outcome<P: Policy<Write = W>>(
+        &self,
+        cx: &Context<P>,
+        key: &Bytes,
+        replicas: usize,
+        met: Met,
+    ) -> Outcome<P::Cell> {
+        let query = self.query.as_deref();
+        sessions::read_outcome(cx, key, query, (replicas, met), cx.now.unix_ms)
+    }
+}
+
+/// Sends the local state of the key to each replica whose reply differs from it. Large values are
+/// left to anti-entropy, which sends only their changes.
 fn repair<P: Policy>(cx: &mut Context<P>, pending: &mut PendingRead<P>) {
+    if pending.known.is_some() {
+        return;
+    }
     let live = cx.local.live_digest(&pending.key);
     for (node, digest) in &mut pending.replies {
         // For the rest of this read, a repaired replica counts as having the local state.

@@ -1,9 +1,10 @@
 //! A serving replica's replies to the reads and writes of other coordinators.
 
 use bytes::Bytes;
-use crdt::Dot;
+use crdt::{CausalContext, Dot, DotStore as _, KeyListing, Timestamp};
 use std::sync::Arc;
 
+use super::write_backs::confirms_cell;
 use super::{Context, Coordinator};
 use crate::protocol::message::Message;
 use crate::{NodeId, OperationId, Policy, Verdict};
@@ -16,6 +17,8 @@ pub(crate) struct Query {
     pub(crate) held: u128,
     pub(crate) with_knowledge: bool,
     pub(crate) operation: Option<OperationId>,
+    /// The key's causal context at the coordinator, if it accepts a delta.
+    pub(crate) known: Option<Arc<CausalContext>>,
 }
 
 impl<P: Policy> Coordinator<P> {
@@ -29,11 +32,16 @@ impl<P: Policy> Coordinator<P> {
                 return;
             }
         }
-        let listing = match query.with_knowledge {
-            true => Some(cx.local.replica().list_known(key)),
-            false if cx.local.live_digest(&key) == query.held => None,
-            false => Some(cx.local.replica().list_key(key)),
-        };
+        let known = query.known.filter(|_| cx.local.track(&key));
+        let with_knowledge = query.with_knowledge;
+        let listing = (with_knowledge || cx.local.live_digest(&key) != query.held).then(|| {
+            let delta =
+                known.and_then(|known| cx.local.changes_since(&key, &known, with_knowledge));
+            delta.unwrap_or_else(|| match with_knowledge {
+                true => cx.local.replica().list_known(key),
+                false => cx.local.replica().list_key(key),
+            })
+        });
         let answer = Message::ReadAnswer {
             read,
             listing: listing.map(Arc::new),
@@ -46,13 +54,24 @@ impl<P: Policy> Coordinator<P> {
 /// Tells the coordinator `from` whether its event `dot` took effect here or lost to another.
 ///
 /// If a later event of the same writer has replaced `dot`, the acknowledgement names that event. An
-/// event that has lost stays superseded even after the winner has been purged.
+/// event that has lost stays superseded even after the winner has been purged. An event that may be
+/// below a fence is not confirmed at all.
 pub(crate) fn answer_write<P: Policy>(
     cx: &mut Context<P>,
     from: NodeId,
     dot: Dot,
+    listing: &KeyListing<Bytes, P::Cell>,
     verdict: Verdict,
 ) {
+    let (key, cell) = (listing.key(), listing.cell());
+    let fence = cx.fences.bound(key);
+    // A retransmission may carry a later entry, which does not show the timestamp of `dot`.
+    if fence > Timestamp::default() && !(cell.is_live(dot) && confirms_cell(cx, key, cell)) {
+        cx.counters.fenced_writes += 1;
+        let held = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
+        let time = held.max(fence).max(cx.local.clock().last());
+        return cx.send(from, Message::Fenced { dot, fence, time });
+    }
     let answer = match verdict {
         Verdict::Holds(held) => Message::Acknowledged { dot, held },
         Verdict::Lost(winner) => {

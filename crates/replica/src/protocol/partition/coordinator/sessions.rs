@@ -5,7 +5,7 @@ use crdt::Timestamp;
 use std::sync::Arc;
 
 use super::Context;
-use crate::{Floor, Met, Outcome, Policy, RequestError};
+use crate::{Floor, Met, Mode, Outcome, Policy, RequestError};
 
 /// Rejects a session that depends on permanently lost events. Waiting cannot bring those back.
 pub(crate) fn check_nothing_lost<P: Policy>(
@@ -34,20 +34,43 @@ pub(crate) fn is_satisfied<P: Policy>(cx: &Context<P>, key: &Bytes, floor: &Floo
     known.includes(&floor.context) && check_nothing_lost(cx, floor).is_ok()
 }
 
-/// Returns the local state of `key` as the result of a read that has merged `replicas` replicas.
+/// Returns the result of a read of `key` at the time `unix_ms`: the local state, or the reply to
+/// `query`. The read has merged the states of `replicas` replicas.
 pub(crate) fn read_outcome<P: Policy>(
     cx: &Context<P>,
     key: &Bytes,
-    replicas: usize,
-    met: Met,
+    query: Option<&P::Write>,
+    (replicas, met): (usize, Met),
+    unix_ms: u64,
 ) -> Outcome<P::Cell> {
-    let cell = cx.local.cell(key);
-    Outcome::Read {
-        seen: observed(cx, key, cell.and_then(P::time_of).unwrap_or_default()),
-        cell: cell.cloned().unwrap_or_default(),
-        stable: Arc::clone(cx.members.stable()),
-        owners: replicas,
-        met,
+    let empty = P::Cell::default();
+    let cell = cx.local.cell(key).unwrap_or(&empty);
+    let seen = observed(cx, key, P::time_of(cell).unwrap_or_default());
+    let stable = Arc::clone(cx.members.stable());
+    match query {
+        None => Outcome::Read {
+            cell: visible::<P>(cell, unix_ms),
+            seen,
+            stable,
+            owners: replicas,
+            met,
+        },
+        Some(query) => Outcome::Executed {
+            reply: P::query(cell, query, unix_ms),
+            mode: Mode::Read,
+            took_effect: false,
+            seen,
+            stable,
+            met,
+        },
+    }
+}
+
+/// Returns what a read finds in `cell` at the time `unix_ms`.
+pub(super) fn visible<P: Policy>(cell: &P::Cell, unix_ms: u64) -> P::Cell {
+    match P::deadline(cell) {
+        Some(deadline) if deadline <= unix_ms => P::as_of(cell, unix_ms),
+        _ => cell.clone(),
     }
 }
 

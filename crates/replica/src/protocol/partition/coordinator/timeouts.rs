@@ -1,13 +1,10 @@
 //! Requests that do not complete: retransmissions, timeouts and aborts.
 
-use bytes::Bytes;
 use crdt::Dot;
-use std::sync::Arc;
 
 use super::pending_reads::Purpose;
 use super::pending_writes::PendingWrite;
 use super::{Context, Coordinator, sessions, sloppy};
-use crate::protocol::message::Message;
 use crate::{Level, NodeId, Policy, RequestError};
 
 impl<P: Policy> Coordinator<P> {
@@ -20,6 +17,13 @@ impl<P: Policy> Coordinator<P> {
         if self.reads.due_ms.is_some_and(|due| due <= now_ms) {
             self.expire_reads(cx);
         }
+        if self.jobs.due_ms.is_some_and(|due| due <= now_ms) {
+            self.expire_jobs(cx);
+        }
+        if self.sweep.due_ms.is_some_and(|due| due <= now_ms) {
+            self.sweep(cx);
+        }
+        self.catch_ups.forget_old(now_ms);
     }
 
     /// Fails the requests that can no longer reach enough nodes.
@@ -31,8 +35,7 @@ impl<P: Policy> Coordinator<P> {
             _ => request.needed > reachable,
         });
         self.redirect_sloppy_reads(cx);
-        let quorum = cx.config.write_quorum;
-        let reads = self.reads.select(|r| r.progress(quorum).1 > reachable);
+        let reads = self.reads.select(|r| r.progress().1 > reachable);
         self.abort_reads(cx, &reads);
     }
 
@@ -47,6 +50,8 @@ impl<P: Policy> Coordinator<P> {
     pub(crate) fn abort_all(&mut self, cx: &mut Context<P>) {
         self.abort_writes(cx, |_| true);
         self.abort_reads(cx, &self.reads.select(|_| true));
+        self.abort_jobs(cx);
+        self.sweep.due_ms = None;
     }
 
     pub(super) fn abort_reads(&mut self, cx: &mut Context<P>, reads: &[u64]) {
@@ -92,35 +97,10 @@ impl<P: Policy> Coordinator<P> {
         cx.retransmit(|cx| resend.iter().for_each(|key| self.resend_writes(cx, key)));
     }
 
-    /// Sends each writer's newest pending event of `key` to the replicas that have not replied.
-    fn resend_writes(&self, cx: &mut Context<P>, key: &Bytes) {
-        let is_sloppy = self.writes.has_sloppy(key);
-        for attempt in self.writes.newest_attempts(key) {
-            let (dot, replica) = (attempt.dot, cx.local.replica());
-            let is_own = dot.replica == replica.id();
-            let written = is_own.then(|| replica.list_written(key.clone(), dot));
-            // Another writer's event may be known only for this key, or may be lost.
-            let listing = written.flatten();
-            let listing = Arc::new(listing.unwrap_or_else(|| replica.list_known(key.clone())));
-            if is_sloppy {
-                sloppy::send_hints(cx, dot, &listing, usize::MAX);
-            }
-            let operations = self.writes.operations_completed_by(dot);
-            for peer in cx.peers().all().filter(|n| !attempt.has_reply_from(*n)) {
-                let message = Message::Write {
-                    dot,
-                    listing: Arc::clone(&listing),
-                    operations: operations.clone(),
-                };
-                cx.send(peer, message);
-            }
-        }
-    }
-
     fn expire_reads(&mut self, cx: &mut Context<P>) {
         let sloppy = self.overdue_sloppy_reads(cx);
         let (mut expired, mut queries, mut write_backs) = (Vec::new(), Vec::new(), Vec::new());
-        let mut due_ms = None;
+        let (mut refused, mut due_ms) = (Vec::new(), None);
         for (read, pending) in self.reads.iter_mut() {
             if pending.timer.has_expired(cx.now) {
                 expired.push(read);
@@ -130,6 +110,7 @@ impl<P: Policy> Coordinator<P> {
             pending.timer.schedule(&mut due_ms);
             match &pending.purpose {
                 Some(Purpose::WriteBack(_)) if resends => write_backs.push(read),
+                Some(_) if resends && !pending.refusals.is_empty() => refused.push(read),
                 Some(purpose) if resends => {
                     // A replica that has replied may know more by now. A session or a retry may be
                     // waiting for that.
@@ -144,6 +125,9 @@ impl<P: Policy> Coordinator<P> {
         self.reads.due_ms = due_ms;
         for read in sloppy {
             self.relax_read(cx, read);
+        }
+        for read in refused {
+            self.restart_round(cx, read);
         }
         for read in expired {
             self.fail_read(cx, read, |answered, needed| RequestError::Deadline {
@@ -181,7 +165,7 @@ impl<P: Policy> Coordinator<P> {
             let error = retry.failure(cx.config.replication_factor);
             return cx.reply(purpose.request(), Err(error));
         }
-        let (answered, needed) = pending.progress(cx.config.write_quorum);
+        let (answered, needed) = pending.progress();
         let known = cx.local.replica().events_of_key(&pending.key);
         let missing = pending.floor.context.difference(&known);
         let lost = sessions::check_nothing_lost(cx, &pending.floor);
@@ -195,6 +179,9 @@ impl<P: Policy> Coordinator<P> {
             },
             _ => too_few(answered, needed),
         };
-        cx.reply(purpose.request(), Err(error));
+        match purpose.is_round() {
+            true => self.fail_round(cx, &pending.key, &error),
+            false => cx.reply(purpose.request(), Err(error)),
+        }
     }
 }

@@ -38,6 +38,14 @@ impl Timer {
         now.elapsed_ms.saturating_sub(self.started_ms)
     }
 
+    pub(super) const fn started_ms(&self) -> u64 {
+        self.started_ms
+    }
+
+    pub(super) const fn deadline_ms(&self) -> u64 {
+        self.deadline_ms
+    }
+
     pub(super) const fn has_expired(&self, now: Now) -> bool {
         now.elapsed_ms >= self.deadline_ms
     }
@@ -75,12 +83,16 @@ pub(super) struct ResponseTime {
 }
 
 impl ResponseTime {
+    pub(super) const fn average_ms(self) -> u64 {
+        self.scaled / WEIGHT
+    }
+
     /// Returns the retransmission timeout.
     ///
     /// It is at least the configured one. Otherwise it leaves time for a second reply before the
     /// request times out.
     pub(super) fn resend_after_ms(self, config: &Config) -> u64 {
-        let wanted = (self.scaled / WEIGHT).saturating_mul(FACTOR);
+        let wanted = self.average_ms().saturating_mul(FACTOR);
         wanted
             .min(config.request_timeout_ms / FACTOR)
             .max(config.resend_ms)

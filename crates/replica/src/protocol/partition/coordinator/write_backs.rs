@@ -1,27 +1,42 @@
-//! Writing back the result of a linearizable read, so that no later read can miss it.
+//! Writing back a result before it is returned, so that no later read can miss it.
+//!
+//! The result is that of a linearizable read, or the event of a round of atomic operations.
 
-use crdt::ReplicaId;
+use bytes::Bytes;
+use crdt::{DotStore as _, Listing, ReplicaId, Timestamp};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-use super::pending_reads::Purpose;
+use super::jobs::Job;
+use super::pending_reads::{Purpose, Reader};
 use super::{Context, Coordinator};
-use crate::protocol::message::Message;
+use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::membership::Membership;
-use crate::{Outcome, Policy, RequestId};
+use crate::{NodeId, Outcome, Policy, RequestId};
 
-/// The result of a linearizable read, and the replicas that hold it.
+/// A result, and the replicas that hold it.
 #[derive(Debug)]
-pub(super) struct WriteBack<C> {
+pub(super) struct WriteBack<P: Policy> {
     pub(super) request: RequestId,
-    /// The local state when the write-back started. Anything that this node has learnt since may be
+    /// The linearizable read and its result, or `None` for a round of atomic operations.
+    pub(super) read: Option<(Reader<P::Write>, Outcome<P::Cell>)>,
+    /// The key's state when the write-back started. Anything that this node has learnt since may be
     /// at no other replica, so a later read could miss it.
-    outcome: Outcome<C>,
+    listing: Arc<StoreListing<P::Cell>>,
     /// The other replicas that have confirmed. One that loses its data afterwards no longer counts.
     confirmed: SmallVec<[ReplicaId; 4]>,
 }
 
-impl<C> WriteBack<C> {
+impl<P: Policy> WriteBack<P> {
+    pub(super) fn new(request: RequestId, listing: Arc<StoreListing<P::Cell>>) -> Self {
+        Self {
+            request,
+            read: None,
+            listing,
+            confirmed: SmallVec::new(),
+        }
+    }
+
     /// Returns the number of replicas that hold the result, including this node.
     pub(super) fn holders(&self) -> usize {
         self.confirmed.len() + 1
@@ -37,38 +52,35 @@ impl<C> WriteBack<C> {
 
 impl<P: Policy> Coordinator<P> {
     /// Fixes the result of a linearizable read, and writes it back.
-    pub(super) fn start_write_back(
-        &mut self,
-        cx: &mut Context<P>,
-        read: u64,
-        request: RequestId,
-        outcome: Outcome<P::Cell>,
-    ) {
-        let back = WriteBack {
-            request,
-            outcome,
-            confirmed: SmallVec::new(),
+    pub(super) fn start_write_back(&mut self, cx: &mut Context<P>, read: u64) {
+        let Some(pending) = self.reads.get_mut(read) else {
+            return;
         };
-        if let Some(pending) = self.reads.get_mut(read) {
-            pending.purpose = Some(Purpose::WriteBack(Box::new(back)));
+        let Some(Purpose::Linearize(reader)) = pending.purpose.take() else {
+            return;
+        };
+        let outcome = reader.outcome(cx, &pending.key, pending.replies.len() + 1, pending.met);
+        // The causal context lets the listing say that the key is absent.
+        let listing = Arc::new(cx.local.replica().list_known(pending.key.clone()));
+        let is_confirmed = confirms(cx, &listing);
+        let mut back = WriteBack::new(reader.request, listing);
+        back.read = Some((reader, outcome));
+        pending.purpose = Some(Purpose::WriteBack(Box::new(back)));
+        pending.needed = cx.config.write_quorum as usize;
+        match is_confirmed {
+            true => self.send_write_back(cx, read),
+            false => self.repeat_read_atomically(cx, read),
         }
-        self.send_write_back(cx, read);
     }
 
-    /// Sends the key's current state to the replicas that have not confirmed.
-    ///
-    /// That state includes the result of the read, even if the result is that the key is absent.
+    /// Sends the result to the replicas that have not confirmed.
     pub(super) fn send_write_back(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(pending) = self.reads.get(read) else {
+        let Some(Purpose::WriteBack(back)) = self.reads.purpose(read) else {
             return;
         };
-        let Some(Purpose::WriteBack(back)) = &pending.purpose else {
-            return;
-        };
-        let listing = Arc::new(cx.local.replica().list_known(pending.key.clone()));
         for peer in cx.peers().all() {
             if !back.confirmed.iter().any(|id| crate::node_of(*id) == peer) {
-                let listing = Arc::clone(&listing);
+                let listing = Arc::clone(&back.listing);
                 cx.send(peer, Message::WriteBack { read, listing });
             }
         }
@@ -85,14 +97,65 @@ impl<P: Policy> Coordinator<P> {
         }
     }
 
+    /// Turns a linearizable read that has met a fence into an atomic operation that changes nothing.
+    pub(super) fn repeat_read_atomically(&mut self, cx: &mut Context<P>, read: u64) {
+        if let Some(pending) = self.reads.remove(read)
+            && let Some(Purpose::WriteBack(back)) = pending.purpose
+            && let Some((reader, _)) = back.read
+        {
+            let job = Job::of_read(reader, pending.met, pending.timer);
+            self.enqueue(cx, &pending.key, job);
+        }
+    }
+
     fn finish_write_back(&mut self, cx: &mut Context<P>, read: u64) {
-        if let Some(Purpose::WriteBack(back)) = self.reads.purpose(read)
-            && back.holders() >= cx.config.write_quorum as usize
+        let progress = self.reads.get(read).map(|pending| pending.progress());
+        if progress.is_some_and(|(holders, needed)| holders >= needed)
             && let Some(pending) = self.reads.remove(read)
             && let Some(Purpose::WriteBack(back)) = pending.purpose
         {
+            let Some((_, outcome)) = back.read else {
+                return self.complete_round(cx, &pending.key);
+            };
             cx.counters.write_backs += 1;
-            cx.reply(back.request, Ok(back.outcome));
+            cx.reply(back.request, Ok(outcome));
         }
     }
+}
+
+/// Confirms a write-back that this replica has joined, unless a fence forbids that.
+pub(crate) fn answer_write_back<P: Policy>(
+    cx: &mut Context<P>,
+    from: NodeId,
+    read: u64,
+    listing: &StoreListing<P::Cell>,
+) {
+    let answer = match listing {
+        Listing::Key(written) if !confirms(cx, listing) => {
+            cx.counters.fenced_writes += 1;
+            let fence = cx.fences.bound(written.key());
+            Message::Refused { read, fence }
+        }
+        _ => Message::WrittenBack { read },
+    };
+    cx.send(from, answer);
+}
+
+/// Returns whether this replica may confirm the entry in a listing that it has joined.
+pub(super) fn confirms<P: Policy>(cx: &Context<P>, listing: &StoreListing<P::Cell>) -> bool {
+    match listing {
+        Listing::Key(listing) => confirms_cell(cx, listing.key(), listing.cell()),
+        Listing::Interval(_) => true,
+    }
+}
+
+/// Returns whether this replica may confirm `cell` as the state of `key`.
+pub(super) fn confirms_cell<P: Policy>(cx: &Context<P>, key: &Bytes, cell: &P::Cell) -> bool {
+    if cx.fences.highest() == Timestamp::default() {
+        return true;
+    }
+    let writer = cell.dots().next().map(|dot| dot.replica);
+    let is_live = cx.local.live_digest(key) == crdt::live_digest(cell);
+    let time = P::time_of(cell).unwrap_or_default();
+    cx.fences.confirms(key, (time, writer), is_live)
 }

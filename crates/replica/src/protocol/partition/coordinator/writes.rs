@@ -4,14 +4,16 @@ use bytes::Bytes;
 use crdt::{CausalContext, Dot, DotStore, ReplicaId, Timestamp};
 use std::sync::Arc;
 
+use super::jobs::Job;
 use super::pending_reads::Purpose;
 use super::pending_writes::{Attempt, Completed, EventStatus, PendingWrite};
+use super::sending::{broadcast, send_to_all};
+use super::write_backs::confirms_cell;
 use super::{Context, Coordinator, Timer, check_reachable, replicas_needed, sessions, sloppy};
-use crate::protocol::message::{Message, StoreListing};
-use crate::protocol::partition::local_state::LocalWrite;
+use crate::protocol::partition::local_state::{LocalWrite, Update};
 use crate::{
-    Config, Floor, Level, Met, Operation, OperationId, Outcome, Policy, RequestError, RequestId,
-    Verdict,
+    Config, Floor, Level, Met, Mode, Operation, OperationId, Outcome, Policy, RequestError,
+    RequestId, Verdict,
 };
 
 /// A write that has not been issued yet, or that may have to be reissued.
@@ -26,6 +28,8 @@ pub(super) struct NewWrite<W> {
     pub(super) write: W,
     pub(super) context: Option<CausalContext>,
     pub(super) level: Level,
+    /// The mode, if the request is an execution.
+    pub(super) mode: Option<Mode>,
     /// The guarantees to report to the client.
     pub(super) met: Met,
     /// The timestamp of the event must be above this one.
@@ -46,6 +50,7 @@ impl<W> NewWrite<W> {
             write,
             context: None,
             level: Level::One,
+            mode: None,
             met: Met::default(),
             above: Timestamp::default(),
             queried_after: None,
@@ -62,11 +67,12 @@ impl<W> NewWrite<W> {
 struct Issued<C> {
     attempt: Attempt,
     timestamp: Timestamp,
-    listing: Arc<StoreListing<C>>,
+    /// The change, or `None` if an existing event represents the write.
+    update: Option<Update<C>>,
     /// The latest timestamp of the key, which is at least `timestamp`.
     held: Timestamp,
     took_effect: bool,
-    is_new: bool,
+    reply: Bytes,
 }
 
 impl<P: Policy> Coordinator<P> {
@@ -122,7 +128,10 @@ impl<P: Policy> Coordinator<P> {
             Ok(issued) => issued,
             Err(error) => return cx.reply(write.request, Err(error)),
         };
-        let (dot, listing) = (issued.attempt.dot, issued.listing);
+        let dot = issued.attempt.dot;
+        let is_after_read = write.mode == Some(Mode::AfterRead);
+        let fallback = (is_after_read && P::OFFERS_ATOMIC && needed > 1)
+            .then(|| Box::new(Job::of_fallback(write, issued.reply.clone())));
         let request = PendingWrite {
             id: write.request,
             dot,
@@ -133,19 +142,24 @@ impl<P: Policy> Coordinator<P> {
             has_no_effect_if_lost: Self::needs_query_phase(write)
                 && !Self::is_ordered(&cx.config, write),
             operation: write.operation_id(),
+            executed: write.mode.map(|mode| (mode, issued.reply)),
+            fallback,
             met: write.met,
             timer: write.timer,
         };
-        if needed > 1 {
+        // An operation that has read the key and changed nothing is as complete as a read.
+        if needed > 1 && (issued.update.is_some() || !is_after_read) {
+            let existing = || Update::whole(cx.local.replica().list_key(write.key.clone()));
+            let update = issued.update.unwrap_or_else(existing);
             self.writes.insert(&write.key, request, issued.attempt);
             let missing = needed.saturating_sub(cx.reachable_replicas());
-            sloppy::send_hints(cx, dot, &listing, missing.min(stand_ins));
-            return self.send_pending(cx, dot, &listing);
+            sloppy::send_hints(cx, dot, &update.listing, missing.min(stand_ins));
+            return self.send_pending(cx, dot, &update);
         }
-        match request.operation {
-            Some(id) if issued.is_new => send_to_all(cx, dot, &listing, &[(id, dot)]),
-            None if issued.is_new => broadcast(cx, &listing),
-            _ => {}
+        match (request.operation, &issued.update) {
+            (Some(id), Some(update)) => send_to_all(cx, dot, update, &[(id, dot)]),
+            (None, Some(update)) => broadcast(cx, dot, update),
+            (_, None) => {}
         }
         reply_written(cx, &write.key, &request, issued.held, 1);
     }
@@ -169,6 +183,12 @@ impl<P: Policy> Coordinator<P> {
             self.record_operation(cx, id, dot);
         }
         let cell = cx.local.cell(&write.key);
+        let is_confirmed =
+            |cell: &P::Cell| cell.is_live(dot) && confirms_cell(cx, &write.key, cell);
+        let has_fence = needed > 1 && cx.fences.bound(&write.key) > Timestamp::default();
+        if has_fence && !cell.is_some_and(is_confirmed) {
+            return cx.reply(write.request, Err(RequestError::Preempted));
+        }
         let status = match P::verdict(cell, dot) {
             // This includes a later event of the same writer. Nothing is reissued, so both count.
             Verdict::Holds(_) => EventStatus::Held,
@@ -184,6 +204,8 @@ impl<P: Policy> Coordinator<P> {
             reissue: None,
             has_no_effect_if_lost: P::BY_TIME && !is_ordered,
             operation: write.operation_id(),
+            executed: None,
+            fallback: None,
             met: write.met,
             timer: write.timer,
         };
@@ -192,17 +214,17 @@ impl<P: Policy> Coordinator<P> {
         }
         let attempt = Attempt::new(dot, (cx.local.id(), status), None);
         self.writes.insert(&write.key, request, attempt);
-        let listing = Arc::new(cx.local.replica().list_known(write.key.clone()));
-        self.send_pending(cx, dot, &listing);
+        let update = Update::whole(cx.local.replica().list_known(write.key.clone()));
+        self.send_pending(cx, dot, &update);
     }
 
     /// Applies a write that no client waits for. A write at or below the horizon is dropped.
     pub(super) fn write_unawaited(&mut self, cx: &mut Context<P>, key: Bytes, write: P::Write) {
         let write = NewWrite::unawaited(key, write, self.start_timer(cx, None));
         if let Ok(issued) = self.issue(cx, &write, 1)
-            && issued.is_new
+            && let Some(update) = &issued.update
         {
-            broadcast(cx, &issued.listing);
+            broadcast(cx, issued.attempt.dot, update);
         }
     }
 
@@ -238,6 +260,38 @@ impl<P: Policy> Coordinator<P> {
         time: Timestamp,
     ) {
         self.note_status(cx, from, dot, EventStatus::Lost);
+        self.reissue(cx, dot, time);
+    }
+
+    /// Handles a replica's report that `dot` may be below its `fence`.
+    ///
+    /// The replica does not count. A write that has to win is reissued above `time`, and an
+    /// operation that has read the key is repeated atomically. Any other write fails once too few
+    /// replicas remain.
+    pub(crate) fn handle_fenced(
+        &mut self,
+        cx: &mut Context<P>,
+        from: ReplicaId,
+        dot: Dot,
+        (fence, time): (Timestamp, Timestamp),
+    ) {
+        if !self.writes.note_fenced(crate::node_of(from), dot, fence) {
+            return self.handle_superseded(cx, from, dot, time);
+        }
+        if let Some((key, stopped)) = self.writes.take_fenced(dot, cx.reachable_replicas()) {
+            for request in stopped.into_iter().rev() {
+                match request.fallback {
+                    Some(job) => self.jobs.push_front(&key, *job),
+                    None => cx.reply(request.id, Err(RequestError::Preempted)),
+                }
+            }
+            self.reissue(cx, dot, time);
+            self.advance(cx, &key);
+        }
+    }
+
+    /// Reissues the latest write that `dot` would have completed, with a timestamp above `time`.
+    fn reissue(&mut self, cx: &mut Context<P>, dot: Dot, time: Timestamp) {
         let Some((lost, write)) = self.writes.to_reissue(dot) else {
             return;
         };
@@ -249,7 +303,9 @@ impl<P: Policy> Coordinator<P> {
                 let dot = issued.attempt.dot;
                 self.writes
                     .move_requests(&write.key, lost, dot, issued.timestamp);
-                self.send_pending(cx, dot, &issued.listing);
+                let existing = || Update::whole(cx.local.replica().list_key(write.key.clone()));
+                let update = issued.update.unwrap_or_else(existing);
+                self.send_pending(cx, dot, &update);
             }
             Err(error) => {
                 let error = error.of_a_write_made_before();
@@ -273,6 +329,7 @@ impl<P: Policy> Coordinator<P> {
             let held = held.unwrap_or_default().max(request.timestamp);
             reply_written(cx, &completed.key, &request, held, acknowledged);
         }
+        self.advance(cx, &completed.key);
     }
 
     fn note_status(&mut self, cx: &mut Context<P>, from: ReplicaId, dot: Dot, status: EventStatus) {
@@ -295,12 +352,14 @@ impl<P: Policy> Coordinator<P> {
             key,
             write: &write.write,
             context: write.context.clone(),
-            above: write.above,
-            needs_event: write.operation.is_some() || needed > 1,
+            // This node confirms its own event, so the event must be above its own fence.
+            above: write.above.max(cx.fences.bound(key)),
+            needs_event: write.operation.is_some()
+                || (needed > 1 && write.mode != Some(Mode::AfterRead)),
         };
         let applied = cx.local.write(local, &cx.config, cx.now)?;
         let own = (cx.local.id(), EventStatus::Held);
-        let Some(written) = applied.written else {
+        let Some((dot, update)) = applied.written else {
             let live = cx.local.cell(key).and_then(|cell| cell.dots().next());
             if let (Some(id), Some(live)) = (write.operation_id(), live) {
                 self.record_operation(cx, id, live);
@@ -309,33 +368,34 @@ impl<P: Policy> Coordinator<P> {
             return Ok(Issued {
                 attempt: Attempt::new(live.unwrap_or(Dot::new(cx.local.id(), 0)), own, None),
                 timestamp,
-                listing: Arc::new(cx.local.replica().list_key(key.clone())),
+                update: None,
                 held: timestamp,
                 took_effect: false,
-                is_new: false,
+                reply: applied.reply,
             });
         };
         let is_ordered = Self::is_ordered(&cx.config, write);
         let ordered_after = write.queried_after.filter(|_| is_ordered);
-        let attempt = Attempt::new(written.dot, own, ordered_after);
+        let mut attempt = Attempt::new(dot, own, ordered_after);
+        attempt.time = applied.held.unwrap_or_default();
         // No request waits for a write at level `One`, but its event may complete an earlier write.
         self.writes.note_attempt(key, &attempt);
         if let Some(id) = write.operation_id() {
-            self.record_operation(cx, id, written.dot);
+            self.record_operation(cx, id, dot);
         }
         Ok(Issued {
             attempt,
             timestamp: applied.timestamp,
-            listing: Arc::new(written.listing),
+            update: Some(update),
             held: applied.held.unwrap_or_default().max(applied.timestamp),
             took_effect: applied.took_effect,
-            is_new: true,
+            reply: applied.reply,
         })
     }
 
     /// Sends a pending event to all peers, with the idempotency keys of the writes it can complete.
-    fn send_pending(&self, cx: &mut Context<P>, dot: Dot, listing: &Arc<StoreListing<P::Cell>>) {
-        send_to_all(cx, dot, listing, &self.writes.operations_completed_by(dot));
+    fn send_pending(&self, cx: &mut Context<P>, dot: Dot, update: &Update<P::Cell>) {
+        send_to_all(cx, dot, update, &self.writes.operations_completed_by(dot));
     }
 
     /// Returns whether a query phase precedes the write, which is then never reissued.
@@ -345,7 +405,10 @@ impl<P: Policy> Coordinator<P> {
     fn needs_query_phase(write: &NewWrite<P::Write>) -> bool {
         match write.level {
             Level::Linearizable => true,
-            Level::Quorum | Level::All => Self::takes_timestamp(write) && write.operation.is_some(),
+            Level::Quorum | Level::All => {
+                let has_read = write.mode == Some(Mode::AfterRead);
+                Self::takes_timestamp(write) && (write.operation.is_some() || has_read)
+            }
             Level::One | Level::Sloppy => false,
         }
     }
@@ -375,38 +438,29 @@ fn reply_written<P: Policy>(
     held: Timestamp,
     acknowledged: usize,
 ) {
-    let outcome = Outcome::Written {
-        timestamp: request.timestamp,
-        event: (request.dot.counter > 0).then_some(request.dot),
-        seen: sessions::observed(cx, key, held),
-        stable: Arc::clone(cx.members.stable()),
-        took_effect: request.took_effect,
-        acknowledged,
-        met: request.met,
+    let (seen, stable) = (
+        sessions::observed(cx, key, held),
+        Arc::clone(cx.members.stable()),
+    );
+    let (took_effect, met) = (request.took_effect, request.met);
+    let outcome = match request.executed.clone() {
+        Some((mode, reply)) => Outcome::Executed {
+            reply,
+            mode,
+            took_effect,
+            seen,
+            stable,
+            met,
+        },
+        None => Outcome::Written {
+            timestamp: request.timestamp,
+            event: (request.dot.counter > 0).then_some(request.dot),
+            seen,
+            stable,
+            took_effect,
+            acknowledged,
+            met,
+        },
     };
     cx.reply(request.id, Ok(outcome));
-}
-
-/// Sends a write that needs no acknowledgement.
-fn broadcast<P: Policy>(cx: &mut Context<P>, listing: &Arc<StoreListing<P::Cell>>) {
-    for peer in cx.broadcast_targets() {
-        let listing = Arc::clone(listing);
-        cx.send(peer, Message::Repair { listing });
-    }
-}
-
-fn send_to_all<P: Policy>(
-    cx: &mut Context<P>,
-    dot: Dot,
-    listing: &Arc<StoreListing<P::Cell>>,
-    operations: &[(OperationId, Dot)],
-) {
-    for peer in cx.peers().all() {
-        let message = Message::Write {
-            dot,
-            listing: Arc::clone(listing),
-            operations: operations.to_vec(),
-        };
-        cx.send(peer, message);
-    }
 }

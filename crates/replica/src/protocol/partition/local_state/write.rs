@@ -1,11 +1,17 @@
 //! Applying a client's write to the local map.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Cell as _, DotStore as _, Listing, Timestamp, Written};
+use crdt::{CausalContext, Cell as _, Dot, DotStore as _, Edit, Listing, Timestamp};
+use std::sync::Arc;
 
-use super::{LocalState, notify};
+use super::history::Step;
+use super::{LocalState, Update, notify};
 use crate::protocol::clock::Clock;
-use crate::{Config, Now, Policy, RequestError};
+use crate::{Config, Execution, Now, Policy, RequestError};
+
+/// An upper estimate of the weight that a write adds per byte of its size. Each byte may be a value
+/// with its own metadata.
+const GROWTH_PER_BYTE: usize = 32;
 
 /// A write to apply to the local map.
 pub(crate) struct LocalWrite<'w, W> {
@@ -22,12 +28,13 @@ pub(crate) struct LocalWrite<'w, W> {
 /// The result of [`LocalState::write`].
 pub(crate) struct Applied<C> {
     /// The new event and its delta. `None` if the write produced no event.
-    pub(crate) written: Option<Written<Bytes, C>>,
+    pub(crate) written: Option<(Dot, Update<C>)>,
     /// The timestamp of the write.
     pub(crate) timestamp: Timestamp,
     /// The timestamp that the key holds afterwards.
     pub(crate) held: Option<Timestamp>,
     pub(crate) took_effect: bool,
+    pub(crate) reply: Bytes,
 }
 
 impl<P: Policy> LocalState<P> {
@@ -64,11 +71,15 @@ impl<P: Policy> LocalState<P> {
         let given = P::timestamp_of(request.write);
         // The horizon may have risen since the request arrived.
         self.check_timestamp(given)?;
+        let limit = config.cell_limit();
+        if self.track(key) {
+            return self.write_in_place(request, limit, now);
+        }
         let mut time = given.ok_or(RequestError::TimestampNeeded);
         let (mut held, mut took_effect, mut fits) = (None, false, Ok(()));
-        let (clock, limit) = (&mut self.clock, config.cell_limit());
+        let (clock, mut reply) = (&mut self.clock, Bytes::new());
         // Everything that needs the cell runs inside the edit, so that one look-up suffices.
-        let change = |edit: &mut crdt::Edit<'_, P::Cell>| {
+        let change = |edit: &mut Edit<'_, P::Cell>| {
             if given.is_none() {
                 let held = P::time_of(edit).unwrap_or_default();
                 let next = clock.tick_for_key(held, request.above, now);
@@ -78,7 +89,9 @@ impl<P: Policy> LocalState<P> {
                 return false;
             };
             let before = P::weight(edit);
-            took_effect = P::apply(edit, request.write, *time);
+            let mut execution = Execution::new(*time, now.unix_ms);
+            took_effect = P::execute(edit, request.write, &mut execution);
+            reply = execution.reply;
             fits = check_growth::<P>(before, edit, limit);
             // A delete loses a tie, so nothing could ever delete this value.
             if took_effect && given == Some(Timestamp(u64::MAX)) && edit.is_visible() {
@@ -96,22 +109,106 @@ impl<P: Policy> LocalState<P> {
         let written = self.replica.edit(key.clone(), request.context, change);
         let timestamp = time?;
         fits?;
-        if let Some(written) = &written {
-            self.digest = None;
+        let written = written.map(|written| {
             self.journal.note_key(key);
-            if took_effect {
-                notify(&mut self.changed, key);
-            }
-            if let Listing::Key(listing) = &written.listing {
-                self.note_logged(listing.covered().iter().map(|dot| (*dot, key.clone())));
-            }
-        }
+            self.note_written(key, &written.listing, took_effect);
+            (written.dot, Update::whole(written.listing))
+        });
         Ok(Applied {
             written,
             timestamp,
             held,
             took_effect,
+            reply,
         })
+    }
+
+    /// Changes the cell of `key` without checking any limit. Produces an event if `change` returns
+    /// `true`.
+    pub(crate) fn change(
+        &mut self,
+        key: &Bytes,
+        seen: Option<CausalContext>,
+        change: impl FnOnce(&mut Edit<'_, P::Cell>) -> bool,
+    ) -> Option<(Dot, Update<P::Cell>)> {
+        let Some(history) = self.histories.get(key) else {
+            let written = self.replica.edit(key.clone(), seen, change)?;
+            self.journal.note_key(key);
+            self.note_written(key, &written.listing, true);
+            return Some((written.dot, Update::whole(written.listing)));
+        };
+        let requires = Some(Arc::new(history.requires()));
+        let first = Dot::new(self.id(), self.replica.own_counter() + 1);
+        let written = self.replica.edit_in_place(key.clone(), seen, change)?;
+        if let Listing::Key(listing) = &written.listing
+            && let Some(step) = Step::of_write::<P>(listing, first)
+        {
+            self.record_step(key, step);
+        }
+        self.note_written(key, &written.listing, true);
+        let listing = Arc::new(written.listing);
+        Some((written.dot, Update { listing, requires }))
+    }
+
+    /// Returns a new timestamp of this node that is above `above`.
+    pub(crate) fn tick(&mut self, above: Timestamp, now: Now) -> Result<Timestamp, RequestError> {
+        self.clock.tick_above(above, now).map_err(clock_error)
+    }
+
+    /// Applies a write to a large value, in time proportional to the change.
+    fn write_in_place(
+        &mut self,
+        request: LocalWrite<'_, P::Write>,
+        limit: usize,
+        now: Now,
+    ) -> Result<Applied<P::Cell>, RequestError> {
+        let LocalWrite { key, write, .. } = request;
+        let held = self.cell(key).and_then(P::time_of).unwrap_or_default();
+        let next = self.clock.tick_for_key(held, request.above, now);
+        let mut execution = Execution::new(next.map_err(clock_error)?, now.unix_ms);
+        // A change in place cannot be undone, so one that may exceed the limit is tried on a copy.
+        let growth = (P::size(write) + 1).saturating_mul(GROWTH_PER_BYTE);
+        if let Some(history) = self.histories.get(key)
+            && history.weight().saturating_add(growth) > limit
+        {
+            let mut fits = Ok(());
+            let _discarded = self
+                .replica
+                .edit(key.clone(), request.context.clone(), |edit| {
+                    let before = P::weight(edit);
+                    P::execute(edit, write, &mut execution.clone());
+                    fits = check_growth::<P>(before, edit, limit);
+                    false
+                });
+            fits?;
+        }
+        let mut took_effect = false;
+        let written = self.change(key, request.context, |edit| {
+            took_effect = P::execute(edit, write, &mut execution);
+            took_effect || request.needs_event
+        });
+        Ok(Applied {
+            written,
+            timestamp: execution.timestamp,
+            held: self.cell(key).and_then(P::time_of),
+            took_effect,
+            reply: execution.reply,
+        })
+    }
+
+    /// Updates everything that follows a new local event, except the stored cell.
+    fn note_written(&mut self, key: &Bytes, listing: &Listing<Bytes, P::Cell>, took_effect: bool) {
+        self.digest = None;
+        if P::EXPIRES {
+            let cell = self.replica.map().get(key);
+            self.deadlines.update::<P>(key, cell);
+        }
+        if took_effect {
+            notify(&mut self.changed, key);
+        }
+        if let Listing::Key(listing) = listing {
+            self.note_logged(listing.covered().iter().map(|dot| (*dot, key.clone())));
+        }
     }
 }
 

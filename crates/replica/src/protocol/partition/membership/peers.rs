@@ -31,8 +31,19 @@ struct Peer {
     base: Option<(ReplicaId, CausalContext)>,
     /// The peer's view when it last sent a complete anti-entropy reply.
     complete: Option<(ReplicaId, Arc<OwnerView>)>,
+    /// What that reply covered. Recorded only if the policy has expiry.
+    copied: Option<(ReplicaId, Copied)>,
     retired: Option<(ReplicaId, Retired)>,
     clock: PeerClock,
+}
+
+/// A past state of a peer that this node has merged completely.
+#[derive(Debug, Clone)]
+pub(crate) struct Copied {
+    /// The peer's base causal context.
+    pub(crate) base: CausalContext,
+    /// The wall-clock time of the state. Zero if it is unknown.
+    pub(crate) unix_ms: u64,
 }
 
 impl Peers {
@@ -92,6 +103,27 @@ impl Peers {
             Some((_, base)) => all.intersection(base),
             None => CausalContext::default(),
         })
+    }
+
+    /// Returns the events of `own` that are causally stable: every peer has seen them, and this node
+    /// has every event that a peer issued without having seen them.
+    pub(crate) fn settled(&self, own: &CausalContext) -> CausalContext {
+        let peers = self.peers.values();
+        peers.fold(own.clone(), |all, peer| match &peer.copied {
+            Some((_, copied)) => all.intersection(&copied.base),
+            None => CausalContext::default(),
+        })
+    }
+
+    /// Returns the latest wall-clock time up to which this node has all writes of `count` peers.
+    pub(crate) fn copied_until_ms(&self, count: usize) -> u64 {
+        let Some(index) = count.checked_sub(1) else {
+            return u64::MAX;
+        };
+        let copied = self.peers.values().filter_map(|peer| peer.copied.as_ref());
+        let mut times: Vec<u64> = copied.map(|(_, copied)| copied.unix_ms).collect();
+        times.sort_unstable_by(|a, b| b.cmp(a));
+        times.get(index).copied().unwrap_or(0)
     }
 
     /// Returns whether every peer has sent a complete reply while its view included `view`.
@@ -155,6 +187,10 @@ impl Peers {
         self.update(node, |peer| peer.complete = Some((id, Arc::clone(view))));
     }
 
+    pub(crate) fn note_copied(&mut self, node: NodeId, id: ReplicaId, copied: Copied) {
+        self.update(node, |peer| peer.copied = Some((id, copied)));
+    }
+
     pub(crate) fn note_retired(&mut self, node: NodeId, id: ReplicaId, retired: &Retired) {
         self.update(node, |peer| peer.retired = Some((id, retired.clone())));
     }
@@ -162,7 +198,7 @@ impl Peers {
     /// Forgets all complete replies, because their recipient has lost events since.
     pub(super) fn forget_complete(&mut self) {
         for peer in self.peers.values_mut() {
-            peer.complete = None;
+            (peer.complete, peer.copied) = (None, None);
         }
     }
 
@@ -171,6 +207,7 @@ impl Peers {
         for (node, peer) in &mut self.peers {
             peer.base.take_if(|(id, _)| view.is_fenced(node.0, *id));
             peer.complete.take_if(|(id, _)| view.is_fenced(node.0, *id));
+            peer.copied.take_if(|(id, _)| view.is_fenced(node.0, *id));
             peer.retired.take_if(|(id, _)| view.is_fenced(node.0, *id));
         }
     }

@@ -1,0 +1,299 @@
+//! Atomic operations without a leader, following CASPaxos.
+//!
+//! The coordinator takes a timestamp as its *ballot*, and collects promises and states from a write
+//! quorum. It then executes the operations, issues one event at the ballot, and writes that event
+//! back. The event is issued even if nothing has changed: the state that the operations have seen
+//! may be at too few replicas.
+//!
+//! A ballot that interrupts a write-back leaves its outcome unknown. A replica therefore refuses
+//! other ballots for a while after each promise. Refusing is always safe.
+
+use bytes::Bytes;
+use crdt::{ReplicaId, Timestamp};
+use std::sync::Arc;
+
+use super::jobs::Executed;
+use super::pending_reads::{PendingRead, Purpose};
+use super::write_backs::WriteBack;
+use super::{Context, Coordinator, Query, sessions};
+use crate::protocol::message::Message;
+use crate::protocol::partition::fences::Fence;
+use crate::{Execution, Mode, NodeId, Outcome, Policy, RequestError};
+
+/// A replica waits for the event of a promised ballot for this part of the request timeout.
+const PATIENCE_DIVISOR: u64 = 4;
+
+/// The longest pause after a refused ballot is this power of two times the response time.
+const MAX_BACKOFF_EXPONENT: u32 = 3;
+
+impl<P: Policy> Coordinator<P> {
+    /// Takes a ballot above `above` for `key`, and promises it. Returns `None` if the queue has to
+    /// wait, or if its first operation has failed.
+    pub(super) fn open_ballot(
+        &mut self,
+        cx: &mut Context<P>,
+        key: &Bytes,
+        above: Timestamp,
+    ) -> Option<Timestamp> {
+        let (owner, promised_ms) = (cx.local.id(), cx.now.elapsed_ms);
+        let queue = self.jobs.get(key)?;
+        let (paused_until_ms, reported) = (queue.paused_until_ms, queue.fence);
+        if paused_until_ms > promised_ms {
+            self.jobs.wake_at(paused_until_ms);
+            return None;
+        }
+        if is_reserved(cx, key, owner) {
+            self.pause(cx, key);
+            return None;
+        }
+        let held = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
+        let above = above.max(held).max(reported).max(cx.fences.bound(key));
+        match cx.local.tick(above, cx.now) {
+            Ok(ballot) => {
+                cx.fences.promise(
+                    key,
+                    Fence {
+                        ballot,
+                        owner,
+                        promised_ms,
+                    },
+                );
+                cx.fences.open(ballot);
+                Some(ballot)
+            }
+            Err(error) => {
+                self.fail_job(cx, key, 0, error);
+                self.jobs.wake_at(promised_ms);
+                None
+            }
+        }
+    }
+
+    /// Promises another coordinator's ballot and replies with the key's state, or refuses.
+    pub(crate) fn answer_prepare(
+        &mut self,
+        cx: &mut Context<P>,
+        owner: ReplicaId,
+        ballot: Timestamp,
+        query: Query,
+    ) {
+        let (from, key, promised_ms) = (crate::node_of(owner), &query.key, cx.now.elapsed_ms);
+        if let Some(queue) = self.jobs.get_mut(key) {
+            queue.is_contended = true;
+        }
+        // The clock has not adopted a ballot beyond the drift bound. Its fence would stop writes.
+        let is_acceptable = P::OFFERS_ATOMIC && ballot <= cx.local.clock().last();
+        let fence = Fence {
+            ballot,
+            owner,
+            promised_ms,
+        };
+        if is_acceptable && !is_reserved(cx, key, owner) && cx.fences.promise(key, fence) {
+            return self.answer_read(cx, from, query);
+        }
+        let (read, fence) = (query.read, cx.fences.bound(key));
+        cx.send(from, Message::Refused { read, fence });
+    }
+
+    /// Handles a replica's refusal of a ballot or of a write-back.
+    pub(crate) fn handle_refused(
+        &mut self,
+        cx: &mut Context<P>,
+        from: NodeId,
+        read: u64,
+        fence: Timestamp,
+    ) {
+        let Some(pending) = self.reads.get_mut(read) else {
+            return;
+        };
+        match &pending.purpose {
+            Some(Purpose::WriteBack(back)) if back.read.is_some() => {
+                return self.repeat_read_atomically(cx, read);
+            }
+            Some(
+                Purpose::WriteBack(_)
+                | Purpose::Round {
+                    ballot: Some(_), ..
+                },
+            ) => {}
+            _ => return,
+        }
+        if let Some(queue) = self.jobs.get_mut(&pending.key) {
+            queue.fence = queue.fence.max(fence);
+        }
+        pending.refusals.insert(from);
+        let possible = cx
+            .peers()
+            .reachable()
+            .filter(|peer| !pending.refusals.contains(peer));
+        if possible.count() + 1 < pending.needed {
+            self.restart_round(cx, read);
+        }
+    }
+
+    /// Executes the operations of a round whose ballot a quorum has promised, and writes the result
+    /// back.
+    pub(super) fn execute_atomically(&mut self, cx: &mut Context<P>, read: u64) {
+        let Some(pending) = self.reads.get(read) else {
+            return;
+        };
+        let Some(Purpose::Round {
+            first,
+            ballot: Some(ballot),
+        }) = pending.purpose
+        else {
+            return;
+        };
+        let (key, needed, timer) = (pending.key.clone(), pending.needed, pending.timer);
+        let is_latest = cx.local.cell(&key).and_then(P::time_of) < Some(ballot);
+        if !is_latest
+            || !cx
+                .fences
+                .confirms(&key, (ballot, Some(cx.local.id())), true)
+        {
+            return self.restart_round(cx, read);
+        }
+        self.reads.remove(read);
+        let Some(queue) = self.jobs.get_mut(&key) else {
+            return;
+        };
+        let (unix_ms, mut results) = (cx.now.unix_ms, Vec::new());
+        let written = cx.local.change(&key, None, |edit| {
+            for job in queue.in_round() {
+                let mut execution = Execution::new(ballot, unix_ms);
+                results.push(match &job.write {
+                    None => Executed::Cell(sessions::visible::<P>(edit, unix_ms)),
+                    Some(query) if job.mode == Mode::Read => Executed::Reply {
+                        reply: P::query(edit, query, unix_ms),
+                        took_effect: false,
+                    },
+                    Some(write) => Executed::Reply {
+                        took_effect: P::execute(edit, write, &mut execution),
+                        reply: execution.reply,
+                    },
+                });
+            }
+            if P::time_of(edit) != Some(ballot) {
+                P::rewrite(edit, ballot);
+            }
+            true
+        });
+        cx.fences.close(ballot);
+        let (Some(round), Some((_, update))) = (&mut queue.round, written) else {
+            return;
+        };
+        (round.ballot, round.results) = (None, results.into());
+        // A new number keeps late refusals of the ballot apart from refusals of the event.
+        let purpose = Purpose::WriteBack(Box::new(WriteBack::new(first, update.listing)));
+        let (read, _) = self
+            .reads
+            .insert(PendingRead::new(purpose, key, needed, timer));
+        self.send_write_back(cx, read);
+    }
+
+    /// Replies to the operations of a round whose event a quorum has confirmed.
+    pub(super) fn complete_round(&mut self, cx: &mut Context<P>, key: &Bytes) {
+        cx.counters.atomic_rounds += 1;
+        let time = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
+        let round = self.jobs.get(key).and_then(|queue| queue.round.as_ref());
+        for _ in 0..round.map_or(0, |round| round.size) {
+            let Some((job, Some(result))) = self.jobs.remove(key, 0) else {
+                break;
+            };
+            let (seen, stable) = (
+                sessions::observed(cx, key, time),
+                Arc::clone(cx.members.stable()),
+            );
+            let outcome = match result {
+                Executed::Cell(cell) => Outcome::Read {
+                    cell,
+                    seen,
+                    stable,
+                    owners: cx.config.write_quorum as usize,
+                    met: job.met,
+                },
+                Executed::Reply { reply, took_effect } => Outcome::Executed {
+                    took_effect: took_effect || job.first_reply.is_some(),
+                    reply: job.first_reply.unwrap_or(reply),
+                    mode: job.mode,
+                    seen,
+                    stable,
+                    met: job.met,
+                },
+            };
+            cx.reply(job.request, Ok(outcome));
+        }
+        self.end_round(cx, key);
+        if let Some(queue) = self.jobs.get_mut(key) {
+            queue.refusals = 0;
+            // A busy coordinator would otherwise keep the key to itself.
+            if std::mem::take(&mut queue.is_contended) {
+                self.pause(cx, key);
+            }
+        }
+        self.advance(cx, key);
+    }
+
+    /// Abandons a round, and starts another after a pause. The operations that have changed the key
+    /// fail, because another round may or may not have seen their event.
+    pub(super) fn restart_round(&mut self, cx: &mut Context<P>, read: u64) {
+        let Some(PendingRead { key, .. }) = self.reads.remove(read) else {
+            return;
+        };
+        cx.counters.ballots_refused += 1;
+        let round = self.jobs.get(&key).and_then(|queue| queue.round.as_ref());
+        let results = round
+            .into_iter()
+            .flat_map(|round| &round.results)
+            .enumerate();
+        let changed = results.filter(|(_, r)| {
+            matches!(
+                r,
+                Executed::Reply {
+                    took_effect: true,
+                    ..
+                }
+            )
+        });
+        let changed: Vec<usize> = changed.map(|(index, _)| index).collect();
+        for index in changed.into_iter().rev() {
+            self.fail_job(cx, &key, index, RequestError::Preempted);
+        }
+        self.end_round(cx, &key);
+        if let Some(queue) = self.jobs.get_mut(&key) {
+            queue.refusals += 1;
+        }
+        self.pause(cx, &key);
+    }
+
+    /// Delays the next round of `key` by a random time of about one round trip, or longer after
+    /// several refusals.
+    fn pause(&mut self, cx: &mut Context<P>, key: &Bytes) {
+        let Some(queue) = self.jobs.get_mut(key) else {
+            return;
+        };
+        let longest_ms =
+            (self.response_time.average_ms() + 2) << queue.refusals.min(MAX_BACKOFF_EXPONENT);
+        let pause_ms = 1 + cx.random_number() % longest_ms.min(cx.config.resend_ms);
+        let until_ms = cx.now.elapsed_ms + pause_ms;
+        queue.paused_until_ms = until_ms;
+        self.jobs.wake_at(until_ms);
+    }
+}
+
+/// Returns whether this replica waits for the event of a ballot that it has promised to a
+/// coordinator other than `owner`.
+///
+/// This node's own ballot reserves nothing: the node notices a higher promise before it issues its
+/// event. Of several coordinators that start together, the highest ballot therefore succeeds.
+fn is_reserved<P: Policy>(cx: &Context<P>, key: &Bytes, owner: ReplicaId) -> bool {
+    let Some(fence) = cx.fences.of_key(key) else {
+        return false;
+    };
+    let holder = crate::node_of(fence.owner);
+    let patience_ms = cx.config.request_timeout_ms / PATIENCE_DIVISOR;
+    holder != crate::node_of(owner)
+        && cx.peers().reachable().any(|peer| peer == holder)
+        && cx.now.elapsed_ms < fence.promised_ms.saturating_add(patience_ms)
+        && cx.local.cell(key).and_then(P::time_of) < Some(fence.ballot)
+}

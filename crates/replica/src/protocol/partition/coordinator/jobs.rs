@@ -1,0 +1,209 @@
+//! The operations that wait at a coordinator, in one queue per key.
+
+use bytes::Bytes;
+use crdt::Timestamp;
+use std::collections::{BTreeMap, VecDeque};
+
+use super::pending_reads::Reader;
+use super::{NewWrite, Timer};
+use crate::{Floor, Met, Mode, Policy, RequestId};
+
+/// An operation that has not completed.
+#[derive(Debug)]
+pub(super) struct Job<W> {
+    pub(super) request: RequestId,
+    /// The operation, or `None` for a read of the whole cell.
+    pub(super) write: Option<W>,
+    pub(super) mode: Mode,
+    pub(super) is_atomic: bool,
+    pub(super) floor: Floor,
+    pub(super) met: Met,
+    pub(super) timer: Timer,
+    /// The reply of an execution that has changed the key. The operation may then take effect even
+    /// if it fails.
+    pub(super) first_reply: Option<Bytes>,
+}
+
+/// The queues of all keys that have operations.
+#[derive(Debug)]
+pub(super) struct Jobs<P: Policy> {
+    queues: BTreeMap<Bytes, Queue<P>>,
+    count: usize,
+    /// No operation times out and no pause ends before this time.
+    pub(super) due_ms: Option<u64>,
+}
+
+/// The operations of one key, in the order of their arrival.
+#[derive(Debug)]
+pub(super) struct Queue<P: Policy> {
+    jobs: VecDeque<Job<P::Write>>,
+    pub(super) round: Option<Round<P::Cell>>,
+    /// No round starts before this time.
+    pub(super) paused_until_ms: u64,
+    /// How often the first operation's ballot was refused.
+    pub(super) refusals: u32,
+    /// Whether another coordinator wants the key too.
+    pub(super) is_contended: bool,
+    /// The highest fence that a replica has reported.
+    pub(super) fence: Timestamp,
+}
+
+/// A query in progress for the first operations of a queue.
+#[derive(Debug)]
+pub(super) struct Round<C> {
+    /// The number of operations that take part.
+    pub(super) size: usize,
+    /// The ballot, until the round has issued its event.
+    pub(super) ballot: Option<Timestamp>,
+    /// The result of each operation, once the round has issued its event.
+    pub(super) results: VecDeque<Executed<C>>,
+}
+
+/// The result of an operation in a round of atomic operations.
+#[derive(Debug)]
+pub(super) enum Executed<C> {
+    Cell(C),
+    Reply { reply: Bytes, took_effect: bool },
+}
+
+impl<W: Clone> Job<W> {
+    /// Creates the atomic repetition of a linearizable read.
+    pub(super) fn of_read(reader: Reader<W>, met: Met, timer: Timer) -> Self {
+        Self {
+            request: reader.request,
+            write: reader.query.map(|query| *query),
+            mode: Mode::Read,
+            is_atomic: true,
+            floor: Floor::default(),
+            met,
+            timer,
+            first_reply: None,
+        }
+    }
+
+    /// Creates the atomic repetition of an operation that has been executed with this `reply`.
+    pub(super) fn of_fallback(write: &NewWrite<W>, reply: Bytes) -> Self {
+        Self {
+            request: write.request,
+            write: Some(write.write.clone()),
+            mode: Mode::AfterRead,
+            is_atomic: true,
+            floor: Floor::default(),
+            met: write.met,
+            timer: write.timer,
+            first_reply: Some(reply),
+        }
+    }
+}
+
+impl<P: Policy> Queue<P> {
+    pub(super) const fn jobs(&self) -> &VecDeque<Job<P::Write>> {
+        &self.jobs
+    }
+
+    /// Iterates over the operations of the current round.
+    pub(super) fn in_round(&mut self) -> impl Iterator<Item = &mut Job<P::Write>> {
+        let size = self.round.as_ref().map_or(0, |round| round.size);
+        self.jobs.iter_mut().take(size)
+    }
+
+    /// Makes the first operation atomic.
+    pub(super) fn escalate(&mut self) {
+        if let Some(job) = self.jobs.front_mut() {
+            job.is_atomic = true;
+        }
+    }
+}
+
+impl<P: Policy> Default for Queue<P> {
+    fn default() -> Self {
+        Self {
+            jobs: VecDeque::with_capacity(1),
+            round: None,
+            paused_until_ms: 0,
+            refusals: 0,
+            is_contended: false,
+            fence: Timestamp::default(),
+        }
+    }
+}
+
+impl<P: Policy> Default for Jobs<P> {
+    fn default() -> Self {
+        Self {
+            queues: BTreeMap::new(),
+            count: 0,
+            due_ms: None,
+        }
+    }
+}
+
+impl<P: Policy> Jobs<P> {
+    pub(super) const fn len(&self) -> usize {
+        self.count
+    }
+
+    pub(super) fn keys(&self) -> Vec<Bytes> {
+        self.queues.keys().cloned().collect()
+    }
+
+    pub(super) fn get(&self, key: &Bytes) -> Option<&Queue<P>> {
+        self.queues.get(key)
+    }
+
+    pub(super) fn get_mut(&mut self, key: &Bytes) -> Option<&mut Queue<P>> {
+        self.queues.get_mut(key)
+    }
+
+    pub(super) fn push_back(&mut self, key: &Bytes, job: Job<P::Write>) {
+        self.queue_for(key, &job).jobs.push_back(job);
+    }
+
+    /// Puts an operation before all that wait, and behind those of the current round.
+    pub(super) fn push_front(&mut self, key: &Bytes, job: Job<P::Write>) {
+        let queue = self.queue_for(key, &job);
+        let position = queue.round.as_ref().map_or(0, |round| round.size);
+        queue.jobs.insert(position, job);
+    }
+
+    /// Removes the operation at `index`, with its result if the current round has one.
+    pub(super) fn remove(
+        &mut self,
+        key: &Bytes,
+        index: usize,
+    ) -> Option<(Job<P::Write>, Option<Executed<P::Cell>>)> {
+        let queue = self.queues.get_mut(key)?;
+        let job = queue.jobs.remove(index)?;
+        self.count -= 1;
+        let round = queue.round.as_mut().filter(|round| index < round.size);
+        let result = round.and_then(|round| {
+            round.size -= 1;
+            round.results.remove(index)
+        });
+        Some((job, result))
+    }
+
+    /// Removes the queue of `key` if it has neither operations nor a round.
+    pub(super) fn remove_if_idle(&mut self, key: &Bytes) {
+        if (self.get(key)).is_some_and(|queue| queue.jobs.is_empty() && queue.round.is_none()) {
+            self.queues.remove(key);
+        }
+    }
+
+    /// Lowers the time at which the queues are next examined to `ms`.
+    pub(super) fn wake_at(&mut self, ms: u64) {
+        self.due_ms = Some(self.due_ms.map_or(ms, |due_ms| due_ms.min(ms)));
+    }
+
+    /// Removes all operations, and returns their requests.
+    pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<P> {
+        let queues = std::mem::take(self).queues.into_values();
+        queues.flat_map(|queue| queue.jobs).map(|job| job.request)
+    }
+
+    fn queue_for(&mut self, key: &Bytes, job: &Job<P::Write>) -> &mut Queue<P> {
+        self.count += 1;
+        self.wake_at(job.timer.deadline_ms());
+        self.queues.entry(key.clone()).or_default()
+    }
+}

@@ -1,0 +1,154 @@
+//! Sending writes to the other replicas: as a whole value, or as a delta if the value is large.
+
+use bytes::Bytes;
+use crdt::{CausalContext, Dot};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{Context, Coordinator, sloppy};
+use crate::protocol::message::Message;
+use crate::protocol::partition::local_state::Update;
+use crate::{NodeId, OperationId, Policy};
+
+/// The latest catch-up of each replica and key.
+///
+/// A replica that has missed one delta refuses all later ones. One catch-up covers them all.
+#[derive(Debug, Default)]
+pub(super) struct CatchUps(BTreeMap<(NodeId, Bytes), CatchUp>);
+
+#[derive(Debug)]
+struct CatchUp {
+    /// Refusals of this node's events up to this counter are ignored until the time `until_ms`.
+    counter: u64,
+    until_ms: u64,
+}
+
+impl CatchUps {
+    pub(super) fn forget_old(&mut self, now_ms: u64) {
+        self.0.retain(|_, sent| sent.until_ms > now_ms);
+    }
+}
+
+impl<P: Policy> Coordinator<P> {
+    /// Sends a replica that has refused the delta `dot` everything that it lacks of `key`.
+    pub(crate) fn handle_delta_refused(
+        &mut self,
+        cx: &mut Context<P>,
+        from: NodeId,
+        (dot, key): (Dot, Bytes),
+        known: Arc<CausalContext>,
+    ) {
+        let (now_ms, place) = (cx.now.elapsed_ms, (from, key.clone()));
+        let is_covered = |sent: &CatchUp| dot.counter <= sent.counter && now_ms < sent.until_ms;
+        let is_known = cx
+            .local
+            .knowledge()
+            .of_key(&key)
+            .includes(&[dot].into_iter().collect());
+        if !is_known || self.catch_ups.0.get(&place).is_some_and(is_covered) {
+            return;
+        }
+        let mut pending = self.writes.newest_attempts(&key).map(|attempt| attempt.dot);
+        let dot = pending
+            .find(|newest| newest.replica == dot.replica)
+            .unwrap_or(dot);
+        let (update, counter) = match cx.local.changes_since(&key, &known, false) {
+            Some(delta) => {
+                let (listing, requires) = (Arc::new(delta), Some(known));
+                (
+                    Update { listing, requires },
+                    cx.local.replica().own_counter(),
+                )
+            }
+            // Later deltas may overtake a whole value, so their refusals say nothing for a while.
+            None => (whole_value(cx, &key, dot), u64::MAX),
+        };
+        let until_ms = now_ms.saturating_add(cx.config.resend_ms);
+        self.catch_ups
+            .0
+            .insert(place, CatchUp { counter, until_ms });
+        send(
+            cx,
+            from,
+            dot,
+            &update,
+            self.writes.operations_completed_by(dot),
+        );
+    }
+
+    /// Sends each writer's newest pending event of `key` to the replicas that have not replied.
+    pub(super) fn resend_writes(&self, cx: &mut Context<P>, key: &Bytes) {
+        let is_sloppy = self.writes.has_sloppy(key);
+        for attempt in self.writes.newest_attempts(key) {
+            let dot = attempt.dot;
+            let delta = cx.local.empty_delta(key);
+            let update = delta.unwrap_or_else(|| whole_value(cx, key, dot));
+            if is_sloppy {
+                sloppy::send_hints(cx, dot, &update.listing, usize::MAX);
+            }
+            let operations = self.writes.operations_completed_by(dot);
+            for peer in cx.peers().all().filter(|n| !attempt.has_reply_from(*n)) {
+                send(cx, peer, dot, &update, operations.clone());
+            }
+        }
+    }
+}
+
+/// Sends a write that needs no acknowledgement.
+pub(super) fn broadcast<P: Policy>(cx: &mut Context<P>, dot: Dot, update: &Update<P::Cell>) {
+    if update.requires.is_some() {
+        return send_to_all(cx, dot, update, &[]);
+    }
+    for peer in cx.broadcast_targets() {
+        let listing = Arc::clone(&update.listing);
+        cx.send(peer, Message::Repair { listing });
+    }
+}
+
+pub(super) fn send_to_all<P: Policy>(
+    cx: &mut Context<P>,
+    dot: Dot,
+    update: &Update<P::Cell>,
+    operations: &[(OperationId, Dot)],
+) {
+    cx.counters.deltas_sent += u64::from(update.requires.is_some());
+    for peer in cx.peers().all() {
+        send(cx, peer, dot, update, operations.to_vec());
+    }
+}
+
+fn send<P: Policy>(
+    cx: &mut Context<P>,
+    to: NodeId,
+    dot: Dot,
+    update: &Update<P::Cell>,
+    operations: Vec<(OperationId, Dot)>,
+) {
+    let listing = Arc::clone(&update.listing);
+    let message = match update.requires.clone() {
+        Some(requires) => Message::Delta {
+            dot,
+            requires,
+            listing,
+            operations,
+        },
+        None => Message::Write {
+            dot,
+            listing,
+            operations,
+        },
+    };
+    cx.send(to, message);
+}
+
+/// Returns the current state of `key`, which includes the event `dot`.
+fn whole_value<P: Policy>(cx: &Context<P>, key: &Bytes, dot: Dot) -> Update<P::Cell> {
+    let replica = cx.local.replica();
+    // Another writer's event may be known only for this key, or may be lost.
+    let written = (dot.replica == replica.id()).then(|| replica.list_written(key.clone(), dot));
+    Update::whole(
+        written
+            .flatten()
+            .unwrap_or_else(|| replica.list_known(key.clone())),
+    )
+}
