@@ -1,5 +1,7 @@
 //! The register policy: its compatibility with `Lww`, its steps, and how its entries merge.
 
+#[path = "register/cluster.rs"]
+mod cluster;
 #[path = "register/encoding.rs"]
 mod encoding;
 #[path = "register/merging.rs"]

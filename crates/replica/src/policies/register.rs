@@ -33,7 +33,7 @@ pub use write::RegisterWrite;
 /// | expiry and a newer put | the put wins |
 /// | two deadline changes | the later deadline wins; no deadline is the latest |
 /// | deadline change and expiry | the key is removed |
-/// | two conditional writes or increments | one sees the result of the other |
+/// | two conditional puts, conditional deletes or increments | one sees the result of the other |
 ///
 /// **Deadlines.** A deadline is a time in milliseconds since the Unix epoch. From that time on, the
 /// key counts as absent, and a replica soon replaces the value with a tombstone.
@@ -46,16 +46,33 @@ pub use write::RegisterWrite;
 /// **Clock skew.** The coordinator of a write converts a time to live into a deadline with its own
 /// clock, and every node compares the deadline with its own clock. If clocks differ by `d`, a key
 /// can expire up to `d` early or late, and two nodes can disagree for that long on whether it
-/// exists. An extension within `d` plus one round trip of the deadline can be acknowledged and still
-/// lose to the expiry, unless it runs in [`Mode::Atomic`](crate::Mode::Atomic). Skew never makes
-/// expiry remove a newer put. A lock with a time to live is exclusive only until `d` before its
-/// deadline.
+/// exists. An extension within `d` plus one round trip of the deadline can be acknowledged and
+/// still lose to the expiry, unless it runs in [`Mode::Atomic`](crate::Mode::Atomic). Skew never
+/// makes expiry remove a put with a higher timestamp. A lock with a time to live is exclusive only
+/// until `d` before its deadline.
 ///
 /// **Cost.** A key holds one entry. Every write, including a deadline change, sends the whole value
 /// to the replicas. [`RegisterWrite::mode`] determines the number of round trips.
 ///
 /// Steps need a store whose nodes assign the timestamps. A store with
 /// [`ClockKind::Caller`](crate::ClockKind::Caller) accepts only plain puts and deletes.
+///
+/// ```
+/// use replica::policies::register::{Expiry, Register, RegisterWrite};
+/// use replica::{Cluster, Level, NodeId, Request};
+///
+/// let cluster = Cluster::builder(3).build_for::<Register>()?;
+/// let applies = |node, write: RegisterWrite| -> Result<bool, Box<dyn std::error::Error>> {
+///     let request = Request::new(write.into_command("lock"), Level::Quorum);
+///     Ok(cluster.node(NodeId(node)).execute(request)?.results()?[0].applied)
+/// };
+/// let lease = Expiry::After(600_000);
+/// assert!(applies(1, RegisterWrite::put_if_absent("alice", lease))?);
+/// assert!(!applies(2, RegisterWrite::put_if_absent("bob", lease))?);
+/// assert!(applies(3, RegisterWrite::compare_and_delete("alice"))?);
+/// assert!(applies(2, RegisterWrite::put_if_absent("bob", lease))?);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 ///
 /// **Not for** values where no concurrent write may be lost, unless every write is conditional. Use
 /// [`MultiValue`](crate::MultiValue) instead.

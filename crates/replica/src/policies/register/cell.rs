@@ -15,7 +15,8 @@ use std::num::NonZeroU64;
 /// rule that distinguishes two entries decides:
 ///
 /// 1. The higher timestamp wins.
-/// 2. A value wins over a tombstone, and the smaller value wins over the larger.
+/// 2. A value wins over a tombstone, and the smaller value wins over the larger. The tombstone of a
+///    delete wins over that of an expired value.
 /// 3. The higher [revision](Self::revision) wins.
 /// 4. The later deadline wins. No deadline is the latest.
 /// 5. The smaller dot wins.
@@ -323,8 +324,8 @@ pub(super) enum Change {
 impl Change {
     /// Applies the change. Returns `false` and changes nothing if the stored entry wins.
     ///
-    /// If `is_in_order`, the change replaces an entry of the same edit and the same timestamp. No
-    /// other replica has seen that entry, so the new one takes over its dot and need not win over it.
+    /// If `is_in_order`, the change replaces an entry of the same edit and the same timestamp.
+    /// No other replica has seen that entry, so the new one takes its dot and need not win over it.
     pub(super) fn apply(
         self,
         edit: &mut Edit<'_, RegisterCell>,

@@ -3,6 +3,9 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::RegisterCell;
+use crate::Outcome;
+
 /// The result of one [`Step`](super::Step). The table there lists the fields that each step sets.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
@@ -70,6 +73,16 @@ impl StepResult {
             });
         }
         Ok(results)
+    }
+}
+
+impl Outcome<RegisterCell> {
+    /// Returns the result of each step. A plain read, put or delete has no results.
+    ///
+    /// # Errors
+    /// [`InvalidReply`] if the reply is corrupt.
+    pub fn results(&self) -> Result<Vec<StepResult>, InvalidReply> {
+        self.reply().map_or(Ok(Vec::new()), StepResult::decode)
     }
 }
 

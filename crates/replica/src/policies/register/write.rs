@@ -26,7 +26,7 @@ pub enum RegisterWrite {
         /// The caller-supplied timestamp. See [`LwwWrite::timestamp`].
         timestamp: Option<Timestamp>,
     },
-    /// Executes the steps in order, as one event. [`StepResult::decode`](super::StepResult::decode)
+    /// Executes the steps in order, as one event. [`Outcome::results`](crate::Outcome::results)
     /// returns their results.
     Steps(Vec<Step>),
 }
@@ -79,7 +79,7 @@ impl RegisterWrite {
     /// |---|---|
     /// | a plain put or delete | `Blind` |
     /// | only reads | `Read` |
-    /// | starts with a put that has no condition, and neither keeps nor returns anything | `Blind` |
+    /// | starts with an unconditional put that neither keeps nor returns anything | `Blind` |
     /// | only reads and deadline changes | `AfterRead` |
     /// | only [`Step::Exists`] and [`Step::delete`] | `AfterRead` |
     /// | any other | `Atomic` |
