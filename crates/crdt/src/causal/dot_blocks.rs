@@ -1,5 +1,6 @@
 //! A map from live dots to values, in blocks of 64 consecutive counters.
 
+mod block_list;
 mod joining;
 #[cfg(feature = "serde")]
 mod wire;
@@ -8,6 +9,7 @@ use core::hash::{Hash, Hasher};
 use core::slice;
 use smallvec::SmallVec;
 
+use self::block_list::BlockList;
 use crate::collections::small_map::{self, SmallMap};
 use crate::memory_use::spilled_bytes;
 use crate::{Dot, Knows, ReplicaId};
@@ -34,8 +36,8 @@ pub(crate) struct DotBlocks<V> {
 #[derive(Debug, Clone)]
 struct Writer<V> {
     replica: ReplicaId,
-    /// Ascending by number; none without a live counter.
-    blocks: SmallVec<[Block<V>; 1]>,
+    /// Each block has a live counter.
+    blocks: BlockList<V>,
 }
 
 /// The live counters `64 * number ..= 64 * number + 63` of one writer.
@@ -69,7 +71,7 @@ pub(crate) struct Iter<'a, V> {
     positions: small_map::Iter<'a, ReplicaId, usize>,
     replica: ReplicaId,
     /// The blocks of the writer that follow.
-    blocks: slice::Iter<'a, Block<V>>,
+    blocks: block_list::Iter<'a, V>,
     number: u64,
     /// The bits of the block that follow, and their values.
     live: u64,
@@ -201,51 +203,14 @@ impl<V> Block<V> {
 }
 
 impl<V> Writer<V> {
-    /// Where the block of a number is, or would be. Constant time where no block is missing.
-    fn find(&self, number: u64) -> Result<usize, usize> {
-        let (Some(first), Some(last)) = (self.blocks.first(), self.blocks.last()) else {
-            return Err(0);
-        };
-        if number >= last.number {
-            let behind = self.blocks.len();
-            return if number == last.number {
-                Ok(behind - 1)
-            } else {
-                Err(behind)
-            };
-        }
-        if number < first.number {
-            return Err(0);
-        }
-        let guess = usize::try_from(number - first.number).unwrap_or(usize::MAX);
-        match self.blocks.get(guess) {
-            Some(block) if block.number == number => Ok(guess),
-            _ => self.blocks.binary_search_by_key(&number, |b| b.number),
-        }
-    }
-
-    /// The blocks that hold any of a run of counters.
+    /// Iterates over the blocks that hold any counter from `first` to `last`.
     fn blocks_within(&self, first: u64, last: u64) -> impl Iterator<Item = &Block<V>> {
-        let start = self.find(first / BLOCK).unwrap_or_else(|i| i);
-        let blocks = self.blocks[start..].iter();
+        let blocks = self.blocks.iter_from(first / BLOCK);
         blocks.take_while(move |block| block.number <= last / BLOCK)
     }
 
     fn block(&self, number: u64) -> Option<&Block<V>> {
-        self.find(number).ok().map(|i| &self.blocks[i])
-    }
-
-    fn block_or_insert(&mut self, number: u64) -> &mut Block<V> {
-        let i = self.find(number).unwrap_or_else(|i| {
-            let block = Block {
-                number,
-                live: 0,
-                values: SmallVec::new(),
-            };
-            self.blocks.insert(i, block);
-            i
-        });
-        &mut self.blocks[i]
+        self.blocks.get(number)
     }
 }
 
@@ -263,8 +228,8 @@ impl<V> DotBlocks<V> {
     /// How many bytes it holds on the heap, without what the values hold there. Linear in the blocks.
     pub(crate) fn heap_bytes(&self) -> usize {
         let writers = self.writers.iter();
-        let blocks = writers.clone().flat_map(|writer| &writer.blocks);
-        let of_blocks: usize = writers.map(|w| spilled_bytes(&w.blocks)).sum();
+        let blocks = writers.clone().flat_map(|writer| writer.blocks.iter());
+        let of_blocks: usize = writers.map(|w| w.blocks.heap_bytes()).sum();
         let of_values: usize = blocks.map(|block| spilled_bytes(&block.values)).sum();
         spilled_bytes(&self.writers) + self.sorted.heap_bytes() + of_blocks + of_values
     }
@@ -304,7 +269,7 @@ impl<V> DotBlocks<V> {
         };
         let writer = Writer {
             replica: dot.replica,
-            blocks: SmallVec::from_buf([block]),
+            blocks: BlockList::of_one(block),
         };
         Self {
             writers: SmallVec::from_buf([writer]),
@@ -317,7 +282,7 @@ impl<V> DotBlocks<V> {
     pub(crate) fn insert(&mut self, dot: Dot, value: V) -> Place {
         let position = self.position_or_insert(dot.replica);
         let (number, bit) = split(dot.counter);
-        let block = self.writers[position].block_or_insert(number);
+        let block = self.writers[position].blocks.get_or_insert(number);
         if block.live & bit == 0 {
             block.insert(bit, value);
             self.len += 1;
@@ -333,17 +298,11 @@ impl<V> DotBlocks<V> {
 
     /// Makes the dot at a place obsolete; its value, if it was live.
     pub(crate) fn remove_at(&mut self, (position, counter): Place) -> Option<V> {
-        let writer = &mut self.writers[position];
         let (number, bit) = split(counter);
-        let i = writer.find(number).ok()?;
-        let block = &mut writer.blocks[i];
-        if block.live & bit == 0 {
-            return None;
-        }
-        let value = block.remove(bit);
-        if block.live == 0 {
-            writer.blocks.remove(i);
-        }
+        let remove = |block: &mut Block<V>| (block.live & bit != 0).then(|| block.remove(bit));
+        let value = self.writers[position]
+            .blocks
+            .remove_from(number, remove)??;
         self.len -= 1;
         Some(value)
     }
@@ -354,7 +313,7 @@ impl<V> DotBlocks<V> {
             writers: &self.writers,
             positions: self.sorted.iter(),
             replica: ReplicaId(0),
-            blocks: [].iter(),
+            blocks: [].iter().flatten(),
             number: 0,
             live: 0,
             values: [].iter(),
@@ -382,7 +341,7 @@ impl<V> DotBlocks<V> {
     {
         let mut unknown = Self::default();
         for writer in self.sorted.iter().map(|(_, p)| &self.writers[*p]) {
-            for block in &writer.blocks {
+            for block in writer.blocks.iter() {
                 let first = block.number * BLOCK;
                 for bit in bits(block.live & !known.mask(writer.replica, first)) {
                     let value = &block.values[block.rank(1 << bit)];
@@ -405,7 +364,7 @@ impl<V> DotBlocks<V> {
         let position = self.writers.len();
         self.writers.push(Writer {
             replica,
-            blocks: SmallVec::new(),
+            blocks: BlockList::new(),
         });
         // The index of values stores positions in 32 bits.
         assert!(u32::try_from(position).is_ok(), "a table has 2^32 writers");

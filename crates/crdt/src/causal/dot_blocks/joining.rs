@@ -76,7 +76,7 @@ impl<V> DotBlocks<V> {
         self.drop_obsolete(other, theirs, at_once, &mut changed);
         for writer in &other.writers {
             let position = self.position_or_insert(writer.replica);
-            for block in &writer.blocks {
+            for block in writer.blocks.iter() {
                 self.take_block(position, mine, block, at_once, &mut changed);
             }
         }
@@ -109,13 +109,13 @@ impl<V> DotBlocks<V> {
             let replica = self.writers[position].replica;
             let held = other.position(replica).map(|p| &other.writers[p]);
             for (first, last) in theirs.spans(replica) {
-                let start = self.writers[position].find(first / BLOCK);
-                let mut i = start.unwrap_or_else(|i| i);
-                while let Some(block) = self.writers[position].blocks.get(i) {
-                    let number = block.number;
-                    if number > last / BLOCK {
+                let mut from = first;
+                loop {
+                    let Some(block) = self.writers[position].blocks_within(from, last).next()
+                    else {
                         break;
-                    }
+                    };
+                    let number = block.number;
                     let kept = held.and_then(|w| w.block(number)).map_or(0, |b| b.live);
                     let gone = match block.live & !kept {
                         0 => 0,
@@ -126,10 +126,11 @@ impl<V> DotBlocks<V> {
                     } else {
                         gone
                     };
-                    self.drop_bits(position, i, together, changed);
-                    let stays = self.writers[position].blocks.get(i);
-                    let is_done = gone == together;
-                    i += usize::from(is_done && stays.is_some_and(|b| b.number == number));
+                    self.drop_bits(position, number, together, changed);
+                    if gone == together && number == last / BLOCK {
+                        break;
+                    }
+                    from = (number + u64::from(gone == together)) * BLOCK;
                 }
             }
         }
@@ -139,7 +140,7 @@ impl<V> DotBlocks<V> {
     fn drop_bits(
         &mut self,
         position: usize,
-        i: usize,
+        number: u64,
         gone: u64,
         changed: &mut impl FnMut(&Self, DotChange<V>),
     ) {
@@ -147,14 +148,11 @@ impl<V> DotBlocks<V> {
             return;
         }
         let blocks = &mut self.writers[position].blocks;
-        let first = blocks[i].number * BLOCK;
-        let values = match gone.is_power_of_two() {
-            true => SmallVec::from_buf([blocks[i].remove(gone)]),
-            false => blocks[i].remove_all(gone),
-        };
-        if blocks[i].live == 0 {
-            blocks.remove(i);
-        }
+        let values = blocks.remove_from(number, |block| match gone.is_power_of_two() {
+            true => SmallVec::from_buf([block.remove(gone)]),
+            false => block.remove_all(gone),
+        });
+        let (values, first) = (values.unwrap_or_default(), number * BLOCK);
         self.len -= values.len();
         for (bit, value) in bits(gone).zip(values) {
             let at = (position, first + bit);
@@ -174,15 +172,15 @@ impl<V> DotBlocks<V> {
         V: Clone,
     {
         let writer = &mut self.writers[position];
-        let (found, first) = (writer.find(theirs.number), theirs.number * BLOCK);
-        let live = found.map_or(0, |i| writer.blocks[i].live);
+        let first = theirs.number * BLOCK;
+        let live = writer.block(theirs.number).map_or(0, |block| block.live);
         let new = match theirs.live & !live {
             0 => 0,
             only_there => only_there & !mine.mask(writer.replica, first),
         };
         if at_once {
             for bit in bits(new) {
-                let block = self.writers[position].block_or_insert(theirs.number);
+                let block = self.writers[position].blocks.get_or_insert(theirs.number);
                 block.insert(1 << bit, theirs.values[theirs.rank(1 << bit)].clone());
                 self.len += 1;
                 let at = (position, first + bit);
@@ -190,17 +188,13 @@ impl<V> DotBlocks<V> {
             }
             return;
         }
-        match found {
-            _ if new == 0 => return,
-            Ok(i) => writer.blocks[i].insert_copies(theirs, new),
-            Err(i) => {
-                let block = Block {
-                    number: theirs.number,
-                    live: new,
-                    values: theirs.copies(new),
-                };
-                writer.blocks.insert(i, block);
-            }
+        if new == 0 {
+            return;
+        }
+        let block = writer.blocks.get_or_insert(theirs.number);
+        match live {
+            0 => (block.live, block.values) = (new, theirs.copies(new)),
+            _ => block.insert_copies(theirs, new),
         }
         self.len += new.count_ones() as usize;
         for bit in bits(new) {

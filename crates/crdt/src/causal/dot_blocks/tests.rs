@@ -35,7 +35,7 @@ fn table(live: &BTreeSet<Dot>) -> DotBlocks<Dot> {
 }
 
 fn has_empty_block(table: &DotBlocks<Dot>) -> bool {
-    let mut blocks = table.writers.iter().flat_map(|writer| &writer.blocks);
+    let mut blocks = table.writers.iter().flat_map(|writer| writer.blocks.iter());
     blocks.any(|block| block.live == 0)
 }
 
