@@ -13,6 +13,7 @@ use core::ops::{Bound, RangeBounds};
 
 use crate::causal::dot_store::{live_digest, look_for};
 use crate::causal::edit::Touched;
+use crate::collections::lazy::Lazy;
 use crate::collections::sorted_map::{Pairs, SortedMap};
 use crate::iter::iterator;
 use crate::map::key_index::KeyIndex;
@@ -48,8 +49,9 @@ pub type OrMap<K, S> = DotMap<K, S>;
 /// map.
 ///
 /// **Cost.** Lookups and updates take O(log n) time for n keys. Joining a delta takes time
-/// proportional to the data that the delta affects. The first delta that removes something builds
-/// an index from dots to keys, which stores one key and one dot per run of consecutive live events.
+/// proportional to the data that the delta affects. The first delta that removes something, or the
+/// first [`live_of`](DotStore::live_of), builds an index from dots to keys. The index stores one key
+/// and one dot per run of consecutive live events.
 /// Joining two full maps takes one ordered pass over both and discards the index. Removed keys
 /// leave no tombstones. Clones share their entries until one of them is modified (copy-on-write).
 ///
@@ -83,8 +85,8 @@ pub type OrMap<K, S> = DotMap<K, S>;
 pub struct DotMap<K, S> {
     entries: SortedMap<K, S>,
     live_digest: u128,
-    /// The key of each live dot; built when a delta first needs it.
-    keys_by_dot: Option<KeyIndex<K>>,
+    /// The key of each live dot; built on first use.
+    keys_by_dot: Lazy<KeyIndex<K>>,
 }
 
 /// Below this number of keys asking each of them is as fast as the index.
@@ -291,7 +293,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         Self {
             live_digest: digests.fold(0, u128::wrapping_add),
             entries,
-            keys_by_dot: None,
+            keys_by_dot: Lazy::new(),
         }
     }
 
@@ -303,7 +305,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
 
     /// Notes in the index what became of events under `key`.
     fn note_keys(&mut self, key: &K, touched: &[Touched]) {
-        let Some(index) = &mut self.keys_by_dot else {
+        let Some(index) = self.keys_by_dot.get_mut() else {
             return;
         };
         for Touched { range, is_live } in touched.iter().copied() {
@@ -312,12 +314,14 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
                 false => index.remove(range),
             }
         }
-        self.keys_by_dot.take_if(|index| index.is_worn());
+        if index.is_worn() {
+            self.keys_by_dot.forget();
+        }
     }
 
     /// Notes in the index what a delta made obsolete and what it brought.
     fn note_delta(&mut self, mine: &impl Knows, other: &Self, theirs: &CausalContext) {
-        let Some(index) = &mut self.keys_by_dot else {
+        let Some(index) = self.keys_by_dot.get_mut() else {
             return;
         };
         let obsolete = theirs.difference(&other.dot_ranges().collect());
@@ -327,7 +331,9 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
             news.ranges()
                 .for_each(|range| index.insert(range, key.clone()));
         }
-        self.keys_by_dot.take_if(|index| index.is_worn());
+        if index.is_worn() {
+            self.keys_by_dot.forget();
+        }
     }
 
     /// Joins `other` as [`DotStore::join`] does, and tells of each key that changes, in order, whether it
@@ -343,7 +349,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         let few = context.and_then(|theirs| self.keys_of(other, theirs));
         let (Some(context), Some(keys)) = (context, few) else {
             // After one pass over all keys another one, to build the index again, costs no more.
-            self.keys_by_dot = None;
+            self.keys_by_dot.forget();
             return self.join_all(mine, other, theirs, tell);
         };
         self.note_delta(mine, other, context);
@@ -388,13 +394,19 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         self.len() >= INDEX_FROM && events.event_count() < self.len() as u64 / 4
     }
 
+    /// Returns `true` if the values are of a type that is built to be large. Only those keep a
+    /// digest.
+    fn has_large_values(&self) -> bool {
+        self.values().take(1).any(|v| v.live_digest().is_some())
+    }
+
     /// Returns the entries that can have a live event in `events`, in key order, or `None` if only
     /// a pass over all entries can find them.
     pub(crate) fn indexed_entries(
         &self,
         events: &CausalContext,
     ) -> Option<impl Iterator<Item = (&K, &S)>> {
-        let index = self.keys_by_dot.as_ref();
+        let index = self.keys_by_dot.get();
         let index = index.filter(|_| self.is_small(events))?;
         let runs = events.ranges().flat_map(|range| index.overlapping(range));
         let keys: BTreeSet<&K> = runs.map(|(_, key)| key).collect();
@@ -410,7 +422,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         let listed: CausalContext = other.dot_ranges().collect();
         if listed != *theirs {
             let entries = &self.entries;
-            let index = self.keys_by_dot.get_or_insert_with(|| index(entries));
+            let index = self.keys_by_dot.get_mut_or_make(|| index(entries));
             for range in theirs.ranges() {
                 keys.extend(index.overlapping(range).map(|(_, key)| key.clone()));
             }
@@ -442,11 +454,22 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotStore for DotMap<K, S> {
     }
 
     fn is_live(&self, dot: Dot) -> bool {
-        self.values().any(|value| value.is_live(dot))
+        match self.keys_by_dot.get() {
+            Some(index) => {
+                let mut keys = index.overlapping(dot.into());
+                keys.any(|(_, key)| self.get(key).is_some_and(|value| value.is_live(dot)))
+            }
+            None => self.values().any(|value| value.is_live(dot)),
+        }
     }
 
     fn live_of(&self, events: &CausalContext) -> CausalContext {
-        if self.len() < INDEX_FROM {
+        if events.is_empty() {
+            return CausalContext::default();
+        }
+        if self.is_small(events) {
+            self.keys_by_dot.get_or_make(|| index(&self.entries));
+        } else if self.len() < INDEX_FROM || self.has_large_values() && joining::is_brief(events) {
             // A value may be large, and able to look the events up.
             let parts = self.values().map(|value| value.live_of(events));
             return parts.fold(CausalContext::default(), |live, part| live.joined(&part));
@@ -522,7 +545,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotStore for DotMap<K, S> {
             }
             self.note_digest(before, after);
         }
-        if let Some(index) = &mut self.keys_by_dot {
+        if let Some(index) = self.keys_by_dot.get_mut() {
             purged.ranges().for_each(|range| index.remove(range));
         }
         purged
@@ -537,7 +560,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotStore for DotMap<K, S> {
     }
 
     fn heap_bytes(&self) -> usize {
-        let index = self.keys_by_dot.as_ref().map_or(0, KeyIndex::heap_bytes);
+        let index = self.keys_by_dot.get().map_or(0, KeyIndex::heap_bytes);
         let inside: usize = self.values().map(DotStore::heap_bytes).sum();
         self.entries.heap_bytes() + inside + index
     }
@@ -564,7 +587,7 @@ impl<K, S> Default for DotMap<K, S> {
         Self {
             entries: SortedMap::default(),
             live_digest: 0,
-            keys_by_dot: None,
+            keys_by_dot: Lazy::new(),
         }
     }
 }
@@ -575,7 +598,7 @@ impl<K: Clone, S: Clone> Clone for DotMap<K, S> {
         Self {
             entries: self.entries.clone(),
             live_digest: self.live_digest,
-            keys_by_dot: None,
+            keys_by_dot: Lazy::new(),
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::{Dot, DotRange};
 /// the index [asks to be dropped](Self::is_worn) before such entries are most of it.
 ///
 /// **Invariants.** No two runs overlap.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct KeyIndex<K> {
     /// By the first dot of the run: counter of the last, and the key.
     runs: BTreeMap<Dot, (u64, K)>,

@@ -8,8 +8,13 @@ use crate::causal::dot_store::live_digest;
 use crate::collections::sorted_map::{Fresh, Met, Policy};
 use crate::{CausalContext, DotStore, Knows};
 
-/// Up to this number of events, looking each up in a large value is faster than scanning the value.
-const FEW_EVENTS: u64 = 16;
+/// Up to this number of ranges, a context is cheap enough to examine once for each value.
+const FEW_RANGES: usize = 256;
+
+/// Returns `true` if asking a large value for `events` is faster than scanning the value.
+pub(super) fn is_brief(events: &CausalContext) -> bool {
+    events.range_count() <= FEW_RANGES
+}
 
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
     /// Joins every key of both sides, and tells of each that changes as
@@ -27,7 +32,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         let mut join = Join {
             mine,
             theirs,
-            few_events: (theirs.as_context()).filter(|seen| seen.event_count() <= FEW_EVENTS),
+            few_events: (theirs.as_context()).filter(|seen| is_brief(seen)),
             is_disjoint,
             digest: self.live_digest.wrapping_add(news),
             tell,
@@ -41,7 +46,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
 struct Join<'a, M, T, F> {
     mine: &'a M,
     theirs: &'a T,
-    /// The context of the other side, if it is that of a small delta.
+    /// The context of the other side, if it has few ranges, as that of a small delta does.
     few_events: Option<&'a CausalContext>,
     /// Neither side has seen any event of the other, so all that is live on either side stays.
     is_disjoint: bool,

@@ -35,7 +35,7 @@ fn check(map: &DotMap<u16, DotSet>, live: &BTreeSet<Dot>) -> Result<(), TestCase
     prop_assert_eq!(held.collect::<Naive>(), naive(live));
     let fresh = self::map(live);
     prop_assert_eq!(map.live_digest, fresh.live_digest);
-    if let Some(index) = &map.keys_by_dot {
+    if let Some(index) = map.keys_by_dot.get() {
         for dot in live {
             let mut named = index.overlapping((*dot).into()).map(|(_, key)| *key);
             prop_assert_eq!(named.next(), Some(key(*dot)));
@@ -103,7 +103,10 @@ fn a_removal_finds_events_that_came_after_the_index_was_built() {
     let filled = a.change(|map| map.extend(keys.map(|key| (key, ())), |dots, ()| dots.replace()));
     b.join(&filled).unwrap();
     a.join(&b.change(|map| map.remove(&1))).unwrap();
-    assert!(a.keys_by_dot.is_some(), "the removal has built the index");
+    assert!(
+        a.keys_by_dot.get().is_some(),
+        "the removal has built the index"
+    );
     let replaced = a.change(|map| map.extend([(2, ()), (3, ())], |dots, ()| dots.replace()));
     b.join(&replaced).unwrap();
     a.join(&b.change(|map| map.remove(&2))).unwrap();
