@@ -1,6 +1,6 @@
 //! One writer's part of a running-total counter, and the operations on all parts.
 
-use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 
 use crate::causal::Clear;
 use crate::{CausalContext, DotFun, Edit, ReplicaId};
@@ -25,7 +25,6 @@ pub struct Count {
     /// The writer's own total.
     reached: Reached,
     /// The cancelled total of each writer, as of this writer's latest reset.
-    #[cfg_attr(feature = "serde", serde(deserialize_with = "decode_totals"))]
     removed: Totals,
 }
 
@@ -46,7 +45,31 @@ impl Reached {
     }
 }
 
-type Totals = BTreeMap<ReplicaId, Reached>;
+/// One total for each writer, in ascending order of the writers. Most lists have a single entry.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+struct Totals(Vec<(ReplicaId, Reached)>);
+
+impl Totals {
+    /// Returns the total of `writer`, which is zero if there is none.
+    fn of(&self, writer: ReplicaId) -> Reached {
+        self.find(writer)
+            .map_or(Reached::default(), |i| self.0[i].1)
+    }
+
+    /// Sets the total of `writer` to `reached`, unless it is already later.
+    fn raise(&mut self, writer: ReplicaId, reached: Reached) {
+        let i = self.find(writer).unwrap_or_else(|i| {
+            self.0.reserve_exact(1);
+            self.0.insert(i, (writer, Reached::default()));
+            i
+        });
+        self.0[i].1 = reached.max(self.0[i].1);
+    }
+
+    fn find(&self, writer: ReplicaId) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&writer, |(id, _)| *id)
+    }
+}
 
 impl Count {
     /// Returns the sum of the increments in `counts` that have not been reset, or `None` if there
@@ -59,7 +82,7 @@ impl Count {
             // A writer has several live counts while one of its deltas is missing. The last count
             // includes the others.
             let next = counts.peek().map(|(next, _)| next.replica);
-            let gone = cancelled.get(&dot.replica).copied().unwrap_or_default();
+            let gone = cancelled.of(dot.replica);
             if next != Some(dot.replica) && count.reached.number > gone.number {
                 let left = count.reached.sum.saturating_sub(gone.sum);
                 total = Some(left.saturating_add(total.unwrap_or(0)));
@@ -86,7 +109,7 @@ impl Count {
             return;
         }
         let dot = counts.parts().2.next_dot();
-        let totals = counts.values().filter_map(|c| c.removed.get(&dot.replica));
+        let totals = counts.values().map(|count| count.removed.of(dot.replica));
         let gone = totals.map(|total| total.number).max().unwrap_or(0);
         change_own(counts, |own| {
             if own.reached.number <= gone {
@@ -95,7 +118,7 @@ impl Count {
                 let number = dot.counter.saturating_mul(2) - 1;
                 let number = number.max(gone.saturating_add(1));
                 own.reached = Reached { number, sum: 0 };
-                own.removed.insert(dot.replica, own.reached);
+                own.removed.raise(dot.replica, own.reached);
             }
             own.reached.add(amount);
         });
@@ -112,7 +135,7 @@ impl Count {
 
     /// Estimates the heap memory of this count in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
-        crate::memory_use::tree_bytes::<(ReplicaId, Reached)>(self.removed.len())
+        self.removed.0.capacity() * size_of::<(ReplicaId, Reached)>()
     }
 }
 
@@ -131,16 +154,17 @@ impl Clear for DotFun<Count> {
         let mut removed = cancelled(store);
         for (dot, count) in store.iter() {
             if events.has_seen(dot) && !spared.contains(dot) {
-                raise(&mut removed, dot.replica, count.reached);
+                removed.raise(dot.replica, count.reached);
             }
         }
+        removed.0.shrink_to_fit();
         change_own(counts, |own| own.removed = removed);
     }
 
     fn cleared_except(&self, spared: &CausalContext) -> Self {
         let mut removed = cancelled(self);
         for (dot, count) in self.iter().filter(|(dot, _)| !spared.contains(*dot)) {
-            raise(&mut removed, dot.replica, count.reached);
+            removed.raise(dot.replica, count.reached);
         }
         let kept = self.iter().filter(|(dot, _)| spared.contains(*dot));
         kept.map(|(dot, count)| {
@@ -173,19 +197,31 @@ fn change_own(counts: &mut Edit<'_, DotFun<Count>>, change: impl FnOnce(&mut Cou
 
 /// Returns the latest total of each writer that any reset has cancelled.
 fn cancelled(counts: &DotFun<Count>) -> Totals {
-    let mut totals = Totals::new();
-    for (writer, reached) in counts.values().flat_map(|count| &count.removed) {
-        raise(&mut totals, *writer, *reached);
+    let totals = counts.values().flat_map(|count| &count.removed.0);
+    let mut totals: Vec<(ReplicaId, Reached)> = totals.copied().collect();
+    totals.sort_unstable_by(|a, b| a.0.cmp(&b.0).then(b.1.cmp(&a.1)));
+    totals.dedup_by_key(|(writer, _)| *writer);
+    for (_, reached) in &mut totals {
+        // Only a forged total is below zero.
+        *reached = Reached::default().max(*reached);
     }
-    totals
-}
-
-fn raise(totals: &mut Totals, writer: ReplicaId, reached: Reached) {
-    let held = totals.entry(writer).or_default();
-    *held = reached.max(*held);
+    Totals(totals)
 }
 
 #[cfg(feature = "serde")]
-fn decode_totals<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Totals, D::Error> {
-    crate::encoding::wire::ascending_map(deserializer, "cancelled totals of a counter")
+impl serde::Serialize for Totals {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(writer, reached)| (writer, reached)))
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<'de> serde::Deserialize<'de> for Totals {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let what = "cancelled totals of a counter";
+        let totals = crate::encoding::wire::ascending_map(deserializer, what)?;
+        let mut totals: Vec<_> = totals.into_iter().collect();
+        totals.shrink_to_fit();
+        Ok(Self(totals))
+    }
 }
