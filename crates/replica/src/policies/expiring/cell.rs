@@ -23,6 +23,8 @@ use super::{Condition, Lifetime};
 /// | a new deadline, and a write before that deadline | the write expires with the value |
 /// | a new deadline, and a write at or after that deadline | the events of that writer that the deadline's author had not seen survive without a deadline; all others expire |
 /// | a new deadline and [`delete`](Self::delete) | no value; a write that has seen both has no deadline |
+/// | a write before the deadline, and a write to the expired value | both survive, without the old deadline |
+/// | `persist` or a later deadline, and the removal of the expired value | no value |
 /// | a write and `delete` | the write survives without a deadline |
 ///
 /// An event survives as a whole. The event of a counter is its writer's total, so a surviving
