@@ -8,6 +8,8 @@ use replica::{Policy, Verdict};
 
 use crate::{Event, Site, steps};
 
+type Change = dyn Fn(&mut Site) -> Event;
+
 /// Two replicas that hold "old", with the timestamp 5 and the deadline 100.
 fn pair() -> (Site, Site) {
     let (mut a, mut b) = (Site::new(1), Site::new(2));
@@ -61,7 +63,7 @@ fn latest_of_concurrent_deadlines_wins() {
 #[test]
 fn next_put_or_delete_wins_over_amendment_and_expiry() {
     let (extend, cut_short) = (amend(Expiry::At(200)), amend(Expiry::At(0)));
-    let changes: [&dyn Fn(&mut Site) -> Event; 3] = [&extend, &cut_short, &expire];
+    let changes: [&Change; 3] = [&extend, &cut_short, &expire];
     for change in changes {
         let cell = race(change, |site| site.write(RegisterWrite::put("z"), 6));
         assert_eq!(
@@ -100,7 +102,7 @@ fn amendment_and_expiry_represent_only_the_put_that_they_derive_from() {
     let winner = b.write(RegisterWrite::put("winner"), 7);
     a.receive(&winner);
     let extend = amend(Expiry::At(100));
-    let changes: [(&dyn Fn(&mut Site) -> Event, _); 2] = [(&extend, 7), (&expire, 8)];
+    let changes: [(&Change, _); 2] = [(&extend, 7), (&expire, 8)];
     for (change, time) in changes {
         let own = change(&mut a).dot;
         let verdict = |dot| Register::verdict(Some(&a.cell()), dot);
