@@ -1,5 +1,7 @@
 //! Expiring causal values, forgotten counters and tables: their rules, their merging and their cost.
 
+#[path = "collections/cluster.rs"]
+mod cluster;
 #[path = "collections/cost.rs"]
 mod cost;
 #[path = "collections/encoding.rs"]

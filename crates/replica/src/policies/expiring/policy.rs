@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 
 use super::{Expiring, InvalidReply, KeyStep, Ttl};
 use crate::policies::replies;
-use crate::{CausalWrite, Execution, Mode, Policy, Verdict};
+use crate::{CausalWrite, Command, Execution, Mode, Outcome, Policy, Verdict};
 
 /// A policy like [`CausalValue`](crate::CausalValue) whose values can expire.
 ///
@@ -16,23 +16,46 @@ use crate::{CausalWrite, Execution, Mode, Policy, Verdict};
 /// `crdt` crate and derived structs do. [`Expiring`] states the outcomes of concurrent operations
 /// and the cost.
 ///
-/// Send an [`Operation`] with [`Command::Execute`](crate::Command::Execute), and decode the reply
-/// with [`Reply::decode`]. [`Command::Get`](crate::Command::Get) reads the value.
+/// Send an [`Operation`] [as a command](Operation::into_command), and read the result with
+/// [`Reply::from_outcome`]. [`Command::Get`] reads the value.
+///
+/// ```
+/// use replica::crdt::{DotFun, Edit, counter::Count};
+/// use replica::policies::expiring::{Condition, ExpiringValue, Expiry, KeyStep, Operation, Step};
+/// use replica::{CausalWrite, Cluster, Command, Level, NodeId, Outcome, Request};
+///
+/// #[derive(Debug, Clone, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+/// struct Hit;
+///
+/// impl CausalWrite for Hit {
+///     type Store = DotFun<Count>;
+///
+///     fn apply(&self, hits: &mut Edit<'_, Self::Store>) -> bool {
+///         Count::add_restarting(hits, 1);
+///         true
+///     }
+///
+///     fn size(&self) -> usize {
+///         0
+///     }
+/// }
+///
+/// // A rate limiter counts each hit, and opens a window of one hour unless one is open.
+/// let cluster = Cluster::builder(3).build_for::<ExpiringValue<Hit>>()?;
+/// let window = KeyStep::Expire(Expiry::AfterMs(3_600_000), Condition::IfUnset);
+/// let hit = Operation::from_iter([Step::Apply(Hit), Step::Key(window)]).into_command("ada");
+/// for node in cluster.nodes() {
+///     node.execute(Request::new(hit.clone(), Level::Quorum))?;
+/// }
+/// let get = Request::new(Command::get("ada".into()), Level::Quorum);
+/// let Outcome::Read { cell, .. } = cluster.node(NodeId(1)).execute(get)? else { unreachable!() };
+/// assert_eq!(Count::total(&cell.store), Some(3));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug)]
 pub struct ExpiringValue<W>(PhantomData<fn() -> W>);
 
 /// A list of steps that the coordinator applies to one key, in order and as one atomic write.
-///
-/// ```
-/// use replica::Mode;
-/// use replica::policies::expiring::{Condition, Expiry, KeyStep, Operation, Step};
-/// # #[derive(Debug)] struct Hit;
-///
-/// // A rate limiter counts a hit, and starts a window of one minute unless one is open.
-/// let window = KeyStep::Expire(Expiry::AfterMs(60_000), Condition::IfUnset);
-/// let hit = Operation::from_iter([Step::Apply(Hit), Step::Key(window)]);
-/// assert_eq!(hit.mode(), Mode::AfterRead);
-/// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Operation<W> {
@@ -67,6 +90,12 @@ impl<W> Operation<W> {
         &self.steps
     }
 
+    /// Returns the command that executes this operation on `key` in its [mode](Self::mode).
+    pub fn into_command(self, key: impl Into<Bytes>) -> Command<Self> {
+        let mode = self.mode();
+        Command::execute(key.into(), self, mode)
+    }
+
     /// Returns [`Mode::Read`] if no step writes, and [`Mode::AfterRead`] otherwise.
     ///
     /// An operation that only adds to the value can use [`Mode::Blind`], which saves a round. A
@@ -94,6 +123,16 @@ impl<W> FromIterator<Step<W>> for Operation<W> {
 }
 
 impl Reply {
+    /// Returns the reply to each step of the operation that produced `outcome`. The outcome of any
+    /// other command has no replies.
+    ///
+    /// # Errors
+    /// [`InvalidReply`] if the outcome does not come from this policy.
+    pub fn from_outcome<S>(outcome: &Outcome<Expiring<S>>) -> Result<Vec<Self>, InvalidReply> {
+        let reply = outcome.reply();
+        reply.map_or(Ok(Vec::new()), |reply| Self::decode(reply))
+    }
+
     /// Decodes the reply to an [`Operation`] into one reply for each step.
     ///
     /// # Errors

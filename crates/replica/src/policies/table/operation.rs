@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{IncrementError, InvalidReply, KeyRange, Page, Scan, Table};
-use crate::Mode;
-use crate::policies::expiring::{KeyStep, Ttl};
+use super::{FieldMap, IncrementError, InvalidReply, KeyRange, Page, Scan, Table};
+use crate::policies::expiring::{Expiring, KeyStep, Ttl};
 use crate::policies::replies;
+use crate::{Command, Mode, Outcome};
 
 /// A list of steps that the coordinator applies to one partition key, in order and as one atomic
 /// write. Each step sees the effects of the steps before it.
@@ -88,6 +88,12 @@ impl Operation {
         &self.steps
     }
 
+    /// Returns the command that executes this operation on `key` in its [mode](Self::mode).
+    pub fn into_command(self, key: impl Into<Bytes>) -> Command<Self> {
+        let mode = self.mode();
+        Command::execute(key.into(), self, mode)
+    }
+
     /// Returns [`Mode::Read`] if no step writes, and [`Mode::AfterRead`] otherwise.
     pub fn mode(&self) -> Mode {
         match self.steps.iter().all(Step::is_read) {
@@ -128,6 +134,16 @@ impl Step {
 }
 
 impl Reply {
+    /// Returns the reply to each step of the operation that produced `outcome`. The outcome of any
+    /// other command has no replies.
+    ///
+    /// # Errors
+    /// [`InvalidReply`] if the outcome does not come from this policy.
+    pub fn from_outcome(outcome: &Outcome<Expiring<FieldMap>>) -> Result<Vec<Self>, InvalidReply> {
+        let reply = outcome.reply();
+        reply.map_or(Ok(Vec::new()), |reply| Self::decode(reply))
+    }
+
     /// Decodes the reply to an [`Operation`] into one reply for each step.
     ///
     /// # Errors

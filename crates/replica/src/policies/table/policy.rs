@@ -10,8 +10,8 @@ use crate::{Execution, Policy, Verdict};
 
 /// A policy that stores an ordered map from sort keys to values under each partition key.
 ///
-/// Send an [`Operation`] with [`Command::Execute`](crate::Command::Execute) in its
-/// [mode](Operation::mode), and decode the reply with [`Reply::decode`].
+/// Send an [`Operation`] [as a command](Operation::into_command), and read the result with
+/// [`Reply::from_outcome`].
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
@@ -20,12 +20,33 @@ use crate::{Execution, Policy, Verdict};
 /// | a put, and a delete of its entry, range or partition key | the put wins |
 ///
 /// At level `Quorum`, a write replaces every write of its sort keys that was acknowledged before,
-/// whatever the clocks show. [`FieldMap`] has the rules for increments. A deadline applies to the
-/// whole partition key, by the rules of [`Expiring`].
+/// whatever the clocks show. Timestamps follow real time only with
+/// [`ClockKind::Hybrid`](crate::ClockKind), and a table cannot use `ClockKind::Caller`.
+/// [`FieldMap`] has the rules for increments. A deadline applies to the whole partition key, by the
+/// rules of [`Expiring`].
 ///
 /// **Cost.** A step takes O(log n) amortised time for each entry that it reads or writes, in a
 /// partition key with n entries. All entries of a partition key are one cell on the same replicas,
 /// so a replica that has missed a write may receive all of them.
+///
+/// ```
+/// use replica::policies::table::{KeyRange, Operation, Reply, Scan, Step, Table};
+/// use replica::{Cluster, Level, NodeId, Request};
+///
+/// let cluster = Cluster::builder(3).build_for::<Table>()?;
+/// let days = ["05-31", "06-01", "06-02"];
+/// let batch: Operation = days.map(|day| Step::Put(day.into(), "sun".into())).into_iter().collect();
+/// cluster.node(NodeId(1)).execute(Request::new(batch.into_command("oslo"), Level::Quorum))?;
+///
+/// // Another node reads the last day of June.
+/// let scan = Operation::from(Step::Scan(Scan::new(KeyRange::prefix("06-")).reverse().limit(1)));
+/// let request = Request::new(scan.into_command("oslo"), Level::Quorum);
+/// let replies = Reply::from_outcome(&cluster.node(NodeId(2)).execute(request)?)?;
+/// let [Reply::Page(page)] = &replies[..] else { unreachable!() };
+/// assert_eq!(page.entries, [("06-02".into(), "sun".into())]);
+/// assert_eq!(page.next, Some("06-01".into()));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[doc(alias = "sort key", alias = "range read", alias = "wide column")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Table;

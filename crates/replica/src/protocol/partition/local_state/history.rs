@@ -5,9 +5,7 @@
 //! preserves it because its receiver first checks the events that the delta requires.
 
 use bytes::Bytes;
-use crdt::{
-    CausalContext, Cell, Claim, Dot, KeyListing, Known, Lattice as _, Listing,
-};
+use crdt::{CausalContext, Cell, Claim, Dot, KeyListing, Known, Lattice as _, Listing};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
