@@ -9,8 +9,7 @@
 
 use crdt::Listing;
 use replica::{
-    Command, Message, MessageOf, Node, NodeId, NodeMessage, Now, Policy, Request, RequestError,
-    RequestId,
+    Message, MessageOf, Node, NodeId, NodeMessage, Now, Policy, Request, RequestError, RequestId,
 };
 use std::time::{Duration, Instant};
 
@@ -69,9 +68,9 @@ impl Admission {
             });
         }
         request.timeout_ms = Some(allowed_ms - self.waited_ms);
-        if let Command::Write { key, write, .. } = &request.command
+        if let Some(write) = request.command.written()
             && let Some(refusal) = self.refusal(node.config().node, || P::is_removal(write))
-            && node.partition_for(key).is_some()
+            && node.partition_for(request.command.key()).is_some()
         {
             return Err(refusal);
         }
@@ -105,21 +104,23 @@ impl Admission {
 fn is_removal<P: Policy>(node: &Node<P>, message: &MessageOf<P>) -> bool {
     match message {
         NodeMessage::Forward { request, .. } => {
-            matches!(&request.command, Command::Write { write, .. } if P::is_removal(write))
+            request.command.written().is_some_and(P::is_removal)
         }
         NodeMessage::Partition { envelope, .. } => {
-            let Message::Write { listing, .. } = &envelope.message else {
-                return false;
+            let (listing, is_whole) = match &envelope.message {
+                Message::Write { listing, .. } => (listing, true),
+                Message::Delta { listing, .. } => (listing, false),
+                _ => return false,
             };
             let Listing::Key(delta) = &**listing else {
                 return false;
             };
-            // A replicated write carries the key's new state, not the operation.
+            // A replicated write carries the key's new state, or only the events that it adds.
             let (key, new) = (delta.key(), delta.cell());
             let old = node
                 .partition_for(key)
                 .and_then(|partition| partition.replica().map().get(key));
-            P::is_deleted(new) || old.is_some_and(|old| P::weight(new) < P::weight(old))
+            P::is_deleted(new) || is_whole && old.is_some_and(|old| P::weight(new) < P::weight(old))
         }
         _ => false,
     }
@@ -134,9 +135,11 @@ fn carries_entries<C, W>(message: &NodeMessage<C, W>) -> bool {
     matches!(
         envelope.message,
         Message::Write { .. }
+            | Message::Delta { .. }
             | Message::Repair { .. }
             | Message::WriteBack { .. }
             | Message::SyncAnswer(_)
+            | Message::ExtendedSyncAnswer { .. }
             | Message::TransferAnswer { .. }
     )
 }

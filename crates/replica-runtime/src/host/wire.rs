@@ -145,13 +145,17 @@ pub fn weight<P: Policy>(message: &MessageOf<P>) -> usize {
             .map(listing_weight::<P>)
             .sum(),
         NodeMessage::Forward { request, .. } => match &request.command {
-            Command::Write { write, .. } => P::size(write),
+            Command::Write { write, .. } | Command::Execute { write, .. } => P::size(write),
             _ => 0,
         },
         NodeMessage::Answer {
             result: Ok(Outcome::Read { cell, .. }),
             ..
         } => P::weight(cell),
+        NodeMessage::Answer {
+            result: Ok(Outcome::Executed { reply, .. }),
+            ..
+        } => reply.len(),
         _ => 0,
     }
 }
