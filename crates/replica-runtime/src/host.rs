@@ -49,6 +49,7 @@ pub use mailbox::{InboxLimits, Mailbox};
 use crate::cluster::{ClusterId, ClusterStanding};
 use crate::disk::StoreReader;
 use crate::lock;
+use crate::net::tcp::Versions;
 use crate::net::{Frame, Handler, Transport};
 use links::Links;
 use startup::{Event, Startup};
@@ -80,6 +81,11 @@ pub trait Service: Send + Sync + 'static {
 
     /// Encodes this node's bootstrap state for a peer.
     fn encode_standing(&self, standing: ClusterStanding) -> Frame;
+
+    /// Processes a completed handshake with `peer`. It MUST NOT block. See [`Handler::greeted`].
+    fn greeted(&self, peer: NodeId, versions: Versions) {
+        let _ = (peer, versions);
+    }
 
     /// Returns whether the node joins a cluster that the transport reports through
     /// [`Handler::cluster`]. That is safe only if the transport has compared all cluster-wide settings.
@@ -325,6 +331,12 @@ impl Handler for Arrivals {
     fn heard(&self, from: NodeId) {
         if let Some(host) = self.0.upgrade() {
             lock(&host.links).heard_from(from);
+        }
+    }
+
+    fn greeted(&self, peer: NodeId, versions: Versions) {
+        if let Some(host) = self.0.upgrade() {
+            host.service.greeted(peer, versions);
         }
     }
 

@@ -65,6 +65,12 @@ pub trait Handler: Send + Sync + 'static {
         let _ = from;
     }
 
+    /// Reports a completed handshake in which `peer` offered `versions`. The call precedes every
+    /// frame of that connection. The default does nothing.
+    fn greeted(&self, peer: NodeId, versions: tcp::Versions) {
+        let _ = (peer, versions);
+    }
+
     /// Reports the cluster of the peer `from` to a node that was started without one
     /// ([`TransportOptions::cluster`](tcp::TransportOptions::cluster)). The default does nothing.
     ///

@@ -33,6 +33,8 @@ pub enum Signal {
     Leave,
     /// Process the inputs that are already in the inbox, close the store and end.
     Stop,
+    /// No node runs version 0.1.0 any more. See [`replica::Node::handle_upgraded`].
+    Upgraded,
 }
 
 /// The lifecycle state of a node.

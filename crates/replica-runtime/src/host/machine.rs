@@ -149,6 +149,7 @@ impl<P: Policy> Keyspace for replica::Node<P> {
             Signal::AcceptLoss => self.handle_accept_loss(now),
             Signal::RaiseHorizon(horizon) => self.handle_horizon(horizon, now),
             Signal::Leave => self.handle_leave(),
+            Signal::Upgraded => self.handle_upgraded(),
             Signal::Save | Signal::Stop => {}
         }
     }

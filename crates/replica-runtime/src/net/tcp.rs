@@ -93,6 +93,8 @@ struct Shared {
     handler: Arc<dyn Handler>,
     resolver: Resolver,
     cluster: watch::Sender<Option<ClusterId>>,
+    /// The versions that this node offers. Only the minimum changes, and it only rises.
+    versions: watch::Sender<Versions>,
     peers: Peers,
     /// The address that this node gives to its peers, if it accepts unlisted nodes.
     own_address: Option<String>,
@@ -234,6 +236,7 @@ impl TcpTransport {
         let (stop, stopped) = watch::channel(false);
         let shared = Arc::new(Shared {
             cluster: watch::Sender::new(options.cluster),
+            versions: watch::Sender::new(options.versions),
             options,
             handler,
             resolver,
@@ -306,6 +309,32 @@ impl TcpTransport {
     pub fn version(&self, node: NodeId) -> u16 {
         let earliest = self.shared.options.versions.min;
         self.shared.peers.get(node).map_or(earliest, Peer::version)
+    }
+
+    /// Returns the versions that `node` offered in its latest handshake.
+    ///
+    /// Returns `None` unless the node is connected in at least one direction, because another
+    /// program may have replaced it since.
+    pub fn offered_versions(&self, node: NodeId) -> Option<Versions> {
+        self.shared.peers.get(node).and_then(Peer::offered)
+    }
+
+    /// Returns the versions that this node offers.
+    pub fn versions(&self) -> Versions {
+        *self.shared.versions.borrow()
+    }
+
+    /// Stops offering the versions below `min`, and disconnects the peers that need them.
+    ///
+    /// All outgoing connections are re-established. A peer therefore learns the new minimum from
+    /// [`offered_versions`](Self::offered_versions) before it receives a frame that is sent after
+    /// this call.
+    pub fn require_version(&self, min: u16) {
+        self.shared.versions.send_if_modified(|versions| {
+            let rises = versions.min < min;
+            versions.min = versions.min.max(min);
+            rises
+        });
     }
 
     /// Sets this node's cluster ID once it is known.

@@ -17,7 +17,7 @@ use tokio::time;
 use tokio_util::codec::Decoder as _;
 
 use super::error::LinkError;
-use super::handshake::{self, Answer, Hello, Lane, Refusal, Welcome};
+use super::handshake::{self, Answer, Hello, Lane, Refusal, Versions, Welcome};
 use super::lane::HEARTBEAT;
 use super::receiving::{Receiving, codec};
 use super::stream::Stream;
@@ -36,6 +36,7 @@ struct Incoming {
     stream: Stream,
     lane: IncomingLane,
     cluster: Option<ClusterId>,
+    offered: Versions,
     buffer: BytesMut,
 }
 
@@ -175,7 +176,8 @@ async fn greet(
     };
     let mut buffer = BytesMut::new();
     let frame = read_frame(&mut stream, &mut buffer, handshake::MAX_BYTES).await?;
-    let checked = Hello::decode(&frame, options.versions).and_then(|hello| {
+    let versions = *shared.versions.borrow();
+    let checked = Hello::decode(&frame, versions).and_then(|hello| {
         if let Some(identity) = &identity
             && !identity.is(hello.node, &options.cluster_name)
         {
@@ -188,7 +190,7 @@ async fn greet(
         Ok(hello) => hello,
         Err(error) => {
             if let LinkError::Refused(refusal) = &error {
-                let answer = Answer::refused(refusal).encode(options.versions);
+                let answer = Answer::refused(refusal).encode(versions);
                 write_frame(&mut stream, &answer).await?;
                 stream.shutdown().await?;
             }
@@ -201,16 +203,19 @@ async fn greet(
     if let Some(other) = shared.peers[&hello.node].greeted_by(hello.process, address) {
         tracing::warn!(peer = %hello.node, %address, %other, "two processes use the same node id and keep replacing each other's connection");
     }
+    let offered = handshake::offered_versions(&frame)?;
+    shared.peers[&hello.node].note_offered(offered);
     // Register the lane before replying, because the peer then closes the connection that this one
     // replaces.
     let lane = IncomingLane::new(shared, hello.node, hello.lane);
+    shared.handler.greeted(hello.node, offered);
     let ours = *shared.cluster.borrow();
     let answer = Answer::Welcome(Welcome {
         node: options.node,
         cluster: ours,
         nonce: hello.nonce,
     });
-    write_frame(&mut stream, &answer.encode(options.versions)).await?;
+    write_frame(&mut stream, &answer.encode(versions)).await?;
     if let (None, Some(theirs)) = (ours, hello.cluster) {
         shared.handler.cluster(hello.node, theirs);
     }
@@ -219,6 +224,7 @@ async fn greet(
         stream,
         lane,
         cluster: hello.cluster,
+        offered,
         buffer,
     })
 }
@@ -235,7 +241,8 @@ async fn receive(incoming: Incoming, shared: &Shared, current: &Current) -> Link
     drop(before);
     shared.peers[&from].was_heard_of();
     let mut cluster = shared.cluster.subscribe();
-    let theirs = incoming.cluster;
+    let mut versions = shared.versions.subscribe();
+    let (theirs, offered) = (incoming.cluster, incoming.offered);
     let mut reader = Reader::new(incoming);
     loop {
         tokio::select! {
@@ -246,6 +253,9 @@ async fn receive(incoming: Incoming, shared: &Shared, current: &Current) -> Link
                     Ok(Err(refusal)) => refusal.into(),
                     _ => LinkError::Closed,
                 };
+            }
+            Ok(ours) = versions.wait_for(|ours| ours.common(offered).is_none()) => {
+                return Refusal::of_versions(*ours, offered).into();
             }
             read = reader.read_some() => if let Err(error) = read {
                 return error;

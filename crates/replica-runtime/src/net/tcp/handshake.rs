@@ -19,7 +19,8 @@ use crate::cluster::{StoreTerms, TermsDifference};
 /// The wire protocol versions that this program supports.
 ///
 /// A version covers the messages and all layers below them. Versions before 4 were never released.
-pub const VERSIONS: Versions = Versions { min: 4, max: 5 };
+/// Release 0.1.0 supports versions 4 and 5.
+pub const VERSIONS: Versions = Versions { min: 4, max: 6 };
 
 /// The maximum size of a handshake frame.
 pub(super) const MAX_BYTES: usize = 1024;
@@ -105,6 +106,11 @@ pub(super) enum Refusal {
     )]
     Version { ours: Versions, theirs: Versions },
     #[error(
+        "no common protocol version: the cluster has been upgraded and needs version {needed} or \
+         later, but the refused node supports {theirs}; run a newer program on that node"
+    )]
+    Outdated { needed: u16, theirs: Versions },
+    #[error(
         "the connecting node claims to be {0}, but its certificate was not issued for that node"
     )]
     Certificate(NodeId),
@@ -132,6 +138,22 @@ pub(super) enum Refusal {
     Terms(#[from] TermsDifference),
 }
 
+impl Refusal {
+    /// Returns the reason for rejecting a node that has no version in common with this one.
+    pub(super) const fn of_versions(ours: Versions, theirs: Versions) -> Self {
+        let needed = ours.min;
+        match theirs.max < needed && needed > VERSIONS.min {
+            true => Self::Outdated { needed, theirs },
+            false => Self::Version { ours, theirs },
+        }
+    }
+}
+
+/// Returns the versions that the sender of a handshake frame offers.
+pub(super) fn offered_versions(frame: &[u8]) -> Result<Versions, LinkError> {
+    Ok(decode_prefix(frame)?.0)
+}
+
 impl Hello {
     pub(super) fn encode(&self, versions: Versions) -> Vec<u8> {
         match &self.address {
@@ -155,7 +177,7 @@ impl Hello {
     pub(super) fn decode(bytes: &[u8], ours: Versions) -> Result<Self, LinkError> {
         let (theirs, rest) = decode_prefix(bytes)?;
         if ours.common(theirs).is_none() {
-            return Err(Refusal::Version { ours, theirs }.into());
+            return Err(Refusal::of_versions(ours, theirs).into());
         }
         let (hello, later) = postcard::take_from_bytes(rest)
             .map_err(|_| LinkError::Malformed("its handshake request cannot be decoded"))?;
@@ -211,7 +233,7 @@ impl Answer {
             .map_err(|_| LinkError::Malformed("its handshake reply cannot be decoded"))?;
         match (answer, ours.common(theirs)) {
             (Self::Refused(reason), _) => Err(LinkError::RefusedByPeer(printable(&reason))),
-            (Self::Welcome(_), None) => Err(Refusal::Version { ours, theirs }.into()),
+            (Self::Welcome(_), None) => Err(Refusal::of_versions(ours, theirs).into()),
             (Self::Welcome(welcome), Some(version)) => Ok((welcome, version)),
         }
     }

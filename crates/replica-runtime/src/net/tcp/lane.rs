@@ -17,7 +17,7 @@ use tokio::time::{self, Instant, MissedTickBehavior};
 use super::backoff::Backoff;
 use super::batch::Batch;
 use super::error::LinkError;
-use super::handshake::{self, Answer, Hello, Lane};
+use super::handshake::{self, Answer, Hello, Lane, Versions};
 use super::peer::Peer;
 use super::stream::Stream;
 use super::{Shared, accept, stopped};
@@ -36,9 +36,12 @@ pub(super) const HEARTBEAT: [u8; 4] = [0; 4];
 enum End {
     /// The transport is stopping, and all queued frames have been written.
     Stopped,
-    /// The connection was made without the cluster ID, or with a different one.
-    ClusterChanged,
+    /// The cluster ID or the offered versions have changed since the handshake.
+    HelloChanged,
 }
+
+/// A connection that has completed its handshake, and the versions that the peer offered.
+type Greeted = (Stream, Versions);
 
 /// One lane to one peer.
 struct Dialler {
@@ -46,6 +49,7 @@ struct Dialler {
     to: NodeId,
     lane: Lane,
     cluster: watch::Receiver<Option<ClusterId>>,
+    versions: watch::Receiver<Versions>,
     /// The address of the last connection that completed its handshake.
     last_good: Option<SocketAddr>,
 }
@@ -59,12 +63,13 @@ pub(super) async fn run(
 ) {
     let times = shared.options.timeouts.clone();
     let mut backoff = Backoff::new(times.reconnect_min, times.reconnect_max);
-    let cluster = shared.cluster.subscribe();
+    let (cluster, versions) = (shared.cluster.subscribe(), shared.versions.subscribe());
     let mut dialler = Dialler {
         shared,
         to,
         lane,
         cluster,
+        versions,
         last_good: None,
     };
     let mut before = None;
@@ -76,23 +81,24 @@ pub(super) async fn run(
         };
         drop(before.take());
         let ended = match connected {
-            Ok(mut stream) => {
+            Ok((mut stream, offered)) => {
                 let since = Instant::now();
                 dialler.is_up();
+                dialler.shared.handler.greeted(to, offered);
                 let ended = dialler.drive(&mut stream, &mut stop).await;
                 if since.elapsed() > times.reconnect_max {
                     backoff.reset();
                 }
                 // Keep the old connection until a new one replaces it, so that the peer sees no
                 // outage.
-                before = matches!(ended, Ok(End::ClusterChanged)).then_some(stream);
+                before = matches!(ended, Ok(End::HelloChanged)).then_some(stream);
                 ended
             }
             Err(error) => Err(error),
         };
         match ended {
             Ok(End::Stopped) => break,
-            Ok(End::ClusterChanged) => continue,
+            Ok(End::HelloChanged) => continue,
             Err(error) => dialler.is_down(&error),
         }
         let wait = async {
@@ -143,7 +149,7 @@ impl Dialler {
 
     /// Looks up the peer and connects to it. If DNS fails, tries the last good address: the
     /// handshake detects if another process has that address by now.
-    async fn connect(&mut self) -> Result<Stream, LinkError> {
+    async fn connect(&mut self) -> Result<Greeted, LinkError> {
         let name = self.peer().address();
         let dns = match self.shared.resolver.resolve(&name).await {
             Ok(found) => return self.connect_to(&name, found).await,
@@ -153,10 +159,10 @@ impl Dialler {
             return Err(dns);
         };
         match self.connect_to(&address.to_string(), vec![address]).await {
-            Ok(stream) => {
+            Ok(greeted) => {
                 let (node, lane) = (self.to.0, self.lane);
                 tracing::warn!(node, ?lane, %address, error = %dns, "DNS failed; using the peer's last good address");
-                Ok(stream)
+                Ok(greeted)
             }
             Err(cause) => Err(LinkError::Fallback {
                 dns: Box::new(dns),
@@ -170,17 +176,17 @@ impl Dialler {
         &mut self,
         name: &str,
         addresses: Vec<SocketAddr>,
-    ) -> Result<Stream, LinkError> {
+    ) -> Result<Greeted, LinkError> {
         let times = self.shared.options.timeouts.clone();
         let tcp = connect_to_one(name, times.connect, addresses).await?;
         let address = tcp.peer_addr()?;
         let greeted = time::timeout(times.handshake, self.greet(tcp)).await;
-        let stream = greeted.unwrap_or(Err(LinkError::HandshakeTimeout(times.handshake)))?;
+        let greeted = greeted.unwrap_or(Err(LinkError::HandshakeTimeout(times.handshake)))?;
         self.last_good = Some(address);
-        Ok(stream)
+        Ok(greeted)
     }
 
-    async fn greet(&mut self, tcp: TcpStream) -> Result<Stream, LinkError> {
+    async fn greet(&mut self, tcp: TcpStream) -> Result<Greeted, LinkError> {
         tcp.set_nodelay(true)?;
         let options = &self.shared.options;
         let mut stream: Stream = match &options.tls {
@@ -201,21 +207,24 @@ impl Dialler {
             terms: options.terms,
             address: self.shared.own_address.clone(),
         };
-        accept::write_frame(&mut stream, &hello.encode(options.versions)).await?;
+        let versions = *self.versions.borrow_and_update();
+        accept::write_frame(&mut stream, &hello.encode(versions)).await?;
         let mut buffer = BytesMut::new();
         let answer = accept::read_frame(&mut stream, &mut buffer, handshake::MAX_BYTES).await?;
-        let (welcome, version) = Answer::decode(&answer, options.versions)?;
+        let (welcome, version) = Answer::decode(&answer, versions)?;
         welcome.check(self.to, &hello)?;
         if !buffer.is_empty() {
             return Err(LinkError::Malformed(
                 "it sent unexpected data after its handshake reply",
             ));
         }
+        let offered = handshake::offered_versions(&answer)?;
+        self.peer().note_offered(offered);
         if let (None, Some(theirs)) = (hello.cluster, welcome.cluster) {
             self.shared.handler.cluster(self.to, theirs);
         }
         self.peer().note_version(self.lane, version);
-        Ok(stream)
+        Ok((stream, offered))
     }
 
     /// Writes queued frames and heartbeats until the connection ends.
@@ -250,7 +259,8 @@ impl Dialler {
                     while matches!(stream.read(&mut echo).await, Ok(1..)) {}
                     return Ok(End::Stopped);
                 }
-                _ = self.cluster.changed() => return Ok(End::ClusterChanged),
+                _ = self.cluster.changed() => return Ok(End::HelloChanged),
+                _ = self.versions.changed() => return Ok(End::HelloChanged),
                 _ = ticks.tick() => {
                     if writer.alive.elapsed() > dead {
                         return Err(LinkError::Dead(dead));

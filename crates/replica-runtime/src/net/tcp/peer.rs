@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 use super::counters::PeerCounters;
-use super::handshake::Lane;
+use super::handshake::{Lane, Versions};
 use super::options::TransportLimits;
 use super::queue::Queue;
 
@@ -44,6 +44,8 @@ struct Link {
     /// ends.
     incoming: [usize; 2],
     trouble: Option<String>,
+    /// The versions that the peer offered in its latest handshake, in either direction.
+    offered: Option<Versions>,
 }
 
 /// The last two processes that have identified themselves as this peer, with their addresses.
@@ -86,6 +88,19 @@ impl Peer {
     /// Records the version that was negotiated for a lane.
     pub(super) fn note_version(&self, lane: Lane, version: u16) {
         self.lanes[lane as usize].version.store(version, Relaxed);
+    }
+
+    /// Records the versions that the peer offered in a handshake. Call this before the lane counts
+    /// as connected.
+    pub(super) fn note_offered(&self, versions: Versions) {
+        self.link().offered = Some(versions);
+    }
+
+    /// Returns the versions that the peer last offered, while any of its lanes is connected.
+    pub(super) fn offered(&self) -> Option<Versions> {
+        let link = self.link();
+        let is_connected = link.up.contains(&true) || link.incoming != [0; 2];
+        link.offered.filter(|_| is_connected)
     }
 
     /// Returns the version that both lanes support. They can differ if the peer was replaced
