@@ -6,15 +6,22 @@ mod record;
 mod strings;
 mod types;
 
+use bytes::Bytes;
 use crdt::CausalContext;
+use replica::policies::register;
 use replica::{Command, Floor, Outcome, Policy, Request};
 use std::sync::Arc;
 
-use crate::model::store::{ConflictPolicy, Contents, Operation, Space, StoreAnswer, StoreRequest};
+use crate::model::store::{
+    ConflictPolicy, Contents, Kinds, Operation, Space, StoreAnswer, StoreRequest,
+};
 
 pub use counter::{Count, Counter};
 pub use members::{MEMBER_BYTES, Members};
-pub use record::{RecordError, RecordReply, RecordResult, RecordStep, RecordSummary, ScanRange};
+pub use record::{
+    RecordCell, RecordError, RecordReply, RecordResult, RecordStep, RecordSummary, RecordWrite,
+    Records, ScanRange,
+};
 pub(crate) use types::Told;
 pub use types::{MAX_SET_BYTES, MadeWrite, StoredRecord, TypedWrite, Types};
 
@@ -32,6 +39,11 @@ pub trait StorePolicy: Policy {
 
     /// What a key with this cell holds.
     fn contents(cell: &Self::Cell) -> Contents;
+
+    /// Returns the kinds of value in a cell, including a hash. The cell's deadline is ignored.
+    fn kinds(cell: &Self::Cell) -> Kinds {
+        Self::contents(cell).into()
+    }
 
     /// The request as the protocol has it.
     fn request(request: StoreRequest) -> Request<Self::Write> {
@@ -84,7 +96,20 @@ pub trait StorePolicy: Policy {
                 stable,
                 effect: None,
             },
-            _ => unreachable!("there are two outcomes"),
+            other => StoreAnswer::Written {
+                took_effect: matches!(
+                    other,
+                    Outcome::Executed {
+                        took_effect: true,
+                        ..
+                    }
+                ),
+                timestamp: None,
+                acknowledged: 1,
+                seen: other.seen().clone(),
+                stable: Arc::clone(other.stable()),
+                effect: None,
+            },
         }
     }
 }
@@ -93,6 +118,20 @@ pub trait StorePolicy: Policy {
 pub trait StringPolicy: StorePolicy {
     /// Whether this is the one that a store with this setting uses.
     fn serves(conflict: ConflictPolicy) -> bool;
+
+    /// Returns the command that executes `steps` on `key`, or `None` if the policy has no steps.
+    fn execute_steps(key: Bytes, steps: Vec<register::Step>) -> Option<Command<Self::Write>> {
+        let _none = (key, steps);
+        None
+    }
+}
+
+/// Returns the kinds of value that a read of `cell` finds at the time `unix_ms`.
+pub(crate) fn kinds_at<P: StorePolicy>(cell: &P::Cell, unix_ms: u64) -> Kinds {
+    match P::deadline(cell) {
+        Some(deadline) if deadline <= unix_ms => P::kinds(&P::as_of(cell, unix_ms)),
+        _ => P::kinds(cell),
+    }
 }
 
 fn string_contents(is_visible: bool) -> Contents {

@@ -1,10 +1,12 @@
 //! The members of a set, which a node shares with its answers.
 
 use bytes::Bytes;
-use crdt::{AddWinsSet, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
+use crdt::causal::Clear;
+use crdt::{AddWinsSet, CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 use serde::{Deserialize, Serialize};
-use std::ops::Deref;
-use std::sync::{Arc, OnceLock};
+use std::collections::BTreeSet;
+use std::ops::{Bound, Deref};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use crate::backpressure::Aside;
 
@@ -15,7 +17,7 @@ pub const MEMBER_BYTES: usize = 16;
 ///
 /// A clone takes the same time however many there are: it shares them until one side changes them, which copies them
 /// once. So a node answers with the set that it holds, and whoever asked looks into it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Members(Arc<Held>);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -25,20 +27,74 @@ struct Held {
     /// What [`Members::bytes`] says, once somebody has asked.
     #[serde(skip)]
     bytes: Aside<OnceLock<usize>>,
+    /// The members in ascending order, built by the first scan. The index may also hold removed
+    /// members, because a join does not report them.
+    #[serde(skip)]
+    index: Aside<OnceLock<BTreeSet<Bytes>>>,
 }
 
 impl Members {
     /// Their bytes, each member with [`MEMBER_BYTES`]. Counted once after each change.
     pub fn bytes(&self) -> usize {
         let size = |member: &Bytes| member.len() + MEMBER_BYTES;
-        let Held { set, bytes } = &*self.0;
+        let Held { set, bytes, .. } = &*self.0;
         *bytes.0.get_or_init(|| set.iter().map(size).sum())
     }
 
-    /// The set, to be changed.
-    pub(super) fn edit<'e>(members: &'e mut Edit<'_, Self>) -> Edit<'e, AddWinsSet<Bytes>> {
+    /// Iterates over the members that follow `after`, in ascending order. The first call sorts them.
+    pub(super) fn ascending_after(&self, after: Option<&Bytes>) -> impl Iterator<Item = &Bytes> {
+        let index = self
+            .0
+            .index
+            .0
+            .get_or_init(|| self.iter().cloned().collect());
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let members = index.range::<Bytes, _>((start, Bound::Unbounded));
+        members.filter(|member| self.contains(*member))
+    }
+
+    /// Adds members, and returns how many of them are new.
+    pub(super) fn add_all(set: &mut Edit<'_, Self>, members: &[Bytes]) -> usize {
+        let before = set.len();
+        if !members.is_empty() {
+            Self::edit(set).extend(members.iter().cloned());
+            set.parts().0.update_index(|| members.iter());
+        }
+        set.len() - before
+    }
+
+    /// Removes members, and returns how many of them were in the set.
+    pub(super) fn remove_all(set: &mut Edit<'_, Self>, members: &[Bytes]) -> usize {
+        let present = members.iter().filter(|member| set.contains(*member));
+        let present: BTreeSet<&Bytes> = present.collect();
+        for member in &present {
+            Self::edit(set).remove(*member);
+            set.parts().0.update_index(|| std::iter::once(*member));
+        }
+        present.len()
+    }
+
+    fn edit<'e>(members: &'e mut Edit<'_, Self>) -> Edit<'e, AddWinsSet<Bytes>> {
         let (held, delta, events) = members.parts();
         Edit::new(held.set_mut(), delta.set_mut(), events)
+    }
+
+    /// Updates the index, if there is one, for the members that a change has `touched`. Drops the
+    /// index once most of its members are removed.
+    fn update_index<'a, I: Iterator<Item = &'a Bytes>>(&mut self, touched: impl FnOnce() -> I) {
+        let Held { set, index, .. } = Arc::make_mut(&mut self.0);
+        let Some(sorted) = index.0.get_mut() else {
+            return;
+        };
+        for member in touched() {
+            match set.contains(member) {
+                true => sorted.insert(member.clone()),
+                false => sorted.remove(member),
+            };
+        }
+        if sorted.len() > 2 * set.len() {
+            index.0.take();
+        }
     }
 
     fn set_mut(&mut self) -> &mut AddWinsSet<Bytes> {
@@ -47,6 +103,16 @@ impl Members {
         &mut held.set
     }
 }
+
+impl Default for Members {
+    /// Returns a shared empty set, so that a record without a set allocates nothing for it.
+    fn default() -> Self {
+        static EMPTY: LazyLock<Arc<Held>> = LazyLock::new(Arc::default);
+        Self(Arc::clone(&EMPTY))
+    }
+}
+
+impl Clear for Members {}
 
 impl Deref for Members {
     type Target = AddWinsSet<Bytes>;
@@ -69,13 +135,30 @@ impl DotStore for Members {
         self.0.set.is_live(dot)
     }
 
+    fn live_of(&self, events: &CausalContext) -> CausalContext {
+        self.0.set.live_of(events)
+    }
+
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        self.set_mut().join(mine, &other.0.set, theirs)
+        if self.is_bottom() && other.is_bottom() {
+            return false;
+        }
+        let changed = self.set_mut().join(mine, &other.0.set, theirs);
+        if changed {
+            self.update_index(|| other.iter());
+        }
+        changed
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {
-        let (set, bytes) = (self.0.set.unknown_to(known), Aside::default());
-        Self(Arc::new(Held { set, bytes }))
+        let set = self.0.set.unknown_to(known);
+        match set.is_empty() {
+            true => Self::default(),
+            false => Self(Arc::new(Held {
+                set,
+                ..Held::default()
+            })),
+        }
     }
 
     fn conflict(&self, other: &Self) -> Option<Dot> {
@@ -119,7 +202,7 @@ mod tests {
         let bytes = |members: &str| members.len() + members.len() * MEMBER_BYTES;
         let mut answers = Vec::new();
         for member in ["x", "y"] {
-            let added = a.change(|set| Members::edit(set).add(member.into()));
+            let added = a.change(|set| _ = Members::add_all(set, &[member.into()]));
             b.join(&added).expect("another's");
             answers.push([&a, &b].map(|replica| replica.state().store().clone()));
             for answer in answers.last().into_iter().flatten() {

@@ -1,12 +1,46 @@
 //! Strings: the last writer wins, or all concurrent ones are kept.
 
+use bytes::Bytes;
 use crdt::{CausalContext, Cell as _, LwwCell, MvCell};
-use replica::{Floor, Lww, LwwWrite, MultiValue, SiblingWrite};
+use replica::policies::register::{Register, RegisterCell, RegisterWrite, Step};
+use replica::{Command, Floor, Lww, LwwWrite, MultiValue, SiblingWrite};
 use std::sync::Arc;
 
 use super::{StorePolicy, StringPolicy, string_contents};
 use crate::backpressure::share::Share;
 use crate::model::store::{ConflictPolicy, Contents, Operation, Space, StoreAnswer};
+
+impl StorePolicy for Register {
+    const SPACE: Space = Space::Strings;
+
+    fn write(operation: Operation) -> Option<RegisterWrite> {
+        Lww::write(operation).map(RegisterWrite::from)
+    }
+
+    fn read_answer(cell: RegisterCell, seen: Floor, stable: Arc<CausalContext>) -> StoreAnswer {
+        StoreAnswer::Values {
+            values: cell.value().cloned().into_iter().collect(),
+            timestamp: cell.timestamp(),
+            seen,
+            stable,
+            share: Share::default(),
+        }
+    }
+
+    fn contents(cell: &RegisterCell) -> Contents {
+        string_contents(cell.is_visible())
+    }
+}
+
+impl StringPolicy for Register {
+    fn serves(conflict: ConflictPolicy) -> bool {
+        Lww::serves(conflict)
+    }
+
+    fn execute_steps(key: Bytes, steps: Vec<Step>) -> Option<Command<RegisterWrite>> {
+        Some(RegisterWrite::Steps(steps).into_command(key))
+    }
+}
 
 impl StorePolicy for Lww {
     const SPACE: Space = Space::Strings;
@@ -20,11 +54,7 @@ impl StorePolicy for Lww {
         Some(LwwWrite { value, timestamp })
     }
 
-    fn read_answer(
-        cell: LwwCell<bytes::Bytes>,
-        seen: Floor,
-        stable: Arc<CausalContext>,
-    ) -> StoreAnswer {
+    fn read_answer(cell: LwwCell<Bytes>, seen: Floor, stable: Arc<CausalContext>) -> StoreAnswer {
         StoreAnswer::Values {
             values: cell.value().cloned().into_iter().collect(),
             timestamp: cell.timestamp(),
@@ -34,7 +64,7 @@ impl StorePolicy for Lww {
         }
     }
 
-    fn contents(cell: &LwwCell<bytes::Bytes>) -> Contents {
+    fn contents(cell: &LwwCell<Bytes>) -> Contents {
         string_contents(cell.is_visible())
     }
 }
@@ -57,11 +87,7 @@ impl StorePolicy for MultiValue {
         }
     }
 
-    fn read_answer(
-        cell: MvCell<bytes::Bytes>,
-        seen: Floor,
-        stable: Arc<CausalContext>,
-    ) -> StoreAnswer {
+    fn read_answer(cell: MvCell<Bytes>, seen: Floor, stable: Arc<CausalContext>) -> StoreAnswer {
         StoreAnswer::Values {
             values: cell.values().cloned().collect(),
             timestamp: None,
@@ -71,7 +97,7 @@ impl StorePolicy for MultiValue {
         }
     }
 
-    fn contents(cell: &MvCell<bytes::Bytes>) -> Contents {
+    fn contents(cell: &MvCell<Bytes>) -> Contents {
         string_contents(cell.is_visible())
     }
 }

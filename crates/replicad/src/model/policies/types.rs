@@ -1,6 +1,7 @@
 //! Counters and sets: values that merge.
 
 use bytes::Bytes;
+use crdt::causal::Clear as _;
 use crdt::{CausalContext, DotStore as _, Edit};
 use replica::{CausalValue, CausalWrite, Floor};
 use serde::{Deserialize, Serialize};
@@ -14,15 +15,14 @@ use crate::backpressure::Aside;
 use crate::backpressure::share::Share;
 use crate::model::store::{Contents, Effect, Operation, Record, Space, StoreAnswer};
 
-/// What a key of [`Space::Types`] holds: a counter and a set, each on its own.
+/// The state of one key under the [`Types`] policy: a counter and a set.
 pub type StoredRecord = (Counter, Members);
 
-/// The policy of [`Space::Types`].
+/// The policy of [`Space::Types`] in version 0.1.0. Nodes use its superset [`Records`](super::Records).
 pub type Types = CausalValue<MadeWrite>;
 
-/// The most bytes that the members of one set take, each with [`MEMBER_BYTES`]. A record is one message
-/// between nodes and one entry on disk, and neither is split. Concurrent additions may go beyond it by as
-/// much as they add.
+/// The most bytes of members in one set until the cluster is upgraded from version 0.1.0. Each member
+/// counts with [`MEMBER_BYTES`]. Concurrent additions can exceed the limit.
 pub const MAX_SET_BYTES: usize = 1 << 20;
 
 /// What a client does to a counter or a set.
@@ -59,13 +59,6 @@ pub struct MadeWrite {
 /// Where a write tells its effect, once it is made.
 pub(crate) type Told = Aside<Arc<OnceLock<Effect>>>;
 
-impl MadeWrite {
-    /// Where it tells its effect.
-    pub(crate) fn told(&self) -> Told {
-        self.told.clone()
-    }
-}
-
 impl From<TypedWrite> for MadeWrite {
     fn from(write: TypedWrite) -> Self {
         let told = Aside::default();
@@ -78,23 +71,18 @@ impl CausalWrite for MadeWrite {
 
     fn apply(&self, record: &mut Edit<'_, StoredRecord>) -> bool {
         let mut effect = Effect::default();
-        let took_effect = self.write.make(record, &mut effect);
+        let took_effect = self.write.make(record, Some(MAX_SET_BYTES), &mut effect);
         effect.counter = counter::value(&record.0);
         let _first = self.told.0.set(effect);
         took_effect
     }
 
     fn size(&self) -> usize {
-        match &self.write {
-            TypedWrite::Increment(_) | TypedWrite::Drop => 0,
-            TypedWrite::Add(members) | TypedWrite::Remove(members) => {
-                members.iter().map(Bytes::len).sum()
-            }
-        }
+        self.write.size()
     }
 
     fn is_removal(&self) -> bool {
-        matches!(self.write, TypedWrite::Remove(_) | TypedWrite::Drop)
+        self.write.is_removal()
     }
 
     /// A deleted counter keeps its counts.
@@ -108,9 +96,36 @@ impl CausalWrite for MadeWrite {
 }
 
 impl TypedWrite {
-    /// Changes the record, and says whether that did anything. Notes in the effect which members were new, and which
-    /// were there.
-    fn make(&self, record: &mut Edit<'_, StoredRecord>, effect: &mut Effect) -> bool {
+    /// Returns the write that an operation on a counter or set asks for, or `None` for a read.
+    pub(super) fn of(operation: Operation) -> Option<Self> {
+        Some(match operation {
+            Operation::Increment { by } => Self::Increment(by),
+            Operation::Add { members } => Self::Add(members),
+            Operation::Remove { members } => Self::Remove(members),
+            Operation::Drop => Self::Drop,
+            _ => return None,
+        })
+    }
+
+    pub(super) fn size(&self) -> usize {
+        match self {
+            Self::Increment(_) | Self::Drop => 0,
+            Self::Add(members) | Self::Remove(members) => members.iter().map(Bytes::len).sum(),
+        }
+    }
+
+    pub(super) const fn is_removal(&self) -> bool {
+        matches!(self, Self::Remove(_) | Self::Drop)
+    }
+
+    /// Applies the write, and returns whether the record changed. Counts the added and removed
+    /// members in `effect`.
+    pub(super) fn make(
+        &self,
+        record: &mut Edit<'_, StoredRecord>,
+        max_set_bytes: Option<usize>,
+        effect: &mut Effect,
+    ) -> bool {
         match self {
             Self::Increment(by) => {
                 let mut counter = record.first();
@@ -123,34 +138,27 @@ impl TypedWrite {
             }
             Self::Add(members) => {
                 let mut set = record.second();
-                let new = members.iter().filter(|member| !set.contains(*member));
-                let new: BTreeSet<&Bytes> = new.collect();
-                let more = new.iter().map(|member| member.len() + MEMBER_BYTES);
-                let fits = set.bytes() + more.sum::<usize>() <= MAX_SET_BYTES;
+                let fits = max_set_bytes.is_none_or(|limit| {
+                    let new = members.iter().filter(|member| !set.contains(*member));
+                    let new: BTreeSet<&Bytes> = new.collect();
+                    let more = new.iter().map(|member| member.len() + MEMBER_BYTES);
+                    set.bytes() + more.sum::<usize>() <= limit
+                });
                 if members.is_empty() || !fits {
                     return false;
                 }
-                Members::edit(&mut set).extend(members.iter().cloned());
-                effect.added = new.len();
+                effect.added = Members::add_all(&mut set, members);
                 true
             }
             Self::Remove(members) => {
-                let mut set = record.second();
-                let present = members.iter().filter(|member| set.contains(*member));
-                let present: BTreeSet<&Bytes> = present.collect();
-                if present.is_empty() {
-                    return false;
-                }
-                let mut set = Members::edit(&mut set);
-                present.iter().for_each(|member| set.remove(*member));
-                effect.removed = present.len();
-                true
+                effect.removed = Members::remove_all(&mut record.second(), members);
+                effect.removed > 0
             }
             Self::Drop => {
                 let mut set = record.second();
                 let held_members = !set.is_empty();
                 if held_members {
-                    Members::edit(&mut set).clear();
+                    Members::clear_except(&mut set, &CausalContext::default());
                 }
                 counter::remove(&mut record.first()) | held_members
             }
@@ -162,14 +170,7 @@ impl StorePolicy for Types {
     const SPACE: Space = Space::Types;
 
     fn write(operation: Operation) -> Option<MadeWrite> {
-        let write = match operation {
-            Operation::Increment { by } => TypedWrite::Increment(by),
-            Operation::Add { members } => TypedWrite::Add(members),
-            Operation::Remove { members } => TypedWrite::Remove(members),
-            Operation::Drop => TypedWrite::Drop,
-            _ => return None,
-        };
-        Some(write.into())
+        TypedWrite::of(operation).map(MadeWrite::from)
     }
 
     fn read_answer(
@@ -220,7 +221,7 @@ mod tests {
     fn made(replica: &mut Replica, write: &TypedWrite) -> (bool, Effect) {
         let (write, mut did) = (MadeWrite::from(write.clone()), false);
         let _delta = replica.change(|record| did = write.apply(record));
-        let told = write.told().0.get().cloned();
+        let told = write.told.0.get().cloned();
         (did, told.expect("it is made"))
     }
 

@@ -205,8 +205,7 @@ impl StepRequest {
 }
 
 impl Executed {
-    /// Takes the reply out of an outcome. Any other outcome, which only a faulty peer can send,
-    /// gives an empty reply that fails to decode.
+    /// Takes the reply out of an [`Outcome::Executed`].
     pub(crate) fn of<C>(outcome: &Outcome<C>) -> Self {
         let took_effect = matches!(
             outcome,

@@ -156,6 +156,9 @@ pub enum RecordError {
         /// The limit in bytes.
         limit: usize,
     },
+    /// A request in [`Mode::Read`] has a step that writes. Only a faulty peer sends such a request.
+    #[error("a read-only request contains a write")]
+    ReadOnly,
 }
 
 impl RecordStep {
@@ -182,6 +185,25 @@ impl RecordStep {
         let modes = steps.iter().map(Self::mode);
         let common = modes.reduce(|a, b| if a == b { a } else { Mode::AfterRead });
         common.unwrap_or(Mode::Read)
+    }
+
+    /// Checks that this step can run on a record that holds `kinds`.
+    pub(super) const fn check_kind(&self, kinds: Kinds) -> Result<(), RecordError> {
+        let has_own_kind = match self {
+            Self::Describe | Self::Delete | Self::SetDeadline { .. } => true,
+            Self::CounterGet | Self::CounterAdd(_) => kinds.counter,
+            Self::SetAdd(_)
+            | Self::SetRemove(_)
+            | Self::SetContains(_)
+            | Self::SetMembers
+            | Self::SetLen
+            | Self::SetScan(_) => kinds.set,
+            _ => kinds.hash,
+        };
+        match has_own_kind || kinds.is_empty() {
+            true => Ok(()),
+            false => Err(RecordError::WrongKind(kinds)),
+        }
     }
 
     /// Returns the bytes of the members, fields and values in this step.
