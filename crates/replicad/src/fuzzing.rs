@@ -6,7 +6,8 @@
 
 use bytes::{Bytes, BytesMut};
 use redis_protocol::{resp2, resp3};
-use replica::{Config, Level, Lww, MultiValue, Node, NodeId, Now, Policy, RequestId};
+use replica::policies::register::Register;
+use replica::{Config, Level, MultiValue, Node, NodeId, Now, Policy, RequestId};
 use replica_runtime::host::wire;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -15,10 +16,10 @@ use crate::backend::Backend;
 use crate::commands::password::Queue;
 use crate::commands::{Shared, may_be_stored_key};
 use crate::limits::Limits;
-use crate::model::policies::{StorePolicy, StringPolicy, Types};
+use crate::model::policies::{Records, StorePolicy, StringPolicy};
 use crate::model::store::{ConflictPolicy, Operation, StoreRequest};
 use crate::node::stepped::Stepped;
-use crate::node::wire::{SpaceMessage, WireMessage};
+use crate::node::wire::{KeyspaceMessage, PeerMessage};
 use crate::resp::admit::{Admitted, Admitter, ProtocolError};
 use crate::resp::reply::Protocol;
 use crate::server::connection;
@@ -81,9 +82,9 @@ pub fn commands(input: &[u8]) {
     };
     let owners = 2 + u32::from(first / 4 % 2);
     match first % 4 {
-        0 => commands_of::<Lww>(ConflictPolicy::Hybrid, owners, bytes),
-        1 => commands_of::<Lww>(ConflictPolicy::Lamport, owners, bytes),
-        2 => commands_of::<Lww>(ConflictPolicy::Caller, owners, bytes),
+        0 => commands_of::<Register>(ConflictPolicy::Hybrid, owners, bytes),
+        1 => commands_of::<Register>(ConflictPolicy::Lamport, owners, bytes),
+        2 => commands_of::<Register>(ConflictPolicy::Caller, owners, bytes),
         _ => commands_of::<MultiValue>(ConflictPolicy::Siblings, owners, bytes),
     }
 }
@@ -191,14 +192,14 @@ fn after_reply(bytes: &[u8], protocol: Protocol) -> Result<&[u8], String> {
 pub fn peer(input: &[u8]) {
     check_first_frame(input.get(1..).unwrap_or_default());
     match input.split_first() {
-        Some((first, frame)) if first % 2 == 0 => peer_of::<Lww>(frame),
+        Some((first, frame)) if first % 2 == 0 => peer_of::<Register>(frame),
         Some((_, frame)) => peer_of::<MultiValue>(frame),
         None => {}
     }
 }
 
 fn peer_of<S: StringPolicy + PartialEq>(frame: &[u8]) {
-    let read = WireMessage::<S>::decode(frame);
+    let read = PeerMessage::<S>::decode(frame);
     if let Some(sliced) = wire::decode_sliced(&Bytes::copy_from_slice(frame)) {
         assert_eq!(Ok(sliced), read, "slicing changes the message");
     }
@@ -210,17 +211,22 @@ fn peer_of<S: StringPolicy + PartialEq>(frame: &[u8]) {
         let pieces = wire::encode_pieces(&message, least_bytes).into_bytes();
         assert_eq!(pieces, bytes, "in pieces it is something else");
     }
-    let again = WireMessage::<S>::decode(&bytes).map(|message| message.encode());
+    let again = PeerMessage::<S>::decode(&bytes).map(|message| message.encode());
     assert_eq!(again, Ok(bytes), "it does not come back as it went");
     match message {
-        WireMessage::Space(SpaceMessage::Strings(message))
-        | WireMessage::Named(_, SpaceMessage::Strings(message)) => {
+        PeerMessage::Space(
+            KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message),
+        )
+        | PeerMessage::Named(
+            _,
+            KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message),
+        ) => {
             let put = Operation::put(Bytes::from_static(b"value"));
             told::<S>(&message, &put);
         }
-        WireMessage::Space(SpaceMessage::Types(message))
-        | WireMessage::Named(_, SpaceMessage::Types(message)) => {
-            told::<Types>(&message, &Operation::Increment { by: 1 });
+        PeerMessage::Space(KeyspaceMessage::Records(message))
+        | PeerMessage::Named(_, KeyspaceMessage::Records(message)) => {
+            told::<Records>(&message, &Operation::Increment { by: 1 });
         }
         _ => {}
     }
@@ -236,6 +242,7 @@ fn told<P: StorePolicy>(message: &replica::MessageOf<P>, write: &Operation) {
     let serving = Node::<P>::bootstrap(config.clone(), 1, now(0));
     let recovering = Node::<P>::recover(config, 2, now(0));
     for mut node in [serving, recovering].map(|node| node.expect("a valid configuration")) {
+        node.handle_upgraded();
         let request = StoreRequest::new(Bytes::from_static(b"key"), write.clone());
         let request = P::request(request.at(Level::One));
         node.handle_request(RequestId(1), request, now(1));

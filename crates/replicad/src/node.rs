@@ -8,8 +8,10 @@ mod local;
 mod network;
 mod network_admin;
 mod options;
+mod probes;
 mod process_node;
 mod questions;
+mod requests;
 mod scrape;
 mod snapshots;
 mod spaces;
@@ -18,6 +20,7 @@ pub(crate) mod stepped;
 #[cfg(test)]
 mod tests;
 mod trails;
+mod upgrade;
 mod verifying;
 mod view;
 pub mod wire;

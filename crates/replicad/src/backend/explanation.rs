@@ -4,7 +4,7 @@ use bytes::Bytes;
 use replica::{Explanation, Node, NodeId, State, node_of};
 use serde::{Deserialize, Serialize};
 
-use crate::model::policies::StorePolicy;
+use crate::model::policies::{StorePolicy, kinds_at};
 use crate::model::store::Space;
 
 /// What a node knows of a key in one space, without asking others. It holds no values.
@@ -51,22 +51,27 @@ pub struct LiveEvent {
 }
 
 impl KeyExplanation {
-    pub(crate) fn of<P: StorePolicy>(node: &Node<P>, key: &Bytes) -> Self {
+    pub(crate) fn of<P: StorePolicy>(node: &Node<P>, key: &Bytes, unix_ms: u64) -> Self {
         let (space, partition) = (P::SPACE, node.placement().partition_of(key));
         let owners = node.placement().owners(partition).to_vec();
         let explained = node.partition(partition).map(|held| held.explain(key));
         // The protocol takes the counts of a removed counter for a value.
-        let is_removed = |e: &Explanation<P::Cell>| e.is_visible && P::contents(&e.cell).is_empty();
+        let is_removed = |e: &Explanation<P::Cell>| e.is_visible && P::kinds(&e.cell).is_empty();
         let is_removed = explained.as_ref().is_some_and(is_removed);
         let explained = explained.map(|mut explained| {
-            explained.is_visible &= !is_removed;
+            explained.is_visible &= !kinds_at::<P>(&explained.cell, unix_ms).is_empty();
             explained
         });
         let text = match &explained {
             Some(explained) if is_removed => {
                 format!("{space}: {explained}the counts of the deleted counter stay\n")
             }
-            Some(explained) => format!("{space}: {explained}"),
+            Some(explained) => {
+                format!(
+                    "{space}: {explained}{}",
+                    details::<P>(&explained.cell, unix_ms)
+                )
+            }
             None => {
                 let owners: Vec<u32> = owners.iter().map(|owner| owner.0).collect();
                 format!("{space}: this node does not own the key; the nodes {owners:?} do\n")
@@ -80,6 +85,19 @@ impl KeyExplanation {
             text,
         }
     }
+}
+
+/// Returns the lines for a hash and for a deadline, or nothing if the cell has neither.
+fn details<P: StorePolicy>(cell: &P::Cell, unix_ms: u64) -> String {
+    let hash = match P::kinds(cell).hash {
+        true => "the key holds a hash\n",
+        false => "",
+    };
+    let deadline = P::deadline(cell).map(|at| match at.checked_sub(unix_ms) {
+        Some(left @ 1..) => format!("expires at {at} (Unix time in ms), in {left} ms\n"),
+        _ => format!("expired at {at} (Unix time in ms); the value is not removed yet\n"),
+    });
+    format!("{hash}{}", deadline.unwrap_or_default())
 }
 
 impl HeldKey {

@@ -1,5 +1,7 @@
 //! A node in memory, for tests: answers at once unless told to hold its answers back.
 
+mod steps;
+
 use bytes::Bytes;
 use crdt::{CausalReplica, ObjectId, ReplicaId, Timestamp};
 use replica::{CausalWrite as _, Floor, Level, NodeId, Placement, RequestError};
@@ -18,14 +20,40 @@ use crate::backend::{
 };
 use crate::backpressure::share::{Allowance, Share};
 use crate::limits::Limits;
-use crate::model::policies::{MadeWrite, StoredRecord, TypedWrite};
+use crate::model::policies::{MadeWrite, StorePolicy as _, StoredRecord, TypedWrite, Types};
 use crate::model::store::{
-    ConflictPolicy, Contents, Effect, Operation, PendingAnswer, Record, ScannedKey, ScannedPage,
-    Space, StoreAnswer, StoreRequest,
+    Absence, ConflictPolicy, Contents, Effect, Executed, KeyPage, Kinds, NotUpgraded, Operation,
+    PendingAnswer, PendingSteps, Record, RecordProbe, ScannedPage, Space, StepError, StepRequest,
+    StoreAnswer, StoreRequest,
 };
 use replica_runtime::disk::SnapshotReport;
 
 type Answer = Result<StoreAnswer, RequestError>;
+
+/// An answer that is held back, with the budgets of its request. For steps, only an error in the
+/// answer counts.
+type Held = (ReplyTo, Answer, Share, Allowance);
+
+/// The client of an answer.
+#[derive(Debug)]
+pub(crate) enum ReplyTo {
+    Operation(oneshot::Sender<Answer>),
+    Steps(
+        oneshot::Sender<Result<Executed, StepError>>,
+        Result<Executed, StepError>,
+    ),
+}
+
+/// Sends an answer, and returns whether its client still waits.
+fn send((to, answer, _share, allowance): Held) -> bool {
+    match to {
+        ReplyTo::Operation(to) => to.send(answer.map(|it| it.within(&allowance))).is_ok(),
+        ReplyTo::Steps(to, executed) => {
+            let executed = answer.map_err(StepError::from).and(executed);
+            to.send(executed.map(|it| it.within(&allowance))).is_ok()
+        }
+    }
+}
 
 /// The node. It is one of three; the other two hold nothing.
 #[derive(Debug, Default)]
@@ -41,6 +69,16 @@ pub(crate) struct State {
     pub(crate) values: BTreeMap<Bytes, Bytes>,
     /// Its counters and sets.
     pub(crate) records: BTreeMap<Bytes, Typed>,
+    /// Its hashes.
+    pub(crate) hashes: BTreeMap<Bytes, BTreeMap<Bytes, Bytes>>,
+    /// The deadlines of its keys.
+    pub(crate) deadlines: BTreeMap<(Space, Bytes), u64>,
+    /// Its clock, which only tests advance.
+    pub(crate) unix_ms: u64,
+    /// Whether it executes steps and reports to probes. If not, node 3 is old.
+    pub(crate) is_upgraded: bool,
+    /// Every list of steps submitted.
+    pub(crate) submitted_steps: Vec<StepRequest>,
     /// Concurrent values beside those in `values`.
     pub(crate) siblings: BTreeMap<Bytes, Vec<Bytes>>,
     /// The highest timestamp of each key, where callers bring them.
@@ -57,14 +95,14 @@ pub(crate) struct State {
     pub(crate) submitted: Vec<StoreRequest>,
     /// Answers to requests whose key starts with a byte, instead of doing them.
     pub(crate) failures: BTreeMap<u8, RequestError>,
-    /// The position in `submitted` of one request that fails, and its error.
+    /// The position of one request that fails among all requests and lists of steps, and its error.
     pub(crate) failing: Option<(usize, RequestError)>,
     /// Whether answers are held back.
     pub(crate) holding: bool,
     /// Whether it answers reads without a request too, whatever their level is.
     pub(crate) reads_here: bool,
     /// The answers held back.
-    pub(crate) held: VecDeque<(oneshot::Sender<Answer>, Answer, Share, Allowance)>,
+    pub(crate) held: VecDeque<Held>,
     /// The nodes that have failed.
     pub(crate) failed: Vec<NodeId>,
     /// The conditions under which it claims to reject writes.
@@ -105,18 +143,18 @@ impl Fake {
 
     /// What it holds.
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.state
+        let mut state = self
+            .state
             .lock()
-            .expect("no test panics while it holds the lock")
+            .expect("no test panics while it holds the lock");
+        state.expire();
+        state
     }
 
     /// Lets one held answer go.
     pub(crate) fn release(&self) -> bool {
         let held = self.state().held.pop_front();
-        held.is_some_and(|(sender, answer, _share, allowance)| {
-            let answer = answer.map(|answer| answer.within(&allowance));
-            sender.send(answer).is_ok()
-        })
+        held.is_some_and(send)
     }
 
     fn node_status(&self, id: u32) -> NodeStatus {
@@ -163,10 +201,7 @@ impl State {
         if operation.space() == Space::Types && level == Level::Linearizable {
             return Err(RequestError::WritesHaveNoOrder);
         }
-        let failure = key.first().and_then(|byte| self.failures.get(byte));
-        if let Some(failure) = failure {
-            return Err(failure.clone());
-        }
+        self.check_failure(&key)?;
         let seen = self.seen.clone();
         let (mut effect, mut took_effect) = (None, true);
         let mut timestamp = None;
@@ -200,6 +235,7 @@ impl State {
                 (took_effect, timestamp) = self.wins(&key, time);
                 if took_effect {
                     self.siblings.remove(&key);
+                    self.deadlines.remove(&(Space::Strings, key.clone()));
                     self.values.insert(key, value);
                 }
             }
@@ -207,6 +243,7 @@ impl State {
                 (took_effect, timestamp) = self.wins(&key, time);
                 if took_effect {
                     self.siblings.remove(&key);
+                    self.deadlines.remove(&(Space::Strings, key.clone()));
                     self.values.remove(&key);
                 }
             }
@@ -223,6 +260,35 @@ impl State {
             stable: Arc::default(),
             effect,
         })
+    }
+
+    fn check_failure(&self, key: &Bytes) -> Result<(), RequestError> {
+        let failure = key.first().and_then(|byte| self.failures.get(byte));
+        failure.cloned().map_or(Ok(()), Err)
+    }
+
+    /// Returns the error of the next request, if that is the one that fails.
+    fn next_failure(&mut self) -> Option<RequestError> {
+        let number = self.submitted.len() + self.submitted_steps.len();
+        let failing = self.failing.take_if(|(failing, _)| *failing == number);
+        failing.map(|(_, error)| error)
+    }
+
+    fn send_or_hold(&mut self, held: Held) {
+        if self.holding {
+            self.held.push_back(held);
+        } else {
+            send(held);
+        }
+    }
+
+    fn report_absence(&self, key: &Bytes, probe: Option<&RecordProbe>) {
+        if let Some(probe) = probe.filter(|_| self.is_upgraded && !self.kinds(key).has_record()) {
+            probe.report(Absence {
+                seen: self.seen.clone(),
+                stable: Arc::default(),
+            });
+        }
     }
 
     /// Whether a write under the caller's timestamp wins, and the timestamp that has won.
@@ -256,19 +322,25 @@ impl State {
             Operation::Remove { members } => {
                 effect.removed = members.iter().filter(|m| set.remove(*m)).count();
             }
-            _ => (record.counter, set) = Default::default(),
+            _ => {
+                (record.counter, set) = Default::default();
+                self.hashes.remove(&key);
+            }
         }
         effect.counter = record.counter;
         record.members = (!set.is_empty()).then_some(set);
         if record != Typed::default() {
             self.records.insert(key, record);
+        } else if !self.hashes.contains_key(&key) {
+            self.deadlines.remove(&(Space::Types, key));
         }
         effect
     }
 
-    fn contents(&self, key: &Bytes) -> Contents {
+    fn kinds(&self, key: &Bytes) -> Kinds {
         let record = self.records.get(key);
-        Contents {
+        Kinds {
+            hash: self.hashes.contains_key(key),
             string: self.values.contains_key(key),
             counter: record.is_some_and(|record| record.counter.is_some()),
             set: record.is_some_and(|record| record.members.is_some()),
@@ -282,18 +354,43 @@ impl Backend for Fake {
         let mut state = self.state();
         let share = std::mem::take(&mut request.share);
         let allowance = std::mem::take(&mut request.allowance);
-        let number = state.submitted.len();
+        let failure = state.next_failure();
         state.submitted.push(request.clone());
-        let answer = match state.failing.take_if(|(failing, _)| *failing == number) {
-            Some((_, error)) => Err(error),
-            None => state.apply(request),
-        };
-        if state.holding {
-            state.held.push_back((sender, answer, share, allowance));
-        } else {
-            let _ = sender.send(answer.map(|answer| answer.within(&allowance)));
-        }
+        let answer = failure.map_or_else(|| state.apply(request), Err);
+        state.send_or_hold((ReplyTo::Operation(sender), answer, share, allowance));
         receiver
+    }
+
+    fn submit_probing(&self, request: StoreRequest, probe: RecordProbe) -> PendingAnswer {
+        self.state().report_absence(&request.key, Some(&probe));
+        self.submit(request)
+    }
+
+    fn submit_steps(&self, mut request: StepRequest) -> PendingSteps {
+        let (sender, receiver) = oneshot::channel();
+        let mut state = self.state();
+        let share = std::mem::take(&mut request.share);
+        let allowance = std::mem::take(&mut request.allowance);
+        let (failure, shape) = (state.next_failure(), request.steps.shape());
+        state.submitted_steps.push(request.clone());
+        let answer = failure.map_or_else(|| state.execute(request), |error| Err(error.into()));
+        let placeholder = Ok(Types::read_answer(
+            StoredRecord::default(),
+            Floor::default(),
+            Arc::default(),
+        ));
+        state.send_or_hold((
+            ReplyTo::Steps(sender, answer),
+            placeholder,
+            share,
+            allowance,
+        ));
+        let stopped = StepError::from(RequestError::NodeFailedUnderWrite(NodeId(1)));
+        Box::pin(async move { receiver.await.unwrap_or(Err(stopped))?.decode(shape) })
+    }
+
+    fn check_upgraded(&self) -> Result<(), NotUpgraded> {
+        self.state().check_upgraded()
     }
 
     fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {
@@ -323,20 +420,24 @@ impl Backend for Fake {
         match space {
             _ if state.forwards => false,
             Space::Strings => state.values.contains_key(key),
-            Space::Types => state.records.contains_key(key),
+            Space::Types => state.kinds(key).has_record(),
         }
     }
 
     fn contents(&self, key: &Bytes) -> Contents {
+        self.kinds(key).into()
+    }
+
+    fn kinds(&self, key: &Bytes) -> Kinds {
         let state = self.state();
         match state.forwards {
-            true => Contents::default(),
-            false => state.contents(key),
+            true => Kinds::default(),
+            false => state.kinds(key),
         }
     }
 
     fn explain(&self, key: Bytes) -> BoxFuture<Result<Vec<KeyExplanation>, RequestError>> {
-        let contents = self.state().contents(&key);
+        let contents = Contents::from(self.state().kinds(&key));
         let explained = KeyExplanation {
             space: Space::Strings,
             partition: 0,
@@ -352,28 +453,35 @@ impl Backend for Fake {
         after: Option<Bytes>,
         limit: usize,
     ) -> BoxFuture<Result<ScannedPage, RequestError>> {
+        let page = self.scan_kinds(after, limit);
+        Box::pin(async { page.await.map(ScannedPage::from) })
+    }
+
+    fn scan_kinds(
+        &self,
+        after: Option<Bytes>,
+        limit: usize,
+    ) -> BoxFuture<Result<KeyPage, RequestError>> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let range = (from, Bound::Unbounded);
         let state = self.state();
-        let strings = state.values.range::<Bytes, _>(range.clone());
-        let types = state.records.range::<Bytes, _>(range);
-        let keys: BTreeSet<&Bytes> = strings
-            .map(|(k, _)| k)
-            .chain(types.map(|(k, _)| k))
-            .collect();
-        let scanned = |key: &Bytes| ScannedKey {
-            key: key.clone(),
-            contents: state.contents(key),
-        };
+        let strings = state.values.range::<Bytes, _>(range.clone()).map(|it| it.0);
+        let types = state
+            .records
+            .range::<Bytes, _>(range.clone())
+            .map(|it| it.0);
+        let hashes = state.hashes.range::<Bytes, _>(range).map(|it| it.0);
+        let keys: BTreeSet<&Bytes> = strings.chain(types).chain(hashes).collect();
+        let scanned = |key: &Bytes| (key.clone(), state.kinds(key));
         let keys: Vec<_> = keys.into_iter().take(limit).map(scanned).collect();
         let last = keys.last().filter(|_| keys.len() == limit);
-        let next = last.map(|last| last.key.clone());
-        Box::pin(std::future::ready(Ok(ScannedPage { keys, next })))
+        let next = last.map(|(key, _)| key.clone());
+        Box::pin(std::future::ready(Ok(KeyPage { keys, next })))
     }
 
     fn key_count(&self) -> Result<usize, RequestError> {
         let state = self.state();
-        Ok(state.values.len() + state.records.len())
+        Ok(state.values.len() + state.records.len() + state.hashes.len())
     }
 
     fn info(&self) -> NodeInfo {

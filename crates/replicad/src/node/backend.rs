@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::Semaphore;
 
-use super::inbox::{Inbox, rejected};
+use super::inbox::{Inbox, rejected, rejected_steps};
 use super::options::NetworkOptions;
 use super::snapshots::snapshot;
 use super::verifying::compare;
@@ -25,7 +25,8 @@ use crate::backend::{
 };
 use crate::limits::Limits;
 use crate::model::store::{
-    ConflictPolicy, Contents, PendingAnswer, ScannedPage, Space, StoreAnswer, StoreRequest,
+    ConflictPolicy, Contents, KeyPage, Kinds, NotUpgraded, PendingAnswer, PendingSteps,
+    RecordProbe, ScannedPage, Space, StepError, StepRequest, StoreAnswer, StoreRequest,
 };
 use crate::telemetry::metrics::RequestMetrics;
 
@@ -36,6 +37,9 @@ pub(super) type Admin<T> = BoxFuture<Result<T, AdminError>>;
 pub(super) trait Cluster: Send + Sync + 'static {
     /// Returns the cluster's ID, or `None` before the bootstrap.
     fn id(&self) -> Option<ClusterId>;
+
+    /// Checks that no node runs version 0.1.0.
+    fn check_upgraded(&self) -> Result<(), NotUpgraded>;
 
     /// Returns the inbox of a node in this process while it runs.
     fn inbox(&self, node: NodeId) -> Option<Arc<dyn Inbox>>;
@@ -80,6 +84,24 @@ impl NodeBackend {
         inbox.ok_or_else(|| self.not_serving(self.state_without_inbox()))
     }
 
+    /// Returns the inbox for a request on `key`, unless the request adds data to a key that is too
+    /// long.
+    fn inbox_for(&self, key: &[u8], adds_data: bool) -> Result<Arc<dyn Inbox>, RequestError> {
+        let (inbox, size) = (self.inbox()?, key.len());
+        match self.max_new_key_bytes {
+            Some(limit) if adds_data && size > limit => {
+                Err(RequestError::KeyTooLarge { size, limit })
+            }
+            _ => Ok(inbox),
+        }
+    }
+
+    fn submit_with(&self, request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer {
+        let adds_data = request.operation.is_write() && !request.operation.is_removal();
+        let inbox = self.inbox_for(&request.key, adds_data);
+        inbox.map_or_else(rejected, |inbox| inbox.submit(request, probe))
+    }
+
     fn state(&self) -> NodeState {
         let inbox = self.cluster.inbox(self.options.node());
         inbox.map_or_else(|| self.state_without_inbox(), |inbox| inbox.state())
@@ -115,15 +137,27 @@ impl NodeBackend {
 
 impl Backend for NodeBackend {
     fn submit(&self, request: StoreRequest) -> PendingAnswer {
-        let size = request.key.len();
-        let adds_data = request.operation.is_write() && !request.operation.is_removal();
-        match (self.inbox(), self.max_new_key_bytes) {
-            (Err(error), _) => rejected(error),
-            (_, Some(limit)) if adds_data && size > limit => {
-                rejected(RequestError::KeyTooLarge { size, limit })
-            }
-            (Ok(inbox), _) => inbox.submit(request),
+        self.submit_with(request, None)
+    }
+
+    fn submit_probing(&self, request: StoreRequest, probe: RecordProbe) -> PendingAnswer {
+        self.submit_with(request, Some(probe))
+    }
+
+    fn submit_steps(&self, request: StepRequest) -> PendingSteps {
+        if request.steps.space() == Space::Strings && self.conflict() == ConflictPolicy::Siblings {
+            return rejected_steps(StepError::Siblings);
         }
+        let inbox = self.inbox_for(&request.key, request.steps.adds_data());
+        match (inbox, self.check_upgraded()) {
+            (Err(error), _) => rejected_steps(error),
+            (_, Err(reason)) => rejected_steps(reason),
+            (Ok(inbox), Ok(())) => inbox.submit_steps(request, self.options.node()),
+        }
+    }
+
+    fn check_upgraded(&self) -> Result<(), NotUpgraded> {
+        self.cluster.check_upgraded()
     }
 
     fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {
@@ -164,12 +198,16 @@ impl Backend for NodeBackend {
 
     fn peek(&self, space: Space, key: &Bytes) -> bool {
         self.inbox()
-            .is_ok_and(|inbox| !inbox.contents(Some(space), key).is_empty())
+            .is_ok_and(|inbox| !inbox.kinds(Some(space), key).is_empty())
     }
 
     fn contents(&self, key: &Bytes) -> Contents {
+        self.kinds(key).into()
+    }
+
+    fn kinds(&self, key: &Bytes) -> Kinds {
         self.inbox()
-            .map(|inbox| inbox.contents(None, key))
+            .map(|inbox| inbox.kinds(None, key))
             .unwrap_or_default()
     }
 
@@ -182,6 +220,14 @@ impl Backend for NodeBackend {
         after: Option<Bytes>,
         limit: usize,
     ) -> BoxFuture<Result<ScannedPage, RequestError>> {
+        self.inspect(move |view| view.scan(after.as_ref(), limit).map(ScannedPage::from))
+    }
+
+    fn scan_kinds(
+        &self,
+        after: Option<Bytes>,
+        limit: usize,
+    ) -> BoxFuture<Result<KeyPage, RequestError>> {
         self.inspect(move |view| view.scan(after.as_ref(), limit))
     }
 

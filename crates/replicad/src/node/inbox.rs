@@ -1,16 +1,20 @@
 //! A running node without its policy, so that the code above it is compiled once.
 
 use bytes::Bytes;
-use replica::RequestError;
+use replica::{NodeId, RequestError};
 use replica_runtime::host::{self, Control, Mailbox};
 use replica_runtime::net::BoxFuture;
 use tokio::sync::oneshot;
 
-use super::spaces::{Client, Spaces};
+use super::requests::{Client, Job};
+use super::spaces::Spaces;
 use super::view::View;
 use crate::backend::{Impairment, NodeState};
 use crate::model::policies::StringPolicy;
-use crate::model::store::{Contents, Operation, PendingAnswer, Space, StoreAnswer, StoreRequest};
+use crate::model::store::{
+    Kinds, Operation, PendingAnswer, PendingSteps, RecordProbe, Space, StepError, StepRequest,
+    StoreAnswer, StoreRequest,
+};
 
 type Inspection = Box<dyn FnOnce(View<'_>) + Send>;
 
@@ -18,13 +22,16 @@ type Inspection = Box<dyn FnOnce(View<'_>) + Send>;
 pub(super) trait Inbox: Send + Sync {
     fn control(&self) -> &Control;
 
-    fn submit(&self, request: StoreRequest) -> PendingAnswer;
+    fn submit(&self, request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer;
+
+    /// Queues steps. `node` is the node that this inbox belongs to.
+    fn submit_steps(&self, request: StepRequest, node: NodeId) -> PendingSteps;
 
     /// Executes a read at level `One` without the inbox, if all local state is durable.
     fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer>;
 
     /// Returns what the local replica holds under a key, in one keyspace or in both.
-    fn contents(&self, space: Option<Space>, key: &[u8]) -> Contents;
+    fn kinds(&self, space: Option<Space>, key: &[u8]) -> Kinds;
 
     fn inspect_boxed(&self, inspection: Inspection) -> BoxFuture<'_, ()>;
 }
@@ -63,28 +70,28 @@ impl<S: StringPolicy> Inbox for Mailbox<Spaces<S>> {
         self.control()
     }
 
-    fn submit(&self, mut request: StoreRequest) -> PendingAnswer {
-        let (reply, answer) = oneshot::channel();
-        let share = std::mem::take(&mut request.share);
-        let allowance = std::mem::take(&mut request.allowance);
+    fn submit(&self, mut request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer {
+        let (client, answer) = Client::of_operation(&mut request);
         let bytes = value_bytes(&request.operation);
-        let client = Client {
-            reply,
-            share,
-            allowance,
-        };
-        self.submit(request, client, bytes)
+        self.submit(Job::Operation(request, probe), client, bytes)
             .map_or_else(rejected, |()| answer)
+    }
+
+    fn submit_steps(&self, mut request: StepRequest, node: NodeId) -> PendingSteps {
+        let (client, answer) = Client::of_steps(&mut request, node);
+        let bytes = request.steps.value_bytes();
+        self.submit(Job::Steps(request), client, bytes)
+            .map_or_else(rejected_steps, |()| answer)
     }
 
     fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {
         self.read_durable()?.view().read_one(request)
     }
 
-    fn contents(&self, space: Option<Space>, key: &[u8]) -> Contents {
+    fn kinds(&self, space: Option<Space>, key: &[u8]) -> Kinds {
         match space {
-            Some(space) => self.read().view().contents_in(space, key),
-            None => self.read().view().contents(key),
+            Some(space) => self.read().view().kinds_in(space, key),
+            None => self.read().view().kinds(key),
         }
     }
 
@@ -100,6 +107,11 @@ pub(super) fn rejected(error: RequestError) -> PendingAnswer {
     let (reply, answer) = oneshot::channel();
     let _open = reply.send(Err(error));
     answer
+}
+
+/// Returns a reply to steps that already holds an error.
+pub(super) fn rejected_steps(error: impl Into<StepError>) -> PendingSteps {
+    Box::pin(std::future::ready(Err(error.into())))
 }
 
 fn value_bytes(operation: &Operation) -> usize {

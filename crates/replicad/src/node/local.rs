@@ -2,7 +2,8 @@
 
 mod admin;
 
-use replica::{ClockKind, Config, ConfigError, Lww, NodeId, StorageError};
+use replica::policies::register::Register;
+use replica::{ClockKind, Config, ConfigError, NodeId, StorageError};
 use replica_runtime::disk::{
     Standing, StoreError, StoreFile, StoreOptions, StoreOwner, StoreReader, StoreSettings,
 };
@@ -18,6 +19,7 @@ use super::backend::NodeBackend;
 use super::data_dir::{DataDir, DataDirError};
 use super::options::{NetworkOptions, SpaceConfigs};
 use super::spaces::{Spaces, Traced};
+use super::upgrade::Upgraded;
 use crate::backend::Backend;
 use crate::limits::{Limits, MAX_STORED_KEY_BYTES, REQUEST_TIMEOUT_MS};
 use crate::model::store::ConflictPolicy;
@@ -101,11 +103,11 @@ struct Shared {
 type Threads = BTreeMap<NodeId, JoinHandle<()>>;
 
 /// A node whose initial state is durable, and whose thread has not started.
-type Prepared = (Actor<Spaces<Lww>>, Mailbox<Spaces<Lww>>);
+type Prepared = (Actor<Spaces<Register>>, Mailbox<Spaces<Register>>);
 
 /// The mailboxes of the running nodes.
 #[derive(Default)]
-struct Inboxes(RwLock<BTreeMap<NodeId, Arc<Mailbox<Spaces<Lww>>>>>);
+struct Inboxes(RwLock<BTreeMap<NodeId, Arc<Mailbox<Spaces<Register>>>>>);
 
 impl LocalCluster {
     /// Opens the data directory and starts every node.
@@ -276,7 +278,7 @@ impl Shared {
         let configs = self.configs(node);
         let loaded = host::load(
             |build| host::open_file(&file, &configs.keyspaces(), &origin, build),
-            |source| Spaces::load(source, &configs),
+            |source| Spaces::load(source, &configs, Upgraded::always()),
         );
         let (spaces, disk) = loaded.map_err(|error| match error {
             OpenError::Store(error) => StartError::Store { node, error },
@@ -285,7 +287,7 @@ impl Shared {
         self.dir.settle(node)?;
         lock(&self.readers).extend(disk.reader().map(|reader| (node, reader)));
         let inboxes = Arc::clone(&self.inboxes);
-        let router = move |to, message: Traced<Lww>| {
+        let router = move |to, message: Traced<Register>| {
             if let Some(mailbox) = inboxes.get(to) {
                 let bytes = message.0.weight();
                 mailbox.deliver(node, message, bytes);
@@ -342,7 +344,7 @@ impl Shared {
 }
 
 impl Inboxes {
-    fn get(&self, node: NodeId) -> Option<Arc<Mailbox<Spaces<Lww>>>> {
+    fn get(&self, node: NodeId) -> Option<Arc<Mailbox<Spaces<Register>>>> {
         let mailboxes = self.0.read().unwrap_or_else(PoisonError::into_inner);
         mailboxes.get(&node).cloned()
     }
@@ -351,8 +353,8 @@ impl Inboxes {
     fn set(
         &self,
         node: NodeId,
-        mailbox: Option<Mailbox<Spaces<Lww>>>,
-    ) -> Option<Arc<Mailbox<Spaces<Lww>>>> {
+        mailbox: Option<Mailbox<Spaces<Register>>>,
+    ) -> Option<Arc<Mailbox<Spaces<Register>>>> {
         let mut mailboxes = self.0.write().unwrap_or_else(PoisonError::into_inner);
         match mailbox {
             Some(mailbox) => mailboxes.insert(node, Arc::new(mailbox)),

@@ -9,7 +9,7 @@ use replica_runtime::host::{
     self, Actor, BeginError, Control, Directory, Home, Host, Mailbox, Service,
 };
 use replica_runtime::net::Frame;
-use replica_runtime::net::tcp::TcpTransport;
+use replica_runtime::net::tcp::{TcpTransport, Versions};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Instant;
@@ -19,7 +19,8 @@ use super::inbox::Inbox;
 use super::options::NetworkOptions;
 use super::questions::{Askers, Questions};
 use super::spaces::{Spaces, Traced};
-use super::wire::WireMessage;
+use super::upgrade::Upgraded;
+use super::wire::PeerMessage;
 use crate::backend::NodeState;
 use crate::model::policies::StringPolicy;
 use crate::telemetry::metrics::RequestMetrics;
@@ -32,7 +33,8 @@ pub(super) struct Network {
     /// Set before the host starts.
     pub(super) transport: OnceLock<Arc<TcpTransport>>,
     /// Set when the actor starts.
-    inbox: OnceLock<Arc<dyn Inbox>>,
+    pub(super) inbox: OnceLock<Arc<dyn Inbox>>,
+    pub(super) upgraded: Upgraded,
     pub(super) questions: Mutex<Questions>,
     pub(super) askers: Askers,
     pub(super) metrics: Arc<RequestMetrics>,
@@ -47,10 +49,16 @@ pub(super) struct Network {
 struct Server<S: StringPolicy> {
     network: Weak<Network>,
     mailbox: OnceLock<Mailbox<Spaces<S>>>,
+    /// The most bytes of results that a peer message can carry.
+    max_reply_bytes: usize,
 }
 
 impl Network {
-    pub(super) fn new<S: StringPolicy>(options: NetworkOptions, home: Directory) -> Arc<Self> {
+    pub(super) fn new<S: StringPolicy>(
+        options: NetworkOptions,
+        home: Directory,
+        frame_bytes: usize,
+    ) -> Arc<Self> {
         let node = options.node();
         let peers = (1..=options.configs.strings.nodes)
             .map(NodeId)
@@ -60,6 +68,8 @@ impl Network {
             let server = Arc::new(Server::<S> {
                 network: network.clone(),
                 mailbox: OnceLock::new(),
+                // The other half is for the causal contexts of the reply.
+                max_reply_bytes: frame_bytes / 2,
             });
             Self {
                 host: Host::new(
@@ -73,6 +83,7 @@ impl Network {
                 started: Instant::now(),
                 transport: OnceLock::new(),
                 inbox: OnceLock::new(),
+                upgraded: Upgraded::default(),
                 questions: Mutex::new(Questions::new()),
                 askers: Askers::default(),
                 metrics: Arc::default(),
@@ -119,17 +130,22 @@ impl<S: StringPolicy> Service for Server<S> {
         let network = self.network.upgrade().ok_or_else(dropped)?;
         let transport = network.transport.get().ok_or_else(dropped)?;
         let configs = &network.options.configs;
-        let (spaces, disk) = host::load(
+        network.try_upgrade();
+        let (mut spaces, disk) = host::load(
             |build| home.open(build),
-            |source| Spaces::<S>::load(source, configs),
+            |source| Spaces::<S>::load(source, configs, network.upgraded.clone()),
         )?;
+        if spaces.strings.is_upgraded() || spaces.types.is_upgraded() {
+            network.complete_upgrade();
+        }
+        spaces.max_forwarded_reply_bytes = self.max_reply_bytes;
         let store = disk.reader();
         let (sender, mut last) = (Arc::clone(transport), LastFrame::default());
         let router = move |to, (mut message, name): Traced<S>| {
             message.fit_to(|| sender.version(to));
             sender.send(
                 to,
-                last.encode(WireMessage::space(message, name), WireMessage::is_same),
+                last.encode(PeerMessage::space(message, name), PeerMessage::is_same),
             );
         };
         let (actor, mailbox) = Actor::new(spaces, disk, Box::new(router), configs.inbox);
@@ -144,11 +160,11 @@ impl<S: StringPolicy> Service for Server<S> {
     }
 
     fn receive(&self, host: &Host, from: NodeId, frame: Bytes) -> Result<(), InvalidMessage> {
-        match WireMessage::<S>::decode_frame(&frame)? {
-            WireMessage::Space(message) => self.deliver(from, (message, None)),
-            WireMessage::Named(name, message) => self.deliver(from, (message, Some(name))),
-            WireMessage::Standing(standing) => host.handle_standing(from, standing),
-            WireMessage::Status(message) => {
+        match PeerMessage::<S>::decode_frame(&frame)? {
+            PeerMessage::Space(message) => self.deliver(from, (message, None)),
+            PeerMessage::Named(name, message) => self.deliver(from, (message, Some(name))),
+            PeerMessage::Standing(standing) => host.handle_standing(from, standing),
+            PeerMessage::Status(message) => {
                 if let Some(network) = self.network.upgrade() {
                     network.handle_status(from, message);
                 }
@@ -158,7 +174,13 @@ impl<S: StringPolicy> Service for Server<S> {
     }
 
     fn encode_standing(&self, standing: ClusterStanding) -> Frame {
-        WireMessage::<S>::Standing(standing).frame()
+        PeerMessage::<S>::Standing(standing).frame()
+    }
+
+    fn greeted(&self, _: NodeId, versions: Versions) {
+        if let Some(network) = self.network.upgrade() {
+            network.handle_greeting(versions);
+        }
     }
 
     fn trusts_handshake(&self) -> bool {

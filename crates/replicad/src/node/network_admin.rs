@@ -17,6 +17,7 @@ use super::status::without_data;
 use super::verifying::unsaid;
 use crate::backend::verification::{NodeVerification, StoreVerdict};
 use crate::backend::{AdminError, BoxFuture, HorizonReport, NodeState, NodeStatus};
+use crate::model::store::NotUpgraded;
 
 /// How long another node may take to say how it is.
 const STATUS_PATIENCE: Duration = Duration::from_secs(2);
@@ -39,6 +40,10 @@ const BEGIN_INTERVAL: Duration = Duration::from_millis(50);
 impl Cluster for Network {
     fn id(&self) -> Option<ClusterId> {
         self.host.cluster()
+    }
+
+    fn check_upgraded(&self) -> Result<(), NotUpgraded> {
+        self.check_upgraded()
     }
 
     fn inbox(&self, _: NodeId) -> Option<Arc<dyn Inbox>> {

@@ -8,7 +8,11 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use crate::limits::Limits;
+use crate::model::policies::MAX_SET_BYTES;
 use crate::model::store::{ConflictPolicy, Space};
+
+/// The space for a counter beside a set of [`MAX_SET_BYTES`].
+const COUNTER_BYTES: usize = 4 << 10;
 
 /// The settings of one node.
 #[derive(Debug, Clone)]
@@ -41,7 +45,7 @@ pub struct NetworkOptions {
 pub struct SpaceConfigs {
     /// The keyspace of strings.
     pub strings: Config,
-    /// The keyspace of counters and sets.
+    /// The keyspace of counters, sets and hashes.
     pub types: Config,
     /// The inbox that both keyspaces share.
     pub inbox: InboxLimits,
@@ -63,6 +67,21 @@ impl SpaceConfigs {
         match space {
             Space::Strings => &self.strings,
             Space::Types => &self.types,
+        }
+    }
+
+    /// Returns the settings with which the keyspace of records runs.
+    ///
+    /// A record must fit in a peer message as a string must, so it gets the same size limit. A set
+    /// that version 0.1.0 accepts always fits.
+    pub(super) fn records(&self) -> Config {
+        let limit = self
+            .strings
+            .max_cell_bytes
+            .max(MAX_SET_BYTES + COUNTER_BYTES);
+        Config {
+            max_cell_bytes: self.types.max_cell_bytes.min(limit),
+            ..self.types.clone()
         }
     }
 

@@ -1,10 +1,12 @@
 //! One node of a cluster whose nodes are processes: its parts, from start to stop.
 
+use replica::policies::register::Register;
 use replica::{Lww, MultiValue, NodeId};
 use replica_runtime::cluster::StoreTerms;
 use replica_runtime::disk::{NodeDir, NodeDirError};
 use replica_runtime::host::{BeginError, Directory};
 use replica_runtime::net::tcp::{TcpTransport, TransportError, TransportOptions};
+use std::any::TypeId;
 use std::marker::PhantomData;
 use std::path::Path;
 use std::sync::Arc;
@@ -51,7 +53,7 @@ impl AnyProcessNode {
     ) -> Result<(Self, BoxFuture<Result<(), BeginError>>), ProcessStartError> {
         let new_network = match MultiValue::serves(options.conflict) {
             true => Network::new::<MultiValue>,
-            false => Network::new::<Lww>,
+            false => Network::new::<Register>,
         };
         Self::start_with(new_network, options, transport, dir, bootstrap).await
     }
@@ -77,11 +79,16 @@ impl<S: StringPolicy> ProcessNode<S> {
         ),
         ProcessStartError,
     > {
-        Self::start_with(Network::new::<S>, options, transport, dir, bootstrap).await
+        // `Register` extends `Lww` and shares its formats.
+        let new_network = match TypeId::of::<S>() == TypeId::of::<Lww>() {
+            true => Network::new::<Register>,
+            false => Network::new::<S>,
+        };
+        Self::start_with(new_network, options, transport, dir, bootstrap).await
     }
 
     async fn start_with(
-        new_network: fn(NetworkOptions, Directory) -> Arc<Network>,
+        new_network: fn(NetworkOptions, Directory, usize) -> Arc<Network>,
         options: NetworkOptions,
         mut transport: TransportOptions,
         mut dir: NodeDir,
@@ -92,9 +99,10 @@ impl<S: StringPolicy> ProcessNode<S> {
         transport.terms = Some(terms);
         let frame_bytes = transport.limits.max_frame_bytes;
         let home = Directory::new(dir, options.store, options.configs.keyspaces());
-        let network = new_network(options, home);
+        let network = new_network(options, home, frame_bytes);
         let transport = Arc::new(TcpTransport::start(transport, network.host.handler()).await?);
         network.transport.get_or_init(|| Arc::clone(&transport));
+        network.try_upgrade();
         network.host.connect(transport);
         let begins = Box::pin(begin(Arc::clone(&network), bootstrap, frame_bytes));
         Ok((

@@ -1,7 +1,8 @@
 //! Questions of an operator that nodes ask each other: how they are, and what they hold.
 
 use crdt::Timestamp;
-use replica::{Lww, NodeId};
+use replica::NodeId;
+use replica::policies::register::Register;
 use replica_runtime::host::Signal;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -11,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::network::Network;
 use super::status::{StatusMessage, status};
 use super::verifying::{unsaid, verification};
-use super::wire::WireMessage;
+use super::wire::PeerMessage;
 use crate::backend::verification::{NodeVerification, StoreVerdict};
 use crate::backend::{BoxFuture, NodeStatus};
 
@@ -116,7 +117,7 @@ impl Network {
     fn tell(&self, to: NodeId, message: StatusMessage) {
         // The encoding of a status message does not depend on the policy.
         self.host
-            .send(to, WireMessage::<Lww>::Status(message).frame());
+            .send(to, PeerMessage::<Register>::Status(message).frame());
     }
 
     /// How this node is.

@@ -1,5 +1,7 @@
 //! The figures of a node of a network, as they are at one moment.
 
+mod protocol;
+
 use replica::{Counters, NodeId, Status};
 use replica_runtime::disk::StoreMetrics;
 use std::collections::BTreeMap;
@@ -14,6 +16,7 @@ use super::view::{SpaceView, View};
 use crate::backend::NodeState;
 use crate::model::store::Space;
 use crate::telemetry::metrics::{Figures, Labels};
+use protocol::PROTOCOL;
 use replica_runtime::disk::{DAMAGED_STORES, Room};
 use replica_runtime::net::tcp::{
     Counters as Connections, LaneCounters, PeerCounters, TcpTransport as Transport,
@@ -27,6 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 struct SpaceFigures {
     entries: usize,
     tombstones: usize,
+    expiring: usize,
     log_events: usize,
     exceptions: usize,
     pending: usize,
@@ -57,6 +61,11 @@ pub(super) async fn scrape(network: &Network) -> String {
         "node_state",
         "1 for the node's current state, 0 for the other states",
         states.map(|of| (label("state", &of.as_str()), u64::from(of == state))),
+    );
+    figures.gauge(
+        "cluster_upgraded",
+        "1 once no node runs version 0.1.0, so that all commands are available",
+        u64::from(network.upgraded.is_set()),
     );
     figures.gauge(
         "uptime_seconds",
@@ -120,7 +129,7 @@ fn held(view: View<'_>) -> Held {
     };
     Held {
         keys: view.key_count(),
-        removed_counters: view.removed_counters,
+        removed_counters: view.removed_counters(),
         spaces: Space::ALL.map(of),
         lacks: lacks(&statuses.concat()),
     }
@@ -131,6 +140,7 @@ fn of_space(space: &dyn SpaceView, partitions: &[Status]) -> SpaceFigures {
     SpaceFigures {
         entries: total(|status| status.entries),
         tombstones: total(|status| status.tombstones),
+        expiring: space.expiring_count(),
         log_events: total(|status| status.log_events),
         exceptions: total(|status| status.exceptions),
         pending: total(|status| status.pending),
@@ -142,7 +152,7 @@ fn of_space(space: &dyn SpaceView, partitions: &[Status]) -> SpaceFigures {
 fn show_held(figures: &mut Figures, held: &Held) {
     figures.gauge(
         "keys",
-        "Live keys on this node; a key that holds both a string and a counter or set counts twice",
+        "Live keys on this node; a key that holds both a string and another type counts twice",
         held.keys as u64,
     );
     figures.gauge(
@@ -163,6 +173,9 @@ fn show_held(figures: &mut Figures, held: &Held) {
         "Deleted keys that are still stored as tombstones",
         |h| h.tombstones,
     );
+    gauge("keys_expiring", "Stored keys that have a deadline", |h| {
+        h.expiring
+    });
     gauge(
         "log_events",
         "Write events indexed in the replication logs for incremental synchronisation",
@@ -195,146 +208,6 @@ fn show_held(figures: &mut Figures, held: &Held) {
         spaces.map(|(space, held)| (label("space", &space), held.forwards_sent_again)),
     );
 }
-
-type ProtocolCounter = (&'static str, &'static str, fn(&Counters) -> u64);
-
-const PROTOCOL: [ProtocolCounter; 26] = [
-    (
-        "protocol_writes_minted_again",
-        "Writes reissued with a higher timestamp after losing to another write",
-        |c| c.writes_minted_again,
-    ),
-    (
-        "protocol_superseded_answers",
-        "Writes reported as superseded by a later write",
-        |c| c.superseded_answers,
-    ),
-    (
-        "protocol_read_repairs",
-        "Replicas updated by read repair",
-        |c| c.read_repairs,
-    ),
-    (
-        "protocol_fenced_messages",
-        "Messages rejected because they came from a previous incarnation of the sender or had \
-         impossible contents",
-        |c| c.fenced_messages,
-    ),
-    (
-        "protocol_truncated_answers",
-        "Synchronisation requests that could not be served from the replication log",
-        |c| c.truncated_answers,
-    ),
-    (
-        "protocol_cut_answers",
-        "Synchronisation replies that reached their size limit and were continued in another reply",
-        |c| c.cut_answers,
-    ),
-    (
-        "protocol_transfer_chunks",
-        "Chunks of full state transfers merged",
-        |c| c.transfer_chunks,
-    ),
-    ("protocol_tombstones_purged", "Tombstones purged", |c| {
-        c.tombstones_purged
-    }),
-    (
-        "protocol_incarnations",
-        "Times a partition started a new incarnation",
-        |c| c.incarnations,
-    ),
-    (
-        "protocol_exceptions_left",
-        "Messages that left a key range with additional causal context",
-        |c| c.exceptions_left,
-    ),
-    (
-        "protocol_write_backs",
-        "Linearizable reads that wrote their result back to the replicas",
-        |c| c.write_backs,
-    ),
-    (
-        "protocol_probes_differed",
-        "Anti-entropy probes that found a peer with a different causal context",
-        |c| c.probes_differed,
-    ),
-    (
-        "protocol_names_given_up",
-        "Times a partition started a new incarnation without data loss, because a peer reported \
-         writes or incarnations of it that it did not know",
-        |c| c.names_given_up,
-    ),
-    (
-        "protocol_incarnations_retired",
-        "Times a partition drained previous incarnations, that is, received all their surviving \
-         writes",
-        |c| c.incarnations_retired,
-    ),
-    (
-        "protocol_incarnations_closed",
-        "Previous incarnations sealed after all replicas had drained them",
-        |c| c.incarnations_closed,
-    ),
-    (
-        "protocol_audits_passed",
-        "Checksum comparisons in which a peer with the same causal context had the same data",
-        |c| c.audits_passed,
-    ),
-    (
-        "protocol_audits_failed",
-        "Checksum comparisons in which a peer with the same causal context had different data",
-        |c| c.audits_failed,
-    ),
-    (
-        "protocol_damages_given_up",
-        "Times a partition was discarded and fetched again because most replicas had different \
-         data",
-        |c| c.damages_given_up,
-    ),
-    (
-        "protocol_old_disks_given_up",
-        "Times a partition was discarded and fetched again because the node started from a disk \
-         that predates a data loss",
-        |c| c.old_disks_given_up,
-    ),
-    (
-        "protocol_acknowledgements_dropped",
-        "Acknowledgements discarded because their sender later lost its data",
-        |c| c.acknowledgements_dropped,
-    ),
-    (
-        "protocol_session_waits",
-        "Requests that had to wait for writes that their session had already seen",
-        |c| c.session_waits,
-    ),
-    (
-        "protocol_messages_sent_again",
-        "Request messages resent to replicas because no reply arrived in time",
-        |c| c.messages_sent_again,
-    ),
-    (
-        "protocol_times_ahead",
-        "Timestamps from other nodes that were ahead of the local clock by more than the drift \
-         bound",
-        |c| c.times_ahead,
-    ),
-    (
-        "protocol_refused_by_clock",
-        "Writes rejected because this node's clock was ahead of most other replicas' clocks",
-        |c| c.refused_by_clock,
-    ),
-    (
-        "protocol_returns_confirmed",
-        "Times a partition restarted with its data and peers confirmed that the data was current",
-        |c| c.returns_confirmed,
-    ),
-    (
-        "protocol_returns_unconfirmed",
-        "Times a partition restarted with its data and stopped waiting for peers to confirm that \
-         the data was current",
-        |c| c.returns_unconfirmed,
-    ),
-];
 
 fn show_transport(figures: &mut Figures, transport: &Transport) {
     let all = transport.counters();

@@ -1,80 +1,81 @@
 //! The two keyspaces of a node as one state machine.
 
-use bytes::Bytes;
 use replica::{
-    Command, Node, NodeId, NodeOutput, Partition, Policy, RequestError, RequestId, StorageError,
-    Table,
+    Command, MessageOf, Node, NodeId, NodeOutput, Request, RequestError, RequestId, StorageError,
 };
 use replica_runtime::host::{
     self, Admission, Batches, Flush, Keyspace, Machine, Output, Permit, Source,
 };
-use std::collections::{BTreeMap, HashSet};
-use tokio::sync::oneshot;
+use std::collections::BTreeMap;
 
 use super::options::SpaceConfigs;
+use super::probes::{Probes, Tally};
+use super::requests::{Client, Done, Job};
 use super::trails::{self, Trails};
-use super::view::View;
-use super::wire::{RequestName, SpaceMessage};
-use crate::backpressure::share::{Allowance, Share};
-use crate::model::policies::{StorePolicy, StringPolicy, Told, Types};
-use crate::model::store::{Space, StoreAnswer, StoreRequest};
+use super::upgrade::Upgraded;
+use super::view::{Clock, View};
+use super::wire::{KeyspaceMessage, RequestName};
+use crate::model::policies::{RecordWrite, Records, StorePolicy as _, StringPolicy, Told};
+use crate::model::store::{RecordProbe, Space, StepRequest, Steps, StoreAnswer, StoreRequest};
 
 /// A protocol message, and the name of its request if that is traced.
-pub(super) type Traced<S> = (SpaceMessage<S>, Option<RequestName>);
+pub(super) type Traced<S> = (KeyspaceMessage<S>, Option<RequestName>);
 
 /// The protocol state of both keyspaces.
 #[derive(Debug)]
 pub(super) struct Spaces<S: StringPolicy> {
     pub(super) strings: Node<S>,
-    pub(super) types: Node<Types>,
+    pub(super) types: Node<Records>,
+    /// The most bytes of results that a peer message can carry.
+    pub(super) max_forwarded_reply_bytes: usize,
+    /// The network sets this flag. It is checked before every input, because an input that needs
+    /// the upgrade can overtake the signal.
+    upgraded: Upgraded,
+    /// Whether the keyspaces know of the upgrade.
+    is_upgraded: bool,
     /// The slots in which the local writes to counters and sets report their effects.
     effects: BTreeMap<RequestId, Told>,
-    /// The keys of deleted counters. The protocol still counts them as live.
-    removed: HashSet<Bytes>,
+    probes: Probes,
     trails: Trails,
     /// Empty between calls. They are kept for their capacity.
-    buffers: (Vec<NodeOutput<S>>, Vec<NodeOutput<Types>>),
-}
-
-/// The destination of a reply, and the budgets of its request.
-pub(super) struct Client {
-    pub(super) reply: oneshot::Sender<Result<StoreAnswer, RequestError>>,
-    pub(super) share: Share,
-    pub(super) allowance: Allowance,
+    buffers: (Vec<NodeOutput<S>>, Vec<NodeOutput<Records>>),
 }
 
 /// The capacity of an output buffer that is kept between calls.
 const KEPT_OUTPUTS: usize = 1 << 12;
 
 impl<S: StringPolicy> Spaces<S> {
-    pub(super) fn new(strings: Node<S>, types: Node<Types>) -> Self {
-        let entries = types
-            .partitions()
-            .flat_map(|(_, partition)| partition.replica().map().iter());
-        let removed = entries.filter(|(_, record)| Types::is_deleted(record));
-        Self {
-            removed: removed.map(|(key, _)| key.clone()).collect(),
+    pub(super) fn new(strings: Node<S>, types: Node<Records>, upgraded: Upgraded) -> Self {
+        let mut spaces = Self {
             strings,
             types,
+            max_forwarded_reply_bytes: usize::MAX,
+            upgraded,
+            is_upgraded: false,
             effects: BTreeMap::new(),
+            probes: Probes::default(),
             trails: Trails::default(),
             buffers: Default::default(),
-        }
+        };
+        spaces.follow_upgrade();
+        spaces
     }
 
     /// Builds both keyspaces from a node's stored data.
-    pub(super) fn load(source: &Source<'_>, configs: &SpaceConfigs) -> Result<Self, StorageError> {
+    pub(super) fn load(
+        source: &Source<'_>,
+        configs: &SpaceConfigs,
+        upgraded: Upgraded,
+    ) -> Result<Self, StorageError> {
         let strings = source.node(Space::Strings, &configs.strings)?;
-        Ok(Self::new(
-            strings,
-            source.node(Space::Types, &configs.types)?,
-        ))
+        let types = source.node(Space::Types, &configs.records())?;
+        Ok(Self::new(strings, types, upgraded))
     }
 
     pub(super) fn view(&self) -> View<'_> {
         View {
             spaces: [&self.strings, &self.types],
-            removed_counters: self.removed.len(),
+            clock: Clock::System,
         }
     }
 
@@ -82,10 +83,92 @@ impl<S: StringPolicy> Spaces<S> {
         self.strings.config().node
     }
 
-    fn send(&mut self, to: NodeId, message: SpaceMessage<S>) -> Output<Self> {
+    fn follow_upgrade(&mut self) {
+        if !self.is_upgraded && self.upgraded.is_set() {
+            self.is_upgraded = true;
+            self.strings.handle_upgraded();
+            self.types.handle_upgraded();
+        }
+    }
+
+    fn start_on_string(
+        &mut self,
+        id: RequestId,
+        request: Request<S::Write>,
+        probe: Option<RecordProbe>,
+        admission: Admission,
+    ) -> Result<(), RequestError> {
+        // Version 0.1.0 cannot decode the messages of a probe.
+        let probe = probe.filter(|_| self.is_upgraded);
+        let probe = probe.map(|probe| (Tally::new(&request, &self.types), probe));
+        admission.request(&mut self.strings, id, request)?;
+        if let Some((tally, probe)) = probe {
+            self.probes.start(id, tally, probe, &self.types);
+        }
+        Ok(())
+    }
+
+    fn start_on_record(
+        &mut self,
+        id: RequestId,
+        request: StoreRequest,
+        admission: Admission,
+    ) -> Result<(), RequestError> {
+        let (mut request, mut told) = (Records::request(request), None);
+        if let Command::Write { key, write, .. } = &mut request.command {
+            if self.is_upgraded {
+                write.upgrade();
+            }
+            told = self.types.partition_for(key).map(|_| write.tell());
+        }
+        admission.request(&mut self.types, id, request)?;
+        self.effects.extend(told.map(|told| (id, told)));
+        Ok(())
+    }
+
+    fn start_steps(
+        &mut self,
+        id: RequestId,
+        request: StepRequest,
+        admission: Admission,
+    ) -> Result<(), RequestError> {
+        if !self.is_upgraded {
+            return Err(RequestError::NotUpgraded);
+        }
+        let (key, level, floor) = (request.key, request.level, request.floor);
+        match request.steps {
+            Steps::String(steps) => {
+                let command = S::execute_steps(key, steps).ok_or(RequestError::AtomicNotOffered)?;
+                let mut protocol = Request::new(command, level).after(floor);
+                protocol.timeout_ms = request.timeout_ms;
+                self.start_on_string(id, protocol, request.probe, admission)
+            }
+            Steps::Record(steps) => {
+                let limit = match self.types.partition_for(&key) {
+                    Some(_) => request.max_reply_bytes,
+                    None => request.max_reply_bytes.min(self.max_forwarded_reply_bytes),
+                };
+                let command = RecordWrite::command(key, steps, limit);
+                let mut protocol = Request::new(command, level).after(floor);
+                protocol.timeout_ms = request.timeout_ms;
+                admission.request(&mut self.types, id, protocol)
+            }
+        }
+    }
+
+    fn send_for_strings(&mut self, to: NodeId, message: MessageOf<S>) -> Output<Self> {
+        match self.probes.marks(to, &message, &self.strings, &self.types) {
+            true => self.send(to, KeyspaceMessage::Probed(message)),
+            false => self.send(to, KeyspaceMessage::Strings(message)),
+        }
+    }
+
+    fn send(&mut self, to: NodeId, message: KeyspaceMessage<S>) -> Output<Self> {
         let requester = || match &message {
-            SpaceMessage::Strings(message) => self.strings.requester_of_question(message),
-            SpaceMessage::Types(message) => self.types.requester_of_question(message),
+            KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message) => {
+                self.strings.requester_of_question(message)
+            }
+            KeyspaceMessage::Records(message) => self.types.requester_of_question(message),
         };
         let name = self
             .trails
@@ -97,10 +180,10 @@ impl<S: StringPolicy> Spaces<S> {
     fn with_effect(
         &mut self,
         id: RequestId,
-        mut result: Result<StoreAnswer, RequestError>,
+        mut result: Result<Done, RequestError>,
     ) -> Output<Self> {
         if let Some(told) = self.effects.remove(&id)
-            && let Ok(StoreAnswer::Written { effect, .. }) = &mut result
+            && let Ok(Done::Operation(StoreAnswer::Written { effect, .. })) = &mut result
         {
             *effect = told.0.get().cloned();
         }
@@ -109,8 +192,8 @@ impl<S: StringPolicy> Spaces<S> {
 }
 
 impl<S: StringPolicy> Machine for Spaces<S> {
-    type Request = StoreRequest;
-    type Reply = StoreAnswer;
+    type Request = Job;
+    type Reply = Done;
     type Client = Client;
     type Message = Traced<S>;
 
@@ -125,50 +208,60 @@ impl<S: StringPolicy> Machine for Spaces<S> {
     fn handle_request(
         &mut self,
         id: RequestId,
-        request: StoreRequest,
+        job: Job,
         admission: Admission,
     ) -> Result<(), RequestError> {
-        trails::asked(self.node(), id, &request);
-        if request.operation.space() == Space::Strings {
-            return admission.request(&mut self.strings, id, S::request(request));
+        self.follow_upgrade();
+        trails::asked(self.node(), id, &job);
+        match job {
+            Job::Operation(request, probe) => match request.operation.space() {
+                Space::Strings => self.start_on_string(id, S::request(request), probe, admission),
+                Space::Types => self.start_on_record(id, request, admission),
+            },
+            Job::Steps(request) => self.start_steps(id, request, admission),
         }
-        let request = Types::request(request);
-        let told = match &request.command {
-            Command::Write { key, write, .. } => {
-                self.types.partition_for(key).map(|_| write.told())
-            }
-            _ => None,
-        };
-        admission.request(&mut self.types, id, request)?;
-        self.effects.extend(told.map(|told| (id, told)));
-        Ok(())
     }
 
     fn handle_message(&mut self, from: NodeId, (message, name): Traced<S>, admission: Admission) {
+        self.follow_upgrade();
         let requester = || match &message {
-            SpaceMessage::Strings(message) => self.strings.requester_of_answer(message),
-            SpaceMessage::Types(message) => self.types.requester_of_answer(message),
+            KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message) => {
+                self.strings.requester_of_answer(message)
+            }
+            KeyspaceMessage::Records(message) => self.types.requester_of_answer(message),
         };
         self.trails
             .received(self.strings.config().node, from, &message, name, requester);
         match message {
-            SpaceMessage::Strings(message) => admission.message(&mut self.strings, from, message),
-            SpaceMessage::Types(message) => admission.message(&mut self.types, from, message),
+            KeyspaceMessage::Strings(message) => {
+                admission.message(&mut self.strings, from, message);
+            }
+            KeyspaceMessage::Probed(message) => {
+                self.probes
+                    .receive(from, &message, &self.strings, &self.types);
+                admission.message(&mut self.strings, from, message);
+            }
+            KeyspaceMessage::Records(message) => admission.message(&mut self.types, from, message),
         }
     }
 
     fn take_outputs(&mut self, outputs: &mut Vec<Output<Self>>) {
+        self.follow_upgrade();
         let (mut strings, mut types) = std::mem::take(&mut self.buffers);
         self.strings.take_outputs(&mut strings);
         self.types.take_outputs(&mut types);
         outputs.extend(strings.drain(..).map(|output| match output {
-            NodeOutput::Send { to, message } => self.send(to, SpaceMessage::Strings(message)),
-            NodeOutput::Reply { request, result } => Output::Reply(request, result.map(S::answer)),
-        }));
-        outputs.extend(types.drain(..).map(|output| match output {
-            NodeOutput::Send { to, message } => self.send(to, SpaceMessage::Types(message)),
+            NodeOutput::Send { to, message } => self.send_for_strings(to, message),
             NodeOutput::Reply { request, result } => {
-                self.with_effect(request, result.map(Types::answer))
+                self.probes.finish(request, &self.types);
+                Output::Reply(request, result.map(Done::of::<S>))
+            }
+        }));
+        self.probes.end_outputs();
+        outputs.extend(types.drain(..).map(|output| match output {
+            NodeOutput::Send { to, message } => self.send(to, KeyspaceMessage::Records(message)),
+            NodeOutput::Reply { request, result } => {
+                self.with_effect(request, result.map(Done::of::<Records>))
             }
         }));
         strings.shrink_to(KEPT_OUTPUTS);
@@ -176,27 +269,13 @@ impl<S: StringPolicy> Machine for Spaces<S> {
         self.buffers = (strings, types);
     }
 
-    /// Changes to counters and sets are always taken, because they keep `removed` up to date.
     fn take_batches(&mut self, flush: Flush, batches: &mut Batches) {
-        let mut taken = Vec::new();
-        self.types.take_batches(&mut taken);
-        for (id, batch) in taken.drain(..) {
-            for (_, key, _) in batch
-                .changes
-                .iter()
-                .filter(|(table, ..)| *table == Table::Cells)
-            {
-                track_removed(&mut self.removed, self.types.partition(id), key);
-            }
-            batches.push((Space::Types, id, batch));
-        }
         if flush == Flush::All {
+            let mut taken = Vec::new();
+            self.types.take_batches(&mut taken);
+            batches.extend(taken.drain(..).map(|(id, it)| (Space::Types, id, it)));
             self.strings.take_batches(&mut taken);
-            batches.extend(
-                taken
-                    .into_iter()
-                    .map(|(id, batch)| (Space::Strings, id, batch)),
-            );
+            batches.extend(taken.drain(..).map(|(id, it)| (Space::Strings, id, it)));
         }
     }
 
@@ -204,8 +283,10 @@ impl<S: StringPolicy> Machine for Spaces<S> {
         let (mut strings, mut types) = (Vec::new(), Vec::new());
         for (to, (message, _)) in unsent {
             match message {
-                SpaceMessage::Strings(message) => strings.push((to, message)),
-                SpaceMessage::Types(message) => types.push((to, message)),
+                KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message) => {
+                    strings.push((to, message));
+                }
+                KeyspaceMessage::Records(message) => types.push((to, message)),
             }
         }
         host::fail(&mut self.strings, error, strings);
@@ -216,24 +297,14 @@ impl<S: StringPolicy> Machine for Spaces<S> {
         client: Client,
         node: NodeId,
         id: RequestId,
-        result: Result<StoreAnswer, RequestError>,
+        result: Result<Done, RequestError>,
     ) -> Option<Permit> {
-        trails::answered(node, id, &result);
-        let _disconnected = client
-            .reply
-            .send(result.map(|answer| answer.within(&client.allowance)));
-        (!client.share.is_empty()).then(|| Box::new(client.share) as Permit)
+        trails::answered(node, id, result.as_ref().err());
+        let share = client.send(result);
+        (!share.is_empty()).then(|| Box::new(share) as Permit)
     }
 
     fn key_count(&self) -> usize {
         self.view().key_count()
     }
-}
-
-fn track_removed(removed: &mut HashSet<Bytes>, partition: Option<&Partition<Types>>, key: &[u8]) {
-    let record = partition.and_then(|partition| partition.replica().map().get(key));
-    match record.is_some_and(Types::is_deleted) {
-        true => removed.insert(Bytes::copy_from_slice(key)),
-        false => removed.remove(key),
-    };
 }

@@ -8,16 +8,19 @@ use std::future::ready;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::oneshot;
 
+use super::requests::{Client, Done, Job};
 use super::spaces::{Spaces, Traced};
+use super::upgrade::Upgraded;
+use super::view::{Clock, View};
 use crate::backend::explanation::KeyExplanation;
 use crate::backend::verification::ClusterVerification;
 use crate::backend::{AdminError, Backend, BoxFuture, ClusterStatus, NodeInfo, NodeState};
 use crate::limits::Limits;
-use crate::model::policies::{StringPolicy, Types};
+use crate::model::policies::{Records, StringPolicy};
 use crate::model::store::{
-    ConflictPolicy, Contents, PendingAnswer, ScannedPage, Space, StoreAnswer, StoreRequest,
+    ConflictPolicy, Contents, KeyPage, Kinds, NotUpgraded, PendingAnswer, PendingSteps,
+    RecordProbe, ScannedPage, Space, StepRequest, StoreAnswer, StoreRequest,
 };
 use replica_runtime::disk::SnapshotReport;
 
@@ -40,7 +43,7 @@ pub(crate) struct Stepped<S: StringPolicy> {
 struct World<S: StringPolicy> {
     nodes: Vec<Spaces<S>>,
     messages: VecDeque<(NodeId, NodeId, Traced<S>)>,
-    answers: BTreeMap<RequestId, Result<StoreAnswer, RequestError>>,
+    answers: BTreeMap<RequestId, Result<Done, RequestError>>,
     next_request: u64,
     elapsed_ms: u64,
 }
@@ -69,9 +72,13 @@ impl<S: StringPolicy> Stepped<S> {
             };
             let (now, random) = (at(0), u64::from(id));
             let strings = Node::<S>::bootstrap(strings, random, now);
-            let types = Node::<Types>::bootstrap(types, random, now);
+            let types = Node::<Records>::bootstrap(types, random, now);
             let valid = "a valid configuration";
-            Spaces::new(strings.expect(valid), types.expect(valid))
+            Spaces::new(
+                strings.expect(valid),
+                types.expect(valid),
+                Upgraded::always(),
+            )
         });
         let world = World {
             nodes: nodes.collect(),
@@ -89,6 +96,12 @@ impl<S: StringPolicy> Stepped<S> {
 
     fn world(&self) -> MutexGuard<'_, World<S>> {
         self.world.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn submit_with(&self, mut request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer {
+        let (client, answer) = Client::of_operation(&mut request);
+        client.send(self.world().carry_out(Job::Operation(request, probe)));
+        answer
     }
 
     /// Checks the invariants of all replicas.
@@ -115,12 +128,20 @@ const fn at(elapsed_ms: u64) -> Now {
 }
 
 impl<S: StringPolicy> World<S> {
+    /// Returns the local replica of the first node, at the current virtual time.
+    fn view(&self) -> View<'_> {
+        View {
+            clock: Clock::At(at(self.elapsed_ms).unix_ms),
+            ..self.nodes[0].view()
+        }
+    }
+
     /// Carries a request out at the first node.
-    fn carry_out(&mut self, request: StoreRequest) -> Result<StoreAnswer, RequestError> {
+    fn carry_out(&mut self, job: Job) -> Result<Done, RequestError> {
         self.next_request += 1;
         self.elapsed_ms += 1;
         let id = RequestId(self.next_request);
-        self.nodes[0].handle_request(id, request, Admission::at(at(self.elapsed_ms)))?;
+        self.nodes[0].handle_request(id, job, Admission::at(at(self.elapsed_ms)))?;
         for _ in 0..STEPS {
             self.deliver();
             if let Some(answer) = self.answers.remove(&id) {
@@ -171,13 +192,25 @@ fn not_here<T: Send + 'static>() -> BoxFuture<Result<T, AdminError>> {
 
 impl<S: StringPolicy> Backend for Stepped<S> {
     fn submit(&self, request: StoreRequest) -> PendingAnswer {
-        let (sender, receiver) = oneshot::channel();
-        let _gone = sender.send(self.world().carry_out(request));
-        receiver
+        self.submit_with(request, None)
+    }
+
+    fn submit_probing(&self, request: StoreRequest, probe: RecordProbe) -> PendingAnswer {
+        self.submit_with(request, Some(probe))
+    }
+
+    fn submit_steps(&self, mut request: StepRequest) -> PendingSteps {
+        let (client, answer) = Client::of_steps(&mut request, NodeId(1));
+        client.send(self.world().carry_out(Job::Steps(request)));
+        answer
+    }
+
+    fn check_upgraded(&self) -> Result<(), NotUpgraded> {
+        Ok(())
     }
 
     fn read_here(&self, request: &StoreRequest) -> Option<StoreAnswer> {
-        self.world().nodes[0].view().read_one(request)
+        self.world().view().read_one(request)
     }
 
     fn placement(&self, space: Space) -> Placement {
@@ -199,18 +232,19 @@ impl<S: StringPolicy> Backend for Stepped<S> {
     }
 
     fn peek(&self, space: Space, key: &Bytes) -> bool {
-        !self.world().nodes[0]
-            .view()
-            .contents_in(space, key)
-            .is_empty()
+        !self.world().view().kinds_in(space, key).is_empty()
     }
 
     fn contents(&self, key: &Bytes) -> Contents {
-        self.world().nodes[0].view().contents(key)
+        self.kinds(key).into()
+    }
+
+    fn kinds(&self, key: &Bytes) -> Kinds {
+        self.world().view().kinds(key)
     }
 
     fn explain(&self, key: Bytes) -> BoxFuture<Result<Vec<KeyExplanation>, RequestError>> {
-        let explained = self.world().nodes[0].view().explain(&key);
+        let explained = self.world().view().explain(&key);
         Box::pin(ready(Ok(explained)))
     }
 
@@ -219,8 +253,16 @@ impl<S: StringPolicy> Backend for Stepped<S> {
         after: Option<Bytes>,
         limit: usize,
     ) -> BoxFuture<Result<ScannedPage, RequestError>> {
-        let page = self.world().nodes[0].view().scan(after.as_ref(), limit);
-        Box::pin(ready(page))
+        let page = self.world().view().scan(after.as_ref(), limit);
+        Box::pin(ready(page.map(ScannedPage::from)))
+    }
+
+    fn scan_kinds(
+        &self,
+        after: Option<Bytes>,
+        limit: usize,
+    ) -> BoxFuture<Result<KeyPage, RequestError>> {
+        Box::pin(ready(self.world().view().scan(after.as_ref(), limit)))
     }
 
     fn key_count(&self) -> Result<usize, RequestError> {

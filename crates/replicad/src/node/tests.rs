@@ -1,7 +1,8 @@
 //! Both keyspaces behind one actor.
 
 use bytes::Bytes;
-use replica::{Config, Level, Lww, Node, NodeId, Now, RequestError, StorageError};
+use replica::policies::register::Register;
+use replica::{Config, Level, Node, NodeId, Now, RequestError, StorageError};
 use replica_runtime::host::{Actor, Batches, Disk, Flush, InboxLimits, Machine as _};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use super::inbox::Inbox;
 use super::spaces::Spaces;
+use super::upgrade::Upgraded;
 use crate::backpressure::share::{Bound, Share};
 use crate::model::store::{Effect, Operation, StoreAnswer, StoreRequest};
 
@@ -38,7 +40,7 @@ impl Disk for FakeDisk {
 }
 
 struct Stepping {
-    actor: Actor<Spaces<Lww>>,
+    actor: Actor<Spaces<Register>>,
     inbox: Box<dyn Inbox>,
 }
 
@@ -50,7 +52,7 @@ impl Stepping {
         };
         let strings = Node::bootstrap(config.clone(), 1, Now::default()).expect("valid");
         let types = Node::bootstrap(config, 1, Now::default()).expect("valid");
-        let mut spaces = Spaces::new(strings, types);
+        let mut spaces = Spaces::new(strings, types, Upgraded::always());
         spaces.take_batches(Flush::All, &mut Vec::new());
         let (actor, mailbox) = Actor::new(
             spaces,
@@ -65,7 +67,7 @@ impl Stepping {
     }
 
     fn execute(&mut self, request: StoreRequest) -> Result<StoreAnswer, RequestError> {
-        let mut answer = self.inbox.submit(request.at(Level::One));
+        let mut answer = self.inbox.submit(request.at(Level::One), None);
         self.actor.step();
         answer.try_recv().expect("a reply")
     }

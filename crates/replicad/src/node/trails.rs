@@ -8,9 +8,10 @@
 use replica::{Message, NodeId, NodeMessage, RequestError, RequestId, Requester};
 use std::collections::BTreeMap;
 
-use super::wire::{RequestName, SpaceMessage};
+use super::requests::Job;
+use super::wire::{KeyspaceMessage, RequestName};
 use crate::model::policies::StringPolicy;
-use crate::model::store::{Space, StoreAnswer, StoreRequest};
+use crate::model::store::Space;
 use crate::telemetry::logs::shown;
 
 /// Forwarded requests whose names are kept until they are answered. Of more than these the names end where they
@@ -23,25 +24,28 @@ fn is_wanted() -> bool {
 }
 
 /// A client has asked.
-pub(super) fn asked(node: NodeId, id: RequestId, request: &StoreRequest) {
+pub(super) fn asked(node: NodeId, id: RequestId, job: &Job) {
     if !is_wanted() {
         return;
     }
-    let (key, operation) = (shown(&request.key), request.operation.name());
-    // `level` is that of the line.
-    let (consistency, request) = (request.level, RequestName::new(node, id));
+    // The field `level` is taken by the log level.
+    let (key, operation, consistency) = match job {
+        Job::Operation(request, _) => (&request.key, request.operation.name(), request.level),
+        Job::Steps(request) => (&request.key, "steps", request.level),
+    };
+    let (key, request) = (shown(key), RequestName::new(node, id));
     tracing::debug!(%node, request = request.text(), %key, operation, ?consistency, "a client asks");
 }
 
 /// A client is answered.
-pub(super) fn answered(node: NodeId, id: RequestId, result: &Result<StoreAnswer, RequestError>) {
+pub(super) fn answered(node: NodeId, id: RequestId, error: Option<&RequestError>) {
     if !is_wanted() {
         return;
     }
     let request = RequestName::new(node, id).text();
-    match result {
-        Ok(_) => tracing::debug!(%node, request, succeeded = true, "a client is answered"),
-        Err(error) => {
+    match error {
+        None => tracing::debug!(%node, request, succeeded = true, "a client is answered"),
+        Some(error) => {
             tracing::debug!(%node, request, succeeded = false, %error, "a client is answered");
         }
     }
@@ -59,7 +63,7 @@ impl Trails {
         &mut self,
         node: NodeId,
         to: NodeId,
-        message: &SpaceMessage<S>,
+        message: &KeyspaceMessage<S>,
         requester: impl FnOnce() -> Option<Requester>,
     ) -> Option<RequestName> {
         if !is_wanted() {
@@ -94,7 +98,7 @@ impl Trails {
         &mut self,
         node: NodeId,
         from: NodeId,
-        message: &SpaceMessage<S>,
+        message: &KeyspaceMessage<S>,
         name: Option<RequestName>,
         requester: impl FnOnce() -> Option<Requester>,
     ) {
@@ -162,7 +166,7 @@ enum Part<'m> {
     },
 }
 
-fn part<S: StringPolicy>(message: &SpaceMessage<S>) -> Option<(Space, Part<'_>)> {
+fn part<S: StringPolicy>(message: &KeyspaceMessage<S>) -> Option<(Space, Part<'_>)> {
     fn of<C, W>(message: &NodeMessage<C, W>) -> Option<Part<'_>> {
         match message {
             NodeMessage::Forward {
@@ -176,8 +180,11 @@ fn part<S: StringPolicy>(message: &SpaceMessage<S>) -> Option<(Space, Part<'_>)>
                 succeeded: result.is_ok(),
             }),
             NodeMessage::Partition { envelope, .. } => match &envelope.message {
-                Message::Write { .. } => Some(Part::Question("write")),
-                Message::Read { .. } => Some(Part::Question("read")),
+                Message::Write { .. } | Message::Delta { .. } => Some(Part::Question("write")),
+                Message::Read { .. } | Message::ReadSince { .. } => Some(Part::Question("read")),
+                Message::Prepare { .. } => Some(Part::Question("prepare")),
+                Message::Refused { .. } => Some(Part::Answer("refused")),
+                Message::Fenced { .. } => Some(Part::Answer("fenced")),
                 Message::WriteBack { .. } => Some(Part::Question("write back")),
                 Message::Acknowledged { .. } => Some(Part::Answer("acknowledged")),
                 Message::Superseded { .. } => Some(Part::Answer("superseded")),
@@ -189,7 +196,9 @@ fn part<S: StringPolicy>(message: &SpaceMessage<S>) -> Option<(Space, Part<'_>)>
         }
     }
     match message {
-        SpaceMessage::Strings(message) => of(message).map(|part| (Space::Strings, part)),
-        SpaceMessage::Types(message) => of(message).map(|part| (Space::Types, part)),
+        KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message) => {
+            of(message).map(|part| (Space::Strings, part))
+        }
+        KeyspaceMessage::Records(message) => of(message).map(|part| (Space::Types, part)),
     }
 }

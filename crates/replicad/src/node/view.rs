@@ -6,10 +6,11 @@ use replica::{Level, Node, PartitionId, RequestError, Status, checksum};
 use replica_runtime::host::Keyspace;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::time::SystemTime;
 
 use crate::backend::explanation::KeyExplanation;
-use crate::model::policies::StorePolicy;
-use crate::model::store::{Contents, ScannedKey, ScannedPage, Space, StoreAnswer, StoreRequest};
+use crate::model::policies::{StorePolicy, kinds_at};
+use crate::model::store::{KeyPage, Kinds, Space, StoreAnswer, StoreRequest};
 
 /// The most keys, including deleted ones, that one page of a scan examines. The node is blocked
 /// meanwhile.
@@ -20,8 +21,27 @@ const MAX_LOOKED_AT: usize = 10_000;
 pub(super) struct View<'a> {
     /// In the order of [`Space::ALL`].
     pub(super) spaces: [&'a dyn SpaceView; 2],
-    /// The number of deleted counters whose metadata is still stored.
-    pub(super) removed_counters: usize,
+    pub(super) clock: Clock,
+}
+
+/// The source of the time that decides whether a key has expired.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Clock {
+    System,
+    /// A fixed time in milliseconds since the Unix epoch.
+    At(u64),
+}
+
+impl Clock {
+    fn unix_ms(self) -> u64 {
+        match self {
+            Self::At(unix_ms) => unix_ms,
+            Self::System => {
+                let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+                u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
+            }
+        }
+    }
 }
 
 /// The keys of one partition, in ascending order.
@@ -38,10 +58,11 @@ pub(super) struct PartitionView {
 
 /// The local replica of one keyspace.
 pub(super) trait SpaceView: Keyspace {
-    fn contents(&self, key: &[u8]) -> Contents;
+    /// Returns the kinds of value under a key that have not expired.
+    fn kinds(&self, key: &[u8], clock: Clock) -> Kinds;
 
     /// Executes a read if the local replica alone can satisfy it.
-    fn read_one(&self, request: &StoreRequest) -> Option<StoreAnswer>;
+    fn read_one(&self, request: &StoreRequest, clock: Clock) -> Option<StoreAnswer>;
 
     /// Returns each partition's keys in an interval, including deleted ones.
     fn keys_within<'a>(
@@ -52,46 +73,53 @@ pub(super) trait SpaceView: Keyspace {
     /// Returns a key whose state exceeds `limit` bytes, and its size. Visits every key.
     fn key_beyond(&self, limit: usize) -> Option<(Bytes, usize)>;
 
-    fn explain(&self, key: &Bytes) -> KeyExplanation;
+    fn explain(&self, key: &Bytes, clock: Clock) -> KeyExplanation;
 
     fn statuses(&self) -> Vec<Status>;
 
     fn partition_views(&self) -> Vec<PartitionView>;
 
     fn forwards_sent_again(&self) -> u64;
+
+    /// Returns the number of keys that have a deadline.
+    fn expiring_count(&self) -> usize;
+
+    /// Returns the number of deleted keys whose metadata is still stored.
+    fn remains_count(&self) -> usize;
 }
 
 impl View<'_> {
     /// Returns the number of keys that hold a value. A key in both keyspaces counts twice.
     pub(super) fn key_count(self) -> usize {
         let live: usize = self.spaces.iter().map(|space| space.key_count()).sum();
-        live.saturating_sub(self.removed_counters)
+        live.saturating_sub(self.removed_counters())
     }
 
-    pub(super) fn contents(self, key: &[u8]) -> Contents {
-        let each = self.spaces.iter().map(|space| space.contents(key));
-        each.fold(Contents::default(), Contents::union)
+    /// Returns the number of deleted counters whose metadata is still stored.
+    pub(super) fn removed_counters(self) -> usize {
+        self.spaces[Space::Types as usize].remains_count()
     }
 
-    pub(super) fn contents_in(self, space: Space, key: &[u8]) -> Contents {
-        self.spaces[space as usize].contents(key)
+    pub(super) fn kinds(self, key: &[u8]) -> Kinds {
+        let each = self.spaces.iter().map(|space| space.kinds(key, self.clock));
+        each.fold(Kinds::default(), Kinds::union)
+    }
+
+    pub(super) fn kinds_in(self, space: Space, key: &[u8]) -> Kinds {
+        self.spaces[space as usize].kinds(key, self.clock)
     }
 
     /// Executes a read at level `One` if the local replica alone can satisfy it.
     pub(super) fn read_one(self, request: &StoreRequest) -> Option<StoreAnswer> {
         let is_local_read = request.level == Level::One && !request.operation.is_write();
         let space = self.spaces[request.operation.space() as usize];
-        is_local_read.then(|| space.read_one(request))?
+        is_local_read.then(|| space.read_one(request, self.clock))?
     }
 
     /// Returns up to `limit` keys that hold a value, in ascending order, starting after `after`.
-    pub(super) fn scan(
-        self,
-        after: Option<&Bytes>,
-        limit: usize,
-    ) -> Result<ScannedPage, RequestError> {
+    pub(super) fn scan(self, after: Option<&Bytes>, limit: usize) -> Result<KeyPage, RequestError> {
         let from = after.map_or(Cut::BelowAll, |key| Cut::After(key.clone()));
-        let mut page = ScannedPage::default();
+        let mut page = KeyPage::default();
         let Some(rest) = Interval::new(from, Cut::AboveAll) else {
             return Ok(page);
         };
@@ -113,10 +141,9 @@ impl View<'_> {
                 if page.keys.len() == limit {
                     break;
                 }
-                let contents = self.contents(key);
-                if !contents.is_empty() {
-                    let key = key.clone();
-                    page.keys.push(ScannedKey { key, contents });
+                let kinds = self.kinds(key);
+                if !kinds.is_empty() {
+                    page.keys.push((key.clone(), kinds));
                 }
             }
             last = Some(key);
@@ -131,7 +158,9 @@ impl View<'_> {
     }
 
     pub(super) fn explain(self, key: &Bytes) -> Vec<KeyExplanation> {
-        self.spaces.map(|space| space.explain(key)).into()
+        self.spaces
+            .map(|space| space.explain(key, self.clock))
+            .into()
     }
 
     pub(super) fn partitions(self) -> Vec<PartitionView> {
@@ -143,18 +172,27 @@ impl View<'_> {
 }
 
 impl<P: StorePolicy> SpaceView for Node<P> {
-    fn contents(&self, key: &[u8]) -> Contents {
+    fn kinds(&self, key: &[u8], clock: Clock) -> Kinds {
         let cell = self
             .partition_for(key)
             .and_then(|partition| partition.replica().map().get(key));
-        cell.map_or_else(Contents::default, P::contents)
+        match cell.map(|cell| (cell, P::deadline(cell))) {
+            None => Kinds::default(),
+            Some((cell, None)) => P::kinds(cell),
+            Some((cell, Some(_))) => kinds_at::<P>(cell, clock.unix_ms()),
+        }
     }
 
-    fn read_one(&self, request: &StoreRequest) -> Option<StoreAnswer> {
+    fn read_one(&self, request: &StoreRequest, clock: Clock) -> Option<StoreAnswer> {
         let partition = self.partition_for(&request.key)?;
+        // Reading the clock costs about as much as the look-up.
+        let unix_ms = match partition.expiring_count() {
+            0 => 0,
+            _ => clock.unix_ms(),
+        };
+        let outcome = partition.read_one_at(&request.key, &request.floor, unix_ms);
         // After an error the request goes through the inbox, which reports it.
-        let outcome = partition.read_one(&request.key, &request.floor).ok()??;
-        Some(P::answer(outcome))
+        Some(P::answer(outcome.ok()??))
     }
 
     fn keys_within<'a>(
@@ -179,8 +217,8 @@ impl<P: StorePolicy> SpaceView for Node<P> {
         Some((key.clone(), bytes))
     }
 
-    fn explain(&self, key: &Bytes) -> KeyExplanation {
-        KeyExplanation::of(self, key)
+    fn explain(&self, key: &Bytes, clock: Clock) -> KeyExplanation {
+        KeyExplanation::of(self, key, clock.unix_ms())
     }
 
     fn statuses(&self) -> Vec<Status> {
@@ -204,5 +242,13 @@ impl<P: StorePolicy> SpaceView for Node<P> {
 
     fn forwards_sent_again(&self) -> u64 {
         self.forwards_sent_again()
+    }
+
+    fn expiring_count(&self) -> usize {
+        self.partitions().map(|(_, it)| it.expiring_count()).sum()
+    }
+
+    fn remains_count(&self) -> usize {
+        self.partitions().map(|(_, it)| it.remains_count()).sum()
     }
 }

@@ -1,13 +1,15 @@
 //! The messages between nodes, and their encoding.
 //!
-//! A frame is exactly one [`WireMessage`] in postcard format. [`replica_runtime::host::wire`] describes
+//! A frame is exactly one [`PeerMessage`] in postcard format. [`replica_runtime::host::wire`] describes
 //! how large values avoid being copied.
 //!
 //! The handshake agrees on a version for each connection ([`VERSIONS`](replica_runtime::net::tcp::VERSIONS)). A
 //! later version adds kinds of messages and changes none. One decoder therefore reads all versions, and
 //! the sender leaves out what the receiver's version lacks. Version 5 adds the error `CellTooLarge`.
-//! The golden tests freeze the bytes.
+//! Version 6 adds steps, hashes, deadlines, deltas and probes, which a node sends only once no node
+//! of an earlier version remains. The golden tests freeze the bytes.
 
+mod released;
 #[cfg(test)]
 mod slice_tests;
 
@@ -19,22 +21,24 @@ use replica_runtime::net::Frame;
 use serde::{Deserialize, Serialize};
 
 use super::status::StatusMessage;
-use crate::model::policies::{StringPolicy, Types};
+use crate::model::policies::{Records, StringPolicy};
 
+pub use released::{SpaceMessage, WireMessage};
 pub use replica_runtime::host::wire::InvalidMessage;
 
 /// A message between two nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound = "")]
-pub enum WireMessage<S: StringPolicy> {
-    /// Of the protocol.
-    Space(SpaceMessage<S>),
-    /// What the sender is to a cluster, new or old.
+#[non_exhaustive]
+pub enum PeerMessage<S: StringPolicy> {
+    /// A protocol message.
+    Space(KeyspaceMessage<S>),
+    /// The sender's bootstrap state.
     Standing(ClusterStanding),
-    /// What an operator asks of all nodes.
+    /// An administrative query or its reply.
     Status(StatusMessage),
-    /// Of the protocol, for a request that is followed in the logs.
-    Named(RequestName, SpaceMessage<S>),
+    /// A protocol message for a request that is traced in the logs.
+    Named(RequestName, KeyspaceMessage<S>),
 }
 
 /// The name of a client's request, the same at all nodes: the node that took it, and its number there.
@@ -60,16 +64,20 @@ impl RequestName {
 /// A message of the protocol in one of the two spaces.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound = "")]
-pub enum SpaceMessage<S: StringPolicy> {
-    /// Of the strings.
+#[non_exhaustive]
+pub enum KeyspaceMessage<S: StringPolicy> {
+    /// A message about strings.
     Strings(MessageOf<S>),
-    /// Of the counters and sets.
-    Types(MessageOf<Types>),
+    /// A message about counters, sets and hashes.
+    Records(MessageOf<Records>),
+    /// A message about a string that also carries a [`RecordProbe`](crate::store::RecordProbe). In
+    /// a query, it asks whether the key has no record. In a reply, it confirms that.
+    Probed(MessageOf<S>),
 }
 
-impl<S: StringPolicy> WireMessage<S> {
+impl<S: StringPolicy> PeerMessage<S> {
     /// A message of the protocol, with the name of the request that it is for, if it is for one.
-    pub fn space(message: SpaceMessage<S>, request: Option<RequestName>) -> Self {
+    pub fn space(message: KeyspaceMessage<S>, request: Option<RequestName>) -> Self {
         match request {
             Some(request) => Self::Named(request, message),
             None => Self::Space(message),
@@ -118,11 +126,13 @@ impl<S: StringPolicy> WireMessage<S> {
     }
 }
 
-impl<S: StringPolicy> SpaceMessage<S> {
-    /// Says it so that a peer of a version understands it. `version` is asked only where that matters.
+impl<S: StringPolicy> KeyspaceMessage<S> {
+    /// Replaces an error that the peer cannot decode. `version` is called only for such an error.
     pub(super) fn fit_to(&mut self, version: impl FnOnce() -> u16) {
-        // Sets are never refused so.
         if let Self::Strings(NodeMessage::Answer {
+            result: Err(error), ..
+        })
+        | Self::Records(NodeMessage::Answer {
             result: Err(error), ..
         }) = self
             && let RequestError::CellTooLarge { size, limit } = *error
@@ -135,8 +145,10 @@ impl<S: StringPolicy> SpaceMessage<S> {
     /// Whether both are the same message between partitions. Others count as different.
     fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Strings(a), Self::Strings(b)) => is_same(a, b),
-            (Self::Types(a), Self::Types(b)) => is_same(a, b),
+            (Self::Strings(a), Self::Strings(b)) | (Self::Probed(a), Self::Probed(b)) => {
+                is_same(a, b)
+            }
+            (Self::Records(a), Self::Records(b)) => is_same(a, b),
             _ => false,
         }
     }
@@ -144,13 +156,13 @@ impl<S: StringPolicy> SpaceMessage<S> {
     /// Bytes of entries in it, about.
     pub(super) fn weight(&self) -> usize {
         match self {
-            Self::Strings(message) => weight::<S>(message),
-            Self::Types(message) => weight::<Types>(message),
+            Self::Strings(message) | Self::Probed(message) => weight::<S>(message),
+            Self::Records(message) => weight::<Records>(message),
         }
     }
 }
 
-impl<S: StringPolicy> WireFormat for WireMessage<S> {
+impl<S: StringPolicy> WireFormat for PeerMessage<S> {
     fn weight(&self) -> usize {
         match self {
             Self::Space(message) | Self::Named(_, message) => message.weight(),
@@ -161,8 +173,12 @@ impl<S: StringPolicy> WireFormat for WireMessage<S> {
     fn visit_values(&self, min_bytes: usize, visit: &mut dyn FnMut(&Bytes)) {
         if let Self::Space(message) | Self::Named(_, message) = self {
             match message {
-                SpaceMessage::Strings(message) => visit_values::<S>(message, min_bytes, visit),
-                SpaceMessage::Types(message) => visit_values::<Types>(message, min_bytes, visit),
+                KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message) => {
+                    visit_values::<S>(message, min_bytes, visit)
+                }
+                KeyspaceMessage::Records(message) => {
+                    visit_values::<Records>(message, min_bytes, visit)
+                }
             }
         }
     }
@@ -170,8 +186,10 @@ impl<S: StringPolicy> WireFormat for WireMessage<S> {
     fn map_values(&mut self, map: &mut dyn FnMut(Bytes) -> Bytes) -> bool {
         match self {
             Self::Space(message) | Self::Named(_, message) => match message {
-                SpaceMessage::Strings(message) => map_values::<S>(message, map).is_ok(),
-                SpaceMessage::Types(message) => map_values::<Types>(message, map).is_ok(),
+                KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message) => {
+                    map_values::<S>(message, map).is_ok()
+                }
+                KeyspaceMessage::Records(message) => map_values::<Records>(message, map).is_ok(),
             },
             Self::Standing(_) | Self::Status(_) => true,
         }
@@ -186,7 +204,7 @@ mod tests {
     #[test]
     fn a_peer_of_version_4_is_refused_in_words_that_it_knows() {
         let refusal = |error| {
-            SpaceMessage::<MultiValue>::Strings(NodeMessage::Answer {
+            KeyspaceMessage::<MultiValue>::Strings(NodeMessage::Answer {
                 number: 1,
                 result: Err(error),
             })

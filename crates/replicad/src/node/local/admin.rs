@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::{Shared, lock};
 use crate::backend::verification::NodeVerification;
 use crate::backend::{AdminError, BoxFuture, HorizonReport, NodeState, NodeStatus};
+use crate::model::store::NotUpgraded;
 use crate::node::backend::{Admin, Cluster, refused};
 use crate::node::inbox::Inbox;
 use crate::node::status::status;
@@ -18,6 +19,10 @@ use crate::node::verifying::verification;
 impl Cluster for Shared {
     fn id(&self) -> Option<ClusterId> {
         Some(self.dir.cluster())
+    }
+
+    fn check_upgraded(&self) -> Result<(), NotUpgraded> {
+        Ok(())
     }
 
     fn inbox(&self, node: NodeId) -> Option<Arc<dyn Inbox>> {

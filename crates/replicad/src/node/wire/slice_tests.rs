@@ -4,7 +4,7 @@ use super::*;
 use proptest::prelude::*;
 use replica::{Command, Level, Lww, MultiValue, Request};
 
-use crate::model::policies::StorePolicy;
+use crate::model::policies::{StorePolicy, Types};
 use crate::model::store::{Operation, StoreRequest};
 
 /// A forwarded request.

@@ -1,0 +1,96 @@
+//! The requests in a node's inbox, and the way back to their clients.
+
+use replica::{NodeId, Outcome, RequestError};
+use std::mem::take;
+use tokio::sync::oneshot;
+
+use crate::backpressure::share::{Allowance, Share};
+use crate::model::policies::StorePolicy;
+use crate::model::store::{
+    Executed, PendingAnswer, PendingSteps, RecordProbe, StepRequest, StoreAnswer, StoreRequest,
+};
+
+/// A client's request.
+#[derive(Debug)]
+pub(super) enum Job {
+    Operation(StoreRequest, Option<RecordProbe>),
+    Steps(StepRequest),
+}
+
+/// The result of a [`Job`] that succeeded.
+#[derive(Debug)]
+pub(super) enum Done {
+    Operation(StoreAnswer),
+    Steps(Executed),
+}
+
+/// The destination of a reply, and the budgets of its request.
+pub(super) struct Client {
+    reply: ReplyTo,
+    share: Share,
+    allowance: Allowance,
+}
+
+enum ReplyTo {
+    Operation(oneshot::Sender<Result<StoreAnswer, RequestError>>),
+    Steps(oneshot::Sender<Result<Executed, RequestError>>),
+}
+
+impl Done {
+    pub(super) fn of<P: StorePolicy>(outcome: Outcome<P::Cell>) -> Self {
+        match outcome.reply() {
+            Some(_) => Self::Steps(Executed::of(&outcome)),
+            None => Self::Operation(P::answer(outcome)),
+        }
+    }
+}
+
+impl Client {
+    /// Takes the budgets out of `request`, and returns both ends of the way back.
+    pub(super) fn of_operation(request: &mut StoreRequest) -> (Self, PendingAnswer) {
+        let (reply, answer) = oneshot::channel();
+        let client = Self {
+            reply: ReplyTo::Operation(reply),
+            share: take(&mut request.share),
+            allowance: take(&mut request.allowance),
+        };
+        (client, answer)
+    }
+
+    /// Takes the budgets out of a `request` to `node`, and returns both ends of the way back.
+    pub(super) fn of_steps(request: &mut StepRequest, node: NodeId) -> (Self, PendingSteps) {
+        let (reply, executed) = oneshot::channel();
+        let client = Self {
+            reply: ReplyTo::Steps(reply),
+            share: take(&mut request.share),
+            allowance: take(&mut request.allowance),
+        };
+        let shape = request.steps.shape();
+        let stopped = match request.steps.is_write() {
+            true => RequestError::NodeFailedUnderWrite(node),
+            false => RequestError::NodeFailed(node),
+        };
+        let answer = async move { executed.await.unwrap_or(Err(stopped))?.decode(shape) };
+        (client, Box::pin(answer))
+    }
+
+    /// Sends the result to the client, and returns the request's memory permit.
+    pub(super) fn send(self, result: Result<Done, RequestError>) -> Share {
+        let allowance = &self.allowance;
+        // The client may have disconnected.
+        match (self.reply, result) {
+            (ReplyTo::Operation(to), Ok(Done::Operation(answer))) => {
+                drop(to.send(Ok(answer.within(allowance))));
+            }
+            (ReplyTo::Steps(to), Ok(Done::Steps(executed))) => {
+                drop(to.send(Ok(executed.within(allowance))));
+            }
+            (ReplyTo::Operation(to), Err(error)) => drop(to.send(Err(error))),
+            (ReplyTo::Steps(to), Err(error)) => drop(to.send(Err(error))),
+            // A faulty peer has answered another kind of request. The closed channel tells the
+            // client that the outcome is unknown.
+            (_, Ok(_)) => {}
+        }
+        self.share
+    }
+}

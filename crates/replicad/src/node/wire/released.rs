@@ -1,0 +1,118 @@
+//! The messages of wire versions 4 and 5, with the policies of version 0.1.0.
+//!
+//! Nodes use [`PeerMessage`](super::PeerMessage), which gives these messages the same bytes.
+
+use bytes::Bytes;
+use replica::{MessageOf, map_values, visit_values};
+use replica_runtime::cluster::ClusterStanding;
+use replica_runtime::host::wire::{self, WireFormat, weight};
+use replica_runtime::net::Frame;
+use serde::{Deserialize, Serialize};
+
+use super::{InvalidMessage, RequestName};
+use crate::model::policies::{StringPolicy, Types};
+use crate::node::status::StatusMessage;
+
+/// A message between two nodes that version 0.1.0 understands.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub enum WireMessage<S: StringPolicy> {
+    /// Of the protocol.
+    Space(SpaceMessage<S>),
+    /// What the sender is to a cluster, new or old.
+    Standing(ClusterStanding),
+    /// What an operator asks of all nodes.
+    Status(StatusMessage),
+    /// Of the protocol, for a request that is followed in the logs.
+    Named(RequestName, SpaceMessage<S>),
+}
+
+/// A message of the protocol in one of the two spaces.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub enum SpaceMessage<S: StringPolicy> {
+    /// Of the strings.
+    Strings(MessageOf<S>),
+    /// Of the counters and sets.
+    Types(MessageOf<Types>),
+}
+
+impl<S: StringPolicy> WireMessage<S> {
+    /// A message of the protocol, with the name of the request that it is for, if it is for one.
+    pub fn space(message: SpaceMessage<S>, request: Option<RequestName>) -> Self {
+        match request {
+            Some(request) => Self::Named(request, message),
+            None => Self::Space(message),
+        }
+    }
+
+    /// The message as it is sent: large values are pieces of it, which are not copied.
+    ///
+    /// # Panics
+    /// Never: these types serialise into memory without fail.
+    pub fn frame(&self) -> Frame {
+        wire::encode(self)
+    }
+
+    /// The bytes of the message, in one piece.
+    ///
+    /// # Panics
+    /// Never, as [`frame`](Self::frame).
+    pub fn encode(&self) -> Bytes {
+        self.frame().into_bytes()
+    }
+
+    /// Reads a message as it was received. A value that is most of a long frame is a slice of it.
+    ///
+    /// # Errors
+    /// If the bytes are not one message.
+    pub fn decode_frame(frame: &Bytes) -> Result<Self, InvalidMessage> {
+        wire::decode(frame)
+    }
+
+    /// Reads a message, and copies all that is in it.
+    ///
+    /// # Errors
+    /// If the bytes are not one message.
+    pub fn decode(frame: &[u8]) -> Result<Self, InvalidMessage> {
+        wire::decode_copied(frame)
+    }
+}
+
+impl<S: StringPolicy> SpaceMessage<S> {
+    /// Bytes of entries in it, about.
+    fn weight(&self) -> usize {
+        match self {
+            Self::Strings(message) => weight::<S>(message),
+            Self::Types(message) => weight::<Types>(message),
+        }
+    }
+}
+
+impl<S: StringPolicy> WireFormat for WireMessage<S> {
+    fn weight(&self) -> usize {
+        match self {
+            Self::Space(message) | Self::Named(_, message) => message.weight(),
+            Self::Standing(_) | Self::Status(_) => 0,
+        }
+    }
+
+    fn visit_values(&self, min_bytes: usize, visit: &mut dyn FnMut(&Bytes)) {
+        if let Self::Space(message) | Self::Named(_, message) = self {
+            match message {
+                SpaceMessage::Strings(message) => visit_values::<S>(message, min_bytes, visit),
+                SpaceMessage::Types(message) => visit_values::<Types>(message, min_bytes, visit),
+            }
+        }
+    }
+
+    fn map_values(&mut self, map: &mut dyn FnMut(Bytes) -> Bytes) -> bool {
+        match self {
+            Self::Space(message) | Self::Named(_, message) => match message {
+                SpaceMessage::Strings(message) => map_values::<S>(message, map).is_ok(),
+                SpaceMessage::Types(message) => map_values::<Types>(message, map).is_ok(),
+            },
+            Self::Standing(_) | Self::Status(_) => true,
+        }
+    }
+}
