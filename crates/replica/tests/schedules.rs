@@ -1,11 +1,14 @@
 //! The schedules that an enemy would choose, driven message by message. Each is a counterexample to a
 //! weaker rule, kept by name.
 
+mod atomic;
 mod audits;
 mod catching_up;
 mod clocks;
 mod closing;
 mod counting;
+mod deltas;
+mod expiry;
 mod gossiping;
 mod identities;
 mod levels;

@@ -1,6 +1,8 @@
 //! Partitions driven message by message: a bag of messages in flight, nothing random, and the checks
 //! of I1, I3 and I4 after every step.
 
+mod registers;
+
 use bytes::Bytes;
 use crdt::{Dot, Timestamp};
 use replica::{
@@ -36,7 +38,12 @@ impl<C> Flight<C> {
             Message::Hello { .. } => "hello",
             Message::HelloAnswer { .. } => "hello answer",
             Message::SyncRequest { .. } => "sync request",
-            Message::SyncAnswer(_) => "sync answer",
+            Message::SyncAnswer(_) | Message::ExtendedSyncAnswer { .. } => "sync answer",
+            Message::Delta { .. } => "delta",
+            Message::DeltaRefused { .. } => "delta refused",
+            Message::Prepare { .. } => "prepare",
+            Message::Refused { .. } => "refused",
+            Message::Fenced { .. } => "fenced",
             Message::TransferRequest { .. } => "transfer request",
             Message::TransferAnswer { .. } => "transfer answer",
             _ => "other",
@@ -74,6 +81,8 @@ pub(crate) struct Bench<P: Policy = Lww> {
     requests: u64,
     /// Times that a node had something to make durable.
     pub(crate) commits: u64,
+    /// The size of all keys and values in those commits.
+    pub(crate) committed_bytes: usize,
     /// Whether a disk has changed what it holds, so that I3 need not hold.
     pub(crate) are_damaged: bool,
 }
@@ -104,6 +113,7 @@ impl<P: Policy> Bench<P> {
             lives: BTreeMap::new(),
             requests: 0,
             commits: 0,
+            committed_bytes: 0,
             are_damaged: false,
         };
         for NodeId(node) in bench.config.placement().owners(bench.config.partition) {
@@ -112,6 +122,18 @@ impl<P: Policy> Bench<P> {
                 Partition::bootstrap(config, random, now).expect("a valid configuration");
             bench.nodes.insert(node, partition);
             bench.release(node);
+        }
+        bench
+    }
+
+    /// Creates durable nodes that know that all of them are upgraded.
+    pub(crate) fn upgraded(nodes: u32, change: impl FnOnce(&mut Config)) -> Self {
+        let mut bench = Self::with_policy(nodes, |config| {
+            config.durable = true;
+            change(config);
+        });
+        for node in bench.owners() {
+            bench.feed(node, |partition, _| partition.handle_upgraded());
         }
         bench
     }
@@ -165,6 +187,9 @@ impl<P: Policy> Bench<P> {
         let ready = self.nodes.get_mut(&node).expect("a node").take_ready();
         if let Some(batch) = &ready.persist {
             self.commits += 1;
+            for (_, key, value) in &batch.changes {
+                self.committed_bytes += key.len() + value.as_ref().map_or(0, Vec::len);
+            }
             let disk = self.disks.entry(node).or_default();
             disk.commit(batch).expect("memory takes everything");
         }

@@ -282,7 +282,7 @@ fn storage_of_another_number_of_partitions_or_an_unknown_format_is_refused() {
         );
     }
     assert_eq!(
-        refused(4, |state| state[0] = 7),
+        refused(4, |state| state[0] = 8),
         Some("format of the store")
     );
     let earlier = |state: &mut Vec<u8>| {
