@@ -1,10 +1,9 @@
 //! Routing messages and timer ticks to the parts of a partition, and their results to other parts.
 
+mod upgraded;
+
 use bytes::Bytes;
-use crdt::{
-    CausalContext, Closed, Cut, Dot, DotStore as _, Knowledge, Listing, OwnerView, ReplicaId,
-    Timestamp,
-};
+use crdt::{Closed, Cut, Dot, DotStore as _, Knowledge, Listing, OwnerView, ReplicaId, Timestamp};
 use std::sync::Arc;
 
 use super::Partition;
@@ -173,10 +172,10 @@ impl<P: Policy> Partition<P> {
             (Message::SyncAnswer(answer), Some(id)) => {
                 self.handle_sync_answer(id, &answer, envelope.clock, &envelope.view, 0);
             }
-            (Message::TransferRequest { from: cut }, _) => {
-                if cx.local.incarnation().is_some() && !self.lifecycle.is_quarantined(cx) {
-                    anti_entropy::send_chunk(cx, from, cut);
-                }
+            (Message::TransferRequest { from: cut }, _)
+                if cx.local.incarnation().is_some() && !self.lifecycle.is_quarantined(cx) =>
+            {
+                anti_entropy::send_chunk(cx, from, cut)
             }
             (
                 Message::TransferAnswer {
@@ -189,103 +188,6 @@ impl<P: Policy> Partition<P> {
             ) => self.handle_chunk(from, &cut, &listings, next, &closed),
             _ => {}
         }
-    }
-
-    /// Handles a message that only an upgraded cluster uses. `clock` and `view` are from its header.
-    fn dispatch_upgraded(
-        &mut self,
-        sender: ReplicaId,
-        message: Message<P::Cell>,
-        clock: Timestamp,
-        view: &Arc<OwnerView>,
-    ) {
-        let (cx, from) = (&mut self.cx, crate::node_of(sender));
-        let query = |read, key, held, with_knowledge, known| Query {
-            read,
-            key,
-            held,
-            with_knowledge,
-            operation: None,
-            known,
-        };
-        match message {
-            Message::Delta {
-                dot,
-                requires,
-                listing,
-                operations,
-            } => {
-                if self.admit_delta(from, dot, &requires, &listing) {
-                    self.handle_write(from, dot, &listing, &operations);
-                }
-            }
-            Message::ExtendedSyncAnswer {
-                answer,
-                unix_ms,
-                fence,
-            } => {
-                // A node that may have lost its promises takes over those of its sources.
-                if !self.lifecycle.is_ready() {
-                    cx.fences.raise_all(fence.min(clock));
-                }
-                self.handle_sync_answer(sender, &answer, clock, view, unix_ms);
-            }
-            _ if !self.lifecycle.is_ready() => {}
-            Message::DeltaRefused { dot, key, known } => {
-                self.coordinator
-                    .handle_delta_refused(cx, from, (dot, key), known);
-            }
-            Message::ReadSince {
-                read,
-                key,
-                held,
-                with_knowledge,
-                known,
-            } => {
-                let query = query(read, key, held, with_knowledge, Some(known));
-                self.coordinator.answer_read(cx, from, query);
-            }
-            Message::Prepare {
-                read,
-                key,
-                held,
-                with_knowledge,
-                ballot,
-            } => {
-                let query = query(read, key, held, with_knowledge, None);
-                self.coordinator.answer_prepare(cx, sender, ballot, query);
-            }
-            Message::Refused { read, fence } => {
-                self.coordinator.handle_refused(cx, from, read, fence)
-            }
-            Message::Fenced { dot, fence, time } => {
-                self.coordinator
-                    .handle_fenced(cx, sender, dot, (fence, time));
-            }
-            _ => {}
-        }
-    }
-
-    /// Returns whether this node has the events that a delta requires. If it does not, a serving
-    /// node reports what it has.
-    fn admit_delta(
-        &mut self,
-        from: NodeId,
-        dot: Dot,
-        requires: &CausalContext,
-        listing: &StoreListing<P::Cell>,
-    ) -> bool {
-        let (cx, Listing::Key(delta)) = (&mut self.cx, listing) else {
-            return false;
-        };
-        let is_admitted = cx.local.knowledge().of_key(delta.key()).includes(requires);
-        if !is_admitted && self.lifecycle.is_ready() {
-            cx.counters.deltas_refused += 1;
-            let key = delta.key().clone();
-            let known = Arc::new(cx.local.replica().events_of_key(&key));
-            cx.send(from, Message::DeltaRefused { dot, key, known });
-        }
-        is_admitted
     }
 
     /// Runs the periodic work of one sync interval.

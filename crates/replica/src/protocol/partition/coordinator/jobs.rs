@@ -66,6 +66,12 @@ pub(super) enum Executed<C> {
     Reply { reply: Bytes, took_effect: bool },
 }
 
+/// An operation, and its result if it has been executed.
+type Removed<P> = (
+    Job<<P as Policy>::Write>,
+    Option<Executed<<P as Policy>::Cell>>,
+);
+
 impl<W: Clone> Job<W> {
     /// Creates the atomic repetition of a linearizable read.
     pub(super) fn of_read(reader: Reader<W>, met: Met, timer: Timer) -> Self {
@@ -167,11 +173,7 @@ impl<P: Policy> Jobs<P> {
     }
 
     /// Removes the operation at `index`, with its result if the current round has one.
-    pub(super) fn remove(
-        &mut self,
-        key: &Bytes,
-        index: usize,
-    ) -> Option<(Job<P::Write>, Option<Executed<P::Cell>>)> {
+    pub(super) fn remove(&mut self, key: &Bytes, index: usize) -> Option<Removed<P>> {
         let queue = self.queues.get_mut(key)?;
         let job = queue.jobs.remove(index)?;
         self.count -= 1;

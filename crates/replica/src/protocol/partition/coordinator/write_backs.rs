@@ -14,12 +14,14 @@ use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::membership::Membership;
 use crate::{NodeId, Outcome, Policy, RequestId};
 
+type ReadResult<P> = (Reader<<P as Policy>::Write>, Outcome<<P as Policy>::Cell>);
+
 /// A result, and the replicas that hold it.
 #[derive(Debug)]
 pub(super) struct WriteBack<P: Policy> {
     pub(super) request: RequestId,
     /// The linearizable read and its result, or `None` for a round of atomic operations.
-    pub(super) read: Option<(Reader<P::Write>, Outcome<P::Cell>)>,
+    pub(super) read: Option<ReadResult<P>>,
     /// The key's state when the write-back started. Anything that this node has learnt since may be
     /// at no other replica, so a later read could miss it.
     listing: Arc<StoreListing<P::Cell>>,

@@ -1,0 +1,105 @@
+//! Routing the messages that version 0.1.0 lacks.
+
+use crdt::{CausalContext, Dot, Listing, OwnerView, ReplicaId, Timestamp};
+use std::sync::Arc;
+
+use super::{Partition, Query};
+use crate::protocol::message::{Message, StoreListing};
+use crate::{NodeId, Policy};
+
+impl<P: Policy> Partition<P> {
+    /// Handles a message that only an upgraded cluster uses. `clock` and `view` are from its header.
+    pub(super) fn dispatch_upgraded(
+        &mut self,
+        sender: ReplicaId,
+        message: Message<P::Cell>,
+        clock: Timestamp,
+        view: &Arc<OwnerView>,
+    ) {
+        let (cx, from) = (&mut self.cx, crate::node_of(sender));
+        let query = |read, key, held, with_knowledge, known| Query {
+            read,
+            key,
+            held,
+            with_knowledge,
+            operation: None,
+            known,
+        };
+        match message {
+            Message::Delta {
+                dot,
+                requires,
+                listing,
+                operations,
+            } if self.admit_delta(from, dot, &requires, &listing) => {
+                self.handle_write(from, dot, &listing, &operations);
+            }
+            Message::ExtendedSyncAnswer {
+                answer,
+                unix_ms,
+                fence,
+            } => {
+                // A node that may have lost its promises takes over those of its sources.
+                if !self.lifecycle.is_ready() {
+                    cx.fences.raise_all(fence.min(clock));
+                }
+                self.handle_sync_answer(sender, &answer, clock, view, unix_ms);
+            }
+            _ if !self.lifecycle.is_ready() => {}
+            Message::DeltaRefused { dot, key, known } => {
+                self.coordinator
+                    .handle_delta_refused(cx, from, (dot, key), known);
+            }
+            Message::ReadSince {
+                read,
+                key,
+                held,
+                with_knowledge,
+                known,
+            } => {
+                let query = query(read, key, held, with_knowledge, Some(known));
+                self.coordinator.answer_read(cx, from, query);
+            }
+            Message::Prepare {
+                read,
+                key,
+                held,
+                with_knowledge,
+                ballot,
+            } => {
+                let query = query(read, key, held, with_knowledge, None);
+                self.coordinator.answer_prepare(cx, sender, ballot, query);
+            }
+            Message::Refused { read, fence } => {
+                self.coordinator.handle_refused(cx, from, read, fence);
+            }
+            Message::Fenced { dot, fence, time } => {
+                self.coordinator
+                    .handle_fenced(cx, sender, dot, (fence, time));
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether this node has the events that a delta requires. If it does not, a serving
+    /// node reports what it has.
+    fn admit_delta(
+        &mut self,
+        from: NodeId,
+        dot: Dot,
+        requires: &CausalContext,
+        listing: &StoreListing<P::Cell>,
+    ) -> bool {
+        let (cx, Listing::Key(delta)) = (&mut self.cx, listing) else {
+            return false;
+        };
+        let is_admitted = cx.local.knowledge().of_key(delta.key()).includes(requires);
+        if !is_admitted && self.lifecycle.is_ready() {
+            cx.counters.deltas_refused += 1;
+            let key = delta.key().clone();
+            let known = Arc::new(cx.local.replica().events_of_key(&key));
+            cx.send(from, Message::DeltaRefused { dot, key, known });
+        }
+        is_admitted
+    }
+}
