@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Partition, Query};
 use crate::protocol::message::{Message, StoreListing};
-use crate::{NodeId, Policy};
+use crate::{NodeId, OperationId, Policy};
 
 impl<P: Policy> Partition<P> {
     /// Handles a message that only an upgraded cluster uses. `clock` and `view` are from its header.
@@ -31,9 +31,7 @@ impl<P: Policy> Partition<P> {
                 requires,
                 listing,
                 operations,
-            } if self.admit_delta(from, dot, &requires, &listing) => {
-                self.handle_write(from, dot, &listing, &operations);
-            }
+            } => self.handle_delta(from, dot, &requires, &listing, &operations),
             Message::ExtendedSyncAnswer {
                 answer,
                 unix_ms,
@@ -81,25 +79,26 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// Returns whether this node has the events that a delta requires. If it does not, a serving
-    /// node reports what it has.
-    fn admit_delta(
+    /// Handles a delta like a write if this node has the events that it requires. Otherwise a
+    /// serving node reports what it has.
+    fn handle_delta(
         &mut self,
         from: NodeId,
         dot: Dot,
         requires: &CausalContext,
         listing: &StoreListing<P::Cell>,
-    ) -> bool {
+        operations: &[(OperationId, Dot)],
+    ) {
         let (cx, Listing::Key(delta)) = (&mut self.cx, listing) else {
-            return false;
+            return;
         };
-        let is_admitted = cx.local.knowledge().of_key(delta.key()).includes(requires);
-        if !is_admitted && self.lifecycle.is_ready() {
+        if cx.local.knowledge().of_key(delta.key()).includes(requires) {
+            self.handle_write(from, dot, listing, operations);
+        } else if self.lifecycle.is_ready() {
             cx.counters.deltas_refused += 1;
             let key = delta.key().clone();
             let known = Arc::new(cx.local.replica().events_of_key(&key));
             cx.send(from, Message::DeltaRefused { dot, key, known });
         }
-        is_admitted
     }
 }
