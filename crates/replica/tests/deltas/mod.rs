@@ -9,7 +9,7 @@ use crate::support::{Bench, Flight};
 use crate::{A, B, C};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-enum Change {
+pub(crate) enum Change {
     Add(Range<u32>),
     Remove(Range<u32>),
 }

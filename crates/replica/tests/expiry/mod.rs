@@ -1,8 +1,10 @@
 //! Expiry: deadline changes that race with writes, and replicas that have missed one.
 
+use replica::policies::expiring::{self, ExpiringValue, KeyStep, Operation};
 use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
-use replica::{ClockKind, Level};
+use replica::{ClockKind, Command, Level, Mode, Request};
 
+use crate::deltas::Change;
 use crate::support::Bench;
 use crate::{A, B, C};
 
@@ -116,4 +118,33 @@ fn deadline_change_waits_for_an_earlier_put_that_is_reissued() {
     assert!(bench.is_written(put) && bench.result(change).applied);
     assert_eq!(bench.stored(B), Some("new".into()));
     assert_eq!(bench.node(B).expiring_count(), 1);
+}
+
+#[test]
+fn write_through_a_replica_that_missed_an_extension_keeps_the_set() {
+    let add = |members| Operation::from(expiring::Step::Apply(Change::Add(members)));
+    let expire = |ms| {
+        let step = KeyStep::Expire(expiring::Expiry::AfterMs(ms), expiring::Condition::Always);
+        Operation::from(expiring::Step::Key(step)).into_command("k")
+    };
+    for late in [
+        Command::write("k".into(), add(5..6)),
+        Command::execute("k".into(), add(5..6), Mode::Blind),
+    ] {
+        let mut bench: Bench<ExpiringValue<Change>> = Bench::upgraded(3, |_| ());
+        for (command, nodes) in [
+            (add(0..5).into_command("k"), &[A, B, C][..]),
+            (expire(100), &[A, B, C]),
+            (expire(HOUR_MS), &[A, B]),
+        ] {
+            bench.ask(A, Request::new(command, Level::Quorum));
+            bench.run(|f| f.among(nodes));
+            bench.lose_all();
+        }
+        bench.set_clock(C, 150);
+        bench.ask(C, Request::new(late, Level::Quorum));
+        bench.settle();
+        let cell = bench.node(A).replica().map().get(&b"k"[..]);
+        assert_eq!(cell.map(|cell| cell.store.len()), Some(6));
+    }
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use crdt::Timestamp;
 use std::collections::VecDeque;
 
+use super::expiry::removes_expired;
 use super::jobs::{Executed, Job, Round};
 use super::pending_reads::{Purpose, Reader};
 use super::{Context, Coordinator, NewWrite, check_reachable, replicas_needed, sessions};
@@ -155,7 +156,7 @@ impl<P: Policy> Coordinator<P> {
             return Next::Start;
         }
         // An earlier write that is reissued or repeated would overtake this operation.
-        let is_blind = job.mode == Mode::Blind && !job.is_atomic;
+        let is_blind = job.mode == Mode::Blind && !job.is_atomic && !removes_expired(cx, key);
         let mut pending = self.writes.requests(key).filter(|_| P::BY_TIME);
         let may_be_overtaken = pending.any(|write| {
             let is_earlier = write.timer.started_ms() <= job.timer.started_ms();

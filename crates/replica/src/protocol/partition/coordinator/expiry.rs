@@ -84,6 +84,14 @@ impl<P: Policy> Coordinator<P> {
     }
 }
 
+/// Returns whether a write to `key` would first remove a causal value that has expired here.
+///
+/// This node may have missed an extension of the deadline, so such a write reads the key first.
+pub(super) fn removes_expired<P: Policy>(cx: &Context<P>, key: &Bytes) -> bool {
+    let deadline = || cx.local.cell(key).and_then(P::deadline);
+    P::EXPIRES && !P::BY_TIME && deadline().is_some_and(|ms| ms <= cx.now.unix_ms)
+}
+
 fn remove<P: Policy>(
     cx: &mut Context<P>,
     key: &Bytes,

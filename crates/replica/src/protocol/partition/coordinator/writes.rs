@@ -4,6 +4,7 @@ use bytes::Bytes;
 use crdt::{CausalContext, Dot, DotStore, ReplicaId, Timestamp};
 use std::sync::Arc;
 
+use super::expiry::removes_expired;
 use super::jobs::Job;
 use super::pending_reads::Purpose;
 use super::pending_writes::{Attempt, Completed, EventStatus, PendingWrite};
@@ -94,7 +95,8 @@ impl<P: Policy> Coordinator<P> {
         {
             crdt::Lattice::join(&mut floor.context, read);
         }
-        let queries = Self::needs_query_phase(&write);
+        let queries = Self::needs_query_phase(&write)
+            || (write.level != Level::One && removes_expired(cx, &write.key));
         let waits = !P::BY_TIME
             && !floor.context.is_empty()
             && !sessions::is_satisfied(cx, &write.key, &floor);
