@@ -66,7 +66,7 @@ impl Moment {
         return self.0.saturating_sub(earlier.0);
     }
 
-    /// The moment some time later. `after` is at most hours.
+    /// Returns the moment `after` later. `after` is at most years.
     pub(crate) fn plus(self, after: Duration) -> Self {
         Self(self.0 + after)
     }

@@ -1,20 +1,23 @@
 //! The thread that moves bulk and drives timeouts.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use super::builder::ClusterError;
 use super::cell::{Delivery, lock};
 use super::engine::{Engine, Work};
-use crate::Policy;
 use crate::driver::threading::{Builder, Condvar, JoinHandle, Moment, Mutex};
+use crate::{NodeId, PartitionId, Policy};
 
 /// Messages that may wait for the thread. More are lost, as on a network, and sent again.
 const MAX_QUEUE: usize = 1 << 16;
 
 /// Longest and shortest time between two looks at the deadlines.
 const TICK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
+
+/// A timer that is due within this many milliseconds may be due before the next tick.
+pub(super) const SHORT_TIMER_MS: u64 = TICK.1.as_millis() as u64;
 
 /// How long a thread that waits for progress sleeps at most before it looks again: not all progress is
 /// made by the background thread.
@@ -36,6 +39,8 @@ struct Queue<C> {
     /// Those that are on their way, by when they arrive and then by number.
     travelling: BTreeMap<(Moment, u64), Delivery<C>>,
     departed: u64,
+    /// The partitions whose timers cannot wait for the next tick.
+    alarms: BTreeSet<(Moment, NodeId, PartitionId)>,
     stops: bool,
 }
 
@@ -66,6 +71,7 @@ impl<C> Queue<C> {
 )]
 enum Next<C> {
     Deliver(Delivery<C>),
+    Alarm(NodeId, PartitionId),
     Tick,
     Stop,
 }
@@ -77,6 +83,7 @@ impl<C> Default for Background<C> {
                 deliveries: VecDeque::new(),
                 travelling: BTreeMap::new(),
                 departed: 0,
+                alarms: BTreeSet::new(),
                 stops: false,
             }),
             work: Condvar::new(),
@@ -108,6 +115,13 @@ impl<C> Background<C> {
         self.work.notify_one();
     }
 
+    /// Makes the thread run the timers of a node's partition at `at`.
+    pub(super) fn set_alarm(&self, at: Moment, node: NodeId, partition: PartitionId) {
+        if lock(&self.queue).alarms.insert((at, node, partition)) {
+            self.work.notify_one();
+        }
+    }
+
     pub(super) fn stop(&self) {
         lock(&self.queue).stops = true;
         self.work.notify_all();
@@ -129,11 +143,17 @@ impl<C> Background<C> {
             if tick_at <= now {
                 return Next::Tick;
             }
+            let alarm = queue.alarms.first().copied();
+            if let Some((_, node, partition)) = alarm.filter(|(at, ..)| *at <= now) {
+                queue.alarms.pop_first();
+                return Next::Alarm(node, partition);
+            }
             if let Some(delivery) = queue.next(now) {
                 return Next::Deliver(delivery);
             }
             let arrives_at = queue.travelling.keys().next().map(|(at, _)| *at);
-            let left = arrives_at.map_or(tick_at, |at| at.min(tick_at)).since(now);
+            let wakes_at = arrives_at.into_iter().chain(alarm.map(|(at, ..)| at));
+            let left = wakes_at.fold(tick_at, Moment::min).since(now);
             self.progress.notify_all();
             let woken = self.work.wait_timeout(queue, left);
             queue = woken.unwrap_or_else(PoisonError::into_inner).0;
@@ -160,6 +180,11 @@ fn work<P: Policy>(engine: &Engine<P>) {
                 let mut work = Work::default();
                 engine.deliver(delivery, &mut work);
                 engine.run(&mut work);
+            }),
+            Next::Alarm(node, partition) => guard(|| {
+                if let Some(cell) = engine.cell(node, partition) {
+                    engine.tick(cell);
+                }
             }),
             Next::Tick => {
                 tick_at = Moment::now().plus(every);
@@ -188,4 +213,22 @@ fn tick_length<P: Policy>(engine: &Engine<P>) -> Duration {
     });
     let shortest = intervals.min().unwrap_or(u64::MAX);
     Duration::from_millis(shortest / 4).clamp(TICK.0, TICK.1)
+}
+
+#[cfg(all(test, not(shuttle)))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn alarms_ring_in_order_and_before_a_later_tick() {
+        let (background, now) = (Background::<()>::default(), Moment::now());
+        for node in [2, 1, 1] {
+            let at = now.plus(Duration::from_millis(node.into()));
+            background.set_alarm(at, NodeId(node), PartitionId(0));
+        }
+        let tick_at = now.plus(Duration::from_secs(60));
+        for node in [1, 2] {
+            assert!(matches!(background.next(tick_at), Next::Alarm(id, _) if id.0 == node));
+        }
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::background::Background;
+use super::background::{Background, SHORT_TIMER_MS};
 use super::builder::ClusterError;
 use super::cell::{Delivery, Entered, NodeCell, NodeState, lock};
 use super::latency::Latency;
@@ -365,6 +365,9 @@ impl<P: Policy> Engine<P> {
                     }
                 }
             }
+            if P::OFFERS_ATOMIC || P::EXPIRES {
+                self.watch_short_timer(cell, partition);
+            }
         }
         state.tell_subscribers();
         drop(state);
@@ -374,6 +377,19 @@ impl<P: Policy> Engine<P> {
                 true => work.answer = Some(answer),
                 false => cell.waiting.answer(request, answer),
             }
+        }
+    }
+
+    /// Sets an alarm for a timer that may be due before the next tick. A contended atomic operation
+    /// pauses for a few milliseconds between its rounds.
+    fn watch_short_timer(&self, cell: &NodeCell<P>, partition: &Partition<P>) {
+        let now_ms = self.now().elapsed_ms;
+        let due_ms = partition.deadline();
+        if let Some(due_ms) = due_ms.filter(|due_ms| *due_ms < now_ms + SHORT_TIMER_MS) {
+            // An overdue timer must not keep the background thread spinning.
+            let after = Duration::from_millis(due_ms.max(now_ms + 1));
+            let (at, partition) = (self.start.plus(after), cell.config.partition);
+            self.background.set_alarm(at, cell.node, partition);
         }
     }
 
