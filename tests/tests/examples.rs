@@ -43,5 +43,5 @@ fn the_examples_of_crdt_hold() {
 fn the_examples_of_replica_hold() {
     let systems = ["majority", "timestamped", "causal", "siblings", "gossip"];
     run("replica", &systems);
-    run("replica", &["documents", "own_transport"]);
+    run("replica", &["documents", "lease", "table", "own_transport"]);
 }

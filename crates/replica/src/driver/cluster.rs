@@ -20,7 +20,8 @@ pub use builder::{ClusterBuilder, ClusterError};
 pub use subscription::{Subscription, SubscriptionError};
 
 use bytes::Bytes;
-use crdt::CausalMap;
+use crdt::{CausalMap, Cut, DotStore as _, Interval};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -392,12 +393,39 @@ impl<P: Policy> NodeHandle<P> {
     /// at level `One`.
     ///
     /// Returns `None` if the node has no state for the key, including when it is not a replica of
-    /// the key.
+    /// the key and when the value has expired.
     ///
     /// # Errors
     /// Fails if the node is down or recovering.
     pub fn cell_local(&self, key: &[u8]) -> Result<Option<P::Cell>, RequestError> {
-        self.see_local(key, |p| Ok(p.cell_local(key)?.cloned()))
+        let cell = self.see_local(key, |p| Ok(p.cell_local(key)?.cloned()))?;
+        Ok(match cell {
+            Some(cell) if P::EXPIRES => {
+                let cell = as_of::<P>(&cell, self.inner.engine.now().unix_ms);
+                (!cell.is_bottom()).then(|| cell.into_owned())
+            }
+            cell => cell,
+        })
+    }
+
+    /// Returns the keys with the given prefix that hold a value on this node, in ascending order.
+    ///
+    /// The node does not contact other nodes. The list has no deleted or expired keys.
+    ///
+    /// # Errors
+    /// Fails if the node is down or recovering.
+    pub fn local_keys(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<Bytes>, RequestError> {
+        let prefix = Bytes::copy_from_slice(prefix.as_ref());
+        let rest = Interval::new(Cut::Before(prefix.clone()), Cut::AboveAll);
+        let (mut keys, unix_ms) = (Vec::new(), self.inner.engine.now().unix_ms);
+        for map in self.snapshot()? {
+            let entries = rest.iter().flat_map(|rest| map.within(rest));
+            let entries = entries.take_while(|(key, _)| key.starts_with(&prefix));
+            let live = entries.filter(|(_, cell)| !P::is_deleted(&as_of::<P>(cell, unix_ms)));
+            keys.extend(live.map(|(key, _)| key.clone()));
+        }
+        keys.sort_unstable();
+        Ok(keys)
     }
 
     /// Looks at the partition of a key at this node; nothing is there if the node does not own it.
@@ -467,6 +495,9 @@ impl<P: Policy> NodeHandle<P> {
     /// Taking the snapshot costs constant time per partition. The maps are copy-on-write: while you
     /// hold a snapshot, a write copies the parts of the map that it changes.
     ///
+    /// The maps are the stored state, with tombstones and with expired values that await removal.
+    /// [`local_keys`](Self::local_keys) and [`cell_local`](Self::cell_local) hide expired values.
+    ///
     /// # Errors
     /// Fails if the node is down or recovering.
     pub fn snapshot(&self) -> Result<Vec<CausalMap<Bytes, P::Cell>>, RequestError> {
@@ -520,6 +551,14 @@ impl<P: Policy> Drop for Inner<P> {
             // A panic there has failed a node, and been reported by the panic hook.
             let _panicked = thread.join();
         }
+    }
+}
+
+/// Returns what a read finds in `cell` at the time `unix_ms`.
+fn as_of<P: Policy>(cell: &P::Cell, unix_ms: u64) -> Cow<'_, P::Cell> {
+    match P::deadline(cell) {
+        Some(deadline) if deadline <= unix_ms => Cow::Owned(P::as_of(cell, unix_ms)),
+        _ => Cow::Borrowed(cell),
     }
 }
 

@@ -17,6 +17,7 @@ use crate::driver::threading::{Condvar, Moment, Mutex};
 /// - Multiple changes to a key are coalesced into one notification until the subscriber receives
 ///   the key.
 /// - A write made through another node is reported when it reaches this node.
+/// - A key that expires is reported when its value is removed, shortly after its deadline.
 /// - Notifications can be spurious: a key may be reported although its value is unchanged.
 /// - A recovering node sends no notifications. Once it serves again, it reports all keys that it
 ///   received during recovery.

@@ -310,3 +310,21 @@ fn a_node_that_gossips_is_recovered_however_few_it_has_heard_of() {
     cluster.fail(NodeId(9));
     assert_eq!(cluster.recover(NodeId(9)), Ok(()));
 }
+
+#[test]
+fn local_reads_hide_an_expired_value_before_it_is_removed() -> Result<(), RequestError> {
+    use crate::policies::register::{Expiry, Register, Step};
+    // Without anti-entropy, no replica removes the value.
+    let builder = Cluster::builder(3).configure(|config| config.sync_interval_ms = 3_600_000);
+    let cluster = builder.build_for::<Register>().expect("it is valid");
+    let node = cluster.node(NodeId(1));
+    let put = |key, ttl_ms| node.run(key, [Step::put("v", Expiry::After(ttl_ms))], Level::All);
+    assert!(put("k1", 1)?[0].applied && put("k2", 3_600_000)?[0].applied);
+    put("other", 3_600_000)?;
+    while node.run("k1", [Step::Exists], Level::One)?[0].applied {}
+    assert_eq!(node.snapshot()?[0].visible().count(), 3);
+    assert_eq!(node.cell_local(b"k1")?, None);
+    assert!(node.cell_local(b"k2")?.is_some());
+    assert_eq!(node.local_keys("k")?, ["k2"]);
+    Ok(())
+}
