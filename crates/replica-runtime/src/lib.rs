@@ -25,9 +25,13 @@
 //! |---|---|---|
 //! | any [`Lattice`](crdt::Lattice), such as your own | are joined | [`update`](Node::update), [`update_as`](Node::update_as) |
 //! | [`Causal<S>`](crdt::Causal), for any causal type `S` | are joined | [`edit`](Node::edit) |
-//! | [`LastWriterWins<T>`], for any serde type | the highest timestamp wins | `put` |
+//! | [`Edits<W>`], for your operations on a causal type | are joined | [`apply`](Node::apply) |
+//! | [`LastWriterWins<T>`], for any serde type | the highest timestamp wins | `put`, [`compare_and_set`](Node::compare_and_set) |
+//! | [`Table<K, T>`], for any serde type under two-part keys | the later put of an entry wins | `put`, [`write`](Node::write) |
 //! | [`Siblings<T>`], for any serde type | are all kept | `put`, `replace` |
 //! | [`Raw<P>`], for any [`Policy`](replica::Policy) | as the policy says | [`execute`](Node::execute) |
+//!
+//! Values of `Edits`, `LastWriterWins` and `Table` can expire. Lattices and siblings cannot.
 //!
 //! # Finding the right API
 //!
@@ -49,6 +53,7 @@ mod node;
 pub mod testing;
 mod value;
 
+pub use replica::policies::expiring::Ttl;
 #[doc(no_inline)]
 pub use replica::{Bytes, Level, NodeId, RequestError, Session, SubscriptionError};
 pub use {crdt, replica};
@@ -58,7 +63,9 @@ pub use node::{
     Builder, Call, Error, IdempotencyKey, Mismatch, Node, PeerStatus, StartError, Status,
     Subscription,
 };
-pub use value::{LastWriterWins, Raw, Siblings, Value, Versions};
+pub use value::{
+    Batch, Edits, LastWriterWins, Page, Pages, Raw, Scan, Siblings, SortKey, Table, Value, Versions,
+};
 
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};

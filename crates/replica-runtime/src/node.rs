@@ -8,15 +8,17 @@ mod identity;
 mod machine;
 mod service;
 mod status;
+mod steps;
 mod storage;
 mod subscription;
 
 use bytes::Bytes;
-use crdt::{Cell as _, Cut, Interval, Timestamp};
-use replica::{Guarantees, Lww, NodeId, Session};
+use crdt::{Cut, Interval, Timestamp};
+use replica::{Guarantees, Lww, NodeId, Policy, Session};
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 pub use builder::Builder;
 pub(crate) use call::Context;
@@ -29,7 +31,7 @@ pub use subscription::Subscription;
 #[cfg(test)]
 pub(crate) use {machine::Single, subscription::Subscribers};
 
-use crate::host::Signal;
+use crate::host::{Signal, milliseconds};
 use crate::value::{Raw, Value};
 
 /// A handle to one running node of a cluster whose keys hold values of type `V`.
@@ -72,6 +74,8 @@ impl<V: Value> Node<V> {
     }
 
     /// Returns a snapshot of this node's state, without contacting its peers.
+    ///
+    /// While any key has a deadline, this takes time linear in the number of keys.
     pub fn status(&self) -> Status {
         Status::of(&self.engine)
     }
@@ -100,7 +104,7 @@ impl<V: Value> Node<V> {
     pub async fn local_keys(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<Bytes>, Error> {
         let prefix = key(prefix);
         let keys = self.engine.mailbox()?.inspect(move |machine| {
-            let mut keys = Vec::new();
+            let (mut keys, unix_ms) = (Vec::new(), unix_ms());
             let rest = Interval::new(Cut::Before(prefix.clone()), Cut::AboveAll);
             for (_, partition) in machine.node.partitions() {
                 // Fails if the partition does not serve.
@@ -111,7 +115,7 @@ impl<V: Value> Node<V> {
                 let entries = entries.take_while(|(key, _)| key.starts_with(&prefix));
                 keys.extend(
                     entries
-                        .filter(|(_, cell)| cell.is_visible())
+                        .filter(|(_, cell)| has_value::<V::Policy>(cell, unix_ms))
                         .map(|(key, _)| key.clone()),
                 );
             }
@@ -173,6 +177,18 @@ impl<V: Value> fmt::Debug for Node<V> {
             .field("id", &self.id())
             .finish_non_exhaustive()
     }
+}
+
+/// Returns whether a read at the time `unix_ms` finds a value in `cell`.
+fn has_value<P: Policy>(cell: &P::Cell, unix_ms: u64) -> bool {
+    match P::deadline(cell) {
+        Some(deadline) if deadline <= unix_ms => !P::is_deleted(&P::as_of(cell, unix_ms)),
+        _ => !P::is_deleted(cell),
+    }
+}
+
+fn unix_ms() -> u64 {
+    milliseconds(UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
 pub(crate) fn key(key: impl AsRef<[u8]>) -> Bytes {

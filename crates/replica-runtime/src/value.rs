@@ -1,27 +1,34 @@
 //! The types that a node can replicate, and their encoding.
 
+mod edits;
 mod last_writer_wins;
 mod lattice;
 mod siblings;
+mod table;
 mod writers;
 
 use bytes::Bytes;
+use replica::policies::expiring::{Condition, Expiry, KeyStep};
 use replica::{Command, Floor, Outcome, Policy};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
+use std::time::Duration;
 
+pub use edits::Edits;
 pub use last_writer_wins::LastWriterWins;
 pub use siblings::{Siblings, Versions};
+pub use table::{Batch, Page, Pages, Scan, SortKey, Table};
 pub(crate) use writers::Writers;
 
 use crate::{Call, Error, Node};
 
 /// A type that a [`Node`] can replicate. See [the list of types](crate#value-types).
 ///
-/// Values are stored as CBOR, which includes the names of fields. A newer version of a type can
-/// therefore add fields with `#[serde(default)]`. Upgrade all nodes before you write such fields,
-/// because an older node drops the fields that it does not know when it updates a value.
+/// Except under [`Edits`] and [`Raw`], values are stored as CBOR, which includes the names of
+/// fields. A newer version of a type can therefore add fields with `#[serde(default)]`. Upgrade all
+/// nodes before you write such fields, because an older node drops the fields that it does not know
+/// when it updates a value.
 #[diagnostic::on_unimplemented(
     message = "a node cannot replicate `{Self}`",
     note = "implement `Lattice`, `Serialize` and `Deserialize` for it, or use `LastWriterWins<{Self}>` or `Siblings<{Self}>`",
@@ -64,6 +71,15 @@ impl<P: Policy> Node<Raw<P>> {
             call.execute(command, &Floor::default()).await
         })
     }
+}
+
+/// Converts a time to live to milliseconds. Rounds up, because zero deletes the value.
+fn ttl_ms(ttl: Duration) -> u64 {
+    u64::try_from(ttl.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+}
+
+fn expire_after(ttl: Duration, condition: Condition) -> KeyStep {
+    KeyStep::Expire(Expiry::AfterMs(ttl_ms(ttl)), condition)
 }
 
 fn encode(value: &impl Serialize) -> Result<Bytes, Error> {

@@ -179,7 +179,8 @@ impl Builder {
     /// Changes protocol settings such as quorums, the clock, timeouts and size limits.
     ///
     /// `change` gets the configuration that the other methods have produced. The builder sets `node`,
-    /// `nodes` and `durable` itself. Last-writer-wins values use a hybrid logical clock by default.
+    /// `nodes` and `durable` itself. Last-writer-wins values and values that can expire use a
+    /// hybrid logical clock by default.
     pub fn configure(mut self, change: impl FnOnce(&mut Config) + Send + 'static) -> Self {
         self.configure.push(Box::new(change));
         self
@@ -203,7 +204,7 @@ impl Builder {
     /// has another value type or other settings.
     pub async fn start<V: Value>(mut self) -> Result<Node<V>, StartError> {
         let by_time = V::Policy::BY_TIME;
-        let config = self.config(by_time)?;
+        let config = self.config(by_time, V::Policy::EXPIRES)?;
         let name = self
             .value_name
             .take()
@@ -256,7 +257,7 @@ impl Builder {
             .cloned()
     }
 
-    fn config(&mut self, by_time: bool) -> Result<Config, StartError> {
+    fn config(&mut self, by_time: bool, expires: bool) -> Result<Config, StartError> {
         let mut ids: Vec<NodeId> = self.others().map(|(id, _)| id).chain([self.node]).collect();
         ids.sort();
         let nodes = self.fanout.map_or(ids.len() as u32, |_| MAX_NODES);
@@ -269,7 +270,8 @@ impl Builder {
         // The list includes this node, because an empty list would mean all nodes.
         config.gossip = self.fanout.map(|fanout| Gossip { fanout, peers: ids });
         config.audit_interval_ms = AUDIT_INTERVAL_MS;
-        if by_time {
+        // A hybrid clock also makes a node reject writes while its clock is far ahead.
+        if by_time || expires {
             config.clock = ClockKind::Hybrid {
                 drift_bound_ms: DRIFT_BOUND_MS,
             };

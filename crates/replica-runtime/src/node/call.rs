@@ -58,7 +58,9 @@ struct Options<'a> {
 /// Makes one write execute at most once, however often and through whichever node it is retried.
 ///
 /// Use one key for all attempts of one write, and never for another write. Gossip clusters and
-/// [`Level::Sloppy`] do not support idempotency keys.
+/// [`Level::Sloppy`] do not support idempotency keys. Neither do `expire`, `persist` and the atomic
+/// operations of [`LastWriterWins`](crate::LastWriterWins), which fail with
+/// [`RequestError::ExecuteNotOffered`].
 ///
 /// A retry succeeds if a reachable replica knows an earlier attempt, or if all replicas confirm that
 /// there was none. See [`Request::retry_of`].
@@ -202,6 +204,18 @@ impl<P: Policy> Context<'_, P> {
             .map_err(|_| timed_out(false))
     }
 
+    /// Fails if the deadline has passed. The call must not have changed anything yet.
+    pub(crate) fn check_deadline(&self) -> Result<(), Error> {
+        match Instant::now() < self.deadline {
+            true => Ok(()),
+            false => Err(timed_out(false)),
+        }
+    }
+
+    pub(super) const fn has_idempotency_key(&self) -> bool {
+        self.options.idempotency_key.is_some()
+    }
+
     /// Returns the state of a key, and the writes that the read observed.
     pub(crate) async fn read(
         &mut self,
@@ -210,9 +224,7 @@ impl<P: Policy> Context<'_, P> {
     ) -> Result<(P::Cell, Floor), Error> {
         match self.execute(Command::get(key), floor).await? {
             Outcome::Read { cell, seen, .. } => Ok((cell, seen)),
-            _ => Err(Error::Decode(
-                "a peer replied to a read with another outcome".into(),
-            )),
+            _ => Err(Error::InvalidReply),
         }
     }
 

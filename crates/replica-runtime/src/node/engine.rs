@@ -8,9 +8,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{self, Instant};
 
-use super::Error;
 use super::machine::Single;
 use super::service::NodeService;
+use super::{Error, unix_ms};
 use crate::host::{Host, Mailbox, NodeState, milliseconds};
 use crate::net::Transport;
 use crate::value::Writers;
@@ -89,6 +89,8 @@ impl<P: Policy> Engine<P> {
     }
 
     /// Executes a request. While too few nodes are up, tries again until the deadline.
+    ///
+    /// Only an attempt that has certainly changed nothing is repeated, so no write executes twice.
     pub(crate) async fn execute(
         &self,
         request: &Request<P::Write>,
@@ -126,10 +128,7 @@ impl<P: Policy> Engine<P> {
         if let Some(outcome) = read_locally(mailbox, request) {
             return Ok(outcome);
         }
-        let bytes = match &request.command {
-            Command::Write { write, .. } => P::size(write),
-            _ => 0,
-        };
+        let bytes = request.command.written().map_or(0, P::size);
         let (client, reply) = oneshot::channel();
         let timeout_ms = milliseconds(deadline.saturating_duration_since(Instant::now()));
         mailbox.submit(request.clone().within(timeout_ms), client, bytes)?;
@@ -176,6 +175,6 @@ fn read_locally<P: Policy>(
         .read_durable()?
         .node
         .partition_for(key)?
-        .read_one(key, &request.floor)
+        .read_one_at(key, &request.floor, unix_ms())
         .ok()?
 }

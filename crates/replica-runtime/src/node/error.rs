@@ -55,6 +55,10 @@ pub enum Error {
          that supports removal, or delete the key"
     )]
     NotMonotonic,
+    /// The replica that executed the request sent a reply of another kind, which is a bug. A write
+    /// may have taken effect.
+    #[error("a replica sent a reply that does not fit the request; a write may still take effect")]
+    InvalidReply,
     /// The session token is over its size limit, because its writes have not reached all replicas.
     #[error(transparent)]
     Session(#[from] TokenTooLarge),
@@ -63,7 +67,10 @@ pub enum Error {
 impl Error {
     /// Returns whether a write that failed with this error may still take effect.
     pub const fn may_take_effect(&self) -> bool {
-        matches!(self, Self::Request(error) if error.may_take_effect())
+        match self {
+            Self::Request(error) => error.may_take_effect(),
+            _ => matches!(self, Self::InvalidReply),
+        }
     }
 
     /// Returns whether the request changed nothing, and can succeed once more nodes are up.

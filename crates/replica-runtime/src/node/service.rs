@@ -101,10 +101,10 @@ impl<P: Policy> Service for NodeService<P> {
         home: &mut dyn Home,
     ) -> Result<(Control, Option<StoreReader>), BeginError> {
         let build = |source: &Source<'_>| {
-            Ok(Single::new(
-                source.node(SPACE, &self.config)?,
-                Arc::clone(&self.subscribers),
-            ))
+            let mut node = source.node(SPACE, &self.config)?;
+            // No release of this crate has the protocol of version 0.1.0.
+            node.handle_upgraded();
+            Ok(Single::new(node, Arc::clone(&self.subscribers)))
         };
         let (machine, disk) = host::load(|build| home.open(build), build)?;
         let (store, stamp) = (disk.reader(), self.identity.stamp(cluster));

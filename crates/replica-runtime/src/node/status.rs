@@ -3,7 +3,7 @@
 use replica::{NodeId, Policy};
 use serde::Serialize;
 
-use super::Engine;
+use super::{Engine, has_value, unix_ms};
 use crate::cluster::ClusterId;
 use crate::host::{Control, NodeState};
 
@@ -17,7 +17,7 @@ pub struct Status {
     pub state: NodeState,
     /// The node's cluster, once it has joined one.
     pub cluster: Option<ClusterId>,
-    /// The number of keys that hold a value on this node.
+    /// The number of keys that hold a value on this node. Expired keys do not count.
     pub keys: usize,
     /// The number of deleted keys that are still stored as tombstones.
     pub tombstones: usize,
@@ -78,7 +78,7 @@ impl Status {
                 .get()
                 .map_or_else(|| host.state(), |_| NodeState::Failed),
             cluster: host.cluster(),
-            keys: host.control().map_or(0, Control::key_count),
+            keys: key_count(engine),
             tombstones: partitions
                 .iter()
                 .map(|partition| partition.tombstones)
@@ -89,4 +89,24 @@ impl Status {
             peers: host.peers().iter().map(peer).collect(),
         }
     }
+}
+
+/// Counts the keys with a value. Scans a snapshot of each partition that has keys with deadlines.
+fn key_count<P: Policy>(engine: &Engine<P>) -> usize {
+    let Some(mailbox) = engine.service.mailbox() else {
+        return 0;
+    };
+    let (mut count, mut snapshots, unix_ms) = (0, Vec::new(), unix_ms());
+    for (_, partition) in mailbox.read().node.partitions() {
+        let replica = partition.replica();
+        match partition.expiring_count() + partition.remains_count() {
+            0 => count += replica.map().entry_count() - replica.tombstone_count(),
+            _ => snapshots.push(replica.snapshot()),
+        }
+    }
+    let cells = snapshots.iter().flat_map(|map| map.visible());
+    count
+        + cells
+            .filter(|(_, cell)| has_value::<P>(cell, unix_ms))
+            .count()
 }

@@ -20,7 +20,8 @@ const CAPACITY: usize = 4_096;
 ///
 /// A notification has only the key. A later read through the same node returns that change or a newer
 /// one. A key may be reported although its value is unchanged. A recovering node reports the keys that
-/// it fetched once it serves again.
+/// it fetched once it serves again. A key that expires is reported when its value is removed, shortly
+/// after its deadline.
 ///
 /// Writers never wait for a subscriber. A subscriber that falls 4,096 notifications behind gets
 /// [`SubscriptionError::Lagged`], and must [list the keys](super::Node::local_keys) again. The stream

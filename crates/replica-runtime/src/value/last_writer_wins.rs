@@ -1,13 +1,18 @@
 //! Serde values of which the latest write wins.
 
+mod atomic;
+
 use bytes::Bytes;
 use crdt::Timestamp;
-use replica::{Command, Floor, Lww, LwwWrite, Outcome};
+use replica::policies::expiring::Ttl;
+use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
+use replica::{Command, Floor, LwwWrite, Outcome};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
+use std::time::Duration;
 
-use super::{Value, decode, encode_checked};
+use super::{Value, decode, encode_checked, ttl_ms};
 use crate::node::{Context, key as to_key};
 use crate::{Call, Error, Node};
 
@@ -18,11 +23,15 @@ use crate::{Call, Error, Node};
 /// with [`put_at`](Node::put_at) and [`delete_at`](Node::delete_at).
 ///
 /// On equal timestamps, a value wins over a delete, and the smaller encoding wins over the larger.
+///
+/// With timestamps from the nodes, a value can [expire](Node::put_with_ttl), and a write can be
+/// [conditional](Node::compare_and_set). [`Register`] has the rules for concurrent operations and for
+/// clock skew.
 #[derive(Debug)]
 pub struct LastWriterWins<T>(PhantomData<fn() -> T>);
 
 impl<T: Serialize + DeserializeOwned + 'static> Value for LastWriterWins<T> {
-    type Policy = Lww;
+    type Policy = Register;
     const KIND: &'static str = "last-writer-wins";
 
     fn name() -> &'static str {
@@ -31,7 +40,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Value for LastWriterWins<T> {
 }
 
 impl<T: Serialize + DeserializeOwned + 'static> Node<LastWriterWins<T>> {
-    /// Reads the value of a key. Returns `None` if the key is absent or deleted.
+    /// Reads the value of a key. Returns `None` if the key is absent, deleted or expired.
     pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<T>> {
         let key = to_key(key);
         Call::new(&self.engine, false, |mut call| async move {
@@ -40,11 +49,55 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<LastWriterWins<T>> {
         })
     }
 
-    /// Writes the value of a key.
+    /// Writes the value of a key, and removes its deadline.
     pub fn put<'a>(&self, key: impl AsRef<[u8]>, value: &T) -> Call<'a, ()> {
         let (key, value) = (to_key(key), encode_checked(value).map(|(bytes, _)| bytes));
         Call::new(&self.engine, true, |call| async {
             write(call, key, Some(value?), None).await.map(drop)
+        })
+    }
+
+    /// Writes a value that expires after `ttl`.
+    #[doc(alias = "setex")]
+    pub fn put_with_ttl<'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: &T,
+        ttl: Duration,
+    ) -> Call<'a, ()> {
+        let (key, value) = (to_key(key), encode_checked(value).map(|(bytes, _)| bytes));
+        Call::new(&self.engine, true, move |mut call| async move {
+            // A plain write has no reply, and therefore takes an idempotency key.
+            let put = Command::write(key, RegisterWrite::put_with_ttl(value?, ttl_ms(ttl)));
+            call.execute(put, &Floor::default()).await.map(drop)
+        })
+    }
+
+    /// Makes the value of a key expire after `ttl`. Returns `false` if the key has no value.
+    ///
+    /// A concurrent put wins, with its own deadline. To renew a lease, use
+    /// [`compare_and_set`](Self::compare_and_set), which checks the holder.
+    pub fn expire<'a>(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Call<'a, bool> {
+        let step = Step::expire(Expiry::After(ttl_ms(ttl)));
+        self.step(key, step, |result| Ok(result.applied))
+    }
+
+    /// Removes the deadline of a key. Returns `false` if the key has none.
+    pub fn persist<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, bool> {
+        self.step(key, Step::persist(), |result| Ok(result.applied))
+    }
+
+    /// Reads the time to live of a key.
+    pub fn ttl<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Ttl> {
+        self.step(key, Step::Exists, |result| {
+            Ok(match result.deadline_ms.zip(result.ttl_ms) {
+                Some((at_unix_ms, remaining_ms)) => Ttl::Expires {
+                    at_unix_ms,
+                    remaining_ms,
+                },
+                None if result.applied => Ttl::Persistent,
+                None => Ttl::Missing,
+            })
         })
     }
 
@@ -75,7 +128,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<LastWriterWins<T>> {
 
 /// Returns whether the write took effect.
 async fn write(
-    mut call: Context<'_, Lww>,
+    mut call: Context<'_, Register>,
     key: Bytes,
     value: Option<Bytes>,
     timestamp: Option<u64>,
@@ -85,7 +138,7 @@ async fn write(
         timestamp: timestamp.map(Timestamp),
     };
     let outcome = call
-        .execute(Command::write(key, write), &Floor::default())
+        .execute(Command::write(key, write.into()), &Floor::default())
         .await?;
     Ok(matches!(
         outcome,

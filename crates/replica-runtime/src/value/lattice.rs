@@ -106,6 +106,8 @@ where
 {
     /// Changes a causal value with its mutators, like [`update_as`](Self::update_as).
     ///
+    /// The node reads and writes the whole value. For a large value, use [`Edits`](crate::Edits).
+    ///
     /// ```
     /// # use replica_runtime::crdt::{AddWinsSet, Causal};
     /// # use replica_runtime::testing::Cluster;

@@ -1,12 +1,16 @@
 //! Tests of `Node` through its public API, over loopback TCP.
 
+mod atomic;
 mod backends;
+mod expiry;
 mod lattices;
 mod requests;
 mod starting;
 mod stores;
+mod tables;
 
 use replica_runtime::disk::StoreSettings;
+use replica_runtime::testing::Cluster;
 use replica_runtime::{Builder, LastWriterWins, Node, Value};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -15,6 +19,9 @@ type Text = LastWriterWins<String>;
 
 /// No condition takes this long to come true unless it never does.
 const LIMIT: Duration = Duration::from_secs(90);
+
+/// A time to live that no test outlasts.
+const HOUR: Duration = Duration::from_secs(3_600);
 
 /// Gives requests enough time on a busy machine.
 fn patient(_: u32, builder: Builder) -> Builder {
@@ -32,6 +39,24 @@ fn on_disk(root: &Path) -> impl Fn(u32, Builder) -> Builder + use<> {
         patient(id, builder)
             .data_dir(root.join(id.to_string()))
             .store_settings(settings)
+    }
+}
+
+/// Stops all three nodes, starts them from their disks, and then stops node 3.
+async fn restart_all_but_node_3<V: Value>(cluster: &mut Cluster<V>) {
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+    for id in 1..=3 {
+        cluster.restart(id).await;
+    }
+    for node in cluster.nodes() {
+        node.ready().await.expect("it restarts");
+        until_reaches(node, 2).await;
+    }
+    cluster.stop(3).await;
+    for node in cluster.nodes() {
+        until_reaches(node, 1).await;
     }
 }
 

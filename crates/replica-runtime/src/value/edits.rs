@@ -1,0 +1,129 @@
+//! Causal values that are changed by operations, replicate as deltas and can expire.
+
+use crdt::causal::Clear;
+use replica::policies::expiring::{Condition, ExpiringValue, KeyStep, Reply, Step, Ttl};
+use replica::{CausalWrite, Floor, Policy as _};
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use super::{Value, expire_after};
+use crate::node::key as to_key;
+use crate::{Call, Error, Node};
+
+/// Stores a causal CRDT under each key, which the operations of type `W` change. Values can expire.
+///
+/// `W` is your [`CausalWrite`]. An operation runs on a replica of the key, and a large value then
+/// replicates and is stored as a delta. A write therefore costs what it changes, unlike an
+/// [`edit`](Node::edit) of a [`Causal`](crdt::Causal) value. In return, operations and values use a
+/// compact encoding without field names, so the stored type cannot gain fields.
+///
+/// [`Expiring`](replica::policies::expiring::Expiring) has the rules for concurrent deadlines and
+/// for clock skew.
+///
+/// ```
+/// use replica_runtime::crdt::{Counter, Edit};
+/// use replica_runtime::{Edits, replica::CausalWrite, testing::Cluster};
+/// use std::time::Duration;
+///
+/// #[derive(Debug, Clone, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+/// struct Hit;
+///
+/// impl CausalWrite for Hit {
+///     type Store = Counter;
+///
+///     fn apply(&self, hits: &mut Edit<'_, Counter>) -> bool {
+///         hits.add(1);
+///         true
+///     }
+///
+///     fn size(&self) -> usize {
+///         0
+///     }
+/// }
+///
+/// # #[tokio::main] async fn main() -> Result<(), replica_runtime::Error> {
+/// let cluster = Cluster::<Edits<Hit>>::start(3).await;
+/// for node in cluster.nodes() {
+///     node.apply_with_ttl("ada", Hit, Duration::from_secs(600)).await?;
+/// }
+/// assert_eq!(cluster.node(1).get("ada").await?.map(|hits| hits.value()), Some(3));
+/// # Ok(()) }
+/// ```
+#[derive(Debug)]
+pub struct Edits<W>(PhantomData<fn() -> W>);
+
+impl<W: CausalWrite<Store: Clear>> Value for Edits<W> {
+    type Policy = ExpiringValue<W>;
+    const KIND: &'static str = "edits";
+
+    fn name() -> &'static str {
+        std::any::type_name::<W>()
+    }
+}
+
+impl<W: CausalWrite<Store: Clear>> Node<Edits<W>> {
+    /// Reads the value of a key. Returns `None` if the key is absent, empty, deleted or expired.
+    pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<W::Store>> {
+        let key = to_key(key);
+        Call::new(&self.engine, false, |mut call| async move {
+            let (cell, _) = call.read(key, &Floor::default()).await?;
+            Ok((!ExpiringValue::<W>::is_deleted(&cell)).then_some(cell.store))
+        })
+    }
+
+    /// Applies an operation to the value that a read at the call's level finds. The key keeps its
+    /// deadline.
+    pub fn apply<'a>(&self, key: impl AsRef<[u8]>, operation: W) -> Call<'a, ()> {
+        self.write_steps(key, vec![Step::Apply(operation)])
+    }
+
+    /// Applies an operation like [`apply`](Self::apply). If the key has no deadline, the same atomic
+    /// write makes it expire after `ttl`.
+    ///
+    /// A key that has a deadline keeps it, as the window of a rate limiter needs.
+    pub fn apply_with_ttl<'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        operation: W,
+        ttl: Duration,
+    ) -> Call<'a, ()> {
+        let expire = Step::Key(expire_after(ttl, Condition::IfUnset));
+        self.write_steps(key, vec![Step::Apply(operation), expire])
+    }
+
+    /// Deletes the value that a read at the call's level finds. Concurrent operations are kept.
+    pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
+        self.write_steps(key, vec![Step::Key(KeyStep::Delete)])
+    }
+
+    /// Makes the value of a key expire after `ttl`. Returns `false` if the key has no value.
+    pub fn expire<'a>(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Call<'a, bool> {
+        let step = Step::Key(expire_after(ttl, Condition::Always));
+        self.step(key, step, changed)
+    }
+
+    /// Removes the deadline of a key. Returns `false` if the key has none.
+    pub fn persist<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, bool> {
+        self.step(key, Step::Key(KeyStep::Persist), changed)
+    }
+
+    /// Reads the time to live of a key.
+    pub fn ttl<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Ttl> {
+        self.step(key, Step::Ttl, |reply| match reply {
+            Reply::Ttl(ttl) => Ok(ttl),
+            _ => Err(Error::InvalidReply),
+        })
+    }
+
+    fn write_steps<'a>(&self, key: impl AsRef<[u8]>, steps: Vec<Step<W>>) -> Call<'a, ()> {
+        let key = to_key(key);
+        Call::new(&self.engine, true, |call| call.write_after_read(key, steps))
+    }
+}
+
+fn changed(reply: Reply) -> Result<bool, Error> {
+    match reply {
+        Reply::Changed(changed) => Ok(changed),
+        _ => Err(Error::InvalidReply),
+    }
+}

@@ -1,0 +1,180 @@
+//! Compare-and-set.
+
+use bytes::Bytes;
+use replica::Floor;
+use replica::policies::register::{Condition, Expiry, Register, Step};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::LastWriterWins;
+use crate::node::{Context, key as to_key};
+use crate::value::{decode, encode_checked, ttl_ms};
+use crate::{Call, Error, Node};
+
+/// # Atomic operations
+///
+/// These methods read and write a key in one linearizable step, without a leader. They need a write
+/// quorum at every level, and an expired value counts as absent.
+///
+/// They do not take an [idempotency key](Call::idempotent), and a node never executes one twice.
+/// After an error that [may take effect](Error::may_take_effect), the outcome is unknown. Store a
+/// value that identifies the caller, and read it at level
+/// [`Linearizable`](crate::Level::Linearizable) to see whether the write has taken effect.
+impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
+    /// Writes a value if the key has none. Returns whether it did.
+    ///
+    /// The value expires after `ttl`, or never if that is `None`.
+    ///
+    /// ```
+    /// # use replica_runtime::{LastWriterWins, testing::Cluster};
+    /// # use std::time::Duration;
+    /// # #[tokio::main] async fn main() -> Result<(), replica_runtime::Error> {
+    /// let cluster = Cluster::<LastWriterWins<u32>>::start(3).await;
+    /// let (node, lease) = (cluster.node(1), Duration::from_secs(600));
+    /// assert!(node.put_if_absent("lock", &7, lease).await?); // worker 7 acquires the lock
+    /// assert!(!cluster.node(2).put_if_absent("lock", &8, lease).await?);
+    /// assert!(node.compare_and_set("lock", &7, &7, lease).await?); // renews it
+    /// assert!(node.compare_and_delete("lock", &7).await?); // and releases it
+    /// # Ok(()) }
+    /// ```
+    #[doc(alias = "setnx", alias = "lock", alias = "lease")]
+    pub fn put_if_absent<'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: &T,
+        ttl: impl Into<Option<Duration>>,
+    ) -> Call<'a, bool> {
+        let (key, value) = (to_key(key), encode_checked(value));
+        let expiry = expiry(ttl.into(), Expiry::Never);
+        Call::new(&self.engine, true, move |mut call| async move {
+            let step = Step::put_if(Condition::Absent, value?.0, expiry);
+            Ok(call.step(key, step).await?.applied)
+        })
+    }
+
+    /// Writes `value` if the key's value equals `expected`. Returns whether it did.
+    ///
+    /// The new value expires after `ttl`. With `None`, the key keeps its deadline.
+    #[doc(alias = "cas", alias = "compare_and_swap")]
+    pub fn compare_and_set<'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        expected: &T,
+        value: &T,
+        ttl: impl Into<Option<Duration>>,
+    ) -> Call<'a, bool>
+    where
+        T: PartialEq,
+    {
+        let (key, expected, value) = (to_key(key), encode_checked(expected), encode_checked(value));
+        let expiry = expiry(ttl.into(), Expiry::Keep);
+        Call::new(&self.engine, true, move |call| async move {
+            let value = value?.0;
+            swap_equal(call, key, expected?, Some(value), expiry).await
+        })
+    }
+
+    /// Deletes the key if its value equals `expected`. Returns whether it did.
+    pub fn compare_and_delete<'a>(&self, key: impl AsRef<[u8]>, expected: &T) -> Call<'a, bool>
+    where
+        T: PartialEq,
+    {
+        let (key, expected) = (to_key(key), encode_checked(expected));
+        Call::new(&self.engine, true, |call| async {
+            swap_equal(call, key, expected?, None, Expiry::Keep).await
+        })
+    }
+
+    /// Changes the value of a key atomically, and returns the result of `change`.
+    ///
+    /// `change` gets `None` for an absent key, and can set `None` to delete the key. The key keeps its
+    /// deadline. If another write comes between the read and the compare-and-set, `change` runs again
+    /// on the newer value, until the call's timeout. Only its last run takes effect.
+    ///
+    /// ```
+    /// # use replica_runtime::{LastWriterWins, testing::Cluster};
+    /// # #[tokio::main] async fn main() -> Result<(), replica_runtime::Error> {
+    /// let cluster = Cluster::<LastWriterWins<u64>>::start(3).await;
+    /// let next = |last: &mut Option<u64>| *last.insert(last.unwrap_or(0) + 1);
+    /// assert_eq!(cluster.node(1).update("invoice", next).await?, 1);
+    /// assert_eq!(cluster.node(2).update("invoice", next).await?, 2);
+    /// # Ok(()) }
+    /// ```
+    #[doc(alias = "read-modify-write")]
+    pub fn update<'a, R: Send + 'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        mut change: impl FnMut(&mut Option<T>) -> R + Send + 'a,
+    ) -> Call<'a, R> {
+        let key = to_key(key);
+        Call::new(&self.engine, true, |mut call| async move {
+            // The updates through one node would otherwise make each other start again.
+            let engine = Arc::clone(&call.engine);
+            let _lock = call.wait_for(engine.writers.lock(&key)).await?;
+            let (cell, _) = call.read(key.clone(), &Floor::default()).await?;
+            let mut expected = cell.value().cloned();
+            loop {
+                let mut value = expected.as_ref().map(decode).transpose()?;
+                let result = change(&mut value);
+                let value = value.map(|value| encode_checked(&value)).transpose()?;
+                let value = value.map(|(bytes, _)| bytes);
+                let found = swap(&mut call, &key, expected.clone(), value, Expiry::Keep).await?;
+                if found == expected {
+                    return Ok(result);
+                }
+                expected = found;
+            }
+        })
+    }
+}
+
+fn expiry(ttl: Option<Duration>, default: Expiry) -> Expiry {
+    ttl.map_or(default, |ttl| Expiry::After(ttl_ms(ttl)))
+}
+
+/// Replaces a value that equals `expected`, and returns whether there was one.
+///
+/// Replicas compare bytes, but equal values can have different encodings: a `HashMap` has no fixed
+/// order, and a type can gain a field.
+async fn swap_equal<T: DeserializeOwned + PartialEq>(
+    mut call: Context<'_, Register>,
+    key: Bytes,
+    (mut encoded, expected): (Bytes, T),
+    value: Option<Bytes>,
+    expiry: Expiry,
+) -> Result<bool, Error> {
+    loop {
+        match swap(
+            &mut call,
+            &key,
+            Some(encoded.clone()),
+            value.clone(),
+            expiry,
+        )
+        .await?
+        {
+            Some(found) if found == encoded => return Ok(true),
+            Some(found) if decode::<T>(&found)? == expected => encoded = found,
+            _ => return Ok(false),
+        }
+    }
+}
+
+/// Writes `value` if the key holds `expected`, and returns what the key held. `None` is no value.
+async fn swap(
+    call: &mut Context<'_, Register>,
+    key: &Bytes,
+    expected: Option<Bytes>,
+    value: Option<Bytes>,
+    expiry: Expiry,
+) -> Result<Option<Bytes>, Error> {
+    call.check_deadline()?;
+    let condition = expected.map_or(Condition::Absent, Condition::Equals);
+    let step = match value {
+        Some(value) => Step::put_if(condition, value, expiry),
+        None => Step::delete_if(condition),
+    };
+    Ok(call.step(key.clone(), step.returning_old()).await?.value)
+}
