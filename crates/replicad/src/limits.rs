@@ -22,8 +22,8 @@ pub struct Limits {
     /// Bytes of one refused command that are dropped to keep the connection usable. A client that
     /// announces more is disconnected.
     pub max_skipped_bytes: usize,
-    /// Bytes of one reply of `MGET` or `SMEMBERS`, which is refused above it instead of being built in
-    /// memory.
+    /// Bytes of one reply that holds several values, such as a reply to `MGET` or `HGETALL`. The
+    /// client gets an error instead of a larger reply.
     pub max_reply_bytes: usize,
     /// Client connections of one node. Each holds two buffers and one task.
     pub max_connections: usize,

@@ -11,10 +11,15 @@ use crate::model::levels::level_named;
 
 /// The keys of the settings that [`ClientOptions`] holds instead of [`Settings`]. The last part of
 /// each key is the name of its field.
-pub(super) const KEYS: &[&str] = &["limits.max_memory_bytes", "listen.default_level"];
+pub(super) const KEYS: &[&str] = &[
+    "limits.allow_flush",
+    "limits.allow_multi_key_transactions",
+    "limits.max_memory_bytes",
+    "listen.default_level",
+];
 
 /// The settings that govern the commands of clients. They complement [`Settings`].
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ClientOptions {
@@ -24,6 +29,21 @@ pub struct ClientOptions {
     /// The consistency level of a new connection.
     #[serde(deserialize_with = "level")]
     pub default_level: Level,
+    /// Whether clients may delete all keys with `FLUSHDB` and `FLUSHALL`.
+    pub allow_flush: bool,
+    /// Whether the commands between `MULTI` and `EXEC` may use more than one key.
+    pub allow_multi_key_transactions: bool,
+}
+
+impl Default for ClientOptions {
+    fn default() -> Self {
+        Self {
+            max_memory_bytes: 0,
+            default_level: Level::default(),
+            allow_flush: true,
+            allow_multi_key_transactions: true,
+        }
+    }
 }
 
 impl ClientOptions {
