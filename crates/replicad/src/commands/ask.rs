@@ -1,6 +1,10 @@
 //! Asking the node on behalf of a connection: at its level, and for no less than its session has seen.
 
+pub(super) mod records;
+pub(super) mod steps;
+
 use bytes::Bytes;
+use crdt::CausalContext;
 use replica::{Floor, Level, TokenTooLarge};
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -10,7 +14,8 @@ use super::Shared;
 use super::errors;
 use crate::backpressure::share::{Allowance, WeakShare};
 use crate::model::store::{
-    Effect, Operation, PendingAnswer, Record, Space, StoreAnswer, StoreRequest, StoreSession,
+    Effect, Operation, PendingAnswer, Record, RecordProbe, Space, StoreAnswer, StoreRequest,
+    StoreSession,
 };
 use crate::resp::reply::Reply;
 use crate::telemetry::logs::shown;
@@ -42,6 +47,8 @@ pub(super) fn lock(guarantees: &Guarantees) -> MutexGuard<'_, Seen> {
 pub(super) struct Asker {
     pub(super) shared: Arc<Shared>,
     pub(super) level: Level,
+    /// Whether the cluster executes steps.
+    pub(super) is_upgraded: bool,
     pub(super) guarantees: Option<Guarantees>,
     /// What is held for the command until the node has answered what it asks. A reply that waits for its client to
     /// read holds nothing.
@@ -62,15 +69,35 @@ impl Asker {
         self.send(request.at(self.level).after(floor))
     }
 
-    /// Asks for an operation on the counter or set that a command for strings, or for keys of any type, finds under its
-    /// key. Their writes have no order: of a linearizable command a quorum is the most that they can be asked for.
+    /// Asks for an operation on the record that a command for strings, or for keys of any type,
+    /// finds under its key.
     pub(super) fn ask_beside(&self, key: &Bytes, operation: Operation, floor: Floor) -> Asked {
-        let level = match self.level {
+        let request = StoreRequest::new(key.clone(), operation);
+        self.send(request.at(self.record_level()).after(floor))
+    }
+
+    /// Returns the level for records. Their writes have no order, so a linearizable command uses a
+    /// quorum for them.
+    const fn record_level(&self) -> Level {
+        match self.level {
             Level::Linearizable => Level::Quorum,
             level => level,
-        };
-        let request = StoreRequest::new(key.clone(), operation);
-        self.send(request.at(level).after(floor))
+        }
+    }
+
+    /// Reads a string at the connection's level, and passes the probe along.
+    pub(super) fn get(&self, key: &Bytes, probe: Option<RecordProbe>) -> Asked {
+        let request = StoreRequest::new(key.clone(), Operation::Get);
+        self.send_probing(request.at(self.level), probe)
+    }
+
+    /// Records what a request has observed, if the connection has a session.
+    fn note(&self, space: Space, key: &[u8], is_write: bool, seen: &Floor, stable: &CausalContext) {
+        if let Some(guarantees) = &self.guarantees {
+            let mut held = lock(guarantees);
+            let noted = held.session.note_seen(space, key, is_write, seen, stable);
+            held.full = noted.err();
+        }
     }
 
     /// Asks an owner of a key that this node does not own what that holds, as this node would look at its own copy.
@@ -111,7 +138,11 @@ impl Asker {
     }
 
     /// Submits a request, which has its level.
-    pub(super) fn send(&self, mut request: StoreRequest) -> Asked {
+    pub(super) fn send(&self, request: StoreRequest) -> Asked {
+        self.send_probing(request, None)
+    }
+
+    fn send_probing(&self, mut request: StoreRequest, probe: Option<RecordProbe>) -> Asked {
         let mut note = None;
         if let Some(guarantees) = &self.guarantees {
             let seen = lock(guarantees);
@@ -138,7 +169,10 @@ impl Asker {
         request.share = self.share.upgrade();
         request.allowance = self.allowance.clone();
         Asked::Pending {
-            answer: self.shared.backend.submit(request),
+            answer: match probe {
+                Some(probe) => self.shared.backend.submit_probing(request, probe),
+                None => self.shared.backend.submit(request),
+            },
             may_write,
             note,
             again,
@@ -186,10 +220,7 @@ impl Again {
             Space::Strings => Operation::Get,
             Space::Types => Operation::Look,
         };
-        let level = match self.level {
-            Level::Linearizable => Level::Linearizable,
-            _ => Level::One,
-        };
+        let level = steps::repeated_level(self.level);
         let mut request = StoreRequest::new(self.key, operation).at(level).after(seen);
         request.timeout_ms = self.timeout_ms;
         self.shared.backend.submit(request)

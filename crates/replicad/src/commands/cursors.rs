@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+/// The most bytes that all positions take. A position can be a member as large as a value.
+const MAX_BYTES: usize = 256 << 20;
+
 /// The positions of unfinished scans of one node, by cursor number. Bounded: the oldest position is
 /// forgotten when there is no room. A scan holds two, so that a client that lost a reply can repeat
 /// its last call.
@@ -15,6 +18,8 @@ pub(super) struct Cursors {
 
 struct Table {
     positions: BTreeMap<u64, Position>,
+    /// The total size of the positions.
+    bytes: usize,
     next: u64,
 }
 
@@ -32,6 +37,7 @@ impl Cursors {
         let random = RandomState::new().hash_one(0_u64) >> 12;
         let table = Table {
             positions: BTreeMap::new(),
+            bytes: 0,
             next: random + 1,
         };
         Self {
@@ -43,8 +49,11 @@ impl Cursors {
     /// Remembers a position reached from the cursor `previous` and returns its number, never 0.
     pub(super) fn insert(&self, after: &Bytes, previous: u64) -> u64 {
         let mut table = self.lock();
-        if table.positions.len() >= self.capacity {
-            table.positions.pop_first();
+        table.bytes += after.len();
+        while (table.positions.len() >= self.capacity || table.bytes > MAX_BYTES)
+            && let Some((_, oldest)) = table.positions.pop_first()
+        {
+            table.bytes -= oldest.after.len();
         }
         let cursor = table.next;
         table.next += 1;
@@ -60,7 +69,9 @@ impl Cursors {
         let mut table = self.lock();
         let position = table.positions.get(&cursor)?;
         let (after, previous) = (position.after.clone(), position.previous);
-        table.positions.remove(&previous);
+        if let Some(removed) = table.positions.remove(&previous) {
+            table.bytes -= removed.after.len();
+        }
         Some(after)
     }
 

@@ -4,7 +4,8 @@ use replica::{NodeId, RequestError};
 use tokio::sync::oneshot::error::RecvError;
 
 use crate::backend::{Backend, Impairment};
-use crate::model::store::StoreAnswer;
+use crate::limits::Limits;
+use crate::model::store::{ConflictPolicy, StepError, StoreAnswer};
 use crate::resp::reply::Reply;
 
 /// The code of every error after which data has changed or may still change. No client library
@@ -22,6 +23,7 @@ pub(super) fn request_error(error: &RequestError) -> Reply {
         RequestError::NoRoom { .. } => "NOROOM",
         RequestError::Overloaded { .. }
         | RequestError::TooMuchWaiting { .. }
+        | RequestError::Preempted
         | RequestError::SessionUnmet { .. } => "TRYAGAIN",
         RequestError::SessionLost { .. } => "SESSIONLOST",
         RequestError::ClockAhead { .. }
@@ -76,6 +78,77 @@ pub(super) fn answer(
     }
 }
 
+/// Returns the error reply to a list of steps. `may_write` is false if the steps cannot have changed
+/// anything.
+pub(super) fn step_error(error: &StepError, may_write: bool) -> Reply {
+    match error {
+        StepError::Request(cause) if may_write && cause.may_take_effect() => {
+            Reply::Error(format!("{UNCERTAIN} {error}"))
+        }
+        StepError::InvalidReply if may_write => Reply::Error(format!("{UNCERTAIN} {error}")),
+        // Strings that support steps have no siblings, so the cell is a collection.
+        StepError::Request(RequestError::CellTooLarge { size, limit }) => Reply::error(format!(
+            "the set or hash would grow to {size} bytes, over the limit of {limit}; nothing was \
+             changed; split it across several keys, or raise limits.peer_frame_bytes"
+        )),
+        StepError::Request(cause) => request_error(cause),
+        _ => Reply::error(error),
+    }
+}
+
+/// Checks that every node supports `command`.
+pub(super) fn check_upgraded(backend: &dyn Backend, command: &str) -> Result<(), Reply> {
+    let refusal = |reason| Reply::error(format!("{command} is not supported yet: {reason}"));
+    backend.check_upgraded().map_err(refusal)
+}
+
+/// Checks that the store accepts a string without a timestamp.
+pub(super) fn check_put(conflict: ConflictPolicy) -> Result<(), Reply> {
+    check_timestamp(conflict, "R.PUT key value")
+}
+
+/// Checks that the store deletes a string without a timestamp.
+pub(super) fn check_delete(conflict: ConflictPolicy) -> Result<(), Reply> {
+    check_timestamp(conflict, "R.DEL key")
+}
+
+fn check_timestamp(conflict: ConflictPolicy, alternative: &str) -> Result<(), Reply> {
+    match conflict {
+        ConflictPolicy::Caller => Err(Reply::error(format!(
+            "this store requires client-supplied timestamps; use {alternative} TIMESTAMP t"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the error for a reply of the node that does not belong to its request.
+pub(super) fn mismatch() -> Reply {
+    Reply::error("internal error: the node's reply does not match the request")
+}
+
+pub(super) fn not_an_integer() -> Reply {
+    Reply::error("value is not an integer or out of range")
+}
+
+pub(super) fn overflow() -> Reply {
+    Reply::error("increment or decrement would overflow")
+}
+
+pub(super) fn reply_too_large(limit: usize) -> Reply {
+    Reply::error(format!(
+        "the values are over the limit of {limit} bytes for one reply; ask for fewer keys"
+    ))
+}
+
+/// Returns the error for a large command or transaction that the node has no memory for.
+pub(super) fn crowded(limits: &Limits) -> Reply {
+    Reply::Error(format!(
+        "TRYAGAIN partially received and queued commands of all clients exceed the limit of {} \
+         bytes; retry later",
+        limits.max_unfinished_bytes
+    ))
+}
+
 /// The reply to a command that does not work on what the key holds.
 pub(super) fn wrong_type(what: &str) -> Reply {
     Reply::Error(format!(
@@ -118,6 +191,14 @@ impl Writes {
         self.may_have_changed |= matches!(&error, Reply::Error(e) if e.starts_with(UNCERTAIN));
         self.first_error.get_or_insert(error);
         false
+    }
+
+    /// Returns the error of a command that has made one write for each key, if any write failed.
+    pub(super) fn first_error<T>(results: Vec<Result<T, Reply>>, verb: &str) -> Option<Reply> {
+        let (mut writes, total) = (Self::default(), results.len());
+        let succeeded = results.into_iter().map(|result| writes.record(result));
+        let done = succeeded.filter(|has_succeeded| *has_succeeded).count();
+        writes.error(verb, done, total)
     }
 
     /// Returns the first error, if any write failed, with the number of keys that were completed.

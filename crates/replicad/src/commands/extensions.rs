@@ -4,7 +4,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 use super::ask::{Asked, Seen, lock};
-use super::errors::request_error;
+use super::errors::{mismatch, request_error};
 use super::options::{self, Kind, Options};
 use super::strings::{self, Put, stored};
 use super::table::{Keys, READ, READ_MUCH, Removal, Spec, TALK, Values, WRITE, command};
@@ -139,9 +139,7 @@ async fn values(key: &[u8], asked: Asked) -> Result<Reply, Reply> {
         ..
     } = asked.answer().await?
     else {
-        return Err(Reply::error(
-            "internal error: the node's reply does not match the request",
-        ));
+        return Err(mismatch());
     };
     let values = values.into_iter().map(Reply::Bulk).collect();
     let timestamp = timestamp.map_or(Reply::Null, |time| Reply::text(time.0.to_string()));

@@ -1,18 +1,22 @@
 //! Keys of any type: DEL, UNLINK, EXISTS, TOUCH, TYPE.
 //!
-//! A key may hold a string in one space, and a counter or a set in the other; concurrent writes can leave
-//! both. These commands look at both.
+//! Concurrent writes can leave a key with both a string and a record, so these commands read both
+//! keyspaces.
 
 use bytes::Bytes;
 use replica::Floor;
+use replica::policies::register::Step;
 use std::collections::BTreeSet;
 
+use super::ask::records::RecordRead;
 use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
-use super::errors::Writes;
+use super::errors::{Writes, check_delete};
+use super::plan::{Op, OpResult, Plan};
 use super::table::{Keys, READ, Removal, Spec, WRITE, command};
 use super::types::DataType;
 use super::{Session, Started};
-use crate::model::store::{ConflictPolicy, Contents, Operation, Space, StoreAnswer};
+use crate::backend::BoxFuture;
+use crate::model::store::{ConflictPolicy, Kinds, Operation, Space, StoreAnswer};
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[
@@ -25,6 +29,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         "Deletes keys of any type and returns how many of them existed.",
         del,
     )
+    .in_transaction(|_, keys| Ok(del_plan(keys)))
     .removes(Removal::AfterRead),
     command(
         "UNLINK key [key ...]",
@@ -35,6 +40,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         "Deletes keys. An alias of DEL.",
         del,
     )
+    .in_transaction(|_, keys| Ok(del_plan(keys)))
     .removes(Removal::AfterRead),
     command(
         "EXISTS key [key ...]",
@@ -44,7 +50,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "generic",
         "Returns how many of the given keys exist.",
         exists,
-    ),
+    )
+    .in_transaction(|_, keys| Ok(exists_plan(keys))),
     command(
         "TOUCH key [key ...]",
         -2,
@@ -54,82 +61,86 @@ pub(super) static COMMANDS: &[Spec] = &[
         "Returns how many of the given keys exist. An alias of EXISTS: access times are not \
          tracked.",
         exists,
-    ),
+    )
+    .in_transaction(|_, keys| Ok(exists_plan(keys))),
     command(
         "TYPE key",
         2,
         READ,
         Keys::ONE,
         "generic",
-        "Returns the type of a key: string, set or none. A counter is a string, as in Redis.",
+        "Returns the type of a key: string, set, hash or none. A counter is a string, as in Redis.",
         type_of,
-    ),
+    )
+    .in_transaction(|_, arguments| {
+        let ops = [Op::Key(Step::Exists)];
+        Ok(Plan::new(&arguments[0], ops, |found| {
+            type_name(found.data_type)
+        }))
+    }),
 ];
 
-/// A read of both spaces.
+/// A read of both keyspaces.
 pub(super) struct KeyRead {
+    key: Bytes,
     strings: Asked,
-    types: Asked,
+    record: RecordRead,
 }
 
 /// What a key holds, and what the reads of it have seen.
 pub(super) struct Found {
-    pub(super) contents: Contents,
+    pub(super) kinds: Kinds,
     strings: Floor,
     types: Floor,
 }
 
 impl KeyRead {
     fn start(asker: &Asker, key: &Bytes) -> Self {
+        let (strings, record) = RecordRead::beside(asker, key, |probe| asker.get(key, probe));
         Self {
-            strings: asker.ask(key, Operation::Get),
-            types: asker.ask_beside(key, Operation::Look, Floor::default()),
+            key: key.clone(),
+            strings,
+            record,
         }
     }
 
-    /// The same of an owner, for a node that is none.
+    /// Reads one replica's copy, for a node that is not a replica of the key.
     pub(super) fn of_owner(asker: &Asker, key: &Bytes) -> Self {
         Self {
+            key: key.clone(),
             strings: asker.ask_owner(key, Operation::Get),
-            types: asker.ask_owner(key, Operation::Look),
+            record: RecordRead::of_one_replica(asker, key),
         }
     }
 
-    pub(super) async fn found(self) -> Result<Found, Reply> {
-        let strings = self.strings.answer().await?;
-        let (record, types) = self.types.record().await?;
-        let mut contents = record.contents();
-        if let StoreAnswer::Values { values, .. } = &strings {
-            contents.string = !values.is_empty();
+    /// Prepares the read for a deletion, which on a replica needs only its causal context.
+    fn for_deletion(self, asker: &Asker) -> Self {
+        match asker.shared.backend.owns(&self.key) {
+            true => Self {
+                key: self.key,
+                strings: self.strings.without_repeat(),
+                record: self.record.without_repeat(),
+            },
+            false => self,
         }
+    }
+
+    pub(super) async fn found(self, asker: &Asker) -> Result<Found, Reply> {
+        let strings = self.strings.answer().await?;
+        let (record, types) = self.record.summary(asker, &self.key).await?;
+        let string = match &strings {
+            StoreAnswer::Values { values, .. } => !values.is_empty(),
+            _ => asker.shared.backend.peek(Space::Strings, &self.key),
+        };
         Ok(Found {
-            contents,
+            kinds: Kinds {
+                string,
+                ..record.kinds
+            },
             strings: strings.seen().clone(),
             types,
         })
     }
-}
-
-/// Awaits the read of a key that is about to be deleted.
-async fn to_delete(asker: &Asker, key: &Bytes, read: KeyRead) -> Result<Found, Reply> {
-    let backend = &asker.shared.backend;
-    if !backend.owns(key) {
-        return read.found().await;
-    }
-    let strings = read.strings.without_repeat().answer().await?;
-    let types = read.types.without_repeat().answer().await?;
-    let contents = match (&strings, &types) {
-        (StoreAnswer::Values { values, .. }, StoreAnswer::Record { record, .. }) => Contents {
-            string: !values.is_empty(),
-            ..record.contents()
-        },
-        _ => backend.contents(key),
-    };
-    Ok(Found {
-        contents,
-        strings: strings.seen().clone(),
-        types: types.seen().clone(),
-    })
 }
 
 /// Reads of all keys. A write of these keys behind the command waits for it, so that none is read too late.
@@ -144,42 +155,46 @@ fn reads(asker: &Asker, keys: Vec<Bytes>) -> Ahead<impl Iterator<Item = KeyRead>
 fn del(session: &mut Session, arguments: &[Bytes]) -> Started {
     let copied = arguments.iter().map(|key| Bytes::copy_from_slice(key));
     let keys: BTreeSet<Bytes> = copied.collect();
-    let asker = session.asker();
-    let reads = reads(&asker, keys.iter().cloned().collect());
+    let (total, deleting) = (keys.len(), read_and_delete(&session.asker(), keys));
     Started::held(async move {
+        match deleting.await {
+            // The commands behind it are to see none of the keys.
+            Ok(reply) if total > KEYS_AT_A_TIME => Started::Waiting(reply).awaited(),
+            Ok(reply) => Started::Waiting(reply),
+            Err(error) => error.into(),
+        }
+    })
+}
+
+/// Starts the reads of a deletion. The future submits the deletes, and yields their future reply.
+pub(super) fn read_and_delete(
+    asker: &Asker,
+    keys: BTreeSet<Bytes>,
+) -> impl Future<Output = Result<BoxFuture<Reply>, Reply>> + use<> {
+    let reads = reads(asker, keys.iter().cloned().collect());
+    let asker = asker.clone();
+    async move {
         let mut found = Vec::with_capacity(keys.len());
-        for (key, read) in keys.iter().zip(reads) {
-            match to_delete(&asker, key, read).await {
-                Ok(read) => found.push(read),
-                Err(error) => return error.into(),
-            }
+        for read in reads {
+            found.push(read.for_deletion(&asker).found(&asker).await?);
         }
         let conflict = asker.shared.backend.conflict();
-        if conflict == ConflictPolicy::Caller && found.iter().any(|key| key.contents.string) {
-            return Reply::error(
-                "this store requires client-supplied timestamps; use R.DEL key TIMESTAMP t",
-            )
-            .into();
+        if found.iter().any(|key| key.kinds.string) {
+            check_delete(conflict)?;
         }
-        let count = found.iter().filter(|key| !key.contents.is_empty()).count();
+        let count = found.iter().filter(|key| !key.kinds.is_empty()).count();
         let total = found.len();
         let keys = keys.into_iter().zip(found);
         let deletes = keys.map(move |(key, found)| delete(&asker, conflict, &key, found));
-        let reply = Started::waiting(deleted(Ahead::new(deletes), total, count));
-        // The commands behind it are to see none of the keys.
-        if total > KEYS_AT_A_TIME {
-            reply.awaited()
-        } else {
-            reply
-        }
-    })
+        Ok(Box::pin(deleted(Ahead::new(deletes), total, count)) as BoxFuture<Reply>)
+    }
 }
 
 /// Deletes what was found of a key.
 fn delete(asker: &Asker, conflict: ConflictPolicy, key: &Bytes, found: Found) -> Vec<Asked> {
     let mut deletes = Vec::with_capacity(2);
     // A tombstone must not introduce a key that is over the limit.
-    if found.contents.is_empty() && key.len() > asker.shared.backend.limits().max_key_bytes {
+    if found.kinds.is_empty() && key.len() > asker.shared.backend.limits().max_key_bytes {
         return deletes;
     }
     match conflict {
@@ -192,7 +207,7 @@ fn delete(asker: &Asker, conflict: ConflictPolicy, key: &Bytes, found: Found) ->
             deletes.push(asker.ask(key, Operation::delete()));
         }
     }
-    if DataType::all_in(found.contents).any(|it| it.space == Space::Types) {
+    if found.kinds.has_record() {
         deletes.push(asker.ask_beside(key, Operation::Drop, found.types));
     }
     deletes
@@ -219,12 +234,13 @@ async fn deleted(
 }
 
 fn exists(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let reads = reads(&session.asker(), arguments.to_vec());
+    let asker = session.asker();
+    let reads = reads(&asker, arguments.to_vec());
     let reply = Started::waiting(async move {
         let mut count = 0;
         for read in reads {
-            match read.found().await {
-                Ok(found) => count += usize::from(!found.contents.is_empty()),
+            match read.found(&asker).await {
+                Ok(found) => count += usize::from(!found.kinds.is_empty()),
                 Err(error) => return error,
             }
         }
@@ -234,11 +250,36 @@ fn exists(session: &mut Session, arguments: &[Bytes]) -> Started {
 }
 
 fn type_of(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let read = KeyRead::start(&session.asker(), &arguments[0]);
+    let asker = session.asker();
+    let read = KeyRead::start(&asker, &arguments[0]);
     Started::waiting(async move {
-        match read.found().await {
-            Ok(found) => Reply::Simple(DataType::of(found.contents).map_or("none", |it| it.name)),
+        match read.found(&asker).await {
+            Ok(found) => type_name(DataType::of(found.kinds)),
             Err(error) => error,
         }
     })
+}
+
+fn type_name(data_type: Option<&DataType>) -> Reply {
+    Reply::Simple(data_type.map_or("none", |it| it.name))
+}
+
+fn del_plan(keys: &[Bytes]) -> Plan {
+    let deletes = keys.iter().map(|key| (key, Op::Key(Step::delete())));
+    Plan::many(deletes, |results| {
+        let count = count_applied(&results);
+        Writes::first_error(results, "deleted").unwrap_or(count)
+    })
+}
+
+fn exists_plan(keys: &[Bytes]) -> Plan {
+    let reads = keys.iter().map(|key| (key, Op::Key(Step::Exists)));
+    Plan::many(reads, |results| {
+        let count = count_applied(&results);
+        results.into_iter().find_map(Result::err).unwrap_or(count)
+    })
+}
+
+fn count_applied(results: &[OpResult]) -> Reply {
+    Reply::count(results.iter().flatten().filter(|it| it.applied).count())
 }

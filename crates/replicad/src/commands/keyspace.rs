@@ -1,17 +1,18 @@
-//! The keys of the node asked: SCAN and DBSIZE.
+//! The keys of the connected node: SCAN, DBSIZE, KEYS, FLUSHDB and FLUSHALL.
 //!
-//! Both read the local replica only, so they may lag behind a quorum, and show no key that the node does
-//! not own. A full SCAN goes through the keys in order and resumes behind the last key it returned; hence
-//! a key that is there from its first call to its last is returned exactly once.
+//! These commands list the local replica, which may lag behind a quorum. SCAN and DBSIZE cover the
+//! keys that the node stores. The others need a node that stores every key.
 
 use bytes::Bytes;
 use std::sync::Arc;
 
-use super::errors::request_error;
-use super::table::{Keys, READ, READ_MUCH, Spec, command};
+use super::ask::Asker;
+use super::errors::{self, although, request_error};
+use super::scans::{MAX_COUNT, Page, Scan};
+use super::table::{Keys, READ, READ_MUCH, Removal, Spec, WRITE, command};
 use super::types::DataType;
-use super::{Session, Shared, Started, glob, is, number, quoted};
-use crate::model::store::{ScannedKey, ScannedPage};
+use super::{Session, Shared, Started, glob, is, keys, syntax_error};
+use crate::model::store::{ConflictPolicy, Kinds};
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[
@@ -22,7 +23,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         Keys::NONE,
         "generic",
         "Iterates over the keys stored on this node, in key order.",
-        scan,
+        |session, arguments| scan(session, arguments).unwrap_or_else(Started::from),
     ),
     command(
         "DBSIZE",
@@ -33,129 +34,171 @@ pub(super) static COMMANDS: &[Spec] = &[
         "Returns the number of keys stored on this node.",
         dbsize,
     ),
+    command(
+        "KEYS pattern",
+        2,
+        READ_MUCH,
+        Keys::NONE,
+        "generic",
+        "Returns the keys that match a pattern, up to a limit.",
+        |session, arguments| list(session, &arguments[0]).unwrap_or_else(Started::from),
+    ),
+    command(
+        "FLUSHDB [ASYNC|SYNC]",
+        -1,
+        WRITE,
+        Keys::NONE,
+        "server",
+        "Deletes all keys. Not atomic: each key is deleted independently.",
+        |session, arguments| flush(session, "FLUSHDB", arguments).unwrap_or_else(Started::from),
+    )
+    .removes(Removal::Blind),
+    command(
+        "FLUSHALL [ASYNC|SYNC]",
+        -1,
+        WRITE,
+        Keys::NONE,
+        "server",
+        "Deletes all keys. An alias of FLUSHDB.",
+        |session, arguments| flush(session, "FLUSHALL", arguments).unwrap_or_else(Started::from),
+    )
+    .removes(Removal::Blind),
 ];
 
-/// Steps of comparing keys with a pattern in one call, about: some hundredths of a second. The last key may go beyond it.
-const MAX_STEPS: usize = 1 << 24;
-/// Keys looked at by one call without `COUNT`, as in Redis.
-const DEFAULT_COUNT: usize = 10;
-/// Keys looked at by one call at most: `COUNT` is a hint, and a reply is built in memory.
-const MAX_COUNT: usize = 1000;
+/// The most keys in a reply to KEYS.
+pub(super) const MAX_LISTED_KEYS: usize = 100_000;
 
-struct ScanOptions {
-    pattern: Option<Bytes>,
+/// Requests a page of the local replica's keys.
+fn page(
+    shared: &Shared,
+    after: Option<Bytes>,
     count: usize,
-    /// The only type that is wanted.
-    of_type: Option<Bytes>,
-}
-
-fn scan(session: &mut Session, arguments: &[Bytes]) -> Started {
-    match start_scan(session, arguments) {
-        Ok(started) => started,
-        Err(refused) => refused.into(),
+) -> impl Future<Output = Result<Page<Kinds>, Reply>> + use<> {
+    let page = shared.backend.scan_kinds(after, count);
+    async {
+        let page = page.await.map_err(|error| request_error(&error))?;
+        let (elements, next) = (page.keys, page.next);
+        Ok(Page { elements, next })
     }
 }
 
-fn start_scan(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
-    let cursor = number(&arguments[0]).ok_or_else(|| Reply::error("invalid cursor"))?;
-    let options = scan_options(&arguments[1..])?;
-    let after = match cursor {
-        0 => None,
-        _ => Some(session.shared.cursors.resume(cursor).ok_or_else(|| {
-            Reply::error(
-                "invalid cursor: it has expired or was not issued by this node; start again from 0",
-            )
-        })?),
-    };
-    let page = session.backend().scan(after, options.count);
+fn scan(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
     let shared = Arc::clone(&session.shared);
+    let scan = Scan::parse(&shared, "SCAN", arguments)?;
+    let page = page(&shared, scan.after.clone(), scan.count);
     Ok(Started::waiting(async move {
+        let of_type = |(key, kinds)| {
+            let name = DataType::of(kinds).map(|it| it.name);
+            let is_wanted = |wanted: &Bytes| name.is_some_and(|name| is(wanted, name));
+            scan.of_type.as_ref().is_none_or(is_wanted).then_some(key)
+        };
         match page.await {
-            Ok(page) => scan_reply(&shared, cursor, &options, page),
-            Err(error) => request_error(&error),
+            Ok(page) => scan.reply(&shared, page, of_type),
+            Err(error) => error,
         }
     }))
 }
 
-fn scan_reply(shared: &Shared, cursor: u64, options: &ScanOptions, mut page: ScannedPage) -> Reply {
-    if let Some(pattern) = &options.pattern {
-        cut_to_steps(&mut page, pattern.len());
-    }
-    let next = page.next;
-    let next = next.map_or(0, |after| shared.cursors.insert(&after, cursor));
-    let matches = |key: &Bytes| {
-        options
-            .pattern
-            .as_ref()
-            .is_none_or(|pattern| glob::matches(pattern, key))
-    };
-    let is_of_type = |found: &ScannedKey| {
-        let name = DataType::of(found.contents).map(|it| it.name);
-        let wanted = options.of_type.as_ref();
-        wanted.is_none_or(|wanted| name.is_some_and(|name| is(wanted, name)))
-    };
-    let found = page.keys.into_iter();
-    let found = found.filter(|found| matches(&found.key) && is_of_type(found));
-    let keys = found.map(|found| Reply::Bulk(found.key)).collect();
-    Reply::Array(vec![Reply::text(next.to_string()), Reply::Array(keys)])
-}
-
-/// Ends a page where comparing its keys with a pattern would take too long.
-fn cut_to_steps(page: &mut ScannedPage, pattern_bytes: usize) {
-    let mut steps = 0;
-    let has_time = |found: &&ScannedKey| {
-        let is_left = steps < MAX_STEPS;
-        steps += pattern_bytes * found.key.len();
-        is_left
-    };
-    let compared = page.keys.iter().take_while(has_time).count();
-    if compared < page.keys.len() {
-        page.keys.truncate(compared);
-        page.next = page.keys.last().map(|found| found.key.clone());
-    }
-}
-
-fn scan_options(words: &[Bytes]) -> Result<ScanOptions, Reply> {
-    let mut options = ScanOptions {
-        pattern: None,
-        count: DEFAULT_COUNT,
-        of_type: None,
-    };
-    let (pairs, rest) = words.as_chunks::<2>();
-    if !rest.is_empty() {
-        return Err(Reply::error("syntax error"));
-    }
-    for [name, value] in pairs {
-        if is(name, "match") {
-            glob::check_length(std::slice::from_ref(value)).map_err(Reply::error)?;
-            options.pattern = Some(value.clone());
-        } else if is(name, "count") {
-            let count = number(value).and_then(|count| usize::try_from(count).ok());
-            options.count = match count {
-                None => return Err(Reply::error("value is not an integer or out of range")),
-                Some(0) => return Err(Reply::error("syntax error")),
-                Some(count) => count.min(MAX_COUNT),
-            };
-        } else if is(name, "type") {
-            options.of_type = Some(value.clone());
-        } else {
-            let name = quoted(name);
-            return Err(Reply::error(format!(
-                "SCAN option is not supported: {name}"
-            )));
-        }
-    }
-    Ok(options)
-}
-
 fn dbsize(session: &mut Session, _: &[Bytes]) -> Started {
-    let (shared, under_way) = (Arc::clone(&session.shared), Arc::clone(&session.under_way));
-    // The count is not asked in turn with the writes before it.
+    let shared = Arc::clone(&session.shared);
+    alone(session, async move {
+        let count = shared.backend.key_count();
+        count.map(Reply::count).map_err(|it| request_error(&it))
+    })
+}
+
+/// Runs a command after all earlier commands of the connection, and before all later ones.
+fn alone(
+    session: &Session,
+    reply: impl Future<Output = Result<Reply, Reply>> + Send + 'static,
+) -> Started {
+    let under_way = Arc::clone(&session.under_way);
     Started::held(async move {
         under_way.idle().await;
-        match shared.backend.key_count() {
-            Ok(keys) => Reply::count(keys).into(),
-            Err(error) => request_error(&error).into(),
-        }
+        reply.await.unwrap_or_else(|error| error).into()
     })
+}
+
+/// Checks that the cluster offers `command`, and that this node can list every key.
+fn check_all_keys(session: &Session, command: &str) -> Result<(), Reply> {
+    errors::check_upgraded(session.backend(), command)?;
+    match session.backend().owns_everything() {
+        true => Ok(()),
+        false => Err(Reply::error(format!(
+            "{command} needs a node that stores every key, but store.replication_factor is lower \
+             than the number of nodes; use SCAN on every node"
+        ))),
+    }
+}
+
+fn list(session: &Session, pattern: &Bytes) -> Result<Started, Reply> {
+    check_all_keys(session, "KEYS")?;
+    glob::check_length(std::slice::from_ref(pattern)).map_err(Reply::error)?;
+    let (shared, pattern) = (Arc::clone(&session.shared), pattern.clone());
+    Ok(alone(session, async move {
+        let max_bytes = shared.backend.limits().max_reply_bytes;
+        let (mut keys, mut bytes, mut after) = (Vec::new(), 0, None);
+        loop {
+            let mut page = page(&shared, after, MAX_COUNT).await?;
+            page.keep_matching(&pattern);
+            for (key, _) in page.elements {
+                bytes += key.len();
+                keys.push(Reply::Bulk(key));
+            }
+            if keys.len() > MAX_LISTED_KEYS || bytes > max_bytes {
+                return Err(Reply::error(format!(
+                    "the matching keys are over the limit of {MAX_LISTED_KEYS} keys and \
+                     {max_bytes} bytes for one reply; use SCAN"
+                )));
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(Reply::Array(keys));
+            }
+        }
+    }))
+}
+
+fn flush(session: &Session, command: &str, arguments: &[Bytes]) -> Result<Started, Reply> {
+    match arguments {
+        [] => {}
+        [mode] if is(mode, "ASYNC") || is(mode, "SYNC") => {}
+        _ => return Err(syntax_error()),
+    }
+    if !session.shared.options.allow_flush {
+        return Err(Reply::error(format!(
+            "{command} is not allowed, because limits.allow_flush is false"
+        )));
+    }
+    check_all_keys(session, command)?;
+    if session.backend().conflict() == ConflictPolicy::Caller {
+        return Err(Reply::error(format!(
+            "{command} cannot delete strings in a store that requires client-supplied timestamps; \
+             use SCAN and R.DEL key TIMESTAMP t"
+        )));
+    }
+    Ok(alone(session, delete_all(session.asker())))
+}
+
+async fn delete_all(asker: Asker) -> Result<Reply, Reply> {
+    let (mut after, mut deleted) = (None, 0);
+    loop {
+        let failed = |error| match deleted {
+            0 => error,
+            _ => although(error, &format!("{deleted} other keys were deleted")),
+        };
+        let page = page(&asker.shared, after, MAX_COUNT)
+            .await
+            .map_err(failed)?;
+        let count = page.elements.len();
+        let found = page.elements.into_iter().map(|(key, _)| key);
+        let deleting = keys::read_and_delete(&asker, found.collect()).await;
+        if let error @ Reply::Error(_) = deleting.map_err(failed)?.await {
+            return Err(failed(error));
+        }
+        (deleted, after) = (deleted + count, page.next);
+        if after.is_none() {
+            return Ok(Reply::OK);
+        }
+    }
 }

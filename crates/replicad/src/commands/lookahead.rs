@@ -13,12 +13,12 @@ use std::sync::LazyLock;
 use super::ask::KEYS_AT_A_TIME;
 use super::table::{self, Removal, Spec};
 use super::types::DataType;
-use super::{Session, Started, is, order, start};
+use super::{Session, Started, dispatch, is, order};
 
 /// The commands that read a key and then remove what they have read.
-static REMOVALS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+static REMOVALS: LazyLock<Vec<&Spec>> = LazyLock::new(|| {
     let removals = table::all().filter(|spec| spec.removal == Some(Removal::AfterRead));
-    removals.map(|spec| spec.name).collect()
+    removals.collect()
 });
 
 /// The commands of one connection that wait to be continued in order, each with a tag of type `T`.
@@ -52,8 +52,8 @@ impl<T> Lookahead<T> {
 
     /// Returns whether a command can be added. If not, the waiting commands must be continued first.
     pub(crate) fn accepts(&self, session: &Session, words: &[Bytes]) -> bool {
-        let is_removal = is_removal(words);
-        if self.is_closed || self.is_empty() && !is_removal {
+        let is_removal = is_removal(session, words);
+        if self.is_closed || session.transaction.is_some() || self.is_empty() && !is_removal {
             return false;
         }
         let backend = session.backend();
@@ -78,6 +78,10 @@ impl<T> Lookahead<T> {
 
     /// Adds a command that [`accepts`](Self::accepts) has allowed, and starts it if it is a removal.
     pub(crate) fn push(&mut self, session: &mut Session, words: Vec<Bytes>, tag: T) {
+        // Whether a command may start early must not change within one group.
+        if self.is_empty() {
+            session.note_upgrade();
+        }
         if let Some((spec, keys)) = spec_and_keys(&words) {
             self.key_count += keys.len();
             let own = counted_type(spec);
@@ -86,7 +90,7 @@ impl<T> Lookahead<T> {
                 *shared = own.filter(|_| *shared == own);
             }
         }
-        let started = is_removal(&words).then(|| start(session, &words));
+        let started = is_removal(session, &words).then(|| dispatch(session, &words));
         self.is_closed = matches!(started, Some(Started::Resumed(_)));
         self.commands.push((words, started, tag));
     }
@@ -97,9 +101,11 @@ impl<T> Lookahead<T> {
     }
 }
 
-fn is_removal(words: &[Bytes]) -> bool {
-    let name = words.first();
-    name.is_some_and(|name| REMOVALS.iter().any(|removal| is(name, removal)))
+/// Returns whether a command is a removal with plain requests. Steps read at their coordinator.
+fn is_removal(session: &Session, words: &[Bytes]) -> bool {
+    let named = |spec: &&&Spec| words.first().is_some_and(|name| is(name, spec.name));
+    let spec = REMOVALS.iter().find(named);
+    spec.is_some_and(|spec| spec.plain_start(words.len(), session.is_upgraded).is_some())
 }
 
 /// Returns the index of the type that a command writes, if it [counts removals](DataType::counts_removals).

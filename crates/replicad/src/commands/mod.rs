@@ -3,19 +3,25 @@
 mod admin;
 mod ask;
 mod auth;
+mod conditional;
 mod connection;
 mod counters;
 mod cursors;
 mod errors;
+mod expiry;
 mod extensions;
 mod glob;
+mod hashes;
 mod keys;
 mod keyspace;
+mod legacy;
 mod lookahead;
 mod options;
 mod order;
 pub mod password;
+mod plan;
 mod refused;
+mod scans;
 mod server;
 mod sets;
 mod strings;
@@ -48,6 +54,7 @@ pub(crate) use options::context_text;
 use order::UnderWay;
 pub(crate) use table::watch;
 use table::{Removal, Spec};
+use transactions::Transaction;
 pub(crate) use types::read_command;
 
 /// What the connections of one node share.
@@ -125,8 +132,10 @@ pub(crate) struct Session {
     protocol: Protocol,
     /// Whether the password is still to be named.
     is_stranger: bool,
-    /// Whether the client has sent MULTI and has not ended the transaction.
-    is_in_transaction: bool,
+    /// The transaction that the client has started with MULTI and has not ended.
+    transaction: Option<Transaction>,
+    /// Whether the cluster was upgraded when the latest command started.
+    is_upgraded: bool,
     /// Whether the latest SELECT failed. The client may believe that it uses another database.
     has_failed_select: bool,
     /// Where clients of its address wait until their passwords are checked.
@@ -161,7 +170,8 @@ impl Session {
             name: Bytes::new(),
             protocol: Protocol::default(),
             is_stranger,
-            is_in_transaction: false,
+            transaction: None,
+            is_upgraded: false,
             has_failed_select: false,
             auth_queue,
             level,
@@ -209,6 +219,17 @@ impl Session {
         self.protocol
     }
 
+    /// Makes the open transaction fail, if there is one, because a command was rejected.
+    pub(crate) fn abort_transaction(&mut self) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.abort();
+        }
+    }
+
+    fn note_upgrade(&mut self) {
+        self.is_upgraded = self.is_upgraded || self.backend().is_upgraded();
+    }
+
     fn backend(&self) -> &dyn Backend {
         &*self.shared.backend
     }
@@ -218,6 +239,7 @@ impl Session {
         Asker {
             shared: Arc::clone(&self.shared),
             level: self.level,
+            is_upgraded: self.is_upgraded,
             guarantees: self.guarantees.clone(),
             share: self.share.weak(),
             allowance: self.allowance.clone(),
@@ -241,6 +263,8 @@ pub(crate) enum Started {
 
 /// The rest of a command that changes its connection.
 pub(crate) type Resume = Box<dyn FnOnce(&mut Session) -> Started + Send>;
+
+type Continuation = Box<dyn FnOnce(&mut Session, Reply) -> Started + Send>;
 
 impl Started {
     fn waiting(future: impl Future<Output = Reply> + Send + 'static) -> Self {
@@ -272,7 +296,25 @@ impl Started {
         match self {
             Self::Waiting(reply) => Self::held(async { Self::Ready(reply.await) }),
             Self::Held(rest) => Self::held(async { rest.await.awaited() }),
+            Self::Resumed(rest) => Self::resumed(async {
+                let resume = rest.await;
+                |session: &mut Session| resume(session).awaited()
+            }),
             other => other,
+        }
+    }
+
+    /// Continues with `next` once the reply is known.
+    fn then(self, next: Continuation) -> Self {
+        match self {
+            Self::Ready(reply) => Self::resumed(async { |it: &mut Session| next(it, reply) }),
+            Self::Waiting(reply) => Self::held(async { Self::Ready(reply.await).then(next) }),
+            Self::Held(rest) => Self::held(async { rest.await.then(next) }),
+            Self::Resumed(rest) => Self::resumed(async {
+                let resume = rest.await;
+                |session: &mut Session| resume(session).then(next)
+            }),
+            Self::Last(reply) => Self::Last(reply),
         }
     }
 }
@@ -285,43 +327,90 @@ impl From<Reply> for Started {
 
 /// Starts a command: its name and arguments.
 pub(crate) fn start(session: &mut Session, words: &[Bytes]) -> Started {
+    session.note_upgrade();
+    dispatch(session, words)
+}
+
+/// Rejects, queues or runs a command.
+fn dispatch(session: &mut Session, words: &[Bytes]) -> Started {
+    match check(session, words) {
+        Ok(spec) => match transactions::queue(session, spec, words) {
+            Some(reply) => reply.into(),
+            None => run(session, spec, words),
+        },
+        Err(error) => {
+            session.abort_transaction();
+            error.into()
+        }
+    }
+}
+
+/// Looks a command up, and checks that the connection may send it.
+fn check(session: &Session, words: &[Bytes]) -> Result<&'static Spec, Reply> {
     let Some((name, arguments)) = words.split_first() else {
-        return Reply::error("empty command").into();
+        return Err(Reply::error("empty command"));
     };
     let spec = table::find(name);
     if session.is_stranger && !spec.is_some_and(Spec::is_open) {
-        return auth::required().into();
+        return Err(auth::required());
     }
-    let Some(spec) = spec else {
-        return unknown_command(name, arguments).into();
-    };
+    let spec = spec.ok_or_else(|| unknown_command(name, arguments))?;
     if !spec.accepts(words.len()) {
-        return wrong_arity(spec.name).into();
-    }
-    if let Some(rejected) = transactions::rejection(session, spec) {
-        return rejected.into();
+        return Err(wrong_arity(spec.name));
     }
     if let Some(refused) = over_limit(session.backend(), spec, words) {
-        return refused.into();
+        return Err(refused);
     }
+    check_state(session, spec).map(|()| spec)
+}
+
+/// Checks that the state of the connection and of the node allows a command.
+fn check_state(session: &Session, spec: &Spec) -> Result<(), Reply> {
+    let backend = session.backend();
     if session.has_failed_select && spec.is_about_data() {
-        return connection::no_database().into();
+        return Err(connection::no_database());
     }
-    if spec.is_about_data() && !session.backend().has_cluster() {
-        return errors::no_cluster(session.backend().info().node).into();
+    if spec.is_about_data() && !backend.has_cluster() {
+        return Err(errors::no_cluster(backend.info().node));
     }
     if spec.adds_data()
-        && let Err(error) = session
-            .shared
-            .memory
-            .check(|| session.backend().info().keys)
+        && let Err(error) = session.shared.memory.check(|| backend.info().keys)
     {
-        return Reply::Error(format!("OOM {error}")).into();
+        return Err(Reply::Error(format!("OOM {error}")));
     }
-    match session.backend().owns_everything() {
-        true => order::start_here(session, spec, words),
-        false => order::start(session, spec, words),
+    Ok(())
+}
+
+/// Runs a command that has passed its checks.
+fn run(session: &mut Session, spec: &'static Spec, words: &[Bytes]) -> Started {
+    match spec.plain_start(words.len(), session.is_upgraded) {
+        Some(start) if session.backend().owns_everything() => {
+            order::start_here(session, (spec, start), words)
+        }
+        Some(start) => order::start(session, (spec, start), words),
+        None => run_plan(session, spec, &words[1..]).unwrap_or_else(Started::from),
     }
+}
+
+fn run_plan(session: &mut Session, spec: &Spec, arguments: &[Bytes]) -> Result<Started, Reply> {
+    let plan = spec.plan.ok_or_else(errors::mismatch)?(&session.shared, arguments)?;
+    if !session.is_upgraded {
+        let name = match (spec.start, arguments.get(2)) {
+            (Some(_), Some(option)) => format!("{} {}", spec.name, quoted(option).to_uppercase()),
+            _ => spec.name.to_owned(),
+        };
+        errors::check_upgraded(session.backend(), &name)?;
+        session.note_upgrade();
+    }
+    let only = |mut replies: Vec<Reply>| replies.pop().unwrap_or_else(errors::mismatch);
+    Ok(plan::start(session, vec![plan], only))
+}
+
+/// Returns roughly how many bytes of memory a command takes.
+pub(crate) fn size_of_command(words: &[Bytes]) -> usize {
+    const WORD_OVERHEAD_BYTES: usize = 64;
+    let sizes = words.iter().map(|word| word.len() + WORD_OVERHEAD_BYTES);
+    sizes.sum()
 }
 
 /// How many keys of a command are under way at a time, if it has more than two arguments and may have any number of keys; else none.
@@ -348,11 +437,7 @@ pub(crate) fn not_admitted(session: &Session, refusal: &Refusal) -> Reply {
             "command is over the limit of {} bytes and {} arguments",
             limits.max_frame_bytes, limits.max_arguments
         )),
-        Refusal::Crowded => Reply::Error(format!(
-            "TRYAGAIN partially received and queued commands of all clients exceed the limit of \
-             {} bytes; retry later",
-            limits.max_unfinished_bytes
-        )),
+        Refusal::Crowded => errors::crowded(limits),
         Refusal::Argument {
             name,
             index: 0,
@@ -400,7 +485,7 @@ pub(crate) fn may_be_stored_key(name: &[u8], index: usize) -> bool {
 fn is_stored_key(backend: &dyn Backend, spec: &Spec, index: usize, word: &Bytes) -> bool {
     may_be_stored_key(spec.name.as_bytes(), index)
         && match backend.owns(word) {
-            true => !backend.contents(word).is_empty(),
+            true => !backend.kinds(word).is_empty(),
             // A blind removal would store a tombstone for a key of any size.
             false => spec.removal != Some(Removal::Blind),
         }
@@ -458,6 +543,19 @@ fn number(bytes: &[u8]) -> Option<u64> {
         return None;
     }
     std::str::from_utf8(bytes).ok()?.parse().ok()
+}
+
+/// Parses an integer as Redis does: no plus sign, leading zeros or spaces.
+fn integer(word: &[u8]) -> Result<i64, Reply> {
+    let parsed = std::str::from_utf8(word)
+        .ok()
+        .and_then(|it| it.parse().ok());
+    let canonical = parsed.filter(|number: &i64| number.to_string().as_bytes() == word);
+    canonical.ok_or_else(errors::not_an_integer)
+}
+
+fn syntax_error() -> Reply {
+    Reply::error("syntax error")
 }
 
 fn is(word: &[u8], expected: &str) -> bool {

@@ -1,23 +1,27 @@
-//! The order of one connection's commands.
+//! The order of one connection's commands on a key.
 //!
-//! A node that owns every key starts commands in order, so that what is sent behind a write sees it. Two things would
-//! not come in order by that alone, and there a command waits for those before it that touch one of its keys: a read takes
-//! a while, and would show what a write behind it has made meanwhile; and whether a key holds a string, or a counter or
-//! set, is looked up when a command starts, when a write before it may still wait for its turn.
+//! A node that stores every key starts requests in order, so most pipelined commands overlap. A
+//! command waits for the earlier commands on its keys only in these cases:
 //!
-//! Another node forwards commands, and they could overtake each other on their way: a command there waits for those
-//! before it that touch one of its keys, and runs beside the others. Within a session each command waits for all before
-//! it, as what they have seen is the floor of what it may see; so does a command without keys.
+//! - A write waits for reads, which could otherwise observe it.
+//! - A command that checks the key's type waits for writes of other types.
+//! - Plain requests and steps can overtake each other, so each waits for writes of the other sort.
+//! - Steps overlap with earlier steps only if both are a single request to the same keyspace.
+//!
+//! Other nodes forward commands, which could overtake each other on their way. A command there
+//! waits for all earlier commands on its keys. A command in a session waits for all earlier
+//! commands, because its causal dependencies come from them. So does a command without keys.
 
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-use super::table::Spec;
+use super::table::{Spec, Start};
 use super::types::{DataType, TYPES};
 use super::{Session, Started};
 use crate::backend::BoxFuture;
+use crate::model::store::Space;
 use crate::resp::reply::Reply;
 
 /// The keys of the commands of a connection that are under way. Their number is bounded as that of the commands is.
@@ -30,56 +34,89 @@ pub(super) struct UnderWay {
 
 /// What a command does to its keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Kind {
+pub(super) struct Kind {
     is_write: bool,
-    /// The position of its type in [`TYPES`], or `None` if it accepts several.
-    data_type: Option<usize>,
+    sort: Sort,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Sort {
+    /// Plain requests, with the position of their type in [`TYPES`] unless they accept several.
+    Plain(Option<usize>),
+    /// Steps, with their keyspace if they are a single request.
+    Steps(Option<Space>),
 }
 
 /// How many commands under way do what to a key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Touched {
     reads: usize,
-    /// By data type.
+    /// Plain writes by data type.
     writes: [usize; TYPES.len()],
+    /// Writing steps by [`lane`].
+    steps: [usize; 3],
 }
 
 /// A command that is under way, until this is dropped.
-struct Entry {
+pub(super) struct Entry {
     under_way: Arc<UnderWay>,
     keys: Vec<Bytes>,
     kind: Kind,
 }
 
+const fn lane(space: Option<Space>) -> usize {
+    match space {
+        None => 0,
+        Some(Space::Strings) => 1,
+        Some(Space::Types) => 2,
+    }
+}
+
 impl Kind {
+    /// A command that overlaps with no other command on its keys.
+    pub(super) const EXCLUSIVE: Self = Self::steps(true, None);
+
+    /// Returns the kind of steps. `space` is their keyspace if they are a single request.
+    pub(super) const fn steps(is_write: bool, space: Option<Space>) -> Self {
+        let sort = Sort::Steps(space);
+        Self { is_write, sort }
+    }
+
     fn of(spec: &Spec) -> Self {
         Self {
             is_write: spec.is_write(),
-            data_type: spec.data_type.map(DataType::index),
+            sort: Sort::Plain(spec.data_type.map(DataType::index)),
         }
     }
 
-    /// Returns whether a command of this kind waits for the commands that touch one of its keys. A
-    /// write waits for reads, and a command of one type waits for writes of other types.
+    /// Returns whether a command of this kind waits for the commands that touch one of its keys.
     fn waits_for(self, touched: Touched) -> bool {
-        let has_other_writes = |own| touched.writes.iter().sum::<usize>() > touched.writes[own];
-        self.is_write && touched.reads > 0 || self.data_type.is_some_and(has_other_writes)
+        let writes: usize = touched.writes.iter().sum();
+        let steps: usize = touched.steps.iter().sum();
+        let overlapped = match self.sort {
+            Sort::Plain(None) => writes,
+            Sort::Plain(Some(own)) => touched.writes[own],
+            Sort::Steps(None) => 0,
+            Sort::Steps(space) => touched.steps[lane(space)],
+        };
+        self.is_write && touched.reads > 0 || writes + steps > overlapped
     }
 }
 
 impl Touched {
     /// Applies `change` to each count that includes a command of this kind.
     fn count(&mut self, kind: Kind, change: impl Fn(usize) -> usize) {
-        match (kind.is_write, kind.data_type) {
-            (false, _) => self.reads = change(self.reads),
-            (true, Some(own)) => self.writes[own] = change(self.writes[own]),
-            (true, None) => self.writes = self.writes.map(change),
+        match kind.sort {
+            _ if !kind.is_write => self.reads = change(self.reads),
+            Sort::Plain(Some(own)) => self.writes[own] = change(self.writes[own]),
+            Sort::Plain(None) => self.writes = self.writes.map(change),
+            Sort::Steps(space) => self.steps[lane(space)] = change(self.steps[lane(space)]),
         }
     }
 }
 
 impl UnderWay {
-    fn begin(self: &Arc<Self>, kind: Kind, keys: Vec<Bytes>) -> Entry {
+    pub(super) fn begin(self: &Arc<Self>, kind: Kind, keys: Vec<Bytes>) -> Entry {
         let mut held = self.keys();
         for key in &keys {
             held.entry(key.clone()).or_default().count(kind, |n| n + 1);
@@ -97,6 +134,10 @@ impl UnderWay {
         self.keys().is_empty()
     }
 
+    fn has_steps(&self) -> bool {
+        self.keys().values().any(|touched| touched.steps != [0; 3])
+    }
+
     fn touches(&self, keys: &[Bytes]) -> bool {
         let held = self.keys();
         keys.iter().any(|key| held.contains_key(key))
@@ -112,12 +153,6 @@ impl UnderWay {
         let held = self.keys();
         let touched = keys.iter().filter_map(|key| held.get(key));
         !held.is_empty() && touched.into_iter().any(|touched| kind.waits_for(*touched))
-    }
-
-    /// Completes when it does not.
-    async fn ready_for(&self, kind: Kind, keys: &[Bytes]) {
-        self.until(|under_way| !under_way.holds_up(kind, keys))
-            .await;
     }
 
     async fn until(&self, holds: impl Fn(&Self) -> bool) {
@@ -159,27 +194,56 @@ pub(super) fn keys_of(spec: &Spec, words: &[Bytes]) -> Vec<Bytes> {
     keys.map(|(_, key)| key.clone()).collect()
 }
 
-/// Starts a command at a node that owns every key.
-pub(super) fn start_here(session: &mut Session, spec: &'static Spec, words: &[Bytes]) -> Started {
+/// Returns whether the connection's commands run one at a time.
+pub(super) fn is_serial(session: &Session) -> bool {
+    session.guarantees.is_some() && !session.backend().owns_everything()
+}
+
+/// Returns a future that completes when steps of this kind may start, or `None` if they may now.
+pub(super) fn turn(session: &Session, kind: Kind, keys: Vec<Bytes>) -> Option<BoxFuture<()>> {
+    let is_serial = is_serial(session);
+    let is_free = move |under_way: &UnderWay| match is_serial {
+        true => under_way.is_idle(),
+        false => !under_way.holds_up(kind, &keys),
+    };
+    if is_free(&session.under_way) {
+        return None;
+    }
+    let under_way = Arc::clone(&session.under_way);
+    Some(Box::pin(async move { under_way.until(is_free).await }))
+}
+
+/// Starts plain requests at a node that stores every key.
+pub(super) fn start_here(
+    session: &mut Session,
+    (spec, start): (&'static Spec, Start),
+    words: &[Bytes],
+) -> Started {
     let (kind, keys) = (Kind::of(spec), keys_of(spec, words));
-    if !session.under_way.holds_up(kind, &keys) {
-        return noted(session, (spec, kind), words, keys);
+    // A command that lists the keys would overtake steps that are still reading.
+    let lists_keys = keys.is_empty() && spec.is_about_data();
+    let is_free = move |under_way: &UnderWay, keys: &[Bytes]| match lists_keys {
+        true => !under_way.has_steps(),
+        false => !under_way.holds_up(kind, keys),
+    };
+    if is_free(&session.under_way, &keys) {
+        return noted(session, (start, kind), words, keys);
     }
     let (under_way, words) = (Arc::clone(&session.under_way), words.to_vec());
     Started::resumed(async move {
-        under_way.ready_for(kind, &keys).await;
-        move |session: &mut Session| noted(session, (spec, kind), &words, keys)
+        under_way.until(|under_way| is_free(under_way, &keys)).await;
+        move |session: &mut Session| noted(session, (start, kind), &words, keys)
     })
 }
 
 /// Starts a command, under way until its reply is known.
 fn noted(
     session: &mut Session,
-    (spec, kind): (&'static Spec, Kind),
+    (start, kind): (Start, Kind),
     words: &[Bytes],
     keys: Vec<Bytes>,
 ) -> Started {
-    match (spec.start)(session, &words[1..]) {
+    match start(session, &words[1..]) {
         Started::Waiting(reply) if !keys.is_empty() => {
             Started::Waiting(until_known(reply, session.under_way.begin(kind, keys)))
         }
@@ -191,8 +255,12 @@ fn noted(
     }
 }
 
-/// Starts a command at a node that forwards, behind those that it must not overtake.
-pub(super) fn start(session: &mut Session, spec: &'static Spec, words: &[Bytes]) -> Started {
+/// Starts plain requests at a node that forwards, behind those that it must not overtake.
+pub(super) fn start(
+    session: &mut Session,
+    (spec, start): (&'static Spec, Start),
+    words: &[Bytes],
+) -> Started {
     let keys = keys_of(spec, words);
     let is_alone = keys.is_empty() || session.guarantees.is_some();
     let is_free = move |under_way: &UnderWay, keys: &[Bytes]| match is_alone {
@@ -200,7 +268,7 @@ pub(super) fn start(session: &mut Session, spec: &'static Spec, words: &[Bytes])
         false => !under_way.touches(keys),
     };
     let begin = move |session: &mut Session, words: &[Bytes], keys| {
-        let started = (spec.start)(session, &words[1..]);
+        let started = start(session, &words[1..]);
         match is_alone {
             true => started.awaited(),
             false => guarded(started, session.under_way.begin(Kind::of(spec), keys)),

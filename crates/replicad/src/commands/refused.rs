@@ -1,5 +1,5 @@
 //! What users of Redis expect and this store does not do, and why. The one place that says so:
-//! docs/commands.md has the same table, and a test compares them.
+//! docs/unsupported.md has the same table, and a test compares them.
 
 use super::quoted;
 use crate::resp::reply::Reply;
@@ -16,51 +16,21 @@ pub(super) struct Refused {
 pub(super) static REFUSED: &[Refused] = &[
     Refused {
         names: &[
-            "EXPIRE",
-            "PEXPIRE",
-            "EXPIREAT",
-            "PEXPIREAT",
-            "EXPIRETIME",
-            "PEXPIRETIME",
-            "TTL",
-            "PTTL",
-            "PERSIST",
-            "SETEX",
-            "PSETEX",
-            "GETEX",
-            "SET EX",
-            "SET PX",
-            "SET EXAT",
-            "SET PXAT",
-            "SET KEEPTTL",
-        ],
-        reason: "keys do not expire, because nodes with different clocks would disagree about \
-                 which keys have expired",
-    },
-    Refused {
-        names: &[
-            "SETNX",
-            "MSETNX",
-            "SET NX",
-            "SET XX",
-            "SET IFEQ",
-            "SET IFNE",
             "SET IFDEQ",
             "SET IFDNE",
-            "DELEX",
+            "DELEX IFDEQ",
+            "DELEX IFDNE",
+            "DIGEST",
         ],
-        reason: "conditional writes need consensus; without it, two clients could both see the \
-                 condition met and both succeed",
+        reason: "values have no digests; compare the value itself with IFEQ or IFNE",
     },
     Refused {
-        names: &[
-            "GETSET", "GETDEL", "SET GET", "APPEND", "SETRANGE", "SETBIT", "BITFIELD", "BITOP",
-        ],
-        reason: "read-modify-write is not atomic across replicas, so one of two concurrent \
-                 clients would overwrite the other's update",
+        names: &["APPEND", "SETRANGE", "SETBIT", "BITFIELD", "BITOP"],
+        reason: "values can only be written whole; use GET, change the value in the client, and \
+                 write it with SET IFEQ",
     },
     Refused {
-        names: &["INCRBYFLOAT"],
+        names: &["INCRBYFLOAT", "HINCRBYFLOAT"],
         reason: "counters are integers, because a floating-point sum depends on the order of the \
                  additions",
     },
@@ -77,7 +47,9 @@ pub(super) static REFUSED: &[Refused] = &[
         reason: "values can only be read whole; use GET and process the value in the client",
     },
     Refused {
-        names: &["RENAME", "RENAMENX", "COPY", "MOVE", "SWAPDB", "SMOVE"],
+        names: &[
+            "RENAME", "RENAMENX", "COPY", "MOVE", "SWAPDB", "SMOVE", "MSETNX",
+        ],
         reason: "it changes two keys atomically, but each key is replicated independently",
     },
     Refused {
@@ -98,12 +70,8 @@ pub(super) static REFUSED: &[Refused] = &[
         reason: "two nodes could pop the same member concurrently",
     },
     Refused {
-        names: &["SSCAN", "SRANDMEMBER"],
-        reason: "sets can only be read whole; use SMEMBERS",
-    },
-    Refused {
-        names: &["KEYS", "RANDOMKEY"],
-        reason: "use SCAN, which lists keys one bounded page at a time",
+        names: &["RANDOMKEY", "SRANDMEMBER", "HRANDFIELD"],
+        reason: "there is no random access; use SCAN, SSCAN or HSCAN",
     },
     Refused {
         names: &[
@@ -134,28 +102,12 @@ pub(super) static REFUSED: &[Refused] = &[
                  different positions on different nodes",
     },
     Refused {
-        names: &[
-            "HSET",
-            "HSETNX",
-            "HMSET",
-            "HGET",
-            "HMGET",
-            "HGETALL",
-            "HDEL",
-            "HEXISTS",
-            "HINCRBY",
-            "HINCRBYFLOAT",
-            "HKEYS",
-            "HVALS",
-            "HLEN",
-            "HSTRLEN",
-            "HSCAN",
-            "HRANDFIELD",
-            "HEXPIRE",
-            "HTTL",
-            "HPERSIST",
-        ],
-        reason: "there is no hash type; use one key per field",
+        names: &["HSTRLEN"],
+        reason: "use HGET and measure the value in the client",
+    },
+    Refused {
+        names: &["HEXPIRE", "HPEXPIRE", "HTTL", "HPTTL", "HPERSIST"],
+        reason: "a deadline belongs to a whole key; use EXPIRE, or one key per field",
     },
     Refused {
         names: &[
@@ -206,7 +158,7 @@ pub(super) static REFUSED: &[Refused] = &[
             "GEOSEARCHSTORE",
         ],
         reason: "there is no sorted set or geospatial type; the available types are strings, \
-                 counters and sets",
+                 counters, sets and hashes",
     },
     Refused {
         names: &[
@@ -232,11 +184,12 @@ pub(super) static REFUSED: &[Refused] = &[
             "PFSELFTEST",
         ],
         reason: "there is no stream or HyperLogLog type; the available types are strings, \
-                 counters and sets",
+                 counters, sets and hashes",
     },
     Refused {
         names: &["WATCH", "UNWATCH"],
-        reason: "there are no transactions, because each key is replicated independently",
+        reason: "a transaction cannot depend on other keys or on earlier reads; use SET IFEQ or \
+                 DELEX IFEQ to change a string only if it is unchanged",
     },
     Refused {
         names: &[
@@ -321,8 +274,6 @@ pub(super) static REFUSED: &[Refused] = &[
     },
     Refused {
         names: &[
-            "FLUSHALL",
-            "FLUSHDB",
             "SAVE",
             "BGSAVE",
             "BGREWRITEAOF",

@@ -1,26 +1,22 @@
-//! Sets: SADD, SREM, SMEMBERS, SISMEMBER, SMISMEMBER, SCARD.
-//!
-//! Of adding and removing a member at the same time, adding wins: the removal had not seen it.
+//! Sets. If a member is added and removed concurrently, the addition wins.
 
 use bytes::Bytes;
-use replica::Floor;
-use std::collections::BTreeSet;
 
-use super::ask::{Asked, Asker};
-use super::errors::wrong_type;
-use super::strings::{self, stored};
-use super::table::{Keys, READ, READ_MUCH, Removal, Spec, Values, WRITE, command};
+use super::legacy::sets as legacy;
+use super::plan::{Op, Plan};
+use super::scans;
+use super::strings::all_stored;
+use super::table::{Keys, READ, READ_MUCH, Removal, Spec, Values, WRITE, command, planned};
 use super::types::DataType;
-use super::{Session, Started};
-use crate::model::policies::{MAX_SET_BYTES, MEMBER_BYTES, Members};
-use crate::model::store::{Contents, Operation, Record, Space, StoreAnswer};
+use crate::model::policies::RecordStep;
+use crate::model::store::Space;
 use crate::resp::reply::Reply;
 
 pub(super) static TYPE: DataType = DataType {
     name: "set",
     noun: "a set",
     space: Space::Types,
-    is_in: |contents| contents.set,
+    is_in: |kinds| kinds.set,
     read_command: "SMEMBERS",
     counts_removals: true,
     commands: COMMANDS,
@@ -34,8 +30,9 @@ static COMMANDS: &[Spec] = &[
         Keys::ONE,
         "set",
         "Adds members to a set and returns how many were new.",
-        sadd,
+        legacy::sadd,
     )
+    .once_upgraded(|_, arguments| Ok(with_members(arguments, RecordStep::SetAdd)))
     .of(&TYPE)
     .with_values(Values::Rest),
     command(
@@ -45,8 +42,9 @@ static COMMANDS: &[Spec] = &[
         Keys::ONE,
         "set",
         "Removes members from a set and returns how many were present.",
-        srem,
+        legacy::srem,
     )
+    .once_upgraded(|_, arguments| Ok(with_members(arguments, RecordStep::SetRemove)))
     .of(&TYPE)
     .with_values(Values::Rest)
     .removes(Removal::AfterRead),
@@ -57,8 +55,9 @@ static COMMANDS: &[Spec] = &[
         Keys::ONE,
         "set",
         "Returns the members of a set, sorted bytewise.",
-        smembers,
+        legacy::smembers,
     )
+    .once_upgraded(|_, arguments| Ok(members(&arguments[0])))
     .of(&TYPE),
     command(
         "SISMEMBER key member",
@@ -67,8 +66,9 @@ static COMMANDS: &[Spec] = &[
         Keys::ONE,
         "set",
         "Returns 1 if the member is in the set, otherwise 0.",
-        sismember,
+        legacy::sismember,
     )
+    .once_upgraded(|_, arguments| Ok(contains(arguments)))
     .of(&TYPE),
     command(
         "SMISMEMBER key member [member ...]",
@@ -77,8 +77,9 @@ static COMMANDS: &[Spec] = &[
         Keys::ONE,
         "set",
         "Returns 1 or 0 for each given member, depending on whether it is in the set.",
-        smismember,
+        legacy::smismember,
     )
+    .once_upgraded(|_, arguments| Ok(with_members(arguments, RecordStep::SetContains)))
     .of(&TYPE),
     command(
         "SCARD key",
@@ -87,195 +88,33 @@ static COMMANDS: &[Spec] = &[
         Keys::ONE,
         "set",
         "Returns the number of members in a set.",
-        scard,
+        legacy::scard,
     )
+    .once_upgraded(|_, arguments| Ok(Plan::collection(&arguments[0], RecordStep::SetLen)))
     .of(&TYPE),
+    planned(
+        "SSCAN key cursor [MATCH pattern] [COUNT n]",
+        -3,
+        READ_MUCH,
+        Keys::ONE,
+        "set",
+        "Iterates over the members of a set, in bytewise order.",
+        scans::sscan,
+    ),
 ];
 
-/// The refusal of a key that the local replica shows to hold something else. Of a key that this node does not own an owner
-/// is asked for a string, which is for [`no_string`]; a counter shows when the set is read.
-fn not_a_set(session: &Session, key: &Bytes) -> Result<Option<Asked>, Reply> {
-    if !session.backend().owns(key) {
-        return Ok(Some(session.asker().ask_owner(key, Operation::Get)));
-    }
-    check_type(session.backend().contents(key)).map(|()| None)
+fn with_members(arguments: &[Bytes], step: fn(Vec<Bytes>) -> RecordStep) -> Plan {
+    Plan::collection(&arguments[0], step(all_stored(&arguments[1..])))
 }
 
-/// The refusal of a key of which an owner shows a string, if one was asked.
-async fn no_string(asked: Option<Asked>) -> Result<(), Reply> {
-    let Some(asked) = asked else {
-        return Ok(());
-    };
-    match asked.values().await?.is_empty() {
-        true => Ok(()),
-        false => Err(wrong_type(strings::TYPE.noun)),
-    }
+fn members(key: &Bytes) -> Plan {
+    let op = Op::Collection(RecordStep::SetMembers);
+    Plan::new(key, [op], |found| Reply::Set(found.into_items()))
 }
 
-/// What was read of a key, unless that is a counter and no set.
-async fn looked_at(look: Asked) -> Result<(Record, Floor), Reply> {
-    let (record, seen) = look.record().await?;
-    check_type(record.contents())?;
-    Ok((record, seen))
-}
-
-fn check_type(contents: Contents) -> Result<(), Reply> {
-    let other = TYPE.conflict(contents);
-    other.map_or(Ok(()), |other| Err(wrong_type(other.noun)))
-}
-
-/// Awaits the read of a set, and returns its causal context and how many of `members` it found.
-async fn to_remove(look: Asked, members: &[Bytes]) -> Result<(Floor, usize), Reply> {
-    let answer = look.answer().await?;
-    let mut present = BTreeSet::new();
-    if let StoreAnswer::Record { record, .. } = &answer {
-        check_type(record.contents())?;
-        present.extend(members.iter().filter(|m| record.members.contains(*m)));
-    }
-    Ok((answer.seen().clone(), present.len()))
-}
-
-fn members(arguments: &[Bytes]) -> Vec<Bytes> {
-    arguments.iter().map(stored).collect()
-}
-
-fn sadd(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let string = match not_a_set(session, &arguments[0]) {
-        Ok(string) => string,
-        Err(refusal) => return refusal.into(),
-    };
-    let (asker, key) = (session.asker(), Bytes::copy_from_slice(&arguments[0]));
-    let members = members(&arguments[1..]);
-    if string.is_none() {
-        return add(&asker, &key, members, 0);
-    }
-    let look = asker.ask_owner(&key, Operation::Look);
-    Started::held(async move {
-        if let Err(refusal) = no_string(string).await {
-            return refusal.into();
-        }
-        match looked_at(look).await {
-            Ok((record, _)) => {
-                let new = members
-                    .iter()
-                    .filter(|member| !record.members.contains(*member));
-                let new = new.collect::<BTreeSet<_>>().len();
-                add(&asker, &key, members, new)
-            }
-            Err(error) => error.into(),
-        }
-    })
-}
-
-/// An owner to which the write is forwarded does not say what it did: `new` is how many of the members it had lacked before.
-fn add(asker: &Asker, key: &Bytes, members: Vec<Bytes>, new: usize) -> Started {
-    let asked = asker.ask(key, Operation::Add { members });
-    Started::waiting(async move {
-        match asked.written().await {
-            Ok(written) if !written.took_effect => too_large(),
-            Ok(written) => Reply::count(written.effect.map_or(new, |effect| effect.added)),
-            Err(error) => error,
-        }
-    })
-}
-
-/// The refusal of members for which there is no room.
-fn too_large() -> Reply {
-    Reply::error(format!(
-        "the set would be over the limit of {MAX_SET_BYTES} bytes (counting {MEMBER_BYTES} bytes \
-         of overhead per member); no members were added; split the set across several keys"
-    ))
-}
-
-/// Reads the set, then removes what is in it: a coordinator removes what it holds, so it has to have what
-/// was read. The commands behind it wait for the read.
-fn srem(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let string = match not_a_set(session, &arguments[0]) {
-        Ok(string) => string,
-        Err(refusal) => return refusal.into(),
-    };
-    let (asker, key) = (session.asker(), Bytes::copy_from_slice(&arguments[0]));
-    let members = members(&arguments[1..]);
-    let mut look = asker.ask(&key, Operation::Look);
-    if session.backend().owns(&key) {
-        look = look.without_repeat();
-    }
-    Started::held(async move {
-        if let Err(refusal) = no_string(string).await {
-            return refusal.into();
-        }
-        match to_remove(look, &members).await {
-            Ok((seen, present)) => {
-                let remove = Operation::Remove { members };
-                let asked = asker.ask_after(&key, remove, seen);
-                Started::waiting(removed(asked, present))
-            }
-            Err(error) => error.into(),
-        }
-    })
-}
-
-async fn removed(asked: Asked, present: usize) -> Reply {
-    match asked.written().await {
-        Ok(written) => Reply::count(written.effect.map_or(present, |effect| effect.removed)),
-        Err(error) => error,
-    }
-}
-
-/// Reads a set and answers what `tell` makes of it.
-fn read(
-    session: &Session,
-    key: &Bytes,
-    tell: impl FnOnce(&Members) -> Reply + Send + 'static,
-) -> Started {
-    let string = match not_a_set(session, key) {
-        Ok(string) => string,
-        Err(refusal) => return refusal.into(),
-    };
-    let look = session.asker().ask(key, Operation::Look);
-    Started::waiting(async move {
-        if let Err(refusal) = no_string(string).await {
-            return refusal;
-        }
-        match looked_at(look).await {
-            Ok((record, _)) => tell(&record.members),
-            Err(error) => error,
-        }
-    })
-}
-
-fn smembers(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let limit = session.backend().limits().max_reply_bytes;
-    read(session, &arguments[0], move |members| {
-        let size: usize = members.iter().map(Bytes::len).sum();
-        if size > limit {
-            return Reply::error(format!(
-                "the members are over the limit of {limit} bytes for one reply"
-            ));
-        }
-        let mut members: Vec<Bytes> = members.iter().cloned().collect();
-        members.sort_unstable();
-        Reply::Set(members.into_iter().map(Reply::Bulk).collect())
-    })
-}
-
-fn sismember(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let member = arguments[1].clone();
-    read(session, &arguments[0], move |members| {
-        Reply::count(usize::from(members.contains(&member)))
-    })
-}
-
-fn smismember(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let wanted = arguments[1..].to_vec();
-    read(session, &arguments[0], move |members| {
-        let is_in = |member| Reply::count(usize::from(members.contains(member)));
-        Reply::Array(wanted.iter().map(is_in).collect())
-    })
-}
-
-fn scard(session: &mut Session, arguments: &[Bytes]) -> Started {
-    read(session, &arguments[0], |members| {
-        Reply::count(members.len())
+fn contains(arguments: &[Bytes]) -> Plan {
+    let op = Op::Collection(RecordStep::SetContains(all_stored(&arguments[1..])));
+    Plan::new(&arguments[0], [op], |found| {
+        found.into_items().pop().unwrap_or(Reply::Integer(0))
     })
 }

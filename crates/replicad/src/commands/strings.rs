@@ -4,21 +4,24 @@
 //! operation of its own; only the order of submission is kept.
 
 use bytes::Bytes;
+use replica::policies::register::{Expiry, Step};
 use replica::{Floor, Level, RequestError};
 
+use super::ask::records::{RecordRead, remove_record};
 use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
-use super::errors::{Writes, although, request_error, siblings, wrong_type};
+use super::errors::{Writes, check_put, reply_too_large, request_error, siblings, wrong_type};
+use super::plan::{Op, OpResult, Outcome, Plan};
 use super::table::{Keys, READ, Spec, Values, WRITE, command};
 use super::types::DataType;
-use super::{Session, Started, quoted, refused, wrong_arity};
-use crate::model::store::{ConflictPolicy, Operation, Record, Space, StoreAnswer};
+use super::{Session, Started, conditional, wrong_arity};
+use crate::model::store::{Kinds, Operation, Space, StoreAnswer};
 use crate::resp::reply::Reply;
 
 pub(super) static TYPE: DataType = DataType {
     name: "string",
     noun: "a string",
     space: Space::Strings,
-    is_in: |contents| contents.string,
+    is_in: |kinds| kinds.string,
     read_command: "GET",
     counts_removals: false,
     commands: COMMANDS,
@@ -33,16 +36,20 @@ static COMMANDS: &[Spec] = &[
         "string",
         "Returns the value of a key, read from a quorum of replicas by default.",
         get,
-    ),
+    )
+    .in_transaction(|_, arguments| Ok(Plan::new(&arguments[0], [GET], Outcome::into_value))),
     command(
-        "SET key value",
+        "SET key value [NX|XX|IFEQ value|IFNE value] [GET] \
+         [EX seconds|PX milliseconds|EXAT unix-seconds|PXAT unix-milliseconds|KEEPTTL]",
         -3,
         WRITE,
         Keys::ONE,
         "string",
-        "Writes the value of a key, to a quorum of replicas by default. Takes no options.",
+        "Writes the value of a key, to a quorum of replicas by default, optionally with a \
+         condition or a deadline.",
         set,
     )
+    .with_options(|_, arguments| conditional::set(arguments))
     .of(&TYPE)
     .with_values(Values::Second),
     command(
@@ -53,7 +60,8 @@ static COMMANDS: &[Spec] = &[
         "string",
         "Returns the values of several keys. Each key is read independently.",
         mget,
-    ),
+    )
+    .in_transaction(|_, keys| Ok(mget_plan(keys))),
     command(
         "MSET key value [key value ...]",
         -3,
@@ -63,6 +71,7 @@ static COMMANDS: &[Spec] = &[
         "Writes several keys. Not atomic: each key is written independently.",
         mset,
     )
+    .in_transaction(|_, arguments| mset_plan(arguments))
     .of(&TYPE)
     .with_values(Values::Rest),
     command(
@@ -73,8 +82,14 @@ static COMMANDS: &[Spec] = &[
         "string",
         "Returns the length of a value in bytes.",
         strlen,
-    ),
+    )
+    .in_transaction(|_, arguments| {
+        let length = |found: Outcome| Reply::count(found.value.map_or(0, |value| value.len()));
+        Ok(Plan::new(&arguments[0], [GET], length))
+    }),
 ];
+
+const GET: Op = Op::String(Step::Get);
 
 /// Values shorter than this are copied out of the receive buffer before they are stored, because a
 /// slice of it would keep all of it in memory for as long as the value lives.
@@ -90,10 +105,10 @@ enum Text {
 
 impl Text {
     /// What is there if there is no string.
-    fn of(record: &Record) -> Self {
-        match record.counter {
+    fn of(kinds: Kinds, counter: Option<i64>) -> Self {
+        match counter {
             Some(sum) => Self::Value(sum.to_string().into()),
-            None => DataType::of(record.contents()).map_or(Self::Absent, Self::Other),
+            None => DataType::of(kinds).map_or(Self::Absent, Self::Other),
         }
     }
 
@@ -113,21 +128,25 @@ struct TextRead {
     asker: Asker,
     key: Bytes,
     strings: Asked,
-    /// Asked at the same time if the local replica shows no string, so that commands behind this one
-    /// are not seen.
-    types: Option<Asked>,
+    /// Prepared at the same time if the local replica shows no string.
+    record: Option<RecordRead>,
 }
 
 impl TextRead {
     fn start(asker: &Asker, key: &Bytes) -> Self {
-        let strings = asker.ask(key, Operation::Get);
-        let has_string = asker.shared.backend.peek(Space::Strings, key);
-        let types = (!has_string).then(|| look_beside(asker, key));
+        let (strings, record) = match asker.shared.backend.peek(Space::Strings, key) {
+            true => (asker.get(key, None), None),
+            false => {
+                let get = |probe| asker.get(key, probe);
+                let (strings, record) = RecordRead::beside(asker, key, get);
+                (strings, Some(record))
+            }
+        };
         Self {
             asker: asker.clone(),
             key: key.clone(),
             strings,
-            types,
+            record,
         }
     }
 
@@ -138,22 +157,16 @@ impl TextRead {
             1 => return Ok(Text::Value(values.remove(0))),
             more => return Ok(Text::Siblings(more)),
         }
-        let types = match self.types {
-            Some(asked) => asked,
-            None => look_beside(&self.asker, &self.key),
-        };
-        let (record, _) = types.record().await?;
+        let (asker, key) = (&self.asker, &self.key);
+        let record = self.record.unwrap_or_else(|| RecordRead::start(asker, key));
+        let (record, _) = record.summary(asker, key).await?;
         match record.counter {
             Some(_) if self.asker.level == Level::Linearizable => {
                 Err(request_error(&RequestError::WritesHaveNoOrder))
             }
-            _ => Ok(Text::of(&record)),
+            _ => Ok(Text::of(record.kinds, record.counter)),
         }
     }
-}
-
-fn look_beside(asker: &Asker, key: &Bytes) -> Asked {
-    asker.ask_beside(key, Operation::Look, Floor::default())
 }
 
 /// The value of a key at level `One`, if it can be told at once.
@@ -170,7 +183,15 @@ fn look(session: &Session, key: &Bytes) -> Option<Text> {
         }
     }
     match asker.look(key, Operation::Look)? {
-        StoreAnswer::Record { record, .. } => Some(Text::of(&record)),
+        StoreAnswer::Record { record, .. } => {
+            // A `Record` does not show a hash.
+            let hash = session.is_upgraded && session.backend().kinds(key).hash;
+            let kinds = Kinds {
+                hash,
+                ..record.contents().into()
+            };
+            Some(Text::of(kinds, record.counter))
+        }
         _ => None,
     }
 }
@@ -222,9 +243,7 @@ fn mget(session: &mut Session, arguments: &[Bytes]) -> Started {
             };
             size += value.len();
             if size > limit {
-                return Reply::error(format!(
-                    "the values are over the limit of {limit} bytes for one reply; ask for fewer keys"
-                ));
+                return reply_too_large(limit);
             }
             values.push(Reply::Bulk(value));
         }
@@ -233,18 +252,30 @@ fn mget(session: &mut Session, arguments: &[Bytes]) -> Started {
     reply.of_keys(arguments.len())
 }
 
-fn set(session: &mut Session, arguments: &[Bytes]) -> Started {
-    if let Some(option) = arguments.get(2) {
-        let refusal = refused::part("SET", option);
-        let unknown = || {
-            Reply::error(format!(
-                "syntax error: SET does not support the option {}",
-                quoted(option)
-            ))
+fn mget_plan(keys: &[Bytes]) -> Plan {
+    Plan::many(keys.iter().map(|key| (key, GET)), |results| {
+        let value = |result: OpResult| match result {
+            Err(Reply::Error(error)) if error.starts_with("WRONGTYPE") => Ok(Reply::Null),
+            other => other.map(Outcome::into_value),
         };
-        return refusal.unwrap_or_else(unknown).into();
-    }
-    if let Err(refusal) = takes_values(session) {
+        let values: Result<_, _> = results.into_iter().map(value).collect();
+        values.map_or_else(|error| error, Reply::Array)
+    })
+}
+
+fn mset_plan(arguments: &[Bytes]) -> Result<Plan, Reply> {
+    let (pairs, []) = arguments.as_chunks::<2>() else {
+        return Err(wrong_arity("mset"));
+    };
+    let put = |value| Op::String(Step::put(stored(value), Expiry::Never));
+    let puts = pairs.iter().map(|[key, value]| (key, put(value)));
+    Ok(Plan::many(puts, |results| {
+        Writes::first_error(results, "written").unwrap_or(Reply::OK)
+    }))
+}
+
+fn set(session: &mut Session, arguments: &[Bytes]) -> Started {
+    if let Err(refusal) = check_put(session.backend().conflict()) {
         return refusal.into();
     }
     let put = write(&session.asker(), &arguments[0], &arguments[1]);
@@ -261,7 +292,7 @@ fn mset(session: &mut Session, arguments: &[Bytes]) -> Started {
     if !rest.is_empty() {
         return wrong_arity("mset").into();
     }
-    if let Err(refusal) = takes_values(session) {
+    if let Err(refusal) = check_put(session.backend().conflict()) {
         return refusal.into();
     }
     let (asker, pairs, total) = (session.asker(), pairs.to_vec(), pairs.len());
@@ -282,9 +313,10 @@ fn mset(session: &mut Session, arguments: &[Bytes]) -> Started {
     if is_awaited { reply.awaited() } else { reply }
 }
 
-/// A value that is being written, in place of a counter or a set that the local replica shows, or an owner where this node
-/// is none. That goes once the value has taken effect: a value that is refused, or loses, replaces nothing. The commands
-/// behind it wait for that.
+/// A write of a string that replaces the key's counter, set or hash.
+///
+/// The record is deleted once the string has taken effect, so a write that is rejected or loses
+/// replaces nothing. Later commands on the key wait for the deletion.
 pub(super) struct Put {
     asked: Asked,
     replaced: Replaced,
@@ -295,14 +327,14 @@ enum Replaced {
     Nothing,
     Shown(Asker, Bytes),
     /// An owner is asked.
-    Elsewhere(Asker, Bytes, Asked),
+    Elsewhere(Asker, Bytes, RecordRead),
 }
 
 impl Put {
     pub(super) fn new(asker: &Asker, asked: Asked, key: Bytes) -> Self {
         let backend = &asker.shared.backend;
         let replaced = if !backend.owns(&key) {
-            let look = asker.ask_owner(&key, Operation::Look);
+            let look = RecordRead::of_one_replica(asker, &key);
             Replaced::Elsewhere(asker.clone(), key, look)
         } else if backend.peek(Space::Types, &key) {
             Replaced::Shown(asker.clone(), key)
@@ -322,41 +354,12 @@ impl Put {
         if !self.asked.written().await?.took_effect {
             return Ok(false);
         }
-        let done = "the value was written, but a counter or set may remain under the same key";
-        let removed = self.replaced.remove().await;
-        removed
-            .map(|()| true)
-            .map_err(|error| although(error, done))
-    }
-}
-
-impl Replaced {
-    async fn remove(self) -> Result<(), Reply> {
-        match self {
-            Self::Nothing => {}
-            Self::Shown(asker, key) => {
-                let dropped = asker.ask_beside(&key, Operation::Drop, Floor::default());
-                dropped.written().await?;
-            }
-            Self::Elsewhere(asker, key, look) => {
-                let (record, seen) = look.record().await?;
-                if !record.contents().is_empty() {
-                    let dropped = asker.ask_beside(&key, Operation::Drop, seen);
-                    dropped.written().await?;
-                }
-            }
+        match self.replaced {
+            Replaced::Nothing => {}
+            Replaced::Shown(asker, key) => remove_record(&asker, &key, Floor::default()).await?,
+            Replaced::Elsewhere(asker, key, read) => read.remove(&asker, &key).await?,
         }
-        Ok(())
-    }
-}
-
-/// The refusal of values without a timestamp, where the store does not give them one.
-fn takes_values(session: &Session) -> Result<(), Reply> {
-    match session.backend().conflict() {
-        ConflictPolicy::Caller => Err(Reply::error(
-            "this store requires client-supplied timestamps; use R.PUT key value TIMESTAMP t",
-        )),
-        _ => Ok(()),
+        Ok(true)
     }
 }
 
@@ -373,4 +376,9 @@ pub(super) fn stored(value: &Bytes) -> Bytes {
     } else {
         value.clone()
     }
+}
+
+/// Returns words of the receive buffer in a form that is fit to be kept.
+pub(super) fn all_stored(words: &[Bytes]) -> Vec<Bytes> {
+    words.iter().map(stored).collect()
 }

@@ -29,6 +29,11 @@ fn replies(arguments: &[Argument]) -> Reply {
 
 fn parse(written: &str) -> Vec<Argument> {
     let mut arguments = Vec::new();
+    // A choice of options with arguments, such as `EX seconds|KEEPTTL`.
+    let is_option = |choice: &str| choice.split(' ').next().is_some_and(is_token);
+    if written.contains('|') && !written.contains('[') && written.split('|').all(is_option) {
+        return vec![Argument::choice(written)];
+    }
     let mut items = items(written).into_iter().peekable();
     while let Some(item) = items.next() {
         let within = item.strip_prefix('[').and_then(|i| i.strip_suffix(']'));
@@ -53,12 +58,7 @@ fn parse(written: &str) -> Vec<Argument> {
                 is_optional: true,
                 ..Argument::together(parse(within))
             },
-            None if item.contains('|') => Argument {
-                name: "choice".into(),
-                kind: "oneof",
-                parts: item.split('|').flat_map(parse).collect(),
-                ..Argument::default()
-            },
+            None if item.contains('|') => Argument::choice(item),
             None if is_token(item) => {
                 let argument = items.next_if(|next| !next.starts_with('[') && !is_token(next));
                 Argument {
@@ -97,6 +97,8 @@ impl Argument {
             "key" => "key",
             "pattern" => "pattern",
             "increment" | "decrement" | "cursor" | "n" | "ms" | "t" => "integer",
+            "seconds" | "milliseconds" => "integer",
+            "unix-seconds" | "unix-milliseconds" => "unix-time",
             _ => "string",
         };
         let name = name.to_owned();
@@ -111,6 +113,15 @@ impl Argument {
         Self {
             name: token.to_lowercase(),
             kind: "pure-token",
+            ..Self::default()
+        }
+    }
+
+    fn choice(written: &str) -> Self {
+        Self {
+            name: "choice".into(),
+            kind: "oneof",
+            parts: written.split('|').flat_map(parse).collect(),
             ..Self::default()
         }
     }

@@ -2,12 +2,15 @@
 //! themselves are listed in the file of their group.
 
 use bytes::Bytes;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
+use super::plan::Plan;
 use super::types::{DataType, TYPES};
 use super::{
-    Session, Started, admin, auth, connection, extensions, is, keys, keyspace, server, transactions,
+    Session, Shared, Started, admin, auth, conditional, connection, expiry, extensions, keys,
+    keyspace, server, transactions,
 };
+use crate::resp::reply::Reply;
 use crate::telemetry::metrics::Watch;
 
 /// Which words of a command are keys, counted with its name as word 0.
@@ -58,6 +61,8 @@ pub(super) enum Values {
     None,
     /// The argument after the key.
     Second,
+    /// The argument after that.
+    Third,
     /// All arguments that are not keys.
     Rest,
 }
@@ -69,6 +74,24 @@ pub(super) enum Removal {
     AfterRead,
     /// It writes a tombstone without reading.
     Blind,
+    /// Its steps remove data at the key's coordinator.
+    Steps,
+}
+
+/// Starts a command with plain requests, given the words after its name.
+pub(super) type Start = fn(&mut Session, &[Bytes]) -> Started;
+
+/// Parses the words after a command's name into its plan.
+type Parse = fn(&Arc<Shared>, &[Bytes]) -> Result<Plan, Reply>;
+
+/// When a command that has both [`Spec::start`] and [`Spec::plan`] runs its plan. Inside a
+/// transaction it always does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Planning {
+    InTransaction,
+    /// It has more than the minimum number of arguments.
+    WithOptions,
+    OnceUpgraded,
 }
 
 /// One command.
@@ -87,8 +110,11 @@ pub(super) struct Spec {
     pub(super) group: &'static str,
     /// What it does.
     pub(super) summary: &'static str,
-    /// Starts it with the words behind its name.
-    pub(super) start: fn(&mut Session, &[Bytes]) -> Started,
+    /// Starts it with plain requests.
+    pub(super) start: Option<Start>,
+    /// Parses it into steps.
+    pub(super) plan: Option<Parse>,
+    planning: Planning,
     /// The only type that it reads or writes, or `None` if it accepts several.
     pub(super) data_type: Option<&'static DataType>,
     /// Set if it only removes data.
@@ -104,7 +130,34 @@ pub(super) const fn command(
     keys: Keys,
     group: &'static str,
     summary: &'static str,
-    start: fn(&mut Session, &[Bytes]) -> Started,
+    start: Start,
+) -> Spec {
+    Spec {
+        start: Some(start),
+        ..spec(syntax, arity, flags, keys, group, summary)
+    }
+}
+
+/// A command that always runs as steps, and therefore needs an upgraded cluster.
+pub(super) const fn planned(
+    syntax: &'static str,
+    arity: i64,
+    flags: Flags,
+    keys: Keys,
+    group: &'static str,
+    summary: &'static str,
+    plan: Parse,
+) -> Spec {
+    spec(syntax, arity, flags, keys, group, summary).once_upgraded(plan)
+}
+
+const fn spec(
+    syntax: &'static str,
+    arity: i64,
+    flags: Flags,
+    keys: Keys,
+    group: &'static str,
+    summary: &'static str,
 ) -> Spec {
     Spec {
         name: first_word(syntax),
@@ -114,7 +167,9 @@ pub(super) const fn command(
         keys,
         group,
         summary,
-        start,
+        start: None,
+        plan: None,
+        planning: Planning::InTransaction,
         data_type: None,
         removal: None,
         values: Values::None,
@@ -131,6 +186,36 @@ const fn first_word(text: &'static str) -> &'static str {
 }
 
 impl Spec {
+    /// Declares the plan that the command runs inside a transaction.
+    pub(super) const fn in_transaction(self, plan: Parse) -> Self {
+        self.with_plan(Planning::InTransaction, plan)
+    }
+
+    /// Declares the plan that the command runs inside a transaction, or if it has options.
+    pub(super) const fn with_options(self, plan: Parse) -> Self {
+        self.with_plan(Planning::WithOptions, plan)
+    }
+
+    /// Declares the plan that the command runs in an upgraded cluster.
+    pub(super) const fn once_upgraded(self, plan: Parse) -> Self {
+        self.with_plan(Planning::OnceUpgraded, plan)
+    }
+
+    const fn with_plan(mut self, planning: Planning, plan: Parse) -> Self {
+        (self.planning, self.plan) = (planning, Some(plan));
+        self
+    }
+
+    /// Returns the function that starts a command of this many words outside a transaction, or
+    /// `None` if the command runs its plan.
+    pub(super) fn plain_start(&self, words: usize, is_upgraded: bool) -> Option<Start> {
+        self.start.filter(|_| match self.planning {
+            Planning::InTransaction => true,
+            Planning::WithOptions => words as u64 == self.arity.unsigned_abs(),
+            Planning::OnceUpgraded => !is_upgraded,
+        })
+    }
+
     /// Declares the only type that the command reads or writes.
     pub(super) const fn of(mut self, data_type: &'static DataType) -> Self {
         self.data_type = Some(data_type);
@@ -172,6 +257,7 @@ impl Spec {
     pub(super) fn is_value(&self, index: usize) -> bool {
         match self.values {
             Values::Second => index == 2,
+            Values::Third => index == 3,
             Values::Rest => index > 0 && !self.is_key(index),
             Values::None => false,
         }
@@ -179,7 +265,7 @@ impl Spec {
 
     /// Whether it reads or changes what the cluster holds.
     pub(super) fn is_about_data(&self) -> bool {
-        self.keys.first > 0 || ["SCAN", "DBSIZE"].contains(&self.name)
+        self.keys.first > 0 || keyspace::COMMANDS.iter().any(|spec| spec.name == self.name)
     }
 
     /// Whether it changes keys.
@@ -198,8 +284,11 @@ impl Spec {
     }
 }
 
-/// The commands that follow those of the data types, the most frequent first.
+/// The commands that are not listed with a data type.
 static GROUPS: &[&[Spec]] = &[
+    conditional::COMMANDS,
+    keys::COMMANDS,
+    expiry::COMMANDS,
     extensions::COMMANDS,
     keyspace::COMMANDS,
     connection::COMMANDS,
@@ -209,26 +298,41 @@ static GROUPS: &[&[Spec]] = &[
     transactions::COMMANDS,
 ];
 
-/// Every command.
+/// Every command with its [packed] name, sorted by that name.
+static INDEX: LazyLock<Vec<(u128, &Spec)>> = LazyLock::new(|| {
+    let entry = |spec: &'static Spec| Some((packed(spec.name.as_bytes())?, spec));
+    let mut index: Vec<_> = all().filter_map(entry).collect();
+    index.sort_unstable_by_key(|(name, _)| *name);
+    index
+});
+
+/// Iterates over all commands.
 pub(super) fn all() -> impl Iterator<Item = &'static Spec> {
-    static ALL: LazyLock<Vec<&Spec>> = LazyLock::new(|| {
-        let mut groups: Vec<_> = TYPES.iter().map(|it| it.commands).collect();
-        // Look-ups are linear, and only strings are used more often than DEL and EXISTS.
-        groups.insert(1, keys::COMMANDS);
-        groups.iter().chain(GROUPS).copied().flatten().collect()
-    });
-    ALL.iter().copied()
+    let of_types = TYPES.iter().map(|it| it.commands);
+    of_types.chain(GROUPS.iter().copied()).flatten()
+}
+
+/// Packs a name in upper case into a number. Returns `None` if it is too long for a command.
+fn packed(name: &[u8]) -> Option<u128> {
+    // The leading 1 keeps names with leading zero bytes distinct.
+    let push = |packed: u128, byte: &u8| packed << 8 | u128::from(byte.to_ascii_uppercase());
+    (name.len() < size_of::<u128>()).then(|| name.iter().fold(1, push))
+}
+
+fn position(name: &[u8]) -> Option<usize> {
+    let name = packed(name)?;
+    INDEX.binary_search_by_key(&name, |(name, _)| *name).ok()
 }
 
 /// Starts timing the command with this name, in any case. Unknown commands are counted together.
 pub(crate) fn watch(name: &[u8]) -> Watch {
-    match all().zip(1..).find(|(spec, _)| is(name, spec.name)) {
-        Some((spec, number)) => Watch::begin(number, spec.name),
+    match position(name) {
+        Some(position) => Watch::begin(position + 1, INDEX[position].1.name),
         None => Watch::begin(0, "UNKNOWN"),
     }
 }
 
 /// Looks a command up, whatever the case of its name.
 pub(super) fn find(name: &[u8]) -> Option<&'static Spec> {
-    all().find(|spec| is(name, spec.name))
+    Some(INDEX[position(name)?].1)
 }

@@ -1,13 +1,20 @@
-//! MULTI, EXEC and DISCARD, which exist so that a transaction fails without changing anything.
+//! MULTI, EXEC and DISCARD.
 //!
-//! Clients send a whole transaction before they read a reply, so rejecting MULTI alone would let
-//! the commands after it run. A transaction fails the way it does in Redis when a command cannot be
-//! queued: MULTI succeeds, the commands are rejected, and EXEC replies with `EXECABORT`.
+//! EXEC runs the [plans](Plan) of the queued commands together, so the commands on one key become
+//! one write. Different keys remain independent.
+//!
+//! A command without a plan, such as FLUSHDB or R.LEVEL, is a barrier: it runs alone, between the
+//! commands before it and those after it. No key may be used on both sides of a barrier.
 
 use bytes::Bytes;
+use std::collections::{BTreeMap, VecDeque};
 
+use super::errors::{self, mismatch};
+use super::plan::{self, Plan};
+use super::strings::all_stored;
 use super::table::{Keys, Spec, TALK, command};
-use super::{Session, Started};
+use super::{Session, Shared, Started, check_state, order, run, size_of_command};
+use crate::backpressure::share::Share;
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[
@@ -17,7 +24,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         TALK,
         Keys::NONE,
         "transactions",
-        "Starts a transaction that always fails: every command is rejected until EXEC or DISCARD.",
+        "Starts a transaction. Its commands are atomic for each key, but not across keys.",
         multi,
     ),
     command(
@@ -26,8 +33,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         TALK,
         Keys::NONE,
         "transactions",
-        "Ends a transaction with the error EXECABORT. Transactions are not supported.",
-        |session, _| end(session, "EXEC", Reply::Error(format!("EXECABORT {REASON}"))),
+        "Executes the queued commands of a transaction and returns their replies.",
+        exec,
     ),
     command(
         "DISCARD",
@@ -35,29 +42,216 @@ pub(super) static COMMANDS: &[Spec] = &[
         TALK,
         Keys::NONE,
         "transactions",
-        "Ends a transaction.",
-        |session, _| end(session, "DISCARD", Reply::OK),
+        "Ends a transaction without executing its commands.",
+        |session, _| match session.transaction.take() {
+            Some(_) => Reply::OK.into(),
+            None => Reply::error("DISCARD without MULTI").into(),
+        },
     ),
 ];
 
-const REASON: &str = "MULTI is not supported: each key is replicated independently; no command \
-                      between MULTI and EXEC or DISCARD is executed; use a pipeline without a \
-                      transaction";
+/// The commands that run at once inside a transaction.
+const NOT_QUEUED: [&str; 4] = ["EXEC", "DISCARD", "RESET", "QUIT"];
+/// The commands without a plan that neither use data nor affect the commands that do.
+const INDEPENDENT: [&str; 5] = ["PING", "ECHO", "TIME", "CLIENT", "INFO"];
+/// A transaction counts towards `limits.max_unfinished_bytes` in units of this size.
+const SHARE_BYTES: usize = 64 * 1024;
+/// The next command waits for a larger transaction. Queued commands no longer count towards the
+/// connection's bytes in flight.
+const OVERLAPPED_BYTES: usize = 4 * 1024;
 
-/// Returns the error for a command inside a transaction, unless the command ends the transaction.
-pub(super) fn rejection(session: &Session, spec: &Spec) -> Option<Reply> {
-    let ends_it = || ["EXEC", "DISCARD", "RESET", "QUIT"].contains(&spec.name);
-    (session.is_in_transaction && !ends_it()).then(|| Reply::error(REASON))
+/// The state of a connection after MULTI.
+pub(super) enum Transaction {
+    Open(Block),
+    /// A command could not be queued, so EXEC will fail.
+    Aborted,
+    /// The cluster is not upgraded. Clients send a whole transaction before they read a reply, so
+    /// MULTI succeeds, and each command fails with this reason.
+    Rejected(String),
+}
+
+/// The queued commands of a transaction.
+#[derive(Default)]
+pub(super) struct Block {
+    commands: VecDeque<(&'static Spec, Vec<Bytes>)>,
+    bytes: usize,
+    shares: Vec<Share>,
+    /// For each key, the number of barriers before the commands that use it.
+    keys: BTreeMap<Bytes, usize>,
+    barriers: usize,
+}
+
+impl Transaction {
+    /// Makes EXEC fail, because a command was rejected.
+    pub(super) fn abort(&mut self) {
+        if let Self::Open(_) = self {
+            *self = Self::Aborted;
+        }
+    }
+}
+
+/// Queues a command if a transaction is open, and returns its reply. Returns `None` for a command
+/// that runs now.
+pub(super) fn queue(session: &mut Session, spec: &'static Spec, words: &[Bytes]) -> Option<Reply> {
+    let transaction = session.transaction.as_mut()?;
+    let queued = match &mut *transaction {
+        _ if NOT_QUEUED.contains(&spec.name) => return None,
+        Transaction::Rejected(reason) => return Some(Reply::error(reason)),
+        _ if spec.name == "MULTI" => return Some(Reply::error("MULTI calls can not be nested")),
+        Transaction::Aborted => Ok(()),
+        Transaction::Open(block) => block.push(&session.shared, spec, words),
+    };
+    if queued.is_err() {
+        transaction.abort();
+    }
+    Some(queued.err().unwrap_or(Reply::Simple("QUEUED")))
+}
+
+impl Block {
+    fn push(&mut self, shared: &Shared, spec: &'static Spec, words: &[Bytes]) -> Result<(), Reply> {
+        self.reserve(shared, size_of_command(words))?;
+        let words = all_stored(words);
+        let is_barrier = is_barrier(spec);
+        self.barriers += usize::from(is_barrier);
+        for key in order::keys_of(spec, &words) {
+            if *self.keys.entry(key).or_insert(self.barriers) != self.barriers {
+                return Err(Reply::error(
+                    "the commands on this key cannot be atomic, because they include or surround \
+                     a command that runs alone, such as DBSIZE, FLUSHDB or an R. command; move \
+                     that command out of the transaction",
+                ));
+            }
+        }
+        self.barriers += usize::from(is_barrier);
+        let uses_all_keys = spec.is_about_data() && spec.keys == Keys::NONE;
+        if !shared.options.allow_multi_key_transactions && (self.keys.len() > 1 || uses_all_keys) {
+            return Err(Reply::error(
+                "a transaction may use only one key, because it is not atomic across keys and \
+                 limits.allow_multi_key_transactions is false",
+            ));
+        }
+        self.commands.push_back((spec, words));
+        Ok(())
+    }
+
+    /// Accounts for the memory of one more command.
+    fn reserve(&mut self, shared: &Shared, bytes: usize) -> Result<(), Reply> {
+        let limits = shared.backend.limits();
+        let held = self.bytes / SHARE_BYTES;
+        self.bytes += bytes;
+        if self.commands.len() >= limits.max_arguments || self.bytes > limits.max_frame_bytes {
+            return Err(Reply::error(format!(
+                "the transaction is over the limit of {} commands and {} bytes; split it",
+                limits.max_arguments, limits.max_frame_bytes
+            )));
+        }
+        let missing = (self.bytes / SHARE_BYTES - held) * SHARE_BYTES;
+        if missing > 0 {
+            let share = Share::try_take(missing, &shared.unfinished);
+            self.shares
+                .push(share.ok_or_else(|| errors::crowded(limits))?);
+        }
+        Ok(())
+    }
+}
+
+fn is_barrier(spec: &Spec) -> bool {
+    spec.plan.is_none() && !INDEPENDENT.contains(&spec.name)
 }
 
 fn multi(session: &mut Session, _: &[Bytes]) -> Started {
-    session.is_in_transaction = true;
+    session.transaction = Some(match session.backend().check_upgraded() {
+        Ok(()) => Transaction::Open(Block::default()),
+        Err(reason) => Transaction::Rejected(format!(
+            "MULTI is not supported yet: {reason}; no command between MULTI and EXEC or DISCARD \
+             is executed; use a pipeline without a transaction"
+        )),
+    });
     Reply::OK.into()
 }
 
-fn end(session: &mut Session, name: &str, reply: Reply) -> Started {
-    match std::mem::take(&mut session.is_in_transaction) {
-        true => reply.into(),
-        false => Reply::error(format!("{name} without MULTI")).into(),
+fn exec(session: &mut Session, _: &[Bytes]) -> Started {
+    let aborted = |reason: &str| Reply::Error(format!("EXECABORT {reason}")).into();
+    match session.transaction.take() {
+        None => Reply::error("EXEC without MULTI").into(),
+        Some(Transaction::Rejected(reason)) => aborted(&reason),
+        Some(Transaction::Aborted) => aborted("Transaction discarded because of previous errors."),
+        Some(Transaction::Open(block)) => {
+            let is_large = block.bytes > OVERLAPPED_BYTES;
+            let execution = Execution {
+                block,
+                replies: Vec::new(),
+                reply_bytes: 0,
+            };
+            let started = execution.resume(session);
+            if is_large { started.awaited() } else { started }
+        }
+    }
+}
+
+/// A transaction whose remaining commands are in `block`.
+struct Execution {
+    block: Block,
+    replies: Vec<Reply>,
+    reply_bytes: usize,
+}
+
+impl Execution {
+    /// Starts the next barrier, or the commands up to it.
+    fn resume(mut self, session: &mut Session) -> Started {
+        let commands = &mut self.block.commands;
+        let barrier = commands.iter().position(|(spec, _)| is_barrier(spec));
+        if barrier == Some(0)
+            && let Some((spec, words)) = commands.pop_front()
+        {
+            let started = match check_state(session, spec) {
+                Ok(()) => run(session, spec, &words),
+                Err(error) => error.into(),
+            };
+            return started.then(Box::new(|session, reply| self.add(session, vec![reply])));
+        }
+        let part = commands.drain(..barrier.unwrap_or(commands.len()));
+        let plans = part.map(|(spec, words)| plan_of(session, spec, &words[1..]));
+        let plans = plans.map(|plan| plan.unwrap_or_else(Plan::known)).collect();
+        if barrier.is_none() {
+            return plan::start(session, plans, move |replies| {
+                let mut done = self;
+                done.replies.extend(replies);
+                Reply::Array(done.replies)
+            });
+        }
+        plan::start(session, plans, Reply::Array).then(Box::new(|session, reply| match reply {
+            Reply::Array(replies) => self.add(session, replies),
+            other => other.into(),
+        }))
+    }
+
+    /// Records replies, and continues with the next command.
+    fn add(mut self, session: &mut Session, replies: Vec<Reply>) -> Started {
+        let limit = session.backend().limits().max_reply_bytes;
+        for reply in replies {
+            self.reply_bytes += reply.bytes();
+            let fits = self.reply_bytes <= limit || reply.is_shorter_than(OVERLAPPED_BYTES);
+            self.replies.push(match fits {
+                true => reply,
+                false => errors::although(errors::reply_too_large(limit), "the command ran"),
+            });
+        }
+        self.resume(session)
+    }
+}
+
+fn plan_of(session: &mut Session, spec: &Spec, arguments: &[Bytes]) -> Result<Plan, Reply> {
+    // A SELECT earlier in the transaction may have failed.
+    if session.has_failed_select {
+        check_state(session, spec)?;
+    }
+    match (spec.plan, spec.start) {
+        (Some(plan), _) => plan(&session.shared, arguments),
+        (None, Some(start)) => match start(session, arguments) {
+            Started::Ready(reply) => Ok(Plan::known(reply)),
+            _ => Err(mismatch()),
+        },
+        (None, None) => Err(mismatch()),
     }
 }

@@ -1,11 +1,13 @@
 //! The data types. Each is described in the file of its commands and registered in [`TYPES`].
 
 use super::table::Spec;
-use super::{counters, sets, strings};
-use crate::model::store::{Contents, Space};
+use super::{counters, hashes, sets, strings};
+use crate::model::policies::RecordStep;
+use crate::model::store::{Kinds, Space};
 
 /// All data types. If concurrent writes leave several under one key, the first hides the others.
-pub(super) const TYPES: &[&DataType] = &[&strings::TYPE, &counters::TYPE, &sets::TYPE];
+pub(super) const TYPES: &[&DataType] =
+    &[&strings::TYPE, &counters::TYPE, &sets::TYPE, &hashes::TYPE];
 
 /// What commands need to know about a type that is not their own.
 pub(super) struct DataType {
@@ -16,7 +18,7 @@ pub(super) struct DataType {
     /// The keyspace that stores the values.
     pub(super) space: Space,
     /// Returns whether a key holds a value of this type.
-    pub(super) is_in: fn(Contents) -> bool,
+    pub(super) is_in: fn(Kinds) -> bool,
     /// The command that reads a whole value.
     pub(super) read_command: &'static str,
     /// Whether a replica computes the reply to a removal when it applies the removal. The removal's
@@ -27,19 +29,32 @@ pub(super) struct DataType {
 
 impl DataType {
     /// Returns the type that a key shows, or `None` if the key holds nothing.
-    pub(super) fn of(contents: Contents) -> Option<&'static Self> {
-        Self::all_in(contents).next()
+    pub(super) fn of(kinds: Kinds) -> Option<&'static Self> {
+        Self::all_in(kinds).next()
+    }
+
+    /// Returns the type of the value that `step` creates under an absent key, if it creates one.
+    pub(super) fn created_by(step: &RecordStep) -> Option<&'static Self> {
+        match step {
+            RecordStep::CounterAdd(0) => None,
+            RecordStep::CounterAdd(_) => Some(&counters::TYPE),
+            RecordStep::SetAdd(_) => Some(&sets::TYPE),
+            RecordStep::HashSet(_)
+            | RecordStep::HashSetIfAbsent { .. }
+            | RecordStep::HashAdd { .. } => Some(&hashes::TYPE),
+            _ => None,
+        }
     }
 
     /// Returns all types that a key holds.
-    pub(super) fn all_in(contents: Contents) -> impl Iterator<Item = &'static Self> {
-        TYPES.iter().copied().filter(move |it| (it.is_in)(contents))
+    pub(super) fn all_in(kinds: Kinds) -> impl Iterator<Item = &'static Self> {
+        TYPES.iter().copied().filter(move |it| (it.is_in)(kinds))
     }
 
     /// Returns the type that makes the commands of this type fail on a key. Types in the same
     /// keyspace remain usable if concurrent writes have left both.
-    pub(super) fn conflict(&self, contents: Contents) -> Option<&'static Self> {
-        Self::all_in(contents).find(|other| other.space != self.space || !(self.is_in)(contents))
+    pub(super) fn conflict(&self, kinds: Kinds) -> Option<&'static Self> {
+        Self::all_in(kinds).find(|other| other.space != self.space || !(self.is_in)(kinds))
     }
 
     /// Returns the position in [`TYPES`].

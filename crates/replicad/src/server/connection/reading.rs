@@ -12,7 +12,7 @@ use tokio::time::{self, Instant};
 use super::{LONG_BYTES, Pending, Replying};
 use crate::backpressure::share::{Allowance, Share, Unread};
 use crate::commands::password::Queue;
-use crate::commands::{self, Lookahead, Session, Shared, Started};
+use crate::commands::{self, Lookahead, Session, Shared, Started, size_of_command};
 use crate::resp::admit::{Admitted, Admitter};
 use crate::resp::reply::Reply;
 use crate::server::stopped;
@@ -22,8 +22,6 @@ use crate::telemetry::metrics::{RequestMetrics, Watch};
 const READ_BYTES: usize = 16 * 1024;
 /// Room below which more is made then.
 const LEAST_READ_BYTES: usize = 2 * 1024;
-/// What a command costs in memory beside the bytes of its words, per word.
-const WORD_OVERHEAD_BYTES: usize = 64;
 
 /// Replies up to about this length are encoded as soon as they are known; longer ones share their memory with the
 /// store until it is their turn.
@@ -216,6 +214,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                     }
                 }
                 Ok(Some(Admitted::Refused(refusal))) => {
+                    self.session.abort_transaction();
                     let reply = commands::not_admitted(&self.session, &refusal);
                     let watch = commands::watch(b"");
                     if !self.enqueue(Replying::Ready(reply), watch, None).await {
@@ -431,12 +430,6 @@ impl<R: AsyncRead + Unpin> Reading<R> {
             .await
             .is_ok()
     }
-}
-
-/// Returns roughly how many bytes of memory a command takes.
-fn size_of_command(words: &[Bytes]) -> usize {
-    let sizes = words.iter().map(|word| word.len() + WORD_OVERHEAD_BYTES);
-    sizes.sum()
 }
 
 /// Makes room for the next read: exactly what is missing of a value, so that storing it wastes

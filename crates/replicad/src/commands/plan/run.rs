@@ -1,0 +1,314 @@
+//! Executes the operations on one key.
+
+use bytes::Bytes;
+use replica::policies::register::{Expiry, Step, StepResult};
+use replica::{Floor, Level};
+
+use super::route::{Round, Router, Rules};
+use super::{Op, OpResult, Outcome, overwrites, plain};
+use crate::backend::BoxFuture;
+use crate::commands::ask::Asker;
+use crate::commands::ask::records::RecordRead;
+use crate::commands::ask::steps::Executed;
+use crate::commands::errors::although;
+use crate::commands::order::{Entry, Kind};
+use crate::model::policies::{RecordResult, RecordStep, RecordSummary};
+use crate::model::store::{RecordProbe, Space};
+use crate::resp::reply::Reply;
+
+const HALF_DONE: &str = "the key's string or its counter, set or hash was changed, but not both";
+
+/// How the operations on a key are executed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Path {
+    /// The local replica holds a record and no string. One request executes all operations.
+    Record,
+    /// The first operation overwrites the key with a string, and no other needs a record.
+    Overwrite,
+    /// No operation writes. Both keyspaces are read at the same time.
+    Read,
+    /// Both keyspaces are read first, to find the one that executes the operations.
+    Survey,
+}
+
+/// The operations on one key, in their order.
+pub(super) struct KeyRun {
+    asker: Asker,
+    key: Bytes,
+    pub(super) ops: Vec<Op>,
+    rules: Rules,
+    /// What the earlier requests have observed in the keyspace of strings. Each request may go to
+    /// another replica.
+    seen_strings: Floor,
+    seen_records: Floor,
+    has_changed: bool,
+}
+
+type Pending<T> = BoxFuture<Result<Executed<T>, Reply>>;
+
+/// A read of whether a key has a string, and of what its record holds.
+struct Survey {
+    string: Pending<StepResult>,
+    record: RecordRead,
+}
+
+impl KeyRun {
+    pub(super) fn new(asker: Asker, key: Bytes) -> Self {
+        let rules = Rules {
+            level: asker.level,
+            conflict: asker.shared.backend.conflict(),
+            may_repeat: true,
+        };
+        Self {
+            asker,
+            key,
+            ops: Vec::new(),
+            rules,
+            seen_strings: Floor::default(),
+            seen_records: Floor::default(),
+            has_changed: false,
+        }
+    }
+
+    pub(super) const fn key(&self) -> &Bytes {
+        &self.key
+    }
+
+    pub(super) fn is_write(&self) -> bool {
+        !self.ops.iter().all(Op::is_read)
+    }
+
+    /// Chooses the path from the operations and from the local replica.
+    pub(super) fn path(&self) -> Path {
+        let (ops, level) = (&self.ops, self.rules.level);
+        let backend = &self.asker.shared.backend;
+        if level != Level::Linearizable
+            && ops.iter().any(Op::is_for_record)
+            && ops.iter().all(Op::suits_any_record)
+            && backend.owns(&self.key)
+        {
+            // A new record could end up hidden by a string that this replica has not received.
+            let may_create = level == Level::One && self.asker.guarantees.is_none();
+            let kinds = backend.kinds(&self.key);
+            if !kinds.string && (kinds.has_record() || may_create) {
+                return Path::Record;
+            }
+        }
+        let overwrites = ops.first().and_then(Op::step).is_some_and(overwrites);
+        if overwrites && self.rules.has_string_steps() && ops.iter().all(|op| op.step().is_some()) {
+            return Path::Overwrite;
+        }
+        match self.is_write() {
+            true => Path::Survey,
+            false => Path::Read,
+        }
+    }
+
+    /// Returns how the operations are ordered with the connection's other commands on the key.
+    pub(super) fn kind(&self, path: Path) -> Kind {
+        match path {
+            _ if !self.asker.shared.backend.owns(&self.key) => Kind::EXCLUSIVE,
+            Path::Record => Kind::steps(self.is_write(), Some(Space::Types)),
+            Path::Overwrite => Kind::steps(true, Some(Space::Strings)),
+            Path::Read | Path::Survey => Kind::steps(self.is_write(), None),
+        }
+    }
+
+    /// Submits the first requests, and returns one result for each operation. `entry` is held until
+    /// the results are known.
+    pub(super) fn start(self, path: Path, entry: Entry) -> BoxFuture<Vec<OpResult>> {
+        let refusals = self.ops.iter().map(|op| self.rules.refusal(op).map(Err));
+        if let Some(refusals) = refusals.collect() {
+            return Box::pin(std::future::ready(refusals));
+        }
+        let count = self.ops.len();
+        let results = match path {
+            Path::Record => self.on_record(),
+            Path::Overwrite => self.overwrite(),
+            Path::Read => self.read(),
+            Path::Survey => {
+                let (survey, share) = (self.survey(), self.asker.share.upgrade());
+                return detached(async move {
+                    let _held = (entry, share);
+                    self.rounds(survey).await
+                });
+            }
+        };
+        Box::pin(async move {
+            let _held = entry;
+            let failed = |error: Reply| (0..count).map(|_| Err(error.clone())).collect();
+            results.await.unwrap_or_else(failed)
+        })
+    }
+
+    fn on_record(self) -> BoxFuture<Result<Vec<OpResult>, Reply>> {
+        let mut round = Router::without_string(self.rules).route(&self.ops);
+        let asked = self.ask_records(std::mem::take(&mut round.records));
+        Box::pin(async move {
+            let records = asked.await?.results;
+            Ok(round.results((&self.ops, self.rules), Vec::new(), records))
+        })
+    }
+
+    /// Writes the string, and then deletes the record that the string hides.
+    fn overwrite(self) -> BoxFuture<Result<Vec<OpResult>, Reply>> {
+        let mut round = Router::new(self.rules, false, &RecordSummary::default()).route(&self.ops);
+        let expires = round.strings.iter().any(|step| match step {
+            Step::Put { expiry, .. } | Step::SetDeadline { expiry, .. } => *expiry != Expiry::Never,
+            _ => matches!(step, Step::Delete { .. }),
+        });
+        let asked = self.ask_strings(std::mem::take(&mut round.strings), None);
+        // A record that the local replica lacks would reappear once the string is gone.
+        let backend = &self.asker.shared.backend;
+        let must_read = expires && self.rules.level != Level::One
+            || !backend.owns(&self.key)
+            || backend.peek(Space::Types, &self.key);
+        let record = must_read.then(|| RecordRead::start(&self.asker, &self.key));
+        Box::pin(async move {
+            let strings = asked.await?.results;
+            if let Some(record) = record {
+                record.remove(&self.asker, &self.key).await?;
+            }
+            Ok(round.results((&self.ops, self.rules), strings, Vec::new()))
+        })
+    }
+
+    /// Runs the operations for both cases, a string and no string, and keeps the results that apply.
+    fn read(self) -> BoxFuture<Result<Vec<OpResult>, Reply>> {
+        let mut as_string =
+            Router::new(self.rules, true, &RecordSummary::default()).route(&self.ops);
+        let mut as_record = Router::without_string(self.rules).route(&self.ops);
+        as_string.strings.push(Step::Exists);
+        let strings = self.ask_strings(std::mem::take(&mut as_string.strings), None);
+        let mut steps = std::mem::take(&mut as_record.records);
+        let expects_string = self.asker.shared.backend.peek(Space::Strings, &self.key);
+        let early = (!expects_string).then(|| self.ask_records(std::mem::take(&mut steps)));
+        Box::pin(async move {
+            let strings = strings.await?.results;
+            if strings.last().is_some_and(|exists| exists.applied) {
+                return Ok(as_string.results((&self.ops, self.rules), strings, Vec::new()));
+            }
+            let records = early.unwrap_or_else(|| self.ask_records(steps));
+            let records = records.await?.results;
+            Ok(as_record.results((&self.ops, self.rules), Vec::new(), records))
+        })
+    }
+
+    fn survey(&self) -> Survey {
+        let exists = |probe| self.ask_strings(vec![Step::Exists], probe);
+        // A probe knows nothing of the writes of earlier rounds.
+        let (string, record) = match self.rules.has_string_steps() && !self.has_changed {
+            true => RecordRead::beside(&self.asker, &self.key, exists),
+            false => {
+                let floor = self.seen_records.clone();
+                (
+                    exists(None),
+                    RecordRead::after(&self.asker, &self.key, floor),
+                )
+            }
+        };
+        Survey { string, record }
+    }
+
+    /// Executes all operations. That takes one round, unless the keyspace of an operation depends
+    /// on the result of an earlier one.
+    async fn rounds(mut self, first: Survey) -> Vec<OpResult> {
+        let (mut results, mut first) = (Vec::with_capacity(self.ops.len()), Some(first));
+        while !self.ops.is_empty() {
+            let survey = first.take().unwrap_or_else(|| self.survey());
+            match self.round(survey).await {
+                Ok(done) => {
+                    self.ops.drain(..done.len());
+                    results.extend(done);
+                }
+                Err(error) => results.extend(self.ops.drain(..).map(|_| Err(error.clone()))),
+            }
+        }
+        results
+    }
+
+    /// Executes the operations that the survey allows to route, and returns their results.
+    async fn round(&mut self, survey: Survey) -> Result<Vec<OpResult>, Reply> {
+        let string = survey.string.await?;
+        let has_string = string.results.iter().any(|exists| exists.applied);
+        let (record, seen) = survey.record.summary(&self.asker, &self.key).await?;
+        self.seen_strings.join(&string.seen);
+        self.seen_records.join(&seen);
+        let needs_key = |step: &Step| step.is_read() || matches!(step, Step::SetDeadline { .. });
+        let is_absent = !has_string && record.kinds.is_empty();
+        if is_absent && self.ops.iter().all(|op| op.step().is_some_and(needs_key)) {
+            return Ok(self.ops.iter().map(|_| Ok(Outcome::default())).collect());
+        }
+        let round = Router::new(self.rules, has_string, &record).route(&self.ops);
+        let (strings, records) = self.execute(&round).await?;
+        if round.must_repeat(&strings) {
+            self.rules.may_repeat = false;
+            return Ok(Vec::new());
+        }
+        let ops = &self.ops[..round.op_count()];
+        Ok(round.results((ops, self.rules), strings, records))
+    }
+
+    /// Executes the two lists of a round. The record changes while a string hides it, so that
+    /// readers see one change.
+    async fn execute(
+        &mut self,
+        round: &Round,
+    ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
+        let order = match round.starts_as_string {
+            true => [Space::Types, Space::Strings],
+            false => [Space::Strings, Space::Types],
+        };
+        let (mut strings, mut records, mut is_half_done) = (Vec::new(), Vec::new(), false);
+        for space in order {
+            let executed = match space {
+                Space::Strings => {
+                    let executed = self.ask_strings(round.strings.clone(), None).await;
+                    executed.map(|it| it.unpack(&mut strings, &mut self.seen_strings))
+                }
+                Space::Types => {
+                    let executed = self.ask_records(round.records.clone()).await;
+                    executed.map(|it| it.unpack(&mut records, &mut self.seen_records))
+                }
+            };
+            is_half_done |= executed.map_err(|error| match is_half_done {
+                true => although(error, HALF_DONE),
+                false => error,
+            })?;
+        }
+        self.has_changed |= is_half_done;
+        Ok((strings, records))
+    }
+
+    fn ask_strings(&self, steps: Vec<Step>, probe: Option<RecordProbe>) -> Pending<StepResult> {
+        let floor = self.seen_strings.clone();
+        match self.rules.has_string_steps() || steps.is_empty() {
+            true => self.asker.string_steps(&self.key, steps, floor, probe),
+            false => plain::start(&self.asker, &self.key, steps),
+        }
+    }
+
+    fn ask_records(&self, steps: Vec<RecordStep>) -> Pending<RecordResult> {
+        let floor = self.seen_records.clone();
+        self.asker.record_steps(&self.key, steps, floor)
+    }
+}
+
+/// Runs a future in its own task, if there is a runtime.
+///
+/// A connection polls only the oldest reply. Without a task, the writes that follow pipelined
+/// surveys would start one at a time and could not share commits.
+fn detached<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> BoxFuture<T> {
+    let Ok(runtime) = tokio::runtime::Handle::try_current() else {
+        return Box::pin(future);
+    };
+    let task = runtime.spawn(future);
+    Box::pin(async {
+        match task.await.map_err(tokio::task::JoinError::try_into_panic) {
+            Ok(output) => output,
+            Err(Ok(panic)) => std::panic::resume_unwind(panic),
+            // The runtime is shutting down, and drops the connection's task too.
+            Err(Err(_)) => std::future::pending().await,
+        }
+    })
+}
