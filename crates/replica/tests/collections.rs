@@ -1,4 +1,4 @@
-//! Expiring causal values, forgotten counters and tables: their rules, their merging and their cost.
+//! Expiring causal values, forgotten counters and tables: their rules, merging and cost.
 
 #[path = "collections/cluster.rs"]
 mod cluster;

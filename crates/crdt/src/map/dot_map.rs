@@ -50,10 +50,10 @@ pub type OrMap<K, S> = DotMap<K, S>;
 ///
 /// **Cost.** Lookups and updates take O(log n) time for n keys. Joining a delta takes time
 /// proportional to the data that the delta affects. The first delta that removes something, or the
-/// first [`live_of`](DotStore::live_of), builds an index from dots to keys. The index stores one key
-/// and one dot per run of consecutive live events.
-/// Joining two full maps takes one ordered pass over both and discards the index. Removed keys
-/// leave no tombstones. Clones share their entries until one of them is modified (copy-on-write).
+/// first [`live_of`](DotStore::live_of), builds an index from dots to keys. The index stores one
+/// key and one dot per run of consecutive live events. Joining two full maps takes one ordered pass
+/// over both and discards the index. Removed keys leave no tombstones. Clones share their entries
+/// until one of them is modified (copy-on-write).
 ///
 /// ```
 /// use crdt::{AddWinsSet, CausalReplica, ObjectId, OrMap, ReplicaId};

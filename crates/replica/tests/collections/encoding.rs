@@ -31,7 +31,7 @@ fn check_damaged<P: Policy>(write: &P::Write, expire: &P::Write) {
     sites[0].execute(expire, 2);
     let cell = settle(&mut sites);
     let bytes = postcard::to_stdvec(&cell).expect("a cell encodes");
-    assert_eq!(postcard::from_bytes(&bytes), Ok(cell.clone()));
+    assert_eq!(postcard::from_bytes(&bytes), Ok(cell));
     let (mut accepted, mut refused) = (0, 0);
     for bytes in damaged(&bytes) {
         let forged = postcard::from_bytes::<P::Cell>(&bytes).ok();

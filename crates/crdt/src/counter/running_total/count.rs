@@ -9,8 +9,8 @@ use crate::{CausalContext, DotFun, Edit, ReplicaId};
 /// and the totals that resets have cancelled.
 ///
 /// You need this type only if a signature requires a bare `DotFun<Count>`, which has the same
-/// serialised form as the counter. Change such a store only with [`Count::add`] and
-/// [`Count::reset`]. The mutators of [`DotFun`], and the removal of an enclosing map key, discard
+/// serialised form as the counter. Change such a store only with the functions of this type
+/// and of [`Clear`]. The mutators of [`DotFun`], and the removal of an enclosing map key, discard
 /// totals that later increments depend on.
 ///
 /// # Forgetting a counter

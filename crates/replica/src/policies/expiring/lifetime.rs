@@ -8,7 +8,7 @@ use crate::policies::forward::forward_cell;
 /// The part of an [`Expiring`](super::Expiring) cell that holds the deadline.
 ///
 /// It is a dot store with two kinds of events. A *deadline mark* records a change of the deadline.
-/// A *stamp* records the time of one writer's last write. There is at most one of each for a writer.
+/// A *stamp* records the time of one writer's last write. Each writer has at most one of each.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Lifetime(DotFun<Event>);
@@ -35,7 +35,7 @@ impl Lifetime {
     /// Returns the latest deadline of the marks in milliseconds since the Unix epoch, or `None` if
     /// there is no mark or a mark removes the deadline.
     ///
-    /// Marks can outlast the value. [`Expiring::deadline`](super::Expiring::deadline) ignores those.
+    /// [`Expiring::deadline`](super::Expiring::deadline) ignores marks that outlast the value.
     pub fn deadline(&self) -> Option<u64> {
         let mut latest = None;
         for event in self.0.values() {
