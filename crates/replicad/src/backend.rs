@@ -325,7 +325,8 @@ pub struct NodeStatus {
     /// Keys of which only the deletion is kept.
     pub tombstones: usize,
     /// Its causal context, as `<1:500, 2:20>`. If the node is rejecting writes, the text ends with
-    /// the reasons; [`impairments`](Self::impairments) returns them.
+    /// the reasons; [`impairments`](Self::impairments) returns them. A
+    /// [pending upgrade](Self::is_upgrade_pending) is noted before them.
     pub context: String,
     /// Exceptions in its knowledge.
     pub exceptions: usize,

@@ -76,6 +76,7 @@ impl<S: StringPolicy> Spaces<S> {
         View {
             spaces: [&self.strings, &self.types],
             clock: Clock::System,
+            is_upgraded: self.upgraded.is_set(),
         }
     }
 

@@ -66,8 +66,8 @@ pub(super) async fn status(
         Err(state) => return without_data(node, address, state),
     };
     let failed = without_data(node, address, NodeState::Failed);
-    let Some((keys, partitions)) = inbox
-        .inspect(|view| (view.key_count(), view.partitions()))
+    let Some((keys, partitions, is_upgraded)) = inbox
+        .inspect(|view| (view.key_count(), view.partitions(), view.is_upgraded))
         .await
     else {
         return failed;
@@ -81,6 +81,7 @@ pub(super) async fn status(
             state: inbox.state(),
             ..status
         }
+        .with_upgrade(is_upgraded)
         .with_impairments(&inbox.impairments()),
         Err(_) => failed,
     }
