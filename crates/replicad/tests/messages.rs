@@ -1,5 +1,8 @@
 //! What nodes say to each other as bytes of somebody who lies: an error, or a message that harms nobody.
 
+#[path = "messages/upgraded.rs"]
+mod upgraded;
+
 use bytes::Bytes;
 use cap::Cap;
 use proptest::prelude::*;

@@ -205,6 +205,7 @@ impl FreeSpace {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use replica::policies::register::{Register, RegisterWrite, Step};
     use std::io::{Read as _, Seek as _};
     use std::sync::Arc;
 
@@ -221,6 +222,23 @@ mod tests {
         file.rewind().expect("a file can seek");
         file.read_to_string(&mut log).expect("text");
         assert!(log.contains("the disk is nearly full"), "{log}");
+    }
+
+    #[test]
+    fn full_disk_rejects_an_operation_only_if_it_adds_data() {
+        let (config, now) = (replica::Config::new(NodeId(1), 1), Now::default());
+        let mut node = Node::<Register>::bootstrap(config, 1, now).expect("valid");
+        node.handle_upgraded();
+        let steps = [Step::Get, Step::delete(), Step::increment(1)];
+        let accepted = (1..).zip(steps).map(|(id, step)| {
+            let command = RegisterWrite::from(step).into_command("k");
+            let request = Request::new(command, replica::Level::One);
+            low(10)
+                .admission(now)
+                .request(&mut node, RequestId(id), request)
+                .is_ok()
+        });
+        assert!(accepted.eq([true, true, false]));
     }
 
     #[test]

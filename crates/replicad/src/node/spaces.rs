@@ -309,3 +309,6 @@ impl<S: StringPolicy> Machine for Spaces<S> {
         self.view().key_count()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -21,6 +21,17 @@ use crate::ports::free_ports;
 /// How long anything may take; far more than it needs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
+/// The newest wire version of 0.1.0.
+const OLD_VERSION: u16 = 5;
+
+/// Ignores the events of a transport.
+struct Deaf;
+
+impl Handler for Deaf {
+    fn message(&self, _: NodeId, _: Bytes) {}
+    fn reachable(&self, _: NodeId, _: bool) {}
+}
+
 /// A node of either kind of strings.
 pub(crate) enum Running {
     Lww(ProcessNode<Lww>),
@@ -95,6 +106,8 @@ pub(crate) struct Cluster {
     nodes: BTreeMap<u32, Running>,
     /// Where a node finds another, if not at its own address.
     routes: BTreeMap<(u32, u32), String>,
+    /// The nodes that offer only the wire versions of 0.1.0.
+    old: BTreeSet<u32>,
     /// How long connections are kept of which nothing is heard.
     pub(crate) dead: Duration,
 }
@@ -120,6 +133,7 @@ impl Cluster {
             configure: Box::new(configure),
             nodes: BTreeMap::new(),
             routes: BTreeMap::new(),
+            old: BTreeSet::new(),
             dead: TransportTimeouts::default().dead,
         }
     }
@@ -133,6 +147,31 @@ impl Cluster {
     /// Has a node find another at this address.
     pub(crate) fn route(&mut self, from: u32, to: u32, address: &str) {
         self.routes.insert((from, to), address.to_owned());
+    }
+
+    /// Sets whether a node offers only the wire versions of 0.1.0 from its next start on.
+    pub(crate) fn set_old(&mut self, node: u32, is_old: bool) {
+        match is_old {
+            true => self.old.insert(node),
+            false => self.old.remove(&node),
+        };
+    }
+
+    /// Connects to `to` as an old node `from`, and returns the reason why that fails.
+    pub(crate) async fn refusal_of_old(&self, from: u32, to: u32) -> String {
+        let mut options = self.transport(from);
+        options.versions.max = OLD_VERSION;
+        let transport = Transport::start(options, Arc::new(Deaf)).await;
+        let transport = transport.expect("it starts");
+        let refusal = || {
+            transport
+                .trouble(NodeId(to))
+                .filter(|it| it.contains("refused:"))
+        };
+        until(Instant::now() + PATIENCE, || refusal().is_some()).await;
+        let reason = refusal().unwrap_or_default();
+        transport.stop().await;
+        reason
     }
 
     /// A new cluster that serves.
@@ -238,6 +277,9 @@ impl Cluster {
         let listen = self.peers[&NodeId(node)].clone();
         let mut options = TransportOptions::new(NodeId(node), "test", listen, others.collect());
         options.timeouts.dead = self.dead;
+        if self.old.contains(&node) {
+            options.versions.max = OLD_VERSION;
+        }
         options
     }
 
@@ -339,11 +381,6 @@ impl Cluster {
 
     /// Sends what is no message to a node, over a connection of another one's name.
     pub(crate) async fn send_garbage_as(&self, from: u32, to: u32) {
-        struct Deaf;
-        impl Handler for Deaf {
-            fn message(&self, _: NodeId, _: Bytes) {}
-            fn reachable(&self, _: NodeId, _: bool) {}
-        }
         let to = NodeId(to);
         let peers = vec![(to, self.peers[&to].clone())];
         let options = TransportOptions::new(NodeId(from), "test", "127.0.0.1:0", peers);

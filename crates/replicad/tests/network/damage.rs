@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use crdt::ReplicaId;
-use replica::{Config, Level, Lww, Node, NodeId, Now, PartitionId, Storage, StorageError};
+use replica::policies::register::Register;
+use replica::{Config, Level, Node, NodeId, Now, PartitionId, Storage, StorageError};
 use replicad::node::NetworkOptions;
-use replicad::policies::Types;
+use replicad::policies::Records;
 use replicad::storage::{NodeDir, Space, Standing, Store};
 use replicad::store::Operation;
 use std::collections::BTreeMap;
@@ -38,13 +39,13 @@ fn incarnations(cluster: &Cluster, node: u32) -> Incarnations {
         (None, Standing::Intact)
     );
     let mut found = Incarnations::new();
-    collect::<Lww>(
+    collect::<Register>(
         &opened.store,
         Space::Strings,
         &cluster.options(node).configs.strings,
         &mut found,
     );
-    collect::<Types>(
+    collect::<Records>(
         &opened.store,
         Space::Types,
         &cluster.options(node).configs.types,

@@ -6,6 +6,7 @@ mod damage;
 mod ports;
 mod proxy;
 mod silence;
+mod upgrade;
 
 use bytes::Bytes;
 use cluster::{Cluster, PATIENCE, until};

@@ -175,6 +175,31 @@ async fn a_mixed_pair_speaks_the_latest_version_that_both_know() {
 }
 
 #[tokio::test]
+async fn raised_minimum_version_reaches_new_peers_and_disconnects_old_ones() {
+    let (listeners, nodes) = listeners(3).await;
+    let mut started = (1..).zip(listeners).map(|(node, listener)| {
+        let mut options = options(node, &nodes);
+        options.versions.max -= u16::from(node == 3);
+        TcpTransport::start_on(listener, options, recorder().0).expect("it starts")
+    });
+    let [one, new, old] = [(); 3].map(|()| started.next().expect("three nodes"));
+    let is_connected = || [2, 3].iter().all(|node| one.is_reachable(NodeId(*node)));
+    until("they talk", is_connected).await;
+    assert_eq!(one.offered_versions(NodeId(3)), Some(old.versions()));
+    one.require_version(VERSIONS.max);
+    until("the new peer learns the minimum", || {
+        new.offered_versions(NodeId(1)) == Some(one.versions())
+    })
+    .await;
+    until("the old peer is told the reason", || {
+        let trouble = old.trouble(NodeId(1)).unwrap_or_default();
+        trouble.contains("has been upgraded") && one.offered_versions(NodeId(3)).is_none()
+    })
+    .await;
+    assert_eq!(one.versions().min, VERSIONS.max);
+}
+
+#[tokio::test]
 async fn a_mixed_pair_says_why_it_does_not_talk() {
     let (mut listeners, nodes) = listeners(2).await;
     let (handler, _records) = recorder();

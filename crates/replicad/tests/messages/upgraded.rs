@@ -1,0 +1,198 @@
+//! The messages of wire version 6: their frozen bytes, and corrupted copies of them.
+
+use bytes::Bytes;
+use crdt::{CausalReplica, ObjectId, ReplicaId, Timestamp};
+use proptest::prelude::*;
+use replica::policies::register::{DeadlineCondition, Expiry, Register, RegisterWrite, Step};
+use replica::{
+    Command, Execution, Level, Node, NodeId, NodeMessage, NodeOutput, Policy, Request, RequestId,
+};
+use replicad::node::wire::{KeyspaceMessage, PeerMessage};
+use replicad::policies::{RecordCell, RecordStep, RecordWrite, Records, ScanRange};
+use std::fmt::Write as _;
+use std::sync::LazyLock;
+
+use super::{at, change, nodes};
+
+fn hex(value: &impl serde::Serialize) -> String {
+    let bytes = postcard::to_stdvec(value).expect("it serialises");
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        write!(text, "{byte:02x}").expect("a string grows");
+        text
+    })
+}
+
+/// Returns one step of each kind, in an order in which they succeed.
+fn record_steps() -> Vec<RecordStep> {
+    let (field, value, items) = (Bytes::from("f"), Bytes::from("7"), vec![Bytes::from("f")]);
+    vec![
+        RecordStep::CounterAdd(-3),
+        RecordStep::CounterGet,
+        RecordStep::SetLen,
+        RecordStep::Delete,
+        RecordStep::SetAdd(items.clone()),
+        RecordStep::SetContains(items.clone()),
+        RecordStep::SetMembers,
+        RecordStep::SetScan(ScanRange::new(None, 2)),
+        RecordStep::SetRemove(items.clone()),
+        RecordStep::HashSet(vec![(field.clone(), value.clone())]),
+        RecordStep::HashDelete(items.clone()),
+        RecordStep::HashSetIfAbsent {
+            field: field.clone(),
+            value,
+        },
+        RecordStep::HashAdd {
+            field: field.clone(),
+            by: 2,
+        },
+        RecordStep::HashGet(items),
+        RecordStep::HashExists(field.clone()),
+        RecordStep::HashEntries,
+        RecordStep::HashFields,
+        RecordStep::HashValues,
+        RecordStep::HashLen,
+        RecordStep::HashScan(ScanRange::new(Some(field), 2)),
+        RecordStep::SetDeadline {
+            expiry: Expiry::After(100),
+            condition: DeadlineCondition::Absent,
+        },
+        RecordStep::Describe,
+    ]
+}
+
+/// Executes the commands in an upgraded cluster, and returns the nodes and their messages.
+fn run<P: Policy>(commands: &[Command<P::Write>]) -> (Vec<Node<P>>, Vec<replica::MessageOf<P>>) {
+    let (mut nodes, mut messages) = (nodes::<P>(), Vec::new());
+    nodes.iter_mut().for_each(Node::handle_upgraded);
+    for (step, command) in (0..).zip(commands.iter().cycle().take(12)) {
+        let (request, now) = (Request::new(command.clone(), Level::Quorum), at(step * 200));
+        nodes[step as usize % 2].handle_request(RequestId(step), request, now);
+        for from in (0..nodes.len()).cycle().take(18) {
+            nodes[from].handle_timeout(now);
+            for output in nodes[from].take_ready().outputs {
+                if let NodeOutput::Send { to, message } = output {
+                    messages.push(message.clone());
+                    nodes[to.0 as usize - 1].handle_message(NodeId(from as u32 + 1), message, now);
+                }
+            }
+        }
+    }
+    messages.extend(commands.iter().cloned().map(forward));
+    (nodes, messages)
+}
+
+fn forward<C, W>(command: Command<W>) -> NodeMessage<C, W> {
+    NodeMessage::Forward {
+        number: 1,
+        asker: 2,
+        life: None,
+        request: Request::new(command, Level::Quorum),
+    }
+}
+
+fn strings() -> (Vec<Node<Register>>, Vec<replica::MessageOf<Register>>) {
+    let steps = [
+        Step::put("1", Expiry::After(500)),
+        Step::increment(2),
+        Step::persist(),
+        Step::Get,
+    ];
+    run(&steps.map(|step| RegisterWrite::from(step).into_command("k")))
+}
+
+fn records() -> (Vec<Node<Records>>, Vec<replica::MessageOf<Records>>) {
+    let command = |key: &'static str, steps| RecordWrite::command(key.into(), steps, 1_000);
+    let large = |fill| (Bytes::from(vec![fill]), Bytes::from(vec![fill; 1_100]));
+    run(&[
+        command("k", record_steps()),
+        command("large", vec![RecordStep::HashSet(vec![large(1)])]),
+        command(
+            "large",
+            vec![RecordStep::HashAdd {
+                field: "n".into(),
+                by: 1,
+            }],
+        ),
+    ])
+}
+
+static FRAMES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
+    let strings = strings()
+        .1
+        .into_iter()
+        .map(KeyspaceMessage::<Register>::Probed);
+    let messages = strings.chain(records().1.into_iter().map(KeyspaceMessage::Records));
+    messages.map(|it| PeerMessage::Space(it).encode()).collect()
+});
+
+#[test]
+fn steps_their_results_and_their_cell_keep_their_bytes() {
+    let command = RecordWrite::command("k".into(), record_steps(), 1_000);
+    let mut replica = CausalReplica::<RecordCell>::new(ObjectId(1), ReplicaId(1));
+    let mut execution = Execution::new(Timestamp(1), 1_000);
+    let write = command.written().expect("a write");
+    let _delta = replica.change(|cell| _ = Records::execute(cell, write, &mut execution));
+    let steps = PeerMessage::<Register>::Space(KeyspaceMessage::Records(forward(command)));
+    let get = forward(Command::get("k".into()));
+    let probe = PeerMessage::<Register>::Space(KeyspaceMessage::Probed(get));
+    let found = [
+        hex(&steps),
+        hex(&execution.reply),
+        hex(replica.state().store()),
+        hex(&probe),
+    ];
+    let frozen: Vec<_> = include_str!("wire-6.txt")
+        .lines()
+        .filter(|it| !it.starts_with('#'))
+        .collect();
+    assert_eq!(found[..], frozen);
+}
+
+#[test]
+fn new_messages_survive_their_encoding() {
+    let mut deltas = 0;
+    for frame in FRAMES.iter() {
+        let message = PeerMessage::<Register>::decode(frame).expect("its own bytes");
+        assert_eq!(message.encode(), frame);
+        if let PeerMessage::Space(KeyspaceMessage::Records(NodeMessage::Partition {
+            envelope,
+            ..
+        })) = message
+        {
+            deltas += usize::from(matches!(envelope.message, replica::Message::Delta { .. }));
+        }
+    }
+    assert!(deltas > 0);
+}
+
+fn receive<P: Policy>(nodes: &mut [Node<P>], message: &replica::MessageOf<P>) {
+    nodes[0].handle_message(NodeId(2), message.clone(), at(10_000));
+    nodes[0].handle_timeout(at(10_000));
+    let _ready = nodes[0].take_ready();
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn changed_new_messages_are_errors_or_harmless(
+        cases in prop::collection::vec((any::<usize>(), prop::collection::vec(change(), 1..3)), 1..400),
+    ) {
+        let (mut strings, mut records) = (strings().0, records().0);
+        for (which, changes) in cases {
+            let mut frame = FRAMES[which % FRAMES.len()].to_vec();
+            changes.iter().for_each(|change| change.apply(&mut frame));
+            match PeerMessage::<Register>::decode(&frame) {
+                Ok(PeerMessage::Space(KeyspaceMessage::Probed(it))) => receive(&mut strings, &it),
+                Ok(PeerMessage::Space(KeyspaceMessage::Records(it))) => receive(&mut records, &it),
+                _ => {}
+            }
+        }
+        for (_, partition) in records[0].partitions() {
+            prop_assert_eq!(partition.replica().check_invariants(), Ok(()));
+        }
+        for (_, partition) in strings[0].partitions() {
+            prop_assert_eq!(partition.replica().check_invariants(), Ok(()));
+        }
+    }
+}
