@@ -148,3 +148,24 @@ async fn batch_that_is_retried_or_too_large_changes_nothing() -> Result<(), Erro
     assert_eq!(page.entries, [(text("k"), text("second"))]);
     Ok(())
 }
+
+#[tokio::test]
+async fn table_converges_and_expires_in_a_gossip_cluster() -> Result<(), Error> {
+    let gossip = |id, builder| {
+        let builder = patient(id, builder).gossip(2);
+        builder.configure(|config| config.sync_interval_ms = 50)
+    };
+    let cluster = Cluster::<Numbers>::start_with(3, gossip).await;
+    cluster.node(1).write("t", &numbers(50)).await?;
+    cluster.node(2).put("t", "other", &1).await?;
+    until(async || cluster.node(3).count("t").await == Ok(51)).await;
+    assert!(
+        cluster
+            .node(3)
+            .expire("t", Duration::from_millis(1))
+            .await?
+    );
+    until(async || cluster.nodes().all(|node| node.status().keys == 0)).await;
+    assert_eq!(cluster.node(1).get("t", "other").await?, None);
+    Ok(())
+}

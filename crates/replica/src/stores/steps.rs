@@ -78,9 +78,7 @@ impl StepPolicy for Table {
     type Reply = table::Reply;
 
     fn command(key: Bytes, steps: impl IntoIterator<Item = Self::Step>) -> Command<Self::Write> {
-        let operation = table::Operation::from_iter(steps);
-        let mode = operation.mode();
-        Command::execute(key, operation, mode)
+        table::Operation::from_iter(steps).into_command(key)
     }
 
     fn replies(outcome: &Outcome<Self::Cell>) -> Option<Vec<Self::Reply>> {
@@ -93,9 +91,7 @@ impl<W: CausalWrite<Store: Clear>> StepPolicy for ExpiringValue<W> {
     type Reply = expiring::Reply;
 
     fn command(key: Bytes, steps: impl IntoIterator<Item = Self::Step>) -> Command<Self::Write> {
-        let operation = expiring::Operation::from_iter(steps);
-        let mode = operation.mode();
-        Command::execute(key, operation, mode)
+        expiring::Operation::from_iter(steps).into_command(key)
     }
 
     fn replies(outcome: &Outcome<Self::Cell>) -> Option<Vec<Self::Reply>> {

@@ -328,3 +328,39 @@ fn local_reads_hide_an_expired_value_before_it_is_removed() -> Result<(), Reques
     assert_eq!(node.local_keys("k")?, ["k2"]);
     Ok(())
 }
+
+#[test]
+fn expiring_set_replies_to_its_steps_and_disappears_from_local_reads() -> Result<(), RequestError> {
+    use crate::policies::expiring::{Condition, ExpiringValue, Expiry, KeyStep, Reply, Step, Ttl};
+
+    #[derive(Debug, Clone, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+    struct Add(u8);
+
+    impl crate::CausalWrite for Add {
+        type Store = crdt::AddWinsSet<u8>;
+
+        fn apply(&self, set: &mut crdt::Edit<'_, Self::Store>) -> bool {
+            set.add(self.0);
+            true
+        }
+
+        fn size(&self) -> usize {
+            1
+        }
+    }
+
+    let cluster = Cluster::builder(3).build_for::<ExpiringValue<Add>>();
+    let node = cluster.expect("it is valid").node(NodeId(1));
+    let replies = node.run("k", [Step::Apply(Add(1)), Step::Ttl], Level::Quorum)?;
+    assert_eq!(replies, [Reply::Changed(true), Reply::Ttl(Ttl::Persistent)]);
+    assert_eq!(node.local_keys("")?, ["k"]);
+    let expire = KeyStep::Expire(Expiry::AfterMs(1), Condition::Always);
+    node.run("k", [Step::Key(expire)], Level::Quorum)?;
+    while node.run("k", [Step::Ttl], Level::One)? != [Reply::Ttl(Ttl::Missing)] {}
+    assert!(
+        node.cell_local(b"k")?
+            .is_none_or(|cell| cell.store.is_empty())
+    );
+    assert!(node.local_keys("")?.is_empty());
+    Ok(())
+}
