@@ -85,6 +85,20 @@ impl Asker {
         }
     }
 
+    /// Returns a copy that asks only one replica.
+    pub(super) fn of_one_replica(&self) -> Self {
+        Self {
+            level: Level::One,
+            ..self.clone()
+        }
+    }
+
+    /// Creates a probe for the record of `key` that honours the connection's session.
+    fn probe(&self, key: &[u8]) -> RecordProbe {
+        let floor = |guarantees| lock(guarantees).session.floor(Space::Types, key, false);
+        RecordProbe::after(self.guarantees.as_ref().map(floor).unwrap_or_default())
+    }
+
     /// Reads a string at the connection's level, and passes the probe along.
     pub(super) fn get(&self, key: &Bytes, probe: Option<RecordProbe>) -> Asked {
         let request = StoreRequest::new(key.clone(), Operation::Get);
@@ -142,7 +156,12 @@ impl Asker {
         self.send_probing(request, None)
     }
 
-    fn send_probing(&self, mut request: StoreRequest, probe: Option<RecordProbe>) -> Asked {
+    /// Submits a request for a string, and passes the probe along.
+    pub(super) fn send_probing(
+        &self,
+        mut request: StoreRequest,
+        probe: Option<RecordProbe>,
+    ) -> Asked {
         let mut note = None;
         if let Some(guarantees) = &self.guarantees {
             let seen = lock(guarantees);

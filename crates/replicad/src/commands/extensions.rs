@@ -205,17 +205,18 @@ fn write(session: &Session, key: &Bytes, value: Option<&Bytes>, options: &Option
         None => Operation::Delete { timestamp },
     };
     let asker = session.asker();
-    let asked = asker.send(request(session, &key, operation, options));
+    let request = request(session, &key, operation, options);
     let answer = |written: Result<bool, Reply>| match written {
         Ok(took_effect) => Reply::Integer(i64::from(took_effect)),
         Err(error) => error,
     };
     if value.is_none() {
+        let asked = asker.send(request);
         return Started::waiting(async move {
             answer(asked.written().await.map(|written| written.took_effect))
         });
     }
-    let put = Put::new(&asker, asked, key);
+    let put = Put::start(&asker, request);
     let replaces = put.replaces();
     let reply = Started::waiting(async move { answer(put.written().await) });
     if replaces { reply.awaited() } else { reply }

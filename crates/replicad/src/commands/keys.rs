@@ -109,7 +109,7 @@ impl KeyRead {
         Self {
             key: key.clone(),
             strings: asker.ask_owner(key, Operation::Get),
-            record: RecordRead::of_one_replica(asker, key),
+            record: RecordRead::start(&asker.of_one_replica(), key),
         }
     }
 

@@ -14,7 +14,7 @@ use super::plan::{Op, OpResult, Outcome, Plan};
 use super::table::{Keys, READ, Spec, Values, WRITE, command};
 use super::types::DataType;
 use super::{Session, Started, conditional, wrong_arity};
-use crate::model::store::{Kinds, Operation, Space, StoreAnswer};
+use crate::model::store::{Kinds, Operation, Space, StoreAnswer, StoreRequest};
 use crate::resp::reply::Reply;
 
 pub(super) static TYPE: DataType = DataType {
@@ -326,20 +326,25 @@ pub(super) struct Put {
 enum Replaced {
     Nothing,
     Shown(Asker, Bytes),
-    /// An owner is asked.
+    /// This node is not a replica of the key, so a replica reports the record.
     Elsewhere(Asker, Bytes, RecordRead),
 }
 
 impl Put {
-    pub(super) fn new(asker: &Asker, asked: Asked, key: Bytes) -> Self {
-        let backend = &asker.shared.backend;
-        let replaced = if !backend.owns(&key) {
-            let look = RecordRead::of_one_replica(asker, &key);
-            Replaced::Elsewhere(asker.clone(), key, look)
-        } else if backend.peek(Space::Types, &key) {
-            Replaced::Shown(asker.clone(), key)
-        } else {
-            Replaced::Nothing
+    /// Submits `request`, which writes a string.
+    pub(super) fn start(asker: &Asker, request: StoreRequest) -> Self {
+        let (backend, key) = (&asker.shared.backend, request.key.clone());
+        if !backend.owns(&key) {
+            let replica = asker.of_one_replica();
+            let send = |probe| asker.send_probing(request, probe);
+            let (asked, read) = RecordRead::beside(&replica, &key, send);
+            let replaced = Replaced::Elsewhere(asker.clone(), key, read);
+            return Self { asked, replaced };
+        }
+        let asked = asker.send(request);
+        let replaced = match backend.peek(Space::Types, &key) {
+            true => Replaced::Shown(asker.clone(), key),
+            false => Replaced::Nothing,
         };
         Self { asked, replaced }
     }
@@ -364,9 +369,8 @@ impl Put {
 }
 
 fn write(asker: &Asker, key: &Bytes, value: &Bytes) -> Put {
-    let key = Bytes::copy_from_slice(key);
-    let asked = asker.ask(&key, Operation::put(stored(value)));
-    Put::new(asker, asked, key)
+    let request = StoreRequest::new(Bytes::copy_from_slice(key), Operation::put(stored(value)));
+    Put::start(asker, request.at(asker.level))
 }
 
 /// A value of the receive buffer, fit to be kept.

@@ -1,10 +1,10 @@
 //! Finds out which counter, set or hash a key holds, for commands that are meant for any type.
 
 use bytes::Bytes;
-use replica::{Floor, Level};
+use replica::Floor;
 
 use super::steps::Executed;
-use super::{Asked, Asker, lock};
+use super::{Asked, Asker};
 use crate::backend::BoxFuture;
 use crate::commands::errors::{self, although};
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
@@ -34,29 +34,22 @@ impl RecordRead {
         }
     }
 
-    /// Starts a read of one replica's copy.
-    pub(in crate::commands) fn of_one_replica(asker: &Asker, key: &Bytes) -> Self {
-        let mut asker = asker.clone();
-        asker.level = Level::One;
-        Self::start(&asker, key)
-    }
-
-    /// Starts a read of the key's string with `read_string`, together with a read of the record.
+    /// Starts a request for the key's string with `ask_string`, together with a read of the record.
     ///
-    /// If the local replica has no record, a probe on the first read replaces the second. The
+    /// If the local replica has no record, a probe on that request replaces the read. The
     /// caller must therefore await the string first.
     pub(in crate::commands) fn beside<T>(
         asker: &Asker,
         key: &Bytes,
-        read_string: impl FnOnce(Option<RecordProbe>) -> T,
+        ask_string: impl FnOnce(Option<RecordProbe>) -> T,
     ) -> (T, Self) {
-        let backend = &asker.shared.backend;
-        if !asker.is_upgraded || !backend.owns(key) || backend.peek(Space::Types, key) {
-            return (read_string(None), Self::start(asker, key));
+        match asker.is_upgraded && !asker.shared.backend.peek(Space::Types, key) {
+            true => {
+                let probe = asker.probe(key);
+                (ask_string(Some(probe.clone())), Self::Probed(probe))
+            }
+            false => (ask_string(None), Self::start(asker, key)),
         }
-        let floor = |guarantees| lock(guarantees).session.floor(Space::Types, key, false);
-        let probe = RecordProbe::after(asker.guarantees.as_ref().map(floor).unwrap_or_default());
-        (read_string(Some(probe.clone())), Self::Probed(probe))
     }
 
     /// Takes the record from the local replica if the reply to a whole read was dropped. See
