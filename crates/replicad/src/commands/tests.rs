@@ -1,7 +1,14 @@
 mod access;
+mod collections;
+mod conditions;
+mod expiry;
 mod extensions;
+mod keyspace;
+mod order;
 mod rejections;
 mod retries;
+mod script;
+mod transactions;
 mod types;
 
 use super::*;
@@ -385,7 +392,7 @@ fn every_failure_has_a_code_of_its_own() {
         let word = code.split(' ').next().unwrap_or(code);
         assert!(
             DOCS.contains(&format!("| `{word}` |")),
-            "docs/commands.md lacks {word}"
+            "the documentation lacks {word}"
         );
         let mut c = Connection::new();
         c.fake.state().failures.insert(b'k', error);
@@ -439,8 +446,8 @@ fn what_is_not_supported_is_refused_with_a_reason() {
         ),
         (
             "set a 1 ex 10",
-            "ERR SET EX is not supported: keys do not expire, because nodes with different clocks \
-             would disagree about which keys have expired",
+            "ERR SET EX is not supported yet: this command needs every node to run a version \
+             later than 0.1.0; node 3 must be upgraded",
         ),
         (
             "SET a 1 FOO",
@@ -834,6 +841,9 @@ fn the_table_is_consistent() {
     assert_eq!(names.len(), table::all().count());
     for spec in table::all() {
         assert_eq!(spec.name, spec.name.to_uppercase());
+        let found = table::find(spec.name.to_lowercase().as_bytes());
+        assert_eq!(found.map(|found| found.name), Some(spec.name));
+        assert!(table::find(format!("\0{}", spec.name).as_bytes()).is_none());
         assert!(
             refused::command(spec.name.as_bytes()).is_none(),
             "{} is refused",
@@ -844,16 +854,19 @@ fn the_table_is_consistent() {
     }
 }
 
-const DOCS: &str = include_str!(concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../../docs/commands.md"
-));
+/// The pages that describe the commands.
+const DOCS: &str = concat!(
+    include_str!("../../../../docs/commands.md"),
+    include_str!("../../../../docs/commands/data.md"),
+    include_str!("../../../../docs/commands/transactions.md"),
+    include_str!("../../../../docs/commands/unsupported.md"),
+);
 
 #[test]
 fn every_command_is_documented() {
     for spec in table::all() {
         let written = format!("`{}`", spec.syntax.replace('|', "\\|"));
-        assert!(DOCS.contains(&written), "docs/commands.md lacks {written}");
+        assert!(DOCS.contains(&written), "the documentation lacks {written}");
     }
 }
 
@@ -866,7 +879,10 @@ fn every_refusal_is_documented_with_its_reason() {
             .map(|name| format!("`{name}`"))
             .collect();
         let row = format!("| {} | {} |", names.join(" "), refused.reason);
-        assert!(DOCS.contains(&row), "docs/commands.md lacks the row\n{row}");
+        assert!(
+            DOCS.contains(&row),
+            "the documentation lacks the row\n{row}"
+        );
     }
 }
 
@@ -881,6 +897,7 @@ fn what_is_refused_is_named_once() {
         let line = match *name {
             // An option follows the words that the command has to have.
             option if option.starts_with("SET ") => option.replacen("SET ", "SET k v ", 1),
+            option if option.starts_with("DELEX ") => option.replacen(' ', " k ", 1) + " x",
             other => format!("{other} x"),
         };
         let error = c.error(&line);

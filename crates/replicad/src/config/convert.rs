@@ -32,7 +32,7 @@ impl Settings {
     /// The configuration of the space of counters and sets, which need no time.
     pub fn types(&self) -> Config {
         Config {
-            // Sets have a limit of their own.
+            // The node gives sets and hashes the limit of the strings.
             max_cell_bytes: usize::MAX,
             ..self.config(ClockKind::Lamport)
         }

@@ -69,3 +69,27 @@ fn ping_fails_on_a_node_that_has_failed_or_rejects_writes() {
     assert!(c.error("PING").starts_with("NODEFAILED "));
     c.expect("ECHO alive", &Reply::text("alive"));
 }
+
+#[test]
+fn commands_with_steps_name_the_old_node_until_the_cluster_is_upgraded() {
+    let mut c = Connection::new();
+    let lines = [
+        "HSET h f 1",
+        "TTL k",
+        "SET k v NX",
+        "SSCAN s 0",
+        "KEYS *",
+        "FLUSHDB",
+    ];
+    for line in lines {
+        let error = c.error(line);
+        assert!(error.ends_with("node 3 must be upgraded"), "{error}");
+    }
+    c.script("SADD s a => 1; INCR n => 1; SET t 1 => OK; INCR t => -WRONGTYPE");
+    assert!(c.fake.state().submitted_steps.is_empty());
+    c.fake.state().is_upgraded = true;
+    c.script("SADD s a b => 1; INCR n => 2; INCR t => 2");
+    for line in lines {
+        assert!(!matches!(c.run(line), Reply::Error(_)), "{line}");
+    }
+}

@@ -35,6 +35,34 @@ const WRITES: [&str; 13] = [
     "R.DEL k",
 ];
 
+/// Writes that need an upgraded cluster. `t` is a string, `n` a counter and `h` a hash.
+const UPGRADED_WRITES: [&str; 24] = [
+    "SET t v NX GET",
+    "SET s v EX 10",
+    "SET n v XX",
+    "SETEX k 10 v",
+    "PSETEX h 10 v",
+    "SETNX k v",
+    "GETSET n v",
+    "GETEX t EX 10",
+    "GETDEL t",
+    "DELEX t IFEQ 1",
+    "INCR t",
+    "INCR n",
+    "EXPIRE t 10",
+    "PEXPIRE s 10",
+    "EXPIREAT h 1",
+    "PEXPIREAT n 1",
+    "PERSIST t",
+    "HSET k f v",
+    "HMSET h f v",
+    "HSETNX h g v",
+    "HDEL h f",
+    "HINCRBY h g 1",
+    "FLUSHDB",
+    "FLUSHALL",
+];
+
 /// Every error of a node, with its code for a command that changed nothing.
 #[rustfmt::skip]
 fn node_errors(may_take_effect: bool) -> Vec<(RequestError, &'static str)> {
@@ -61,6 +89,9 @@ fn node_errors(may_take_effect: bool) -> Vec<(RequestError, &'static str)> {
         (E::CellTooLarge { size, limit }, "SIBLINGS"),
         (E::KeyTooLarge { size, limit }, "ERR"),
         (E::ValueTooLarge { size, limit }, "ERR"),
+        (E::Preempted, "TRYAGAIN"),
+        (E::NotUpgraded, "ERR"),
+        (E::AtomicNotOffered, "ERR"),
         (E::OperationsForgotten, "ERR"),
         (E::TimestampNeeded, "ERR"),
         (E::TimestampNotTaken, "ERR"),
@@ -95,9 +126,10 @@ fn run_failing(
 #[test]
 fn a_failed_command_replies_uncertain_exactly_if_it_may_have_changed_data() {
     let writes = table::all().filter(|spec| spec.is_write());
-    let tested = WRITES.map(|line| line.split(' ').next().expect("a name"));
+    let tested = WRITES.iter().chain(&UPGRADED_WRITES);
+    let tested = tested.map(|line| line.split(' ').next().expect("a name"));
     let writes: BTreeSet<_> = writes.map(|spec| spec.name).collect();
-    assert_eq!(writes, BTreeSet::from(tested));
+    assert_eq!(writes, tested.collect());
     let mut errors = node_errors(false);
     let sent = node_errors(true).into_iter();
     errors.extend(sent.filter(|(error, _)| error.may_take_effect()));
@@ -122,6 +154,53 @@ fn a_failed_command_replies_uncertain_exactly_if_it_may_have_changed_data() {
                 assert!(!(may_have_changed && is_retried));
             }
         }
+    }
+}
+
+/// Returns a connection to an upgraded node with a key of each type.
+fn with_each_type() -> Connection {
+    let mut c = Connection::upgraded();
+    c.script("SADD s a => 1; SET t 1 EX 100 => OK; INCR n => 1; HSET h f v => 1");
+    c.forget_requests();
+    c
+}
+
+#[test]
+fn a_failed_command_with_steps_replies_uncertain_if_it_may_have_changed_data() {
+    let (pending, limit) = (1, 1);
+    let contents = |c: &Connection| {
+        let state = c.fake.state();
+        let records = (state.records.clone(), state.hashes.clone());
+        (state.values.clone(), records, state.deadlines.clone())
+    };
+    let lines = WRITES[..10].iter().chain(&UPGRADED_WRITES);
+    for (line, forwards) in lines.flat_map(|line| [(line, false), (line, true)]) {
+        if forwards && line.starts_with("FLUSH") {
+            continue;
+        }
+        let mut uncertain_outcomes = 0;
+        for error in [
+            RequestError::Overloaded { pending, limit },
+            RequestError::Preempted,
+        ] {
+            for failing in 0.. {
+                let mut c = with_each_type();
+                let before = contents(&c);
+                c.fake.state().forwards = forwards;
+                c.fake.state().failing = Some((failing, error.clone()));
+                let reply = c.run(line);
+                let (is_error, reply) = (matches!(reply, Reply::Error(_)), script::text(&reply));
+                if c.fake.state().failing.is_some() {
+                    assert!(failing > 0 && !is_error, "{line}: {reply}");
+                    break;
+                }
+                let is_uncertain = reply.starts_with("-UNCERTAIN ");
+                let is_harmless = reply.starts_with("-TRYAGAIN ") && contents(&c) == before;
+                assert!(is_uncertain || is_harmless, "{line}, {failing}: {reply}");
+                uncertain_outcomes += usize::from(is_uncertain && error.may_take_effect());
+            }
+        }
+        assert!(uncertain_outcomes > 0, "{line} hides an unknown outcome");
     }
 }
 

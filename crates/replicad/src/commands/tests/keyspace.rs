@@ -1,0 +1,68 @@
+//! KEYS, FLUSHDB and SCAN in an upgraded cluster.
+
+use super::*;
+use crate::commands::keyspace::MAX_LISTED_KEYS;
+use crate::model::store::ConflictPolicy;
+
+const EACH_TYPE: &str = "SET t v => OK; INCR n => 1; SADD s a => 1; HSET h f v => 1";
+
+#[test]
+fn keys_and_scan_list_every_type() {
+    let mut c = Connection::upgraded();
+    c.script(EACH_TYPE);
+    c.script(
+        "KEYS * => ['h' 'n' 's' 't']; KEYS [nt] => ['n' 't']; KEYS x* => []
+         SCAN 0 TYPE hash => ['0' ['h']]; SCAN 0 => ['0' ['h' 'n' 's' 't']]",
+    );
+}
+
+#[test]
+fn keys_over_the_limit_fail_and_recommend_scan() {
+    let limits = Limits {
+        max_reply_bytes: 5 * 1_500,
+        ..Limits::default()
+    };
+    let mut c = Connection::upgraded_with(limits, ClientOptions::default());
+    for key in 0..1_501 {
+        c.put(format!("k{key:04}"), "v");
+    }
+    c.script("KEYS k?499 => ['k0499' 'k1499']");
+    let error = c.error("KEYS *");
+    let limit = format!("{MAX_LISTED_KEYS} keys and 7500 bytes");
+    assert!(
+        error.contains(&limit) && error.ends_with("use SCAN"),
+        "{error}"
+    );
+}
+
+#[test]
+fn flush_deletes_every_type_on_every_page() {
+    for line in ["FLUSHDB", "FLUSHDB async", "FLUSHALL SYNC"] {
+        let mut c = Connection::upgraded();
+        c.script(EACH_TYPE);
+        for key in 0..1_100 {
+            c.put(format!("k{key:04}"), "v");
+        }
+        c.script(&format!("{line} => OK; DBSIZE => 0"));
+    }
+}
+
+#[test]
+fn flush_and_keys_are_refused_where_they_are_forbidden_or_would_be_incomplete() {
+    let options = ClientOptions {
+        allow_flush: false,
+        ..ClientOptions::default()
+    };
+    let mut c = Connection::upgraded_with(Limits::default(), options);
+    c.script("FLUSHALL => -ERR FLUSHALL is not allowed, because limits.allow_flush is false");
+    let mut c = Connection::upgraded();
+    c.script("SET k v => OK; FLUSHDB x => -ERR syntax error; FLUSHDB SYNC SYNC => -ERR syntax");
+    c.fake.state().conflict = ConflictPolicy::Caller;
+    c.script("FLUSHDB => -ERR FLUSHDB cannot delete strings");
+    c.fake.state().forwards = true;
+    c.script(
+        "FLUSHDB => -ERR FLUSHDB needs a node that stores every key
+         KEYS * => -ERR KEYS needs a node that stores every key; GET k => 'v'
+         SELECT 1 => -ERR; FLUSHDB => -ERR this connection selected a database",
+    );
+}

@@ -1,0 +1,105 @@
+//! The order of one connection's steps and plain requests.
+
+use super::*;
+use crate::model::store::Space;
+
+/// Starts `first` with its replies held back, and returns whether `second` starts beside it.
+fn overlaps(first: &str, second: &str, forwards: bool) -> bool {
+    let mut c = Connection::upgraded();
+    c.script("HSET h f v => 1; SADD s a => 1; SET t 1 => OK");
+    c.fake.state().forwards = forwards;
+    c.fake.state().holding = true;
+    let Started::Waiting(mut earlier) = c.start(first) else {
+        panic!("{first} does not hold the connection");
+    };
+    let requests = c.request_count();
+    let Started::Resumed(mut later) = c.start(second) else {
+        return true;
+    };
+    assert!(poll(&mut later).is_none() && c.request_count() == requests);
+    c.fake.state().holding = false;
+    while c.fake.release() {}
+    ready(&mut earlier);
+    assert!(poll(&mut later).is_some(), "{second} continues");
+    false
+}
+
+#[test]
+fn steps_on_one_keyspace_and_commands_on_other_keys_overlap() {
+    for (first, second) in [
+        ("HSET h a 1", "HSET h b 2"),
+        ("HSET h a 1", "HGET h a"),
+        ("SADD s b", "SREM s b"),
+        ("SET t 1 EX 9", "SET t 2 EX 9"),
+        ("TTL t", "GET t"),
+        ("SET t 2 NX", "SET u 2 NX"),
+    ] {
+        assert!(overlaps(first, second, false), "{first}, {second}");
+    }
+    assert!(overlaps("HSET h a 1", "SADD s b", true));
+}
+
+#[test]
+fn a_command_waits_for_an_earlier_one_that_it_could_overtake() {
+    for (first, second) in [
+        ("SET t 2 NX", "GET t"),
+        ("SET t 2 EX 9", "SET t 3"),
+        ("SET t 2", "EXPIRE t 9"),
+        ("SET t 2", "TTL t"),
+        ("HGET h f", "HDEL h f"),
+        ("HSET h a 1", "DEL h"),
+        ("HSET h a 1", "EXPIRE h 9"),
+        ("HSET new a 1", "HSET new a 2"),
+        ("HSET new a 1", "SCAN 0"),
+        ("SET h v EX 9", "HSET h a 1"),
+    ] {
+        for forwards in [false, true] {
+            assert!(!overlaps(first, second, forwards), "{first}, {second}");
+        }
+    }
+    assert!(!overlaps("HSET h a 1", "HSET h a 2", true));
+    assert!(!overlaps("HGET h f", "HGET h f", true));
+}
+
+#[test]
+fn steps_and_probes_carry_and_extend_the_session() {
+    let mut c = Connection::upgraded();
+    let seen = Floor {
+        context: [Dot::new(ReplicaId(1), 5)].into_iter().collect(),
+        time: Timestamp(7),
+    };
+    for (first, second, space) in [
+        ("SET k v EX 9", "TTL k", Space::Strings),
+        ("HSET h f v", "HGET h f", Space::Types),
+        ("GET absent", "HGET h f", Space::Types),
+    ] {
+        c.fake.state().seen = seen.clone();
+        c.script("R.SESSION ON => OK");
+        c.run(first);
+        c.forget_requests();
+        c.run(second);
+        let request = c.fake.state().submitted_steps.remove(0);
+        assert_eq!(request.steps.space(), space);
+        assert_eq!(request.floor.context, seen.context, "{first}");
+    }
+}
+
+#[test]
+fn removals_do_not_start_early_as_steps_or_inside_a_transaction() {
+    let mut c = Connection::upgraded();
+    c.script("PING => PONG");
+    let accepts = |c: &Connection, words: [&'static str; 3]| {
+        Lookahead::<()>::default().accepts(&c.session, &words.map(Bytes::from))
+    };
+    assert!(accepts(&c, ["DEL", "a", "b"]) && !accepts(&c, ["SREM", "s", "a"]));
+    c.script("MULTI => OK");
+    assert!(!accepts(&c, ["DEL", "a", "b"]));
+}
+
+#[tokio::test]
+async fn a_write_follows_its_read_without_waiting_for_earlier_replies() {
+    let mut c = Connection::upgraded();
+    let _unpolled = [c.start("INCR a"), c.start("INCR b")];
+    c.session.under_way.idle().await;
+    assert_eq!(c.fake.state().records.len(), 2);
+}
