@@ -17,6 +17,9 @@ const KEYS: u64 = 20;
 /// Those that are written at a time.
 const MANY: u64 = 200;
 
+/// A Unix time in seconds that no test reaches.
+const DEADLINE: i64 = 4_000_000_000;
+
 type Words = Vec<String>;
 
 fn words(words: &[&str]) -> Words {
@@ -132,6 +135,27 @@ async fn write(shared: &Shared, mut anybody: Anybody) {
             }
             Err(refusal) => shared.complain(format!("a write is refused: {refusal}")),
         }
+    }
+}
+
+/// Adds fields to a hash that has a deadline, and checks that neither fields nor the deadline get lost.
+async fn grow_a_hash(shared: &Shared, mut anybody: Anybody) {
+    for round in 1_i64.. {
+        if !shared.goes_on() {
+            return;
+        }
+        (anybody.client, anybody.at) = (None, anybody.at + 1);
+        let commands = [
+            words(&["HSET", "hash", &round.to_string(), "value"]),
+            words(&["EXPIREAT", "hash", &(DEADLINE + round).to_string(), "NX"]),
+            words(&["HLEN", "hash"]),
+            words(&["EXPIRETIME", "hash"]),
+        ];
+        match anybody.ask(&commands).await {
+            Ok(replies) if replies[2..] == [round, DEADLINE + 1].map(Value::Integer) => {}
+            other => shared.complain(format!("the hash after {round} fields: {other:?}")),
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
@@ -251,7 +275,7 @@ fn restart_under_load(mut cluster: Cluster, victims: [usize; 4]) {
         let (shared, port) = (Arc::clone(&shared), cluster.clients[i]);
         std::thread::spawn(move || runtime().block_on(write_many(&shared, port)))
     });
-    let clients: Vec<_> = (0..3)
+    let clients: Vec<_> = (0..4)
         .map(|i| {
             let (shared, ports) = (Arc::clone(&shared), cluster.clients.clone());
             std::thread::spawn(move || {
@@ -261,6 +285,7 @@ fn restart_under_load(mut cluster: Cluster, victims: [usize; 4]) {
                     match i {
                         0 => write(&shared, Anybody::new(&ports, 0, Vec::new())).await,
                         1 => read_at_majority(&shared, Anybody::new(&ports, 1, Vec::new())).await,
+                        2 => grow_a_hash(&shared, Anybody::new(&ports, 0, Vec::new())).await,
                         _ => read_in_a_session(&shared, Anybody::new(&ports, 2, session)).await,
                     }
                 });
