@@ -7,17 +7,23 @@ use clap::Args;
 use std::io::{self, BufWriter, Write};
 use std::process::ExitCode;
 
-use super::keys::Keys;
+use super::keys::{Keys, page_of};
 use super::{CliError, Format, Target, info};
-use crate::client::{Client, Value};
+use crate::client::{Client, ClientError, Value};
 use crate::commands::read_command;
 use crate::model::store::ConflictPolicy;
 use crate::telemetry::logs::shown;
 pub(super) use output::LeftOut;
-use output::{Output, RowWriter};
+use output::{Collection, Deadline, Kind, RowWriter};
 
 /// Keys that are read at a time.
 const BATCH_KEYS: usize = 256;
+
+/// Members of a set, or fields of a hash, that are requested at a time.
+const PAGE_ITEMS: &[u8] = b"1000";
+
+/// How often a key is read if clients keep changing its type.
+const ATTEMPTS: usize = 5;
 
 #[derive(Debug, Args)]
 pub(super) struct DumpOptions {
@@ -30,10 +36,9 @@ pub(super) struct DumpOptions {
 
 /// The exit status is that of a failure also if something was left out.
 pub(super) async fn dump(options: &DumpOptions) -> Result<ExitCode, CliError> {
-    let client = options.target.connect().await?;
     let keys = Keys::of_cluster(&options.target).await?;
     let output = BufWriter::new(io::stdout().lock());
-    match dump_rows(client, keys, options.format, output).await {
+    match dump_rows(&options.target, keys, options.format, output).await {
         Ok(left_out) if left_out == LeftOut::default() => Ok(ExitCode::SUCCESS),
         Ok(left_out) => Err(CliError::Other(left_out.to_string())),
         // The program at the other end of the pipe has seen enough.
@@ -44,98 +49,209 @@ pub(super) async fn dump(options: &DumpOptions) -> Result<ExitCode, CliError> {
     }
 }
 
-/// Writes what a quorum has of every key, and returns what the format has no form for. A key that is deleted on the way is
-/// passed over. Holds the keys of a batch and one value at a time.
+/// Writes what a quorum has of every key, and returns what the format cannot represent.
+///
+/// Skips a key that is deleted or expires during the dump. Holds the keys of one batch, and one
+/// value or one piece of a collection, at a time.
 pub(super) async fn dump_rows(
-    mut client: Client,
+    target: &Target,
     mut keys: Keys,
     format: Format,
     output: impl Write,
 ) -> Result<LeftOut, CliError> {
-    let conflict = info(&mut client, "conflict").await?;
-    let mut rows = RowWriter {
-        output: Output::new(format, output).map_err(cannot_write)?,
-        has_timestamps: conflict == ConflictPolicy::Caller.as_str(),
-        left_out: LeftOut::default(),
+    let mut client = target.connect().await?;
+    let has_timestamps = info(&mut client, "conflict").await? == ConflictPolicy::Caller.as_str();
+    client.queue(&[b"SSCAN", b"", b"0", b"COUNT", b"1"]);
+    let mut dump = Dump {
+        can_page: !is_unavailable(&client.receive().await?),
+        rows: RowWriter::new(format, output, has_timestamps).map_err(cannot_write)?,
+        target,
+        client,
     };
     loop {
         let batch = keys.next(BATCH_KEYS).await?;
         if batch.is_empty() {
-            rows.output.finish().map_err(cannot_write)?;
-            return Ok(rows.left_out);
+            return dump.rows.finish().map_err(cannot_write);
         }
-        let others = dump_strings(&mut client, batch, &mut rows).await?;
-        dump_types(&mut client, others, &mut rows).await?;
+        dump.batch(batch).await?;
     }
 }
 
-/// Writes the strings under some keys, and returns the keys that hold none.
-async fn dump_strings<W: Write>(
-    client: &mut Client,
-    keys: Vec<Bytes>,
-    rows: &mut RowWriter<W>,
-) -> Result<Vec<Bytes>, CliError> {
-    for key in &keys {
-        client.queue(&[b"R.GET", key]);
+/// A dump in progress.
+struct Dump<'a, W: Write> {
+    target: &'a Target,
+    client: Client,
+    /// Whether the cluster supports `SSCAN`. If it does not, every set fits into one reply.
+    can_page: bool,
+    rows: RowWriter<W>,
+}
+
+/// A key that holds a counter, a set or a hash.
+struct Typed {
+    key: Bytes,
+    /// `None` for a counter.
+    kind: Option<Kind>,
+    /// The command that reads the whole value.
+    read_command: &'static str,
+}
+
+impl<W: Write> Dump<'_, W> {
+    /// Writes some keys. Reads a key again if its type changes between two reads.
+    async fn batch(&mut self, mut keys: Vec<Bytes>) -> Result<(), CliError> {
+        for _ in 0..ATTEMPTS {
+            let others = self.strings(keys).await?;
+            let typed = self.types_of(others).await?;
+            keys = self.typed_values(typed).await?;
+            if keys.is_empty() {
+                return Ok(());
+            }
+        }
+        Err(CliError::Other(format!(
+            "the key '{}' changed its type during each of {ATTEMPTS} reads; run the dump again",
+            shown(&keys[0])
+        )))
     }
-    let mut others = Vec::new();
-    for key in keys {
-        let reply = client.receive().await?.accepted()?;
-        let unexpected = || reply.unexpected("R.GET");
-        match field(&reply, b"values").ok_or_else(unexpected)? {
-            Value::Array(values) => match &values[..] {
-                [] => others.push(key),
-                [Value::Bytes(value)] => {
-                    let timestamp = match field(&reply, b"timestamp") {
-                        Some(Value::Bytes(timestamp)) => Some(&timestamp[..]),
-                        _ => None,
-                    };
-                    let written = rows.string(&key, value, timestamp);
+
+    /// Writes the strings under some keys, and returns the keys that hold none.
+    async fn strings(&mut self, keys: Vec<Bytes>) -> Result<Vec<Bytes>, CliError> {
+        for key in &keys {
+            self.client.queue(&[b"R.GET", key]);
+            self.client.queue(&[b"PEXPIRETIME", key]);
+        }
+        let mut others = Vec::new();
+        for key in keys {
+            let reply = self.client.receive().await?.accepted()?;
+            let Some(Value::Array(values)) = field(&reply, b"values") else {
+                return Err(reply.unexpected("R.GET").into());
+            };
+            let timestamp = match field(&reply, b"timestamp") {
+                Some(Value::Bytes(timestamp)) => Some(&timestamp[..]),
+                _ => None,
+            };
+            match (&values[..], self.receive_deadline().await?) {
+                ([], _) => others.push(key),
+                (_, None) => {}
+                ([Value::Bytes(value)], Some(deadline)) => {
+                    let written = self.rows.string(&key, value, timestamp, deadline);
                     written.map_err(cannot_write)?;
                 }
-                several => rows.siblings(&key, several).map_err(cannot_write)?,
-            },
-            _ => return Err(unexpected().into()),
+                (several, _) => self.rows.siblings(&key, several).map_err(cannot_write)?,
+            }
+        }
+        Ok(others)
+    }
+
+    /// Returns the types of those keys that exist.
+    async fn types_of(&mut self, keys: Vec<Bytes>) -> Result<Vec<Typed>, ClientError> {
+        for key in &keys {
+            self.client.queue(&[b"TYPE", key]);
+        }
+        let mut typed = Vec::new();
+        for key in keys {
+            let reply = self.client.receive().await?.accepted()?;
+            let name = match &reply {
+                Value::Bytes(name) if &name[..] == b"none" => continue,
+                Value::Bytes(name) => &name[..],
+                _ => &[],
+            };
+            typed.push(Typed {
+                key,
+                kind: Kind::named(name),
+                read_command: read_command(name).ok_or_else(|| reply.unexpected("TYPE"))?,
+            });
+        }
+        Ok(typed)
+    }
+
+    /// Writes counters, sets and hashes, and returns the keys that have another type by now.
+    async fn typed_values(&mut self, keys: Vec<Typed>) -> Result<Vec<Bytes>, CliError> {
+        for typed in &keys {
+            match typed.kind.filter(|_| self.can_page) {
+                Some(kind) => queue_page(&mut self.client, kind, &typed.key, b"0"),
+                None => self
+                    .client
+                    .queue(&[typed.read_command.as_bytes(), &typed.key]),
+            }
+            self.client.queue(&[b"PEXPIRETIME", &typed.key]);
+        }
+        let mut changed = Vec::new();
+        for Typed { key, kind, .. } in keys {
+            let reply = self.client.receive().await?;
+            let Some(deadline) = self.receive_deadline().await? else {
+                continue;
+            };
+            match (kind, reply) {
+                (_, reply) if is_wrong_type(&reply) => changed.push(key),
+                (Some(kind), reply) => self.collection(kind, &key, reply, deadline).await?,
+                (None, Value::Bytes(sum)) => match str::from_utf8(&sum).map(str::parse) {
+                    Ok(Ok(sum)) => self
+                        .rows
+                        .counter(&key, sum, deadline)
+                        .map_err(cannot_write)?,
+                    _ => changed.push(key),
+                },
+                (None, Value::Null) => {}
+                (None, other) => return Err(other.accepted()?.unexpected("GET").into()),
+            }
+        }
+        Ok(changed)
+    }
+
+    /// Writes a set or a hash, given the reply with its first page.
+    async fn collection(
+        &mut self,
+        kind: Kind,
+        key: &[u8],
+        mut reply: Value,
+        deadline: Deadline,
+    ) -> Result<(), CliError> {
+        if !self.can_page {
+            reply = Value::Array(vec![Value::Bytes("0".into()), reply.accepted()?]);
+        }
+        let mut collection = Collection::new(kind, key, deadline);
+        // The replies for the following keys are waiting on the main connection.
+        let mut pager = None;
+        loop {
+            let page = reply.accepted()?;
+            let (cursor, words) = page_of(&page).ok_or_else(|| page.unexpected(kind.scan()))?;
+            let wants_more = self.rows.add(&mut collection, words.into());
+            if !wants_more.map_err(cannot_write)? || &cursor[..] == b"0" {
+                return self.rows.close(collection).map_err(cannot_write);
+            }
+            let pager = match &mut pager {
+                Some(pager) => pager,
+                None => pager.insert(self.target.connect().await?),
+            };
+            queue_page(pager, kind, key, &cursor);
+            reply = pager.receive().await?;
         }
     }
-    Ok(others)
+
+    /// Receives a reply to `PEXPIRETIME`. Returns `None` if the key does not exist any more.
+    async fn receive_deadline(&mut self) -> Result<Option<Deadline>, ClientError> {
+        match self.client.receive().await? {
+            Value::Integer(-2) => Ok(None),
+            Value::Integer(-1) => Ok(Some(Deadline::Never)),
+            Value::Integer(ms @ 0..) => Ok(Some(Deadline::At(ms))),
+            refusal if is_unavailable(&refusal) => Ok(Some(Deadline::Never)),
+            other => Err(other.accepted()?.unexpected("PEXPIRETIME")),
+        }
+    }
 }
 
-/// Writes the counters and sets under some keys: of each what its type says.
-async fn dump_types<W: Write>(
-    client: &mut Client,
-    keys: Vec<Bytes>,
-    rows: &mut RowWriter<W>,
-) -> Result<(), CliError> {
-    for key in &keys {
-        client.queue(&[b"TYPE", key]);
-    }
-    let mut typed = Vec::new();
-    for key in keys {
-        let reply = client.receive().await?.accepted()?;
-        let command = match &reply {
-            Value::Bytes(name) if &name[..] == b"none" => continue,
-            Value::Bytes(name) => read_command(name),
-            _ => None,
-        };
-        typed.push((key, command.ok_or_else(|| reply.unexpected("TYPE"))?));
-    }
-    for (key, command) in &typed {
-        client.queue(&[command.as_bytes(), key]);
-    }
-    for (key, _) in typed {
-        let written = match client.receive().await?.accepted()? {
-            Value::Bytes(sum) => match str::from_utf8(&sum).map(str::parse) {
-                Ok(Ok(sum)) => rows.counter(&key, sum),
-                _ => return Err(replaced(&key)),
-            },
-            Value::Array(members) => rows.set(&key, &members),
-            Value::Null => Ok(()),
-            other => return Err(other.unexpected("GET or SMEMBERS").into()),
-        };
-        written.map_err(cannot_write)?;
-    }
-    Ok(())
+fn queue_page(client: &mut Client, kind: Kind, key: &[u8], cursor: &[u8]) {
+    client.queue(&[kind.scan().as_bytes(), key, cursor, b"COUNT", PAGE_ITEMS]);
+}
+
+/// Returns whether the cluster lacks a command, and so cannot hold the data that the command reads.
+///
+/// Any other refusal must fail the dump, or a key could lose its deadline unnoticed.
+fn is_unavailable(reply: &Value) -> bool {
+    matches!(reply, Value::Error(why) if why.contains(" is not supported"))
+}
+
+fn is_wrong_type(reply: &Value) -> bool {
+    matches!(reply, Value::Error(why) if why.starts_with("WRONGTYPE"))
 }
 
 /// A field of a map.
@@ -146,13 +262,6 @@ fn field<'a>(reply: &'a Value, name: &[u8]) -> Option<&'a Value> {
     let (pairs, _) = fields.as_chunks::<2>();
     let named = |[field, _]: &&[Value; 2]| matches!(field, Value::Bytes(field) if field == name);
     pairs.iter().find(named).map(|[_, value]| value)
-}
-
-fn replaced(key: &[u8]) -> CliError {
-    let key = shown(key);
-    CliError::Other(format!(
-        "the counter '{key}' was replaced by a string during the dump; run the dump again"
-    ))
 }
 
 fn cannot_write(cause: io::Error) -> CliError {

@@ -55,8 +55,8 @@ impl Scan {
     }
 }
 
-/// The cursor and the keys in a reply to SCAN.
-fn page_of(reply: &Value) -> Option<(Bytes, VecDeque<Bytes>)> {
+/// Returns the cursor and the items in a reply to `SCAN`, `SSCAN` or `HSCAN`.
+pub(super) fn page_of(reply: &Value) -> Option<(Bytes, VecDeque<Bytes>)> {
     let Value::Array(parts) = reply else {
         return None;
     };

@@ -19,6 +19,9 @@ use crate::telemetry::logs::shown;
 
 /// Rows that are sent and not answered. Enough to fill the nodes' group commits.
 const WINDOW_ROWS: usize = 512;
+/// Arguments that are sent and not answered. More pieces of large collections than this would wait
+/// in the node until their requests time out.
+const WINDOW_ARGUMENTS: usize = 16 * 1024;
 /// Bytes that are queued and not sent.
 const WINDOW_BYTES: usize = 8 * 1024 * 1024;
 /// Rows read ahead of those that are sent. Each may be as long as the longest line.
@@ -147,6 +150,7 @@ async fn load_rows(
         report,
         summary: Summary::default(),
         in_flight: VecDeque::new(),
+        arguments_in_flight: 0,
     };
     let (sender, receiver) = mpsc::channel(ROWS_AHEAD);
     // If reading fails, the rows in flight are still awaited, so that the summary counts them.
@@ -243,16 +247,18 @@ struct Loading {
     times: Times,
     report: Report,
     summary: Summary,
-    /// Line and size of the rows that are sent and not answered.
-    in_flight: VecDeque<(u64, u64)>,
+    /// The line, bytes and arguments of each row that is sent and not answered.
+    in_flight: VecDeque<(u64, u64, usize)>,
+    arguments_in_flight: usize,
 }
 
 impl Loading {
     async fn run(&mut self, mut rows: mpsc::Receiver<Row>) -> Result<(), CliError> {
         let mut more = true;
         while more || !self.in_flight.is_empty() {
-            let room =
-                self.in_flight.len() < WINDOW_ROWS && self.client.unsent_bytes() < WINDOW_BYTES;
+            let room = self.in_flight.len() < WINDOW_ROWS
+                && self.arguments_in_flight < WINDOW_ARGUMENTS
+                && self.client.unsent_bytes() < WINDOW_BYTES;
             tokio::select! {
                 biased;
                 row = rows.recv(), if more && room => match row {
@@ -271,7 +277,9 @@ impl Loading {
                 let words: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
                 self.client.queue(&self.times.fit(&words));
                 let size: usize = words.iter().skip(1).map(|word| word.len()).sum();
-                self.in_flight.push_back((row.line, size as u64));
+                self.in_flight
+                    .push_back((row.line, size as u64, words.len()));
+                self.arguments_in_flight += words.len();
             }
             Content::Bad(reason) => {
                 self.summary.bad += 1;
@@ -282,9 +290,10 @@ impl Loading {
     }
 
     fn answer(&mut self, reply: Value) {
-        let Some((line, size)) = self.in_flight.pop_front() else {
+        let Some((line, size, arguments)) = self.in_flight.pop_front() else {
             return;
         };
+        self.arguments_in_flight -= arguments;
         match reply {
             Value::Error(message) => {
                 self.summary.refused += 1;

@@ -58,7 +58,13 @@ async fn dump_that_fails_has_no_end_marker() {
         .insert(b'b', RequestError::NodeFailed(NodeId(1)));
     let keys = Keys::of_node(from.client().await).await.expect("keys");
     let mut output = Vec::new();
-    let dumped = dump::dump_rows(from.client().await, keys, Format::Commands, &mut output).await;
+    let dumped = dump::dump_rows(
+        &Target::local(from.port),
+        keys,
+        Format::Commands,
+        &mut output,
+    )
+    .await;
     assert!(dumped.is_err());
     let to = Served::new(Limits::default()).await;
     let error = to.load_pipe(&output, &[]).await.expect_err("incomplete");

@@ -99,12 +99,13 @@ enum Command {
 /// How keys and values are written in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// One string key and its value per row, separated by a tab.
+    /// One string key and its value per row, separated by a tab. Omits keys that expire.
     Tsv,
-    /// One JSON object per string key, with the fields `key` and `value`.
+    /// One JSON object per line: `key` and `value` for a string, `key` and `fields` for a hash, and
+    /// `pxat` for a deadline.
     Jsonl,
-    /// Redis commands that recreate all data, including counters, sets, siblings and
-    /// client-supplied timestamps.
+    /// Redis commands that recreate all data, including counters, sets, hashes, deadlines, siblings
+    /// and client-supplied timestamps.
     Commands,
 }
 

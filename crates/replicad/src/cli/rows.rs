@@ -28,7 +28,8 @@ pub(super) enum RowFormat {
     /// A key and a value per row, separated by a comma, a semicolon or a tab. Fields may be quoted.
     Csv,
     /// One JSON object per line with the fields `key` and `value`, or `key_base64` and
-    /// `value_base64`. A value that is not a string is stored as its JSON text.
+    /// `value_base64`. A value that is not a string is stored as its JSON text. A row with `fields`
+    /// instead of a value is a hash, and `pxat` is a deadline in Unix milliseconds.
     Jsonl,
     /// An array of objects as in `jsonl`, or one object that maps keys to values.
     Json,

@@ -699,3 +699,63 @@ fn dump_markers_must_pair_up_and_match_the_count() {
         ("a.resp", "ECHO hello\n", &["ECHO|hello"]),
     ]);
 }
+
+#[test]
+fn json_rows_carry_deadlines_and_hashes() {
+    let hash = r#""fields":[{"key":"f","value":1},{"key_base64":"/w==","value":""}]"#;
+    let hset = r"HSET|h|f|1|\xff|";
+    check_all(&[
+        (
+            "a.jsonl",
+            r#"{"key":"a","value":"1","pxat":5}"#,
+            &["SET|a|1|PXAT|5"],
+        ),
+        (
+            "a.jsonl",
+            r#"{"key":"a","value":"1","pxat":null}"#,
+            &["a=1"],
+        ),
+        ("a.json", &format!(r#"{{"key":"h",{hash}}}"#), &[hset]),
+        (
+            "a.jsonl",
+            &format!(r#"{{"key":"h",{hash},"pxat":5}}"#),
+            &[hset, "PEXPIREAT|h|5"],
+        ),
+    ]);
+}
+
+#[test]
+fn json_row_with_an_invalid_deadline_or_hash_is_bad() {
+    for deadline in ["0", "-1", "1.5", "\"5\"", "99999999999999999999"] {
+        let row = format!(r#"{{"key":"a","value":"1","pxat":{deadline}}}"#);
+        check("a.jsonl", row, &["bad 1: field `pxat` ... milliseconds"]);
+    }
+    check_all(&[
+        (
+            "a.jsonl",
+            r#"{"key":"h","fields":[{"key":"f"}],"pxat":5}"#,
+            &["bad 1: in `fields`: ... missing field `value`"],
+        ),
+        (
+            "a.jsonl",
+            r#"{"key":"h","fields":"f"}"#,
+            &["bad 1: missing ... `value`"],
+        ),
+    ]);
+}
+
+#[test]
+fn json_fields_of_a_dump_are_ordinary_beside_a_value_or_a_named_column() {
+    check_all(&[
+        (
+            "a.jsonl",
+            r#"{"key":"a","value":"1","fields":[]}"#,
+            &["note 1: ... ignoring others such as \"fields\"", "a=1"],
+        ),
+        (
+            "a.jsonl --key-column key --value-column pxat",
+            r#"{"key":"a","pxat":5}"#,
+            &["a=5"],
+        ),
+    ]);
+}

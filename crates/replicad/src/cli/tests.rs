@@ -20,6 +20,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
+#[path = "dump_tests.rs"]
+mod dumping;
 #[path = "load_tests.rs"]
 mod loading;
 
@@ -84,7 +86,8 @@ impl Served {
     async fn try_dump(&self, format: Format) -> Result<(Vec<u8>, LeftOut), CliError> {
         let keys = Keys::of_node(self.client().await).await?;
         let mut output = Vec::new();
-        let left_out = dump::dump_rows(self.client().await, keys, format, &mut output).await?;
+        let left_out =
+            dump::dump_rows(&Target::local(self.port), keys, format, &mut output).await?;
         Ok((output, left_out))
     }
 }
@@ -224,8 +227,8 @@ async fn rows_leave_out_what_commands_carry_and_a_dump_says_so() {
     let all = LeftOut {
         counters: 2,
         sets: 1,
-        siblings: 0,
         timestamps: 2,
+        ..LeftOut::default()
     };
     assert_eq!(left_out, all);
     assert!(

@@ -135,7 +135,7 @@ impl Dump {
                 // A dump uses INCR and DECR only for a counter of 0, which cannot be doubled.
                 self.counters.insert(key.clone()) && (name == b"INCRBY" || self.commands.is_some())
             }
-            (b"SET" | b"R.PUT" | b"R.SET" | b"SADD", _) => false,
+            (b"SET" | b"R.PUT" | b"R.SET" | b"SADD" | b"HSET" | b"PEXPIREAT", _) => false,
             _ => {
                 self.is_possible = self.commands.is_some();
                 false

@@ -7,9 +7,29 @@ use super::source::sample_lines;
 use super::{RowFormat, invalid};
 
 /// Commands that usually start the lines of a Redis script.
-const COMMANDS: [&str; 16] = [
-    "SET", "MSET", "SETEX", "DEL", "INCR", "INCRBY", "DECR", "DECRBY", "SADD", "SREM", "HSET",
-    "RPUSH", "SELECT", "R.PUT", "R.SET", "R.DEL",
+const COMMANDS: [&str; 22] = [
+    "SET",
+    "MSET",
+    "SETEX",
+    "DEL",
+    "INCR",
+    "INCRBY",
+    "DECR",
+    "DECRBY",
+    "SADD",
+    "SREM",
+    "HSET",
+    "RPUSH",
+    "SELECT",
+    "R.PUT",
+    "R.SET",
+    "R.DEL",
+    "PSETEX",
+    "SETNX",
+    "HMSET",
+    "PEXPIRE",
+    "EXPIREAT",
+    "PEXPIREAT",
 ];
 
 /// Returns the format, or an error that names the formats that the input could have.

@@ -10,7 +10,12 @@ use std::io::{self, BufRead, Read};
 
 use super::lines::Lines;
 use super::source::Input;
-use super::{Content, ReadOptions, Sink, invalid, too_large};
+use super::{Content, ReadOptions, Sink, Words, invalid, too_large};
+
+/// The field of a row that lists the fields of a hash, as objects with a key and a value.
+const HASH: &str = "fields";
+/// The field of a row that holds its deadline, in milliseconds since the Unix epoch.
+const DEADLINE: &str = "pxat";
 
 pub(super) fn read_lines(
     mut lines: Lines<impl BufRead>,
@@ -70,6 +75,8 @@ fn document_error(error: serde_json::Error) -> io::Error {
 struct Objects<'a> {
     /// The names of the key field and the value field, each with the name of its base64 form.
     names: [[String; 2]; 2],
+    /// Whether [`HASH`] and [`DEADLINE`] have their meaning. They do not if the user names a column.
+    has_dump_fields: bool,
     /// Whether the user knows that other fields are ignored.
     knows_of_fields: bool,
     sink: Sink<'a>,
@@ -81,6 +88,7 @@ impl<'a> Objects<'a> {
         let value = options.value_column.as_deref().unwrap_or("value");
         Self {
             names: [key, value].map(|name| [name.to_owned(), format!("{name}_base64")]),
+            has_dump_fields: options.key_column.is_none() && options.value_column.is_none(),
             knows_of_fields: options.key_column.is_some() && options.value_column.is_some(),
             sink,
         }
@@ -100,7 +108,8 @@ impl<'a> Objects<'a> {
         let (first, rest) = sample.split_at(values.byte_offset());
         let has_both = |fields: Fields<'_>| {
             let has = |names: &[String; 2]| fields.iter().any(|(name, _)| names.contains(name));
-            self.names.iter().all(has)
+            let is_hash = || self.hash_fields(&fields).is_some();
+            has(&self.names[0]) && (has(&self.names[1]) || is_hash())
         };
         !rest.trim_ascii().is_empty() || fields(first).is_ok_and(has_both)
     }
@@ -114,13 +123,20 @@ impl<'a> Objects<'a> {
             Ok(fields) => fields,
             Err(reason) => return (self.sink)(line, Content::Bad(reason)),
         };
-        let [key, value] = &self.names;
-        let pair = field(&fields, key, key_text)
-            .and_then(|key| Ok((key, field(&fields, value, value_text)?)));
-        if pair.is_ok()
-            && !self.knows_of_fields
-            && let Some((other, _)) = fields.iter().find(|(name, _)| !self.is_known(name))
+        let commands = match self.commands(&fields) {
+            Ok(commands) => commands,
+            Err(reason) => return (self.sink)(line, Content::Bad(reason)),
+        };
+        let is_hash = self.hash_fields(&fields).is_some();
+        let is_used = |name: &String| {
+            self.is_known(name)
+                || (self.has_dump_fields && name == DEADLINE)
+                || (is_hash && name == HASH)
+        };
+        if !self.knows_of_fields
+            && let Some((other, _)) = fields.iter().find(|(name, _)| !is_used(name))
         {
+            let [key, value] = &self.names;
             self.knows_of_fields = true;
             let note = format!(
                 "loading only the fields `{}` and `{}`, and ignoring others such as {other:?}; \
@@ -129,7 +145,53 @@ impl<'a> Objects<'a> {
             );
             (self.sink)(line, Content::Note(note))?;
         }
-        (self.sink)(line, Content::set(pair))
+        let mut commands = commands.into_iter();
+        commands.try_for_each(|words| (self.sink)(line, Content::Command(words)))
+    }
+
+    /// Returns the commands that write a row.
+    fn commands(&self, row: &Fields<'_>) -> Result<Vec<Words>, String> {
+        let [key_names, value_names] = &self.names;
+        let key = field(row, key_names, key_text)?;
+        let deadline = self.deadline(row)?;
+        let Some(hash_fields) = self.hash_fields(row) else {
+            let mut set = vec![b"SET".to_vec(), key, field(row, value_names, value_text)?];
+            set.extend(deadline.into_iter().flat_map(|ms| [b"PXAT".to_vec(), ms]));
+            return Ok(vec![set]);
+        };
+        let mut hset = vec![b"HSET".to_vec(), key.clone()];
+        for object in hash_fields {
+            let pair = fields(object.get().as_bytes()).and_then(|object| {
+                let name = field(&object, key_names, key_text)?;
+                Ok([name, field(&object, value_names, value_text)?])
+            });
+            hset.extend(pair.map_err(|reason| format!("in `{HASH}`: {reason}"))?);
+        }
+        let expire = deadline.map(|ms| vec![b"PEXPIREAT".to_vec(), key, ms]);
+        Ok([hset].into_iter().chain(expire).collect())
+    }
+
+    /// Returns the fields of a hash, if the row has an array of them instead of a value.
+    fn hash_fields<'f>(&self, row: &Fields<'f>) -> Option<Vec<&'f RawValue>> {
+        let has_value = row.iter().any(|(name, _)| self.names[1].contains(name));
+        if has_value || !self.has_dump_fields {
+            return None;
+        }
+        serde_json::from_str(unique(row, HASH).ok()??.get()).ok()
+    }
+
+    /// Returns the digits of a row's deadline, if it has one.
+    fn deadline(&self, row: &Fields<'_>) -> Result<Option<Vec<u8>>, String> {
+        if !self.has_dump_fields {
+            return Ok(None);
+        }
+        match unique(row, DEADLINE)?.map(RawValue::get) {
+            None | Some("null") => Ok(None),
+            Some(ms) if ms.parse::<i64>().is_ok_and(|ms| ms > 0) => Ok(Some(ms.into())),
+            Some(_) => Err(format!(
+                "field `{DEADLINE}` is not a positive whole number of milliseconds since 1970"
+            )),
+        }
     }
 }
 
@@ -165,19 +227,25 @@ fn reason(error: &serde_json::Error) -> String {
     message
 }
 
+/// Returns the field with a name, which must not occur twice.
+fn unique<'a>(
+    fields: &[(String, &'a RawValue)],
+    wanted: &str,
+) -> Result<Option<&'a RawValue>, String> {
+    let mut found = fields.iter().filter(|(name, _)| name == wanted);
+    match (found.next(), found.next()) {
+        (first, None) => Ok(first.map(|(_, json)| *json)),
+        _ => Err(format!("duplicate field `{wanted}`")),
+    }
+}
+
 /// Returns the bytes of a field, which is either read by `convert` or decoded from base64.
 fn field(
     fields: &[(String, &RawValue)],
     [name, base64_name]: &[String; 2],
     convert: fn(&RawValue) -> Result<Vec<u8>, String>,
 ) -> Result<Vec<u8>, String> {
-    let find = |wanted: &String| {
-        let mut found = fields.iter().filter(|(name, _)| name == wanted);
-        match (found.next(), found.next()) {
-            (first, None) => Ok(first.map(|(_, json)| *json)),
-            _ => Err(format!("duplicate field `{wanted}`")),
-        }
-    };
+    let find = |wanted| unique(fields, wanted);
     let is_null = |json: &RawValue| json.get() == "null";
     match (
         find(name)?,

@@ -1,0 +1,149 @@
+//! How `dump` handles older clusters, and keys that change while it reads them.
+
+use super::*;
+use bytes::BytesMut;
+use redis_protocol::resp2::decode::decode_bytes_mut;
+use std::sync::Mutex;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+/// Replies by the start of their command. The first match is used, and removed if another follows.
+type Script = Vec<(&'static str, String)>;
+
+const NO_STRING: &str = "*2\r\n+values\r\n*0";
+const STRING: &str = "*2\r\n+values\r\n*1\r\n+v";
+
+fn page(cursor: u32, items: &[impl AsRef<str>]) -> String {
+    let words: String = items
+        .iter()
+        .map(|it| format!("\r\n+{}", it.as_ref()))
+        .collect();
+    format!("*2\r\n+{cursor}\r\n*{}{words}", items.len())
+}
+
+async fn reply_by_script(mut stream: TcpStream, script: Arc<Mutex<Script>>) {
+    let mut input = BytesMut::new();
+    while stream.read_buf(&mut input).await.is_ok_and(|read| read > 0) {
+        while let Some((frame, ..)) = decode_bytes_mut(&mut input).expect("a command") {
+            let line = format!("{:?}", Value::from(frame)).replace("b\"", "");
+            let line = line.replace(['[', ']', '"', ','], "");
+            let reply = {
+                let mut script = script.lock().expect("no panic");
+                let mut found = (0..script.len()).filter(|i| line.starts_with(script[*i].0));
+                match (found.next(), found.next()) {
+                    (Some(first), Some(_)) => script.remove(first).1,
+                    (Some(only), None) => script[only].1.clone(),
+                    (None, _) => format!("-ERR the script lacks {line}"),
+                }
+            };
+            // The client may have given up.
+            let _sent = stream.write_all((reply + "\r\n").as_bytes()).await;
+        }
+    }
+}
+
+/// Dumps a server that lists the key `k`, and returns the commands between the markers.
+async fn dump_of(replies: &[(&'static str, &str)]) -> Result<Vec<String>, String> {
+    let listing = page(0, &["k"]);
+    let common = [
+        ("R.LEVEL", "+OK"),
+        ("INFO", "+conflict:hybrid"),
+        ("SCAN", &listing),
+    ];
+    let script = replies.iter().chain(&common);
+    let script = script.map(|(command, reply)| (*command, (*reply).to_owned()));
+    let script = Arc::new(Mutex::new(script.collect()));
+    let listener = bind(0).await.expect("some port is free");
+    let target = Target::local(listener.local_addr().expect("an address").port());
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(reply_by_script(stream, Arc::clone(&script)));
+        }
+    });
+    let keys = Keys::of_node(target.connect().await.expect("connected")).await;
+    let mut output = Vec::new();
+    let dumped = dump::dump_rows(&target, keys.expect("keys"), Format::Commands, &mut output).await;
+    dumped.map_err(|error| error.to_string())?;
+    let text = String::from_utf8(output).expect("the data is ASCII");
+    let commands = text.split('*').map(|command| {
+        let words: Vec<&str> = command.split("\r\n").skip(2).step_by(2).collect();
+        words.join(" ")
+    });
+    let is_data = |line: &String| !line.is_empty() && !line.starts_with("ECHO");
+    Ok(commands.filter(is_data).collect())
+}
+
+#[tokio::test]
+async fn cluster_without_deadlines_and_scans_is_dumped_with_the_older_commands() {
+    for refusal in [
+        "-ERR COMMAND is not supported: a reason",
+        "-ERR COMMAND is not supported yet: a reason",
+    ] {
+        let dumped = dump_of(&[
+            ("SSCAN", refusal),
+            ("PEXPIRETIME", refusal),
+            ("R.GET", NO_STRING),
+            ("TYPE", "+set"),
+            ("SMEMBERS", "*2\r\n+a\r\n+b"),
+        ])
+        .await;
+        assert_eq!(dumped.expect("dumped"), ["SADD k a b"]);
+    }
+}
+
+#[tokio::test]
+async fn failure_to_read_a_deadline_fails_the_dump() {
+    let dumped = dump_of(&[("R.GET", STRING), ("PEXPIRETIME", "-DEADLINE too slow")]);
+    assert_eq!(dumped.await, Err("DEADLINE too slow".into()));
+}
+
+#[tokio::test]
+async fn key_that_expires_while_it_is_read_is_skipped() {
+    let members = page(0, &["a"]);
+    for replies in [
+        &[("R.GET", STRING)][..],
+        &[("R.GET", NO_STRING), ("TYPE", "+none")],
+        &[("R.GET", NO_STRING), ("TYPE", "+string"), ("GET", "+5")],
+        &[("R.GET", NO_STRING), ("TYPE", "+set"), ("SSCAN", &members)],
+    ] {
+        let replies = [replies, &[("PEXPIRETIME", ":-2")]].concat();
+        assert_eq!(dump_of(&replies).await, Ok(Vec::new()), "{replies:?}");
+    }
+}
+
+#[tokio::test]
+async fn key_that_becomes_a_string_is_read_again_a_bounded_number_of_times() {
+    for change in [
+        [("TYPE", "+string"), ("GET", "+v")],
+        [("TYPE", "+hash"), ("HSCAN", "-WRONGTYPE a string")],
+    ] {
+        let mut replies = [&change[..], &[("PEXPIRETIME", ":7"), ("R.GET", NO_STRING)]].concat();
+        let error = dump_of(&replies).await.expect_err("it never settles");
+        assert!(error.contains("'k' changed its type"), "{error}");
+        replies.push(("R.GET", STRING));
+        assert_eq!(dump_of(&replies).await.expect("dumped"), ["SET k v PXAT 7"]);
+    }
+}
+
+#[tokio::test]
+async fn pages_are_joined_up_to_the_old_limit_of_a_set_and_each_piece_has_the_deadline() {
+    let members = ["a", "b", "c"].map(|letter| letter.repeat(512 * 1024 - 16));
+    let pages = [
+        page(1, &members[..1]),
+        page(2, &members[..0]),
+        page(0, &members[1..]),
+    ];
+    let dumped = dump_of(&[
+        ("R.GET", NO_STRING),
+        ("TYPE", "+set"),
+        ("PEXPIRETIME", ":7"),
+        ("SSCAN k 0", &pages[0]),
+        ("SSCAN k 1", &pages[1]),
+        ("SSCAN k 2", &pages[2]),
+    ])
+    .await;
+    let [a, b, c] = &members;
+    let (first, second) = (format!("SADD k {a} {b}"), format!("SADD k {c}"));
+    let expected = [&first, "PEXPIREAT k 7", &second, "PEXPIREAT k 7"];
+    assert!(dumped.expect("dumped") == expected);
+}
