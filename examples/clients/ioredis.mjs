@@ -44,6 +44,11 @@ assert.deepEqual(await client.smembers("io:tags"), ["y"]);
 assert.deepEqual(await client.smismember("io:tags", "x", "y"), [0, 1]);
 assert.equal(await client.type("io:tags"), "set");
 
+// Conditions and expiry.
+assert.equal(await client.set("io:a", "3", "NX"), null);
+assert.equal(await client.expire("io:a", 3600), 1);
+assert.equal(await second.persist("io:a"), 1);
+
 // A pipeline.
 const pipeline = client.pipeline();
 for (let n = 0; n < 100; n += 1) pipeline.set(`io:row${n}`, n).get(`io:row${n}`);
@@ -60,8 +65,8 @@ assert.equal(rows.size, 100);
 
 // What is refused says why.
 await assert.rejects(client.rename("io:a", "io:c"), /RENAME is not supported/);
-await assert.rejects(client.set("io:a", "3", "NX"), /SET NX is not supported/);
-await assert.rejects(client.expire("io:a", 10), /EXPIRE is not supported/);
+await assert.rejects(client.append("io:a", "3"), /APPEND is not supported/);
+await assert.rejects(client.lpush("io:list", "1"), /LPUSH is not supported/);
 
 // Levels and sessions.
 const writer = await connectWith(2, [["R.LEVEL", "ONE"], ["R.SESSION", "ON"]]);

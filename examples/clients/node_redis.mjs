@@ -42,6 +42,11 @@ for (const protocol of [2, 3]) {
   assert.equal(Boolean(await client.sIsMember("nr:tags", "y")), true);
   assert.equal(await client.type("nr:tags"), "set");
 
+  // Hashes and expiry.
+  assert.equal(await client.hSet("nr:user", "name", "Ada"), 1);
+  assert.deepEqual({ ...(await second.hGetAll("nr:user")) }, { name: "Ada" });
+  assert.equal(Boolean(await client.expire("nr:user", 3600)), true);
+
   // Commands that are sent together go out as a pipeline.
   const sent = [];
   for (let n = 0; n < 100; n += 1) {
@@ -58,8 +63,8 @@ for (const protocol of [2, 3]) {
 
   // What is refused says why.
   await assert.rejects(client.rename("nr:a", "nr:c"), /RENAME is not supported/);
-  await assert.rejects(client.hSet("nr:h", "field", "1"), /HSET is not supported/);
-  await assert.rejects(client.expire("nr:a", 10), /EXPIRE is not supported/);
+  await assert.rejects(client.lPush("nr:list", "1"), /LPUSH is not supported/);
+  await assert.rejects(client.append("nr:a", "3"), /APPEND is not supported/);
 
   // Levels and sessions.
   const writer = await connect(2, protocol, [["R.LEVEL", "ONE"], ["R.SESSION", "ON"]]);

@@ -71,9 +71,9 @@ for protocol in (2, 3):
     # What is refused says why.
     for refused in (
         lambda: client.rename("py:a", "py:c"),
-        lambda: client.set("py:a", "3", nx=True),
+        lambda: client.append("py:a", "3"),
         lambda: client.lpush("py:list", "1"),
-        lambda: client.pipeline(transaction=True).set("py:a", "3").execute(),
+        lambda: client.pipeline().set("py:a", "3").lpush("py:list", "1").execute(),
     ):
         try:
             refused()
