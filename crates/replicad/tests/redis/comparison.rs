@@ -1,14 +1,17 @@
-//! The same commands to `redis-server` and to a node of ours: the replies are the same.
+//! Sends the same commands to `redis-server` and to one of our nodes, and compares the replies.
 //!
-//! Left out on purpose, because we differ and say so in docs/commands.md: an increment of what `SET` has
-//! written, an increment by zero, sums beyond 64 bits, expiry and conditions.
+//! [`DIFFERENT`] lists the intended differences. Beyond those, the comparison ignores the text of an
+//! error after its code, the order of members and fields, and the time that passes between replies.
 
 use bytes::{Buf as _, BytesMut};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
+
+use crate::generator::{ABSOLUTE_SECONDS, Generator, NAMES, Words};
+use crate::scripts::{ALIKE, DIFFERENT};
 
 /// The two forms of replies, each with what decodes it.
 mod resp2 {
@@ -20,6 +23,9 @@ mod resp3 {
 
 /// How long a server may take to start, and for a reply; far more than it needs.
 const PATIENCE: Duration = Duration::from_secs(60);
+
+/// How far two times may differ that depend on when a command ran. Far more than a test takes.
+const SLACK_SECONDS: i64 = 3_600;
 
 /// A `redis-server` of a test, killed at the end.
 pub(crate) struct Redis {
@@ -79,18 +85,23 @@ pub(crate) enum Resp {
 /// A reply as it is spelled, but of an error only its first word, and of a set no order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Reply {
-    Status(Vec<u8>),
+    Status(String),
     Error(String),
     Text(Vec<u8>),
     Integer(i64),
     Null,
     List(Vec<Reply>),
     Set(BTreeSet<Reply>),
+    Map(BTreeMap<Reply, Reply>),
     /// Whatever else, as it shows itself.
     Other(String),
 }
 
 impl Reply {
+    fn status(text: &[u8]) -> Self {
+        Self::Status(String::from_utf8_lossy(text).into_owned())
+    }
+
     fn error(message: &str) -> Self {
         Self::Error(message.split(' ').next().unwrap_or_default().to_owned())
     }
@@ -98,7 +109,7 @@ impl Reply {
     fn of_two(frame: resp2::OwnedFrame) -> Self {
         use resp2::OwnedFrame as Frame;
         match frame {
-            Frame::SimpleString(text) => Self::Status(text),
+            Frame::SimpleString(text) => Self::status(&text),
             Frame::Error(message) => Self::error(&message),
             Frame::Integer(number) => Self::Integer(number),
             Frame::BulkString(text) => Self::Text(text),
@@ -110,22 +121,57 @@ impl Reply {
     fn of_three(frame: resp3::OwnedFrame) -> Self {
         use resp3::OwnedFrame as Frame;
         match frame {
-            Frame::SimpleString { data, .. } => Self::Status(data),
+            Frame::SimpleString { data, .. } => Self::status(&data),
             Frame::SimpleError { data, .. } => Self::error(&data),
             Frame::Number { data, .. } => Self::Integer(data),
             Frame::BlobString { data, .. } => Self::Text(data),
             Frame::Array { data, .. } => Self::List(data.into_iter().map(Self::of_three).collect()),
             Frame::Set { data, .. } => Self::Set(data.into_iter().map(Self::of_three).collect()),
+            Frame::Map { data, .. } => {
+                let pair = |(name, value)| (Self::of_three(name), Self::of_three(value));
+                Self::Map(data.into_iter().map(pair).collect())
+            }
             Frame::Null => Self::Null,
             other => Self::Other(format!("{other:?}")),
         }
     }
 
-    /// The same where the order of members means nothing: `SMEMBERS` in RESP2.
-    fn comparable(self, words: &[String]) -> Self {
-        match self {
-            Self::List(items) if words[0] == "SMEMBERS" => Self::Set(items.into_iter().collect()),
-            other => other,
+    /// Sorts the lists whose order the command does not define.
+    fn sorted(self, name: &str) -> Self {
+        let Self::List(mut items) = self else {
+            return self;
+        };
+        match (name, &mut items[..]) {
+            ("SMEMBERS" | "HKEYS" | "HVALS" | "KEYS", all) => all.sort(),
+            ("HGETALL", all) => all.as_chunks_mut::<2>().0.sort(),
+            ("SSCAN", [_, page]) => *page = page.clone().sorted("SMEMBERS"),
+            ("HSCAN", [_, page]) => *page = page.clone().sorted("HGETALL"),
+            _ => {}
+        }
+        Self::List(items)
+    }
+
+    /// Compares two replies to a command. `queued` holds the commands of the block that it ends.
+    fn agrees_with(&self, other: &Self, words: &[String], queued: &[&Words]) -> bool {
+        let name = words[0].to_uppercase();
+        let per_second = if name.starts_with('P') { 1_000 } else { 1 };
+        match (name.as_str(), self, other) {
+            ("EXEC", Self::List(ours), Self::List(theirs)) => {
+                let mut all = ours.iter().zip(theirs).zip(queued);
+                ours.len() == theirs.len()
+                    && all.all(|((ours, theirs), words)| ours.agrees_with(theirs, words, &[]))
+            }
+            ("EXPIRETIME" | "PEXPIRETIME", _, Self::Integer(time))
+                if *time >= per_second * ABSOLUTE_SECONDS as i64 =>
+            {
+                self == other
+            }
+            (
+                "TTL" | "PTTL" | "EXPIRETIME" | "PEXPIRETIME",
+                Self::Integer(ours @ 0..),
+                Self::Integer(theirs @ 0..),
+            ) => (ours - theirs).abs() <= per_second * SLACK_SECONDS,
+            _ => self.clone().sorted(&name) == other.clone().sorted(&name),
         }
     }
 
@@ -158,10 +204,7 @@ impl Client {
         if resp == Resp::Three {
             // What each says of itself differs.
             let greeted = client.ask(&["HELLO", "3"].map(str::to_owned));
-            assert!(
-                matches!(&greeted, Reply::Other(map) if map.contains("Map")),
-                "{greeted:?}"
-            );
+            assert!(matches!(greeted, Reply::Map(_)), "{greeted:?}");
         }
         client
     }
@@ -187,7 +230,7 @@ impl Client {
             };
             if let Some((reply, length)) = read.expect("a reply") {
                 self.input.advance(length);
-                return reply.comparable(to);
+                return reply;
             }
             let mut piece = [0; 4096];
             let read = self.stream.read(&mut piece).expect("answered");
@@ -201,136 +244,30 @@ impl Client {
         self.receive(words)
     }
 
-    /// Every key that an option lets pass.
-    fn scan(&mut self, [option, argument]: [&str; 2]) -> BTreeSet<String> {
-        let mut keys = BTreeSet::new();
+    /// Follows a scan to its end in small pages, and returns its items of `width` words each.
+    fn scan(&mut self, command: &[&str], options: &[&str], width: usize) -> BTreeSet<Words> {
+        let mut items = BTreeSet::new();
         let mut cursor = "0".to_owned();
         loop {
-            let words = ["SCAN", &cursor, "COUNT", "7", option, argument].map(str::to_owned);
-            let Reply::List(page) = self.ask(&words) else {
-                panic!("SCAN answers a page")
+            let words = [command, &[&cursor, "COUNT", "3"], options].concat();
+            let reply = self.ask(&Vec::from_iter(words.into_iter().map(str::to_owned)));
+            let Reply::List(page) = reply else {
+                panic!("{command:?} returns no page: {reply:?}")
             };
             let [next, Reply::List(found)] = &page[..] else {
-                panic!("a page is a cursor and keys: {page:?}")
+                panic!("a page is a cursor and items: {page:?}")
             };
-            keys.extend(found.iter().map(Reply::text));
+            items.extend(
+                found
+                    .chunks(width)
+                    .map(|item| item.iter().map(Reply::text).collect()),
+            );
             cursor = next.text();
             if cursor == "0" {
-                return keys;
+                return items;
             }
         }
     }
-}
-
-/// Numbers that a seed decides (splitmix64), and the end of all keys: those of another run are not touched.
-struct Random(u64, String);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        (z ^ (z >> 31)) % bound
-    }
-
-    fn pick(&mut self, words: &[&str]) -> String {
-        let at = self.below(words.len() as u64) as usize;
-        words[at].to_owned()
-    }
-
-    /// One of five keys of a kind: `v` for strings, `s` for sets and strings, `n` for counters.
-    fn key(&mut self, kinds: &[&str]) -> String {
-        format!("{}{}{}", self.pick(kinds), self.below(5), self.1)
-    }
-
-    fn value(&mut self) -> String {
-        let length = self.below(40) as usize;
-        "vx \r\n é".chars().cycle().take(length).collect::<String>() + &self.below(100).to_string()
-    }
-}
-
-const ANY: &[&str] = &["v", "s", "n"];
-
-/// A command with arguments that sometimes do not fit.
-fn command(random: &mut Random) -> Vec<String> {
-    let name = random.pick(&[
-        "GET",
-        "GET",
-        "SET",
-        "SET",
-        "MGET",
-        "MSET",
-        "STRLEN",
-        "DEL",
-        "UNLINK",
-        "EXISTS",
-        "TOUCH",
-        "TYPE",
-        "INCR",
-        "DECR",
-        "INCRBY",
-        "DECRBY",
-        "SADD",
-        "SADD",
-        "SADD",
-        "SREM",
-        "SMEMBERS",
-        "SISMEMBER",
-        "SMISMEMBER",
-        "SCARD",
-        "PING",
-        "ECHO",
-        "SELECT",
-        "CLIENT",
-        "NONSENSE",
-    ]);
-    let many = 1 + random.below(4);
-    let mut words = vec![name.clone()];
-    match name.as_str() {
-        "GET" | "STRLEN" | "TYPE" | "SCARD" | "SMEMBERS" => words.push(random.key(ANY)),
-        "SET" => words.extend([random.key(&["v", "s"]), random.value()]),
-        "MSET" => words.extend((0..many).flat_map(|_| [random.key(&["v", "s"]), random.value()])),
-        "MGET" | "DEL" | "UNLINK" | "EXISTS" | "TOUCH" => {
-            words.extend((0..many).map(|_| random.key(ANY)));
-        }
-        "INCR" | "DECR" => words.push(random.key(&["n", "s"])),
-        "INCRBY" | "DECRBY" => {
-            let by = random.pick(&[
-                "1",
-                "-1",
-                "17",
-                "-100000",
-                "x",
-                "1.5",
-                "",
-                "99999999999999999999",
-            ]);
-            words.extend([random.key(&["n"]), by]);
-        }
-        "SADD" | "SREM" | "SMISMEMBER" => {
-            words.push(random.key(&["s", "s", "s", "v", "n"]));
-            words.extend((0..many).map(|_| random.below(12).to_string()));
-        }
-        "SISMEMBER" => words.extend([random.key(ANY), random.below(12).to_string()]),
-        "ECHO" => words.push(random.value()),
-        // After a failed SELECT, Redis stays in its database and replicad rejects data commands.
-        "SELECT" => words.push("0".to_owned()),
-        "CLIENT" => match random.below(3) {
-            0 => words.extend(["SETNAME".to_owned(), random.pick(&["ada", "ben", "a b"])]),
-            _ => words.push("GETNAME".to_owned()),
-        },
-        _ => {}
-    }
-    // Now and then a word too few or too many.
-    match random.below(60) {
-        0 if words.len() > 1 => drop(words.pop()),
-        1 if !["SADD", "SREM", "SET", "INCR", "DECR"].contains(&words[0].as_str()) => {
-            words.push(format!("v1{}", random.1));
-        }
-        _ => {}
-    }
-    words
 }
 
 /// The most commands that are sent before their replies are read.
@@ -354,20 +291,54 @@ pub(crate) fn seeds(fixed: &[u64]) -> Vec<u64> {
     seeds
 }
 
-/// Whether a command can be compared behind those of its pipeline: an increment of what `SET` has written cannot, and
-/// of a key that may be a string or a set it has to be known which it is.
-fn is_compared(words: &[String], before: &[Vec<String>], theirs: &mut Client) -> bool {
-    let [name, key] = words else { return true };
-    if !["INCR", "DECR"].contains(&name.as_str()) || !key.starts_with('s') {
-        return true;
+/// Sends a pipeline to our node and to Redis. Returns the replies, or the first disagreement.
+fn exchange(clients: &mut [Client; 2], pipeline: &[Words]) -> Result<Vec<Reply>, String> {
+    clients.iter_mut().for_each(|client| client.send(pipeline));
+    let (mut replies, mut queued) = (Vec::new(), Vec::new());
+    for words in pipeline {
+        let [ours, theirs] = clients.each_mut().map(|client| client.receive(words));
+        if !ours.agrees_with(&theirs, words, &queued) {
+            return Err(format!(
+                "{words:?} returns {ours:?}, but in Redis {theirs:?}; it is command {} of {pipeline:?}",
+                replies.len()
+            ));
+        }
+        match (words[0].as_str(), &theirs) {
+            ("EXEC" | "DISCARD", _) => queued.clear(),
+            (_, Reply::Status(status)) if status == "QUEUED" => queued.push(words),
+            _ => {}
+        }
+        replies.push(theirs);
     }
-    let is_touched = before.iter().any(|words| words.contains(key));
-    let type_of = ["TYPE".to_owned(), key.clone()];
-    !is_touched && theirs.ask(&type_of) == Reply::Status(b"set".to_vec())
+    Ok(replies)
 }
 
-/// Sends as many commands as asked for, drawn from the seed, to both, in pipelines of random length, and compares the
-/// replies.
+/// Runs the fixed scripts. Each starts with `FLUSHDB`.
+pub(crate) fn compare_scripts(ours: SocketAddr, theirs: SocketAddr, resp: Resp) {
+    let connect = || [ours, theirs].map(|address| Client::connect(address, resp));
+    let parse = |script: &str| -> Vec<Words> {
+        let lines = ["FLUSHDB"].into_iter().chain(script.split("; "));
+        lines
+            .map(|line| line.split(' ').map(str::to_owned).collect())
+            .collect()
+    };
+    let run = |script: &&str| exchange(&mut connect(), &parse(script)).err();
+    let disagreements: Vec<String> = ALIKE.iter().filter_map(run).collect();
+    assert!(disagreements.is_empty(), "{}", disagreements.join("\n"));
+    for (script, expected) in DIFFERENT {
+        let [ours, theirs] = connect().map(|mut client| {
+            let replies: Vec<Reply> = parse(script)
+                .iter()
+                .map(|words| client.ask(words))
+                .collect();
+            format!("{:?}", replies.last().expect("a script has commands"))
+        });
+        assert_eq!(ours, *expected, "{script}");
+        assert_ne!(ours, theirs, "{script} is no longer a difference");
+    }
+}
+
+/// Compares the replies to random commands in pipelines of random length, and then all data.
 pub(crate) fn compare(
     ours: SocketAddr,
     theirs: SocketAddr,
@@ -376,33 +347,44 @@ pub(crate) fn compare(
     commands: usize,
 ) {
     let mut clients = [ours, theirs].map(|address| Client::connect(address, resp));
-    let mut random = Random(seed, format!(":{resp:?}:{seed}"));
+    let mut generator = Generator::new(seed, format!(":{resp:?}:{seed}"));
+    let again = format!("with RESP {resp:?}; REPLICAD_DIFFERENTIAL_SEED={seed} repeats it");
     let mut answered = BTreeSet::new();
     let mut number = 0;
     while number < commands {
-        let length = 1 + random.below(PIPELINE);
-        let mut pipeline: Vec<Vec<String>> = Vec::new();
-        for _ in 0..length {
-            let words = command(&mut random);
-            if is_compared(&words, &pipeline, &mut clients[1]) {
-                pipeline.push(words);
+        let length = 1 + generator.below(PIPELINE);
+        let pipeline: Vec<Words> = (0..length).flat_map(|_| generator.commands()).collect();
+        let replies = exchange(&mut clients, &pipeline);
+        let replies = replies.unwrap_or_else(|found| panic!("{found}\n{again}"));
+        for (words, reply) in pipeline.iter().zip(replies) {
+            if reply != Reply::status(b"QUEUED") {
+                answered.insert((words[0].clone(), matches!(reply, Reply::Error(_))));
             }
         }
-        clients.iter_mut().for_each(|client| client.send(&pipeline));
-        for words in &pipeline {
-            let [reply, expected] = clients.each_mut().map(|client| client.receive(words));
-            assert_eq!(
-                reply, expected,
-                "command {number} of seed {seed} with RESP {resp:?}: {words:?} (ours first, then that of Redis), in the \
-                 pipeline {pipeline:?}; REPLICAD_DIFFERENTIAL_SEED={seed} repeats it"
-            );
-            answered.insert((words[0].clone(), matches!(reply, Reply::Error(_))));
-            number += 1;
-        }
+        number += pipeline.len();
     }
-    let types = ["string", "set", "list"].map(|name| ["TYPE", name]);
-    let patterns = [
-        "*",
+    compare_data(&mut clients, &again);
+    if commands >= 2_000 {
+        let names = NAMES.split(' ').chain(["MULTI", "EXEC"]);
+        for name in names.filter(|name| *name != "NONSENSE") {
+            let has_succeeded = answered.contains(&(name.to_owned(), false));
+            assert!(has_succeeded, "{name} never succeeded {again}");
+        }
+        let failed = answered.iter().filter(|(_, is_error)| *is_error).count();
+        assert!(failed > 25, "only {failed} commands ever failed {again}");
+    }
+}
+
+/// Compares the listings of keys, and the deadline and the pages of each key.
+fn compare_data(clients: &mut [Client; 2], again: &str) {
+    let mut scan = |command: &[&str], options: &[&str], width| {
+        let [ours, theirs] = clients
+            .each_mut()
+            .map(|it| it.scan(command, options, width));
+        assert_eq!(ours, theirs, "{command:?} {options:?} {again}");
+        theirs
+    };
+    for pattern in [
         "v*",
         "?1:*",
         "[sn][0-2]*",
@@ -410,24 +392,21 @@ pub(crate) fn compare(
         "*[4-3]:*",
         r"\s*",
         "v1",
-    ];
-    for option in types
-        .into_iter()
-        .chain(patterns.map(|glob| ["MATCH", glob]))
-    {
-        let [ours, theirs] = clients.each_mut().map(|client| client.scan(option));
-        assert_eq!(
-            ours, theirs,
-            "keys by {option:?}, seed {seed} with RESP {resp:?}"
-        );
+    ] {
+        scan(&["SCAN"], &["MATCH", pattern], 1);
     }
-    let size = ["DBSIZE".to_owned()];
-    let [ours, theirs] = clients.each_mut().map(|client| client.ask(&size));
-    assert_eq!(ours, theirs, "seed {seed} with RESP {resp:?}");
-    if commands >= 2_000 {
-        assert!(
-            answered.len() > 40,
-            "too few kinds of replies were seen: {answered:?}"
-        );
+    for name in ["string", "list"] {
+        scan(&["SCAN"], &["TYPE", name], 1);
+    }
+    for (name, command, width) in [("set", "SSCAN", 1), ("hash", "HSCAN", 2)] {
+        for key in scan(&["SCAN"], &["TYPE", name], 1) {
+            scan(&[command, &key[0]], &[], width);
+        }
+    }
+    let keys = scan(&["SCAN"], &["MATCH", "*"], 1).into_iter();
+    let deadlines = keys.map(|key| [vec!["PEXPIRETIME".to_owned()], key].concat());
+    let pipeline: Vec<Words> = deadlines.chain([vec!["DBSIZE".to_owned()]]).collect();
+    if let Err(found) = exchange(clients, &pipeline) {
+        panic!("{found}\n{again}");
     }
 }

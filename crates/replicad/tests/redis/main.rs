@@ -1,14 +1,16 @@
-//! Sends the same random commands to a cluster and to `redis-server`, and compares the replies.
+//! Sends the same fixed and random commands to a cluster and to `redis-server`, and compares the replies.
 
 #[expect(dead_code, reason = "the process tests use the other helpers")]
 #[path = "../common/mod.rs"]
 mod common;
 mod comparison;
+mod generator;
 #[path = "../common/needs.rs"]
 mod needs;
+mod scripts;
 
 use common::Process;
-use comparison::{Redis, Resp, compare, seeds};
+use comparison::{Redis, Resp, compare, compare_scripts, seeds};
 use libtest_mimic::Arguments;
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -31,6 +33,9 @@ fn cluster_replies_as_redis_does() -> Result<(), String> {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let process = Process::start(directory.path());
     let ours = SocketAddr::from((Ipv4Addr::LOCALHOST, process.port));
+    for resp in [Resp::Two, Resp::Three] {
+        compare_scripts(ours, redis.address, resp);
+    }
     for seed in seeds(&[1]) {
         for resp in [Resp::Two, Resp::Three] {
             compare(ours, redis.address, resp, seed, commands());
