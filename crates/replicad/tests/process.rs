@@ -9,6 +9,12 @@ mod clients;
 mod common;
 #[path = "process/dumps.rs"]
 mod dumps;
+#[path = "process/durability.rs"]
+mod durability;
+#[path = "process/expiry.rs"]
+mod expiry;
+#[path = "process/increments.rs"]
+mod increments;
 #[path = "process/nodes.rs"]
 mod nodes;
 #[path = "process/one_process.rs"]
@@ -21,6 +27,8 @@ mod policies;
 mod rolling;
 #[path = "process/trails.rs"]
 mod trails;
+#[path = "process/write_cost.rs"]
+mod write_cost;
 
 use common::{Process, complaint, free_ports, run};
 use replicad::client::{Client, Value};

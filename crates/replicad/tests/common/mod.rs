@@ -18,9 +18,11 @@ pub(crate) struct Process {
     pub(crate) port: u16,
 }
 
-/// The program, with its subcommand line.
+/// Returns a command that runs the program. `REPLICAD_TEST_PROGRAM` names another build of it.
 pub(crate) fn replicad(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_replicad"));
+    let program = std::env::var_os("REPLICAD_TEST_PROGRAM");
+    let mut command =
+        Command::new(program.unwrap_or_else(|| env!("CARGO_BIN_EXE_replicad").into()));
     command.args(arguments).stdin(Stdio::null());
     command
 }

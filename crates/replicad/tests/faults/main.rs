@@ -19,6 +19,7 @@ mod load;
 mod metrics;
 #[path = "../common/needs.rs"]
 mod needs;
+mod races;
 mod raw;
 mod relay;
 mod rounds;
@@ -30,6 +31,7 @@ mod world;
 use cluster::{Plan, STORAGE};
 use faults::Fault;
 use load::Work;
+use races::set_nx_never_has_two_winners;
 use replica::{ClockKind, Config};
 use rounds::play;
 use scenarios::{play_on_processes, play_with};
@@ -52,6 +54,7 @@ const SHORT: &[(&str, fn())] = tests![
     c4_requests_go_on_without_some_processes,
     garbage_of_a_peer_harms_nobody,
     c7_a_node_that_comes_back_gets_what_it_missed,
+    set_nx_never_has_two_winners,
 ];
 
 /// `tests/faults` also runs these.

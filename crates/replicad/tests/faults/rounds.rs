@@ -25,17 +25,28 @@ const SETTLED_EVERY: u64 = 5;
 /// How many rounds are added for faults that have not taken effect: a bit may be flipped where nothing is stored.
 const MORE_ROUNDS: u64 = 20;
 
+/// Returns the number of rounds and the seed of a test, and prints how to repeat it.
+pub(crate) fn rounds_and_seed(name: &str, rounds: u64) -> (u64, u64) {
+    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>());
+    let given = |name: &str| number(name).map(|number| number.expect("a whole number"));
+    let rounds = given(ROUNDS).unwrap_or(rounds);
+    let seed = given(SEED).unwrap_or_else(|| getrandom::u64().expect("randomness"));
+    let command = replay_command(name, rounds, seed);
+    println!("{name}: {rounds} rounds, seed {seed}; again: {command}");
+    (rounds, seed)
+}
+
+fn replay_command(name: &str, rounds: u64, seed: u64) -> String {
+    format!("tests/faults {name} --rounds {rounds} --seed {seed}")
+}
+
 /// Plays rounds on a new cluster, each with one of the faults at one of the nodes.
 ///
 /// # Panics
 /// If anything is seen that must not be, with the seed and the round; or if a kind of fault never took effect.
 pub(crate) fn play(name: &str, plan: Plan, work: Work, faults: &[Fault], rounds: u64) {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>());
-    let given = |name: &str| number(name).map(|number| number.expect("a whole number"));
-    let rounds = given(ROUNDS).unwrap_or(rounds);
-    let seed = given(SEED).unwrap_or_else(|| getrandom::u64().expect("randomness"));
-    let command = format!("tests/faults {name} --rounds {rounds} --seed {seed}");
-    println!("{name}: {rounds} rounds, seed {seed}; again: {command}");
+    let (rounds, seed) = rounds_and_seed(name, rounds);
+    let command = replay_command(name, rounds, seed);
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut cluster = Cluster::begun(plan);
     let mut ledgers: Vec<Ledger> = match work {

@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Output;
 
-fn done(output: Output) -> Vec<u8> {
+pub(crate) fn done(output: Output) -> Vec<u8> {
     assert!(output.status.success(), "{}", complaint(&output));
     output.stdout
 }

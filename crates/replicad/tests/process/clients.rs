@@ -1,6 +1,7 @@
 //! The `redis` crate with a cluster, as an example and a test. Other libraries: examples/clients.
 
 use crate::common::Process;
+use crate::nodes::Cluster;
 use redis::{Client, Commands, Connection, Iter, RedisResult, Value, cmd};
 use std::collections::{BTreeSet, HashMap};
 
@@ -8,6 +9,12 @@ fn connect(process: &Process, node: u16, protocol: u8) -> Connection {
     let port = process.port + node - 1;
     let url = format!("redis://127.0.0.1:{port}/?protocol=resp{protocol}");
     let client = Client::open(url).expect("an address");
+    client.get_connection().expect("the node listens")
+}
+
+/// Connects to the node of a multi-process cluster with the index `i`.
+pub(crate) fn connect_to(cluster: &Cluster, i: usize) -> Connection {
+    let client = Client::open(("127.0.0.1", cluster.clients[i])).expect("an address");
     client.get_connection().expect("the node listens")
 }
 

@@ -12,6 +12,15 @@ pub(crate) fn on(cluster: &Cluster, i: usize, subcommand: &[&str]) -> Output {
     run(&[subcommand, &["--port", &port]].concat())
 }
 
+/// Runs a script with one command per line through a node. Every command must succeed.
+pub(crate) fn load_commands(cluster: &Cluster, i: usize, script: &str) {
+    let directory = crate::temporary();
+    let file = directory.path().join("script.commands");
+    fs::write(&file, script).expect("written");
+    let loaded = on(cluster, i, &["load", utf8(&file)]);
+    assert!(loaded.status.success(), "{}", complaint(&loaded));
+}
+
 #[test]
 fn all_that_nodes_hold_together_gets_into_a_new_cluster() {
     let store = "[store]\nconflict = \"caller\"\n";

@@ -140,13 +140,18 @@ impl Cluster {
         child.wait().expect("the process ends");
     }
 
+    /// Returns the process ID of a running node.
+    pub(crate) fn pid(&self, i: usize) -> u32 {
+        self.children[&i].id()
+    }
+
     /// Tells a node to stop.
     pub(crate) fn signal(&self, i: usize) {
         self.send_signal(i, "-TERM");
     }
 
     fn send_signal(&self, i: usize, signal: &str) {
-        let id = self.children[&i].id().to_string();
+        let id = self.pid(i).to_string();
         let told = Command::new("kill").args([signal, &id]).status();
         assert!(told.expect("kill runs").success());
     }
@@ -470,7 +475,7 @@ fn a_node_with_other_settings_of_the_store_is_refused_by_its_data_and_by_its_pee
 #[test]
 fn increments_and_members_through_three_processes_are_all_there() {
     const EACH: i64 = 300;
-    // All is sent at once, and each SADD carries the whole set: unoptimised that takes seconds.
+    // Everything is sent at once, which takes an unoptimised node seconds.
     let cluster = Cluster::of(3, "[timeouts]\nrequest_ms = 60000\ndead_ms = 60000\n").begin();
     let clients: Vec<_> = cluster
         .clients

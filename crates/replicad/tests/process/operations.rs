@@ -13,7 +13,7 @@ use std::process::{Output, Stdio};
 pub(crate) const MANUAL: &str = include_str!("../../../../docs/operations.md");
 
 /// A new cluster whose nodes are watched on three ports from `metrics` on. `more` is added to their settings.
-fn watched(more: &str) -> (Cluster, u16) {
+pub(crate) fn watched(more: &str) -> (Cluster, u16) {
     let (cluster, metrics) = (Cluster::of(3, more), free_ports());
     for i in 0..3 {
         let port = metrics + i;
@@ -42,6 +42,18 @@ pub(crate) fn figure(port: u16, name: &str) -> Option<f64> {
     let (_, text) = fetch(port, "/metrics")?;
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     line?.trim().parse().ok()
+}
+
+/// Returns the sum of a metric over all its labels.
+pub(crate) fn total(port: u16, name: &str) -> u64 {
+    let (_, text) = fetch(port, "/metrics").expect("the node listens");
+    let series = text.lines().filter_map(|line| line.strip_prefix(name));
+    let values: Vec<f64> = series
+        .filter(|rest| rest.starts_with([' ', '{']))
+        .filter_map(|rest| rest.rsplit(' ').next()?.parse().ok())
+        .collect();
+    assert!(!values.is_empty(), "there is no metric {name}");
+    values.iter().sum::<f64>() as u64
 }
 
 fn ask(cluster: &Cluster, i: usize, subcommand: &[&str]) -> Output {
@@ -116,7 +128,7 @@ fn a_cluster_is_watched_verified_copied_and_drained() {
     for command in [&b"INCR"[..], b"DEL"] {
         assert_eq!(cluster.ask(0, &[command, b"n"]), Some(Value::Integer(1)));
     }
-    assert_eq!(figure(metrics, "replicad_removed_counters"), Some(1.0));
+    until(|| figure(metrics, "replicad_removed_counters") == Some(0.0));
     let removed = json(&ask(&cluster, 0, &["explain", "n", "--json"]));
     assert_eq!(removed["spaces"][1]["held"]["visible"], false);
     let for_ever = format!("--timeout-seconds={}", u64::MAX);
