@@ -1,5 +1,7 @@
 //! `replicad load`: writes the rows of a file, many at a time.
 
+mod shaping;
+
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::collections::VecDeque;
@@ -11,11 +13,12 @@ use std::process::ExitCode;
 use std::time::Instant;
 use tokio::sync::mpsc;
 
-use super::rows::{Content, Decoded, ReadOptions, Row, Rows};
+use super::rows::{Content, Decoded, ReadOptions, Row, Rows, Words};
 use super::{CliError, Target, info, say};
 use crate::client::{Client, Value};
 use crate::model::store::ConflictPolicy;
 use crate::telemetry::logs::shown;
+use shaping::{HeldDeadlines, pieces};
 
 /// Rows that are sent and not answered. Enough to fill the nodes' group commits.
 const WINDOW_ROWS: usize = 512;
@@ -141,8 +144,12 @@ async fn load_rows(
 ) -> Result<Outcome, CliError> {
     let mut client = options.target.connect().await?;
     let conflict = info(&mut client, "conflict").await?;
+    let max_value_bytes = info(&mut client, "max_value_bytes").await?.parse();
     let mut loading = Loading {
         client,
+        max_value_bytes: max_value_bytes.map_err(CliError::other)?,
+        held: HeldDeadlines::default(),
+        refusal: None,
         times: Times {
             are_taken: conflict == ConflictPolicy::Caller.as_str(),
             of_others: options.timestamp.map(|timestamp| timestamp.to_string()),
@@ -242,14 +249,26 @@ impl Times {
     }
 }
 
+/// A command that is sent and not answered.
+struct Sent {
+    line: u64,
+    arguments: usize,
+    /// The size of the row, if this is the row's last piece.
+    row_bytes: Option<u64>,
+}
+
 struct Loading {
     client: Client,
     times: Times,
+    /// The node's limit on a value, and on the items of one `SADD` or `HSET` together.
+    max_value_bytes: usize,
+    held: HeldDeadlines,
     report: Report,
     summary: Summary,
-    /// The line, bytes and arguments of each row that is sent and not answered.
-    in_flight: VecDeque<(u64, u64, usize)>,
+    in_flight: VecDeque<Sent>,
     arguments_in_flight: usize,
+    /// The first refusal of a piece of the row that is being answered.
+    refusal: Option<String>,
 }
 
 impl Loading {
@@ -267,6 +286,10 @@ impl Loading {
                 },
                 reply = self.client.receive(), if !self.in_flight.is_empty() => self.answer(reply?),
             }
+            if self.in_flight.is_empty() {
+                let deadlines = self.held.release();
+                self.queue(deadlines);
+            }
         }
         Ok(())
     }
@@ -274,12 +297,8 @@ impl Loading {
     fn send(&mut self, row: Row) {
         match row.content {
             Content::Command(words) | Content::Counter(words) => {
-                let words: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
-                self.client.queue(&self.times.fit(&words));
-                let size: usize = words.iter().skip(1).map(|word| word.len()).sum();
-                self.in_flight
-                    .push_back((row.line, size as u64, words.len()));
-                self.arguments_in_flight += words.len();
+                let commands = self.held.pass(row.line, words);
+                self.queue(commands);
             }
             Content::Bad(reason) => {
                 self.summary.bad += 1;
@@ -289,17 +308,39 @@ impl Loading {
         }
     }
 
+    fn queue(&mut self, commands: Vec<(u64, Words)>) {
+        for (line, words) in commands {
+            let words: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
+            let size: usize = words.iter().skip(1).map(|word| word.len()).sum();
+            let pieces = pieces(self.times.fit(&words), self.max_value_bytes);
+            for (number, piece) in (1..).zip(&pieces) {
+                self.client.queue(piece);
+                self.arguments_in_flight += piece.len();
+                self.in_flight.push_back(Sent {
+                    line,
+                    arguments: piece.len(),
+                    row_bytes: (number == pieces.len()).then_some(size as u64),
+                });
+            }
+        }
+    }
+
     fn answer(&mut self, reply: Value) {
-        let Some((line, size, arguments)) = self.in_flight.pop_front() else {
+        let Some(sent) = self.in_flight.pop_front() else {
             return;
         };
-        self.arguments_in_flight -= arguments;
-        match reply {
-            Value::Error(message) => {
+        self.arguments_in_flight -= sent.arguments;
+        if let Value::Error(message) = reply {
+            self.refusal.get_or_insert(message);
+        }
+        let Some(size) = sent.row_bytes else { return };
+        match self.refusal.take() {
+            Some(message) => {
                 self.summary.refused += 1;
-                self.report.row(line, format_args!("refused: {message}"));
+                self.report
+                    .row(sent.line, format_args!("refused: {message}"));
             }
-            _ => {
+            None => {
                 self.summary.loaded += 1;
                 self.summary.bytes += size;
             }

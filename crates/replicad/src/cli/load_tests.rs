@@ -198,3 +198,17 @@ async fn dumped_rows_that_resemble_a_header_or_an_empty_row_are_loaded_back() {
         assert_eq!(to.fake.state().values, from.fake.state().values);
     }
 }
+
+#[tokio::test]
+async fn set_over_the_value_limit_is_loaded_in_pieces_and_counts_as_one_row() {
+    let limits = Limits {
+        max_value_bytes: 4,
+        ..Limits::default()
+    };
+    let to = Served::new(limits).await;
+    let script = "SADD s aa bb cc dd ee\nSADD t aa oversized bb\n";
+    let summary = to.load("commands", script.into()).await;
+    assert_eq!((summary.loaded, summary.refused), (1, 1));
+    let members = to.client().await.call(&[b"SCARD", b"s"]).await;
+    assert_eq!(members.expect("counted"), Value::Integer(5));
+}
