@@ -174,10 +174,10 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
         if let Self::Space(message) | Self::Named(_, message) = self {
             match message {
                 KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message) => {
-                    visit_values::<S>(message, min_bytes, visit)
+                    visit_values::<S>(message, min_bytes, visit);
                 }
                 KeyspaceMessage::Records(message) => {
-                    visit_values::<Records>(message, min_bytes, visit)
+                    visit_values::<Records>(message, min_bytes, visit);
                 }
             }
         }
