@@ -24,6 +24,7 @@ mod refused;
 mod scans;
 mod server;
 mod sets;
+mod started;
 mod strings;
 mod syntax;
 mod table;
@@ -35,7 +36,7 @@ use replica::Level;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use crate::backend::{Backend, BoxFuture};
+use crate::backend::Backend;
 use crate::backpressure::memory::MemoryLimit;
 use crate::backpressure::rota::Rota;
 use crate::backpressure::share::{Allowance, Bound, Share, Unread};
@@ -52,6 +53,7 @@ use cursors::Cursors;
 pub(crate) use lookahead::Lookahead;
 pub(crate) use options::context_text;
 use order::UnderWay;
+pub(crate) use started::Started;
 pub(crate) use table::watch;
 use table::{Removal, Spec};
 use transactions::Transaction;
@@ -244,84 +246,6 @@ impl Session {
             share: self.share.weak(),
             allowance: self.allowance.clone(),
         }
-    }
-}
-
-/// A command that has been started.
-pub(crate) enum Started {
-    /// The reply is known.
-    Ready(Reply),
-    /// Everything was submitted; the reply follows. The next command may start.
-    Waiting(BoxFuture<Reply>),
-    /// Something is still to be submitted. The next command may start when this is complete.
-    Held(BoxFuture<Started>),
-    /// The connection itself is still to be changed. The next command may start when that is done.
-    Resumed(BoxFuture<Resume>),
-    /// The reply is the last one; the connection closes behind it.
-    Last(Reply),
-}
-
-/// The rest of a command that changes its connection.
-pub(crate) type Resume = Box<dyn FnOnce(&mut Session) -> Started + Send>;
-
-type Continuation = Box<dyn FnOnce(&mut Session, Reply) -> Started + Send>;
-
-impl Started {
-    fn waiting(future: impl Future<Output = Reply> + Send + 'static) -> Self {
-        Self::Waiting(Box::pin(future))
-    }
-
-    fn held(future: impl Future<Output = Started> + Send + 'static) -> Self {
-        Self::Held(Box::pin(future))
-    }
-
-    fn resumed<R>(future: impl Future<Output = R> + Send + 'static) -> Self
-    where
-        R: FnOnce(&mut Session) -> Self + Send + 'static,
-    {
-        Self::Resumed(Box::pin(async { Box::new(future.await) as Resume }))
-    }
-
-    /// The same for a read of so many keys. If not all are asked for at once the next command waits, or it could show an earlier
-    /// value of one of them.
-    fn of_keys(self, keys: usize) -> Self {
-        match keys > ask::KEYS_AT_A_TIME {
-            true => self.awaited(),
-            false => self,
-        }
-    }
-
-    /// The same, and the next command may start when the reply is known.
-    fn awaited(self) -> Self {
-        match self {
-            Self::Waiting(reply) => Self::held(async { Self::Ready(reply.await) }),
-            Self::Held(rest) => Self::held(async { rest.await.awaited() }),
-            Self::Resumed(rest) => Self::resumed(async {
-                let resume = rest.await;
-                |session: &mut Session| resume(session).awaited()
-            }),
-            other => other,
-        }
-    }
-
-    /// Continues with `next` once the reply is known.
-    fn then(self, next: Continuation) -> Self {
-        match self {
-            Self::Ready(reply) => Self::resumed(async { |it: &mut Session| next(it, reply) }),
-            Self::Waiting(reply) => Self::held(async { Self::Ready(reply.await).then(next) }),
-            Self::Held(rest) => Self::held(async { rest.await.then(next) }),
-            Self::Resumed(rest) => Self::resumed(async {
-                let resume = rest.await;
-                |session: &mut Session| resume(session).then(next)
-            }),
-            Self::Last(reply) => Self::Last(reply),
-        }
-    }
-}
-
-impl From<Reply> for Started {
-    fn from(reply: Reply) -> Self {
-        Self::Ready(reply)
     }
 }
 

@@ -12,6 +12,7 @@ mod transactions;
 mod types;
 
 use super::*;
+use crate::backend::BoxFuture;
 use crate::backend::fake::Fake;
 use crate::limits::Limits;
 use crate::model::store::{Operation, StoreRequest};
