@@ -65,10 +65,6 @@ impl<C> Queue<C> {
 }
 
 /// What the thread does next.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "nearly all are deliveries, and each is made once and taken apart once"
-)]
 enum Next<C> {
     Deliver(Delivery<C>),
     Alarm(NodeId, PartitionId),
