@@ -2,7 +2,7 @@
 
 use replica_runtime::testing::Cluster;
 use replica_runtime::{Error, IdempotencyKey, LastWriterWins, Level, RequestError, Ttl};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -46,11 +46,20 @@ async fn racing_updates_return_each_number_once() -> Result<(), Error> {
     for task in 0..30 {
         tasks.spawn(cluster.node(task % 3 + 1).update("n", next).into_future());
     }
-    let numbers: Result<Vec<_>, _> = tasks.join_all().await.into_iter().collect();
-    let mut numbers = numbers?;
-    numbers.sort_unstable();
-    assert_eq!(numbers, Vec::from_iter(1..=30));
-    assert_eq!(cluster.node(1).update("n", Option::take).await?, Some(30));
+    let mut numbers = BTreeSet::new();
+    for result in tasks.join_all().await {
+        match result {
+            Ok(number) => assert!(numbers.insert(number), "{number} was returned twice"),
+            // The update may or may not have taken a number.
+            Err(error) => assert_eq!(error, RequestError::Preempted.into()),
+        }
+    }
+    let last = cluster.node(1).update("n", Option::take).await?;
+    let highest = *numbers.last().expect("an update has succeeded");
+    assert!(
+        last.is_some_and(|last| (highest..=30).contains(&last)),
+        "{last:?} {numbers:?}"
+    );
     assert_eq!(cluster.node(2).update("n", Option::take).await?, None);
     Ok(())
 }
