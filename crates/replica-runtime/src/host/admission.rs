@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn full_disk_rejects_an_operation_only_if_it_adds_data() {
-        let (config, now) = (replica::Config::new(NodeId(1), 1), Now::default());
+        let (config, now) = (replica::Config::new(NodeId(1), 3), Now::default());
         let mut node = Node::<Register>::bootstrap(config, 1, now).expect("valid");
         node.handle_upgraded();
         let steps = [Step::Get, Step::delete(), Step::increment(1)];

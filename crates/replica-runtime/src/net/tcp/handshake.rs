@@ -142,7 +142,8 @@ impl Refusal {
     /// Returns the reason for rejecting a node that has no version in common with this one.
     pub(super) const fn of_versions(ours: Versions, theirs: Versions) -> Self {
         let needed = ours.min;
-        match theirs.max < needed && needed > VERSIONS.min {
+        let is_raised = VERSIONS.min < needed && needed <= VERSIONS.max;
+        match is_raised && theirs.max < needed {
             true => Self::Outdated { needed, theirs },
             false => Self::Version { ours, theirs },
         }

@@ -100,7 +100,7 @@ async fn whoever_does_not_belong_is_told_why() {
     assert_eq!(
         reason,
         "the peer refused: no common protocol version: the refusing node supports versions 4 to \
-         5, the refused node supports 50 to 60"
+         6, the refused node supports 50 to 60"
     );
     assert_eq!(one.counters().refused.load(Relaxed), 6);
     let both = Versions { min: 4, max: 5 };
@@ -219,11 +219,11 @@ async fn a_mixed_pair_says_why_it_does_not_talk() {
             &one,
             2,
             "no common protocol version: the refusing node supports versions 50 to 60, the \
-             refused node supports 4 to 5",
+             refused node supports 4 to 6",
         ) && says(
             &two,
             1,
-            "no common protocol version: the refusing node supports versions 4 to 5, the refused \
+            "no common protocol version: the refusing node supports versions 4 to 6, the refused \
              node supports 50 to 60",
         )
     })
