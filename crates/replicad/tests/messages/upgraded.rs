@@ -1,16 +1,20 @@
 //! The messages of wire version 6: their frozen bytes, and corrupted copies of them.
 
 use bytes::Bytes;
-use crdt::{CausalReplica, ObjectId, ReplicaId, Timestamp};
+use crdt::{
+    CausalContext, CausalReplica, Claim, Dot, KeyListing, Listing, ObjectId, ReplicaId, Timestamp,
+};
 use proptest::prelude::*;
 use replica::policies::register::{DeadlineCondition, Expiry, Register, RegisterWrite, Step};
 use replica::{
-    Command, Execution, Level, Node, NodeId, NodeMessage, NodeOutput, Policy, Request, RequestId,
+    Command, Execution, Extent, Floor, Level, Message, Met, Mode, Node, NodeId, NodeMessage,
+    NodeOutput, Outcome, Policy, Request, RequestError, RequestId, SyncAnswer,
 };
 use replicad::node::wire::{KeyspaceMessage, PeerMessage};
 use replicad::policies::{RecordCell, RecordStep, RecordWrite, Records, ScanRange};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use super::{at, change, nodes};
 
@@ -20,6 +24,11 @@ fn hex(value: &impl serde::Serialize) -> String {
         write!(text, "{byte:02x}").expect("a string grows");
         text
     })
+}
+
+fn frozen() -> Vec<&'static str> {
+    let lines = include_str!("wire-6.txt").lines();
+    lines.filter(|line| !line.starts_with('#')).collect()
 }
 
 /// Returns one step of each kind, in an order in which they succeed.
@@ -141,11 +150,91 @@ fn steps_their_results_and_their_cell_keep_their_bytes() {
         hex(replica.state().store()),
         hex(&probe),
     ];
-    let frozen: Vec<_> = include_str!("wire-6.txt")
-        .lines()
-        .filter(|it| !it.starts_with('#'))
-        .collect();
-    assert_eq!(found[..], frozen);
+    assert_eq!(found[..], frozen()[..4]);
+}
+
+/// Returns one message of each kind that only an upgraded cluster sends.
+fn new_kinds() -> Vec<Message<RecordCell>> {
+    let (dot, key) = (Dot::new(ReplicaId(1), 2), Bytes::from("k"));
+    let known: Arc<CausalContext> = Arc::new([dot].into_iter().collect());
+    let listing = KeyListing::new(
+        key.clone(),
+        RecordCell::default(),
+        Claim::Context(Arc::clone(&known)),
+        [],
+    );
+    let listing = Arc::new(Listing::Key(listing.expect("valid")));
+    let (read, held, with_knowledge) = (3, 4, true);
+    let (fence, time) = (Timestamp(5), Timestamp(6));
+    let answer = Box::new(SyncAnswer {
+        to: ReplicaId(1),
+        life: 7,
+        reconciled: true,
+        returning: false,
+        knowledge: Arc::default(),
+        listings: Vec::new(),
+        extent: Extent::Complete,
+        promises: None,
+        retired: BTreeMap::new(),
+        closed: Arc::default(),
+        operations: Vec::new(),
+        unix_ms: 8,
+    });
+    vec![
+        Message::Delta {
+            dot,
+            requires: Arc::clone(&known),
+            listing,
+            operations: Vec::new(),
+        },
+        Message::DeltaRefused {
+            dot,
+            key: key.clone(),
+            known: Arc::clone(&known),
+        },
+        Message::ReadSince {
+            read,
+            key: key.clone(),
+            held,
+            with_knowledge,
+            known,
+        },
+        Message::Prepare {
+            read,
+            key,
+            held,
+            with_knowledge,
+            ballot: time,
+        },
+        Message::Refused { read, fence },
+        Message::Fenced { dot, fence, time },
+        Message::ExtendedSyncAnswer {
+            answer,
+            unix_ms: 9,
+            fence,
+        },
+    ]
+}
+
+#[test]
+fn new_kinds_of_message_outcome_and_error_keep_their_bytes() {
+    let executed = Outcome::<RecordCell>::Executed {
+        reply: "r".into(),
+        mode: Mode::Atomic,
+        took_effect: true,
+        seen: Floor::default(),
+        stable: Arc::default(),
+        met: Met::default(),
+    };
+    let errors = [
+        RequestError::NotUpgraded,
+        RequestError::ExecuteNotOffered,
+        RequestError::AtomicNotOffered,
+        RequestError::Preempted,
+    ];
+    let mut found: Vec<_> = new_kinds().iter().map(hex).collect();
+    found.extend([hex(&executed), hex(&errors)]);
+    assert_eq!(found, frozen()[4..]);
 }
 
 #[test]
@@ -159,7 +248,7 @@ fn new_messages_survive_their_encoding() {
             ..
         })) = message
         {
-            deltas += usize::from(matches!(envelope.message, replica::Message::Delta { .. }));
+            deltas += usize::from(matches!(envelope.message, Message::Delta { .. }));
         }
     }
     assert!(deltas > 0);
