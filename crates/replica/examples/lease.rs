@@ -40,6 +40,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // Ada stops renewing, so the lease expires and Bob gets it.
     while !applies(2, acquire("bob"))? {
+        #[expect(clippy::disallowed_methods, reason = "a client may sleep")]
         thread::sleep(Duration::from_millis(10));
     }
     assert!(!applies(
