@@ -89,6 +89,27 @@ pub enum Call {
         /// All concurrent values that the read returned.
         siblings: Vec<Sibling>,
     },
+    /// A write or delete of a single-valued key that applies only if the key has a given value.
+    #[doc(alias = "CAS")]
+    CompareAndSet {
+        /// The value that the key must have, or `None` if the key must be absent.
+        #[serde(with = "text::option", default)]
+        expected: Option<Bytes>,
+        /// The value to write, or `None` for a delete.
+        #[serde(with = "text::option", default)]
+        value: Option<Bytes>,
+        /// Whether the key had the expected value.
+        #[serde(default)]
+        applied: bool,
+    },
+    /// An atomic addition to a value that is a decimal integer in canonical form. An absent key counts as 0.
+    Increment {
+        /// The amount to add.
+        by: i64,
+        /// The value after the addition.
+        #[serde(default)]
+        sum: i64,
+    },
 }
 
 /// One recorded client operation on one key.
@@ -475,6 +496,25 @@ impl fmt::Display for Operation {
             Call::ReadSiblings { siblings } => {
                 write!(f, " read {key} = ")?;
                 show_siblings(f, siblings)?;
+            }
+            Call::CompareAndSet {
+                expected,
+                value,
+                applied,
+            } => {
+                let verb = match (self.completed, applied) {
+                    (None, _) => "tried to change",
+                    (Some(_), true) => "changed",
+                    (Some(_), false) => "failed to change",
+                };
+                let (expected, value) = (shown(expected.as_ref()), shown(value.as_ref()));
+                write!(f, " {verb} {key} from {expected} to {value}")?;
+            }
+            Call::Increment { by, sum } => {
+                write!(f, " incremented {key} by {by}")?;
+                if self.completed.is_some() {
+                    write!(f, " to {sum}")?;
+                }
             }
         }
         if let Call::Write { version, .. } | Call::Read { version, .. } = &self.call

@@ -2,10 +2,11 @@
 //! at one instant between its invocation and its completion.
 //!
 //! The checker examines each key separately, because linearizability is a local property (Herlihy
-//! and Wing, 1990). It considers only the values in [`Call::Write`] and [`Call::Read`], and ignores
-//! versions. A key is absent initially and after a delete. A write with an unknown outcome may take
-//! effect at any time after its invocation, or never. A read that never completed is ignored.
-//! Events with equal times are concurrent.
+//! and Wing, 1990). It considers the values in [`Call::Write`], [`Call::Read`],
+//! [`Call::CompareAndSet`] and [`Call::Increment`], and ignores versions. A key is absent initially
+//! and after a delete. An operation with an unknown outcome may take effect at any time after its
+//! invocation, or never. A read that never completed is ignored. Events with equal times are
+//! concurrent.
 //!
 //! # Algorithms
 //!
@@ -18,6 +19,9 @@
 //! with the resulting value. A read that matches the current value is linearized immediately,
 //! because it changes nothing. The search takes time exponential in the number of overlapping
 //! writes, and linear in the length of the history.
+//!
+//! A key with a compare-and-set or an increment always needs a search. That search tries an
+//! operation with an unknown outcome only directly before an operation that depends on the value.
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +30,7 @@ use std::fmt;
 use super::{Call, History, Operation, OperationId, Violations, Witness};
 
 mod blocks;
+mod conditional;
 
 /// The maximum number of search states (configurations) that [`check`] explores for one key. Each
 /// state takes a few hundred bytes of memory.
@@ -88,6 +93,11 @@ pub fn check_within(
     }
     let mut found = Vec::new();
     for (key, operations) in keys {
+        if let Some(judged) = conditional::judge(&operations, max_configurations) {
+            let violation = |failure: Failure| failure.into_violation(key, |i| operations[i]);
+            found.extend(judged.err().map(violation));
+            continue;
+        }
         let from_nowhere: Vec<Violation> = reads_from_nowhere(&operations).collect();
         if from_nowhere.is_empty() {
             found.extend(check_key(key, &operations, max_configurations).err());
@@ -122,23 +132,9 @@ fn check_key(
     max_configurations: usize,
 ) -> Result<(), Violation> {
     let (steps, sources) = steps(operations);
-    let witness_of = |step: usize| {
-        let (id, operation) = operations[sources[step]];
-        Witness::new(id, operation)
-    };
     let judged = blocks::judge(&steps, max_configurations)
         .unwrap_or_else(|| Search::new(&steps).run(max_configurations));
-    judged.map_err(|failure| match failure {
-        Failure::DeadEnd { prefix, stuck } => Violation::NotLinearizable {
-            key: key.clone(),
-            linearized: prefix.into_iter().map(witness_of).collect(),
-            stuck: witness_of(stuck),
-        },
-        Failure::TooHard { configurations } => Violation::TooHard {
-            key: key.clone(),
-            configurations,
-        },
-    })
+    judged.map_err(|failure| failure.into_violation(key, |step| operations[sources[step]]))
 }
 
 /// An operation as the search sees it.
@@ -198,6 +194,30 @@ enum Failure {
     TooHard {
         configurations: usize,
     },
+}
+
+impl Failure {
+    fn into_violation<'a>(
+        self,
+        key: &Bytes,
+        operation_of: impl Fn(usize) -> (OperationId, &'a Operation),
+    ) -> Violation {
+        let witness_of = |step| {
+            let (id, operation) = operation_of(step);
+            Witness::new(id, operation)
+        };
+        match self {
+            Self::DeadEnd { prefix, stuck } => Violation::NotLinearizable {
+                key: key.clone(),
+                linearized: prefix.into_iter().map(witness_of).collect(),
+                stuck: witness_of(stuck),
+            },
+            Self::TooHard { configurations } => Violation::TooHard {
+                key: key.clone(),
+                configurations,
+            },
+        }
+    }
 }
 
 /// The events of the history as a doubly linked list, from which the steps that have taken effect are
@@ -327,6 +347,17 @@ struct Taken(Box<[u64]>);
 impl Taken {
     fn new(steps: usize) -> Self {
         Self(vec![0; steps.div_ceil(64)].into())
+    }
+
+    fn contains(&self, step: usize) -> bool {
+        self.0[step / 64] & (1 << (step % 64)) != 0
+    }
+
+    fn is_subset(&self, other: &Self) -> bool {
+        self.0
+            .iter()
+            .zip(&other.0)
+            .all(|(own, other)| own & !other == 0)
     }
 
     fn toggle(&mut self, step: usize) {
