@@ -259,6 +259,9 @@ pub enum Message<C = StoredCell> {
         with_knowledge: bool,
         /// The timestamp at which the coordinator will write.
         ballot: Timestamp,
+        /// Whether the coordinator has abandoned the ballot. The replica then stops reserving the
+        /// key for it, and does not reply.
+        is_withdrawn: bool,
     },
     /// Rejects a [`Message::Prepare`] or a [`Message::WriteBack`] because of another ballot.
     Refused {

@@ -8,10 +8,13 @@
 
 use bytes::Bytes;
 use crdt::{ReplicaId, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The number of keys with a fence of their own. Beyond it, the older half share one fence.
 const MAX_KEYS: usize = 1 << 16;
+
+/// The number of withdrawn ballots that are remembered in case their `Prepare` message is late.
+const MAX_WITHDRAWN: usize = 256;
 
 /// The fences of one partition, and the ballots of this node that have no event yet.
 #[derive(Debug, Default)]
@@ -24,6 +27,7 @@ pub(super) struct Fences {
     passed: Timestamp,
     highest: Timestamp,
     open: BTreeSet<Timestamp>,
+    withdrawn: VecDeque<(Timestamp, ReplicaId)>,
     is_unsaved: bool,
 }
 
@@ -32,8 +36,8 @@ pub(super) struct Fences {
 pub(super) struct Fence {
     pub(super) ballot: Timestamp,
     pub(super) owner: ReplicaId,
-    /// When the promise was made, on the monotonic clock.
-    pub(super) promised_ms: u64,
+    /// Since when this replica waits for the ballot's event, on the monotonic clock.
+    pub(super) reserved_ms: Option<u64>,
 }
 
 impl Fences {
@@ -97,6 +101,27 @@ impl Fences {
         true
     }
 
+    /// Stops waiting for the event of a ballot. The promise still holds.
+    pub(super) fn release(&mut self, key: &[u8], ballot: Timestamp, owner: ReplicaId) {
+        let fence = self.by_key.get_mut(key);
+        if let Some(fence) = fence.filter(|f| (f.ballot, f.owner) == (ballot, owner)) {
+            fence.reserved_ms = None;
+        }
+    }
+
+    /// Records that `owner` will issue no event at `ballot`.
+    pub(super) fn withdraw(&mut self, key: &[u8], ballot: Timestamp, owner: ReplicaId) {
+        self.release(key, ballot, owner);
+        if ballot > self.bound(key) {
+            self.withdrawn.truncate(MAX_WITHDRAWN - 1);
+            self.withdrawn.push_front((ballot, owner));
+        }
+    }
+
+    pub(super) fn is_withdrawn(&self, ballot: Timestamp, owner: ReplicaId) -> bool {
+        self.withdrawn.contains(&(ballot, owner))
+    }
+
     /// Raises the fence of every key to `ballot`.
     pub(super) fn raise_all(&mut self, ballot: Timestamp) {
         if ballot > self.shared {
@@ -146,7 +171,7 @@ mod tests {
         Fence {
             ballot: Timestamp(ballot),
             owner: ReplicaId(owner),
-            promised_ms: 0,
+            reserved_ms: None,
         }
     }
 

@@ -6,7 +6,8 @@
 //! may be at too few replicas.
 //!
 //! A ballot that interrupts a write-back leaves its outcome unknown. A replica therefore refuses
-//! other ballots for a while after each promise. Refusing is always safe.
+//! other ballots after a promise, until the coordinator writes back or withdraws its ballot.
+//! Refusing is always safe.
 
 use bytes::Bytes;
 use crdt::{ReplicaId, Timestamp};
@@ -35,10 +36,10 @@ impl<P: Policy> Coordinator<P> {
         key: &Bytes,
         above: Timestamp,
     ) -> Option<Timestamp> {
-        let (owner, promised_ms) = (cx.local.id(), cx.now.elapsed_ms);
+        let (owner, now_ms) = (cx.local.id(), cx.now.elapsed_ms);
         let queue = self.jobs.get(key)?;
         let (paused_until_ms, reported) = (queue.paused_until_ms, queue.fence);
-        if paused_until_ms > promised_ms {
+        if paused_until_ms > now_ms {
             self.jobs.wake_at(paused_until_ms);
             return None;
         }
@@ -55,7 +56,7 @@ impl<P: Policy> Coordinator<P> {
                     Fence {
                         ballot,
                         owner,
-                        promised_ms,
+                        reserved_ms: None,
                     },
                 );
                 cx.fences.open(ballot);
@@ -63,7 +64,7 @@ impl<P: Policy> Coordinator<P> {
             }
             Err(error) => {
                 self.fail_job(cx, key, 0, error);
-                self.jobs.wake_at(promised_ms);
+                self.jobs.wake_at(now_ms);
                 None
             }
         }
@@ -77,16 +78,21 @@ impl<P: Policy> Coordinator<P> {
         ballot: Timestamp,
         query: Query,
     ) {
-        let (from, key, promised_ms) = (crate::node_of(owner), &query.key, cx.now.elapsed_ms);
+        let (from, key) = (crate::node_of(owner), &query.key);
+        if cx.fences.is_withdrawn(ballot, owner) {
+            return;
+        }
         if let Some(queue) = self.jobs.get_mut(key) {
             queue.is_contended = true;
         }
         // The clock has not adopted a ballot beyond the drift bound. Its fence would stop writes.
         let is_acceptable = P::OFFERS_ATOMIC && ballot <= cx.local.clock().last();
+        // The write-back may have overtaken this message.
+        let awaits_event = cx.local.cell(key).and_then(P::time_of) < Some(ballot);
         let fence = Fence {
             ballot,
             owner,
-            promised_ms,
+            reserved_ms: awaits_event.then_some(cx.now.elapsed_ms),
         };
         if is_acceptable && !is_reserved(cx, key, owner) && cx.fences.promise(key, fence) {
             return self.answer_read(cx, from, query);
@@ -281,6 +287,22 @@ impl<P: Policy> Coordinator<P> {
     }
 }
 
+/// Abandons a ballot that has no event, so that the replicas accept other ballots again.
+pub(super) fn withdraw<P: Policy>(cx: &mut Context<P>, key: &Bytes, ballot: Timestamp) {
+    cx.fences.close(ballot);
+    let message = Message::Prepare {
+        read: 0,
+        key: key.clone(),
+        held: 0,
+        with_knowledge: false,
+        ballot,
+        is_withdrawn: true,
+    };
+    for peer in cx.peers().all() {
+        cx.send(peer, message.clone());
+    }
+}
+
 /// Returns whether this replica waits for the event of a ballot that it has promised to a
 /// coordinator other than `owner`.
 ///
@@ -294,6 +316,5 @@ fn is_reserved<P: Policy>(cx: &Context<P>, key: &Bytes, owner: ReplicaId) -> boo
     let patience_ms = cx.config.request_timeout_ms / PATIENCE_DIVISOR;
     holder != crate::node_of(owner)
         && cx.peers().reachable().any(|peer| peer == holder)
-        && cx.now.elapsed_ms < fence.promised_ms.saturating_add(patience_ms)
-        && cx.local.cell(key).and_then(P::time_of) < Some(fence.ballot)
+        && (fence.reserved_ms).is_some_and(|ms| cx.now.elapsed_ms < ms.saturating_add(patience_ms))
 }

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use super::expiry::removes_expired;
 use super::jobs::{Executed, Job, Round};
 use super::pending_reads::{Purpose, Reader};
-use super::{Context, Coordinator, NewWrite, check_reachable, replicas_needed, sessions};
+use super::{Context, Coordinator, NewWrite, ballots, check_reachable, replicas_needed, sessions};
 use crate::{Level, Mode, Policy, RequestError, Verdict};
 
 /// What the first operation of a queue does next.
@@ -118,7 +118,7 @@ impl<P: Policy> Coordinator<P> {
     pub(super) fn end_round(&mut self, cx: &mut Context<P>, key: &Bytes) {
         let round = self.jobs.get_mut(key).and_then(|queue| queue.round.take());
         if let Some(ballot) = round.and_then(|round| round.ballot) {
-            cx.fences.close(ballot);
+            ballots::withdraw(cx, key, ballot);
         }
     }
 

@@ -266,6 +266,7 @@ impl<P: Policy> PendingRead<P> {
                 held,
                 with_knowledge,
                 ballot: *ballot,
+                is_withdrawn: false,
             },
             (_, Some(known)) => Message::ReadSince {
                 read,

@@ -64,7 +64,9 @@ impl<P: Policy> Coordinator<P> {
         let outcome = reader.outcome(cx, &pending.key, pending.replies.len() + 1, pending.met);
         // The causal context lets the listing say that the key is absent.
         let listing = Arc::new(cx.local.replica().list_known(pending.key.clone()));
-        let is_confirmed = confirms(cx, &listing);
+        // This write-back must not overtake that of a round, because it would end the reservations.
+        let round = self.jobs.get(&pending.key).and_then(|q| q.round.as_ref());
+        let is_confirmed = confirms(cx, &listing) && round.is_none_or(|r| r.results.is_empty());
         let mut back = WriteBack::new(reader.request, listing);
         back.read = Some((reader, outcome));
         pending.purpose = Some(Purpose::WriteBack(Box::new(back)));
@@ -132,6 +134,14 @@ pub(crate) fn answer_write_back<P: Policy>(
     read: u64,
     listing: &StoreListing<P::Cell>,
 ) {
+    // Another node's write-back of the event does not spare its coordinator this confirmation.
+    if let Listing::Key(written) = listing
+        && let Some(fence) = cx.fences.of_key(written.key())
+        && crate::node_of(fence.owner) == from
+        && let Some(time) = P::time_of(written.cell())
+    {
+        cx.fences.release(written.key(), time, fence.owner);
+    }
     let answer = match listing {
         Listing::Key(written) if !confirms(cx, listing) => {
             cx.counters.fenced_writes += 1;

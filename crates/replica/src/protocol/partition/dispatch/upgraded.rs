@@ -59,11 +59,18 @@ impl<P: Policy> Partition<P> {
                 self.coordinator.answer_read(cx, from, query);
             }
             Message::Prepare {
+                key,
+                ballot,
+                is_withdrawn: true,
+                ..
+            } => cx.fences.withdraw(&key, ballot, sender),
+            Message::Prepare {
                 read,
                 key,
                 held,
                 with_knowledge,
                 ballot,
+                is_withdrawn: false,
             } => {
                 let query = query(read, key, held, with_knowledge, None);
                 self.coordinator.answer_prepare(cx, sender, ballot, query);
