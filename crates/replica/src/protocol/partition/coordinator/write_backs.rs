@@ -79,12 +79,20 @@ impl<P: Policy> Coordinator<P> {
 
     /// Sends the result to the replicas that have not confirmed.
     pub(super) fn send_write_back(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(Purpose::WriteBack(back)) = self.reads.purpose(read) else {
+        let Some(pending) = self.reads.get(read) else {
             return;
+        };
+        let Some(Purpose::WriteBack(back)) = &pending.purpose else {
+            return;
+        };
+        // A fence must judge the result itself. Without fences, any later state confirms it too.
+        let listing = match P::OFFERS_ATOMIC {
+            true => Arc::clone(&back.listing),
+            false => Arc::new(cx.local.replica().list_known(pending.key.clone())),
         };
         for peer in cx.peers().all() {
             if !back.confirmed.iter().any(|id| crate::node_of(*id) == peer) {
-                let listing = Arc::clone(&back.listing);
+                let listing = Arc::clone(&listing);
                 cx.send(peer, Message::WriteBack { read, listing });
             }
         }
