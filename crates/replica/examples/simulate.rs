@@ -1,11 +1,12 @@
 //! Runs the deterministic simulator on one store for a range of seeds, and prints each violation
 //! with the command that reproduces it.
 //!
-//! The commands below test the majority store, test a gossip store of 1,000 nodes, and minimise the
-//! run of seed 17 if it fails.
+//! The commands below test the majority store, test atomic operations, test a gossip store of 1,000
+//! nodes, and minimise the run of seed 17 if it fails.
 //!
 //! ```text
 //! cargo run --release -p replica --example simulate -- --system A --seeds 0..1000
+//! cargo run --release -p replica --example simulate -- --feature atomic --seeds 0..2000
 //! cargo run --release -p replica --example simulate -- --system E --nodes 1000 --fanout 5 --loss 0.1
 //! cargo run --release -p replica --example simulate -- --system A --seeds 17..18 --shrink
 //! ```
@@ -18,7 +19,7 @@
 
 use clap::Parser;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use replica::sim::{Campaign, Report, System, record_seed, run_seed, shrink};
+use replica::sim::{Campaign, Feature, Report, Schedule, System, record_seed, shrink};
 use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -36,6 +37,9 @@ struct Options {
     /// or L (clients use the linearizable level).
     #[arg(long, default_value = "A", value_parser = parse_system)]
     system: System,
+    /// The feature to simulate instead of a store: atomic, expiry, deltas or tables.
+    #[arg(long, conflicts_with = "system", value_parser = parse_feature)]
+    feature: Option<Feature>,
     /// The range of seeds to run, as FROM..TO. TO is excluded.
     #[arg(long, default_value = "0..100", value_parser = parse_range)]
     seeds: std::ops::Range<u64>,
@@ -99,8 +103,8 @@ fn main() {
     let mut reports: Vec<Report> = Vec::new();
     let mut violations = 0;
     for seed in options.seeds.clone() {
-        let mut report = run_seed(seed, &campaign);
-        if !options.once && run_seed(seed, &campaign).trace_hash != report.trace_hash {
+        let mut report = record(seed, &campaign, &options).0;
+        if !options.once && record(seed, &campaign, &options).0.trace_hash != report.trace_hash {
             report
                 .violations
                 .push("the seed does not replay: two runs differ".into());
@@ -119,17 +123,7 @@ fn main() {
         reports.push(report);
     }
     bar.finish_and_clear();
-    match options.json {
-        true => say(&figures::summary(&campaign, &reports, violations)),
-        false => {
-            say(&figures::table(&campaign, &reports).trim_end());
-            let (system, seeds) = (options.system.letter(), &options.seeds);
-            let (start, end) = (seeds.start, seeds.end);
-            say(&format_args!(
-                "system {system}, seeds {start}..{end}: {violations} violations"
-            ));
-        }
-    }
+    summarise(&campaign, &options, &reports, violations);
     if let Some(path) = options.svg
         && let Err(error) = std::fs::write(&path, plot::svg(&reports))
     {
@@ -137,6 +131,30 @@ fn main() {
         std::process::exit(2);
     }
     std::process::exit(i32::from(violations > 0));
+}
+
+fn summarise(campaign: &Campaign, options: &Options, reports: &[Report], violations: usize) {
+    let missing = figures::missing(campaign, options.feature, reports);
+    if options.json {
+        return say(&figures::summary(reports, &missing, violations));
+    }
+    say(&figures::table(reports, &missing).trim_end());
+    let workload = match options.feature {
+        Some(feature) => format!("feature {feature}"),
+        None => format!("system {}", options.system.letter()),
+    };
+    let seeds = &options.seeds;
+    say(&format_args!(
+        "{workload}, seeds {seeds:?}: {violations} violations"
+    ));
+}
+
+fn record(seed: u64, campaign: &Campaign, options: &Options) -> (Report, Option<Schedule>) {
+    let Some(feature) = options.feature else {
+        return record_seed(seed, campaign);
+    };
+    let (report, schedule) = feature.record_seed(seed, campaign);
+    (report, Some(schedule))
 }
 
 /// Prints a line. If nobody reads on (`simulate | head`), there is nothing left to do.
@@ -148,7 +166,7 @@ fn say(line: &impl Display) {
 
 /// Prints the small schedule as a test: with `--json` as a line of its own on standard error.
 fn print_shrunk(seed: u64, campaign: &Campaign, options: &Options) {
-    let (_, schedule) = record_seed(seed, campaign);
+    let (_, schedule) = record(seed, campaign, options);
     let fails = |report: &Report| !report.violations.is_empty();
     // Where it is a panic that fails, every run would print it.
     let hook = std::panic::take_hook();
@@ -167,6 +185,12 @@ fn parse_system(text: &str) -> Result<System, String> {
     let system = letters.next().and_then(System::of_letter);
     let system = system.filter(|_| letters.next().is_none());
     system.ok_or_else(|| format!("{text:?} is none of A, B, C, D, E, L"))
+}
+
+fn parse_feature(text: &str) -> Result<Feature, String> {
+    let names = Feature::ALL.iter().map(Feature::to_string);
+    let names = names.collect::<Vec<_>>().join(", ");
+    Feature::of_name(text).ok_or_else(|| format!("{text:?} is none of {names}"))
 }
 
 fn parse_range(text: &str) -> Result<std::ops::Range<u64>, String> {

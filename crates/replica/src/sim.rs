@@ -12,6 +12,10 @@
 //!   consistency level, and the replicas must converge within a time limit. Without this check, a
 //!   cluster that does nothing would pass.
 //!
+//! [`run_seed`] simulates a [`System`] on nodes that are not
+//! [upgraded](crate::Node::handle_upgraded). [`Feature`] simulates atomic operations, expiry, deltas
+//! and tables under the same faults.
+//!
 //! ```
 //! use replica::sim::{Campaign, run_seed};
 //!
@@ -22,6 +26,7 @@
 #![doc(alias = "deterministic simulation")]
 
 mod campaign;
+mod feature;
 mod history;
 mod mints;
 mod network;
@@ -37,9 +42,10 @@ mod system;
 mod workload;
 
 pub use campaign::{Campaign, record_seed, run_seed};
+pub use feature::Feature;
 pub use history::{Action, History, Operation};
 pub use network::Network;
-pub use oracle::{CausalOracle, LwwOracle, Oracle, Simulated};
+pub use oracle::{CausalOracle, LwwOracle, Oracle, RegisterOracle, Simulated};
 pub use probes::Probes;
 pub use report::{Course, DiskFaults, NamedWrites, Report};
 pub use schedule::{Schedule, Step};

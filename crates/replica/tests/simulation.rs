@@ -7,6 +7,8 @@ use replica::storage::CommitFault;
 use replica::{Command, Config, NodeId};
 use std::io::Write as _;
 
+#[path = "simulation/features.rs"]
+mod features;
 #[path = "simulation/found.rs"]
 mod found;
 #[path = "simulation/printing.rs"]

@@ -1,6 +1,6 @@
 //! What a campaign has measured, as JSON and as a table.
 
-use replica::sim::{Campaign, Lag, Probes, Report};
+use replica::sim::{Campaign, Feature, Lag, Probes, Report};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 
@@ -26,7 +26,7 @@ pub(crate) fn of_seed(report: &Report) -> Value {
 }
 
 /// All seeds.
-pub(crate) fn summary(campaign: &Campaign, reports: &[Report], violations: usize) -> Value {
+pub(crate) fn summary(reports: &[Report], missing: &[&str], violations: usize) -> Value {
     let rounds = sorted(reports, |r| r.rounds.len() as u64);
     let times = sorted(reports, |r| r.converge_ms);
     let probes = probes_of(reports);
@@ -45,7 +45,7 @@ pub(crate) fn summary(campaign: &Campaign, reports: &[Report], violations: usize
         "client_retries": total(reports, |r| r.named.retries),
         "staleness": staleness(&sorted_lags(reports)),
         "reached": Value::Object(reached.collect()),
-        "never_reached": missing(campaign, probes),
+        "never_reached": missing,
     })
 }
 
@@ -64,7 +64,7 @@ fn staleness(lags: &[Lag]) -> Value {
 }
 
 /// All seeds, for people.
-pub(crate) fn table(campaign: &Campaign, reports: &[Report]) -> String {
+pub(crate) fn table(reports: &[Report], missing: &[&str]) -> String {
     let mut out = String::new();
     let mut row = |name: &str, values: &[u64]| {
         let [half, most, all] = [50, 99, 100].map(|percent| percentile(values, percent));
@@ -108,7 +108,6 @@ pub(crate) fn table(campaign: &Campaign, reports: &[Report]) -> String {
     for (path, times) in probes.all() {
         let _ = writeln!(out, "{path:<34} {times:>12}");
     }
-    let missing = missing(campaign, probes);
     if !missing.is_empty() {
         let _ = writeln!(out, "\nnever reached: {}", missing.join(", "));
     }
@@ -137,10 +136,15 @@ fn probes_of(reports: &[Report]) -> Probes {
 }
 
 /// The paths that the runs could have taken and have not. Where one write spreads there is nothing to be taken.
-fn missing(campaign: &Campaign, probes: Probes) -> Vec<&'static str> {
-    match campaign.spread {
-        true => Vec::new(),
-        false => probes.missing(campaign.system),
+pub(crate) fn missing(
+    campaign: &Campaign,
+    feature: Option<Feature>,
+    reports: &[Report],
+) -> Vec<&'static str> {
+    match feature {
+        Some(feature) => probes_of(reports).missing_of(feature),
+        None if campaign.spread => Vec::new(),
+        None => probes_of(reports).missing(campaign.system),
     }
 }
 

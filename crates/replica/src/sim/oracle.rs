@@ -1,13 +1,19 @@
 //! The oracle: every event that was ever minted, and what each node ought to show for it.
 
+mod register;
+
 use bytes::Bytes;
 use crdt::{
-    CausalContext, Cell as _, Dot, DotStore as _, Knows as _, LwwCell, LwwEntry, ReplicaId,
-    Timestamp,
+    CausalContext, Cell as _, Dot, DotStore as _, Knows as _, Lattice as _, LwwCell, LwwEntry,
+    ReplicaId, Timestamp,
 };
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
+pub use register::RegisterOracle;
+
+use crate::policies::expiring::{Clear, ExpiringValue};
+use crate::policies::table::Table;
 use crate::{CausalValue, CausalWrite, Lww, MultiValue, Partition, Policy};
 
 /// A [`Policy`] that the simulator can run, because it has an [`Oracle`] to check the replicas
@@ -43,6 +49,11 @@ pub trait Oracle<P: Policy + ?Sized>: Default + Debug {
     where
         P: Sized;
 
+    /// Records that a replica has sent the write `dot` of `key`. The simulator calls this method
+    /// before [`note_minted`](Self::note_minted) for an upgraded node, which may issue writes and
+    /// trim them from its log in one step. The default implementation does nothing.
+    fn note_sent(&mut self, _dot: Dot, _key: &Bytes) {}
+
     /// Checks one replica against the model.
     ///
     /// Every stored dot must be in the replica's causal context (invariant I1). The event log must
@@ -58,21 +69,32 @@ pub trait Oracle<P: Policy + ?Sized>: Default + Debug {
 
 /// How many events of each identity an oracle has recorded.
 #[derive(Debug, Default)]
-struct Minted(BTreeMap<ReplicaId, u64>);
+struct Minted {
+    counts: BTreeMap<ReplicaId, u64>,
+    /// The keys of the events that were sent but are not recorded yet.
+    sent: BTreeMap<Dot, Bytes>,
+}
 
 impl Minted {
+    fn note_sent(&mut self, dot: Dot, key: &Bytes) {
+        if self.counts.get(&dot.replica) < Some(&dot.counter) {
+            self.sent.insert(dot, key.clone());
+        }
+    }
+
     /// The events that the owner has minted since it was looked at last, with their keys.
     fn news<P: Policy>(&mut self, partition: &Partition<P>) -> Result<Vec<(Dot, Bytes)>, String> {
         let Some(id) = partition.incarnation() else {
             return Ok(Vec::new());
         };
         let replica = partition.replica();
-        let recorded = self.0.entry(id).or_insert(0);
+        let recorded = self.counts.entry(id).or_insert(0);
         let news = *recorded + 1..=replica.own_counter();
         *recorded = replica.own_counter().max(*recorded);
         news.map(|counter| {
             let dot = Dot::new(id, counter);
-            let key = replica.log().key(dot);
+            let sent = self.sent.remove(&dot);
+            let key = replica.log().key(dot).or(sent.as_ref());
             let key = key.ok_or(format!("I4: {dot} was minted without a key"))?;
             Ok((dot, key.clone()))
         })
@@ -178,9 +200,29 @@ impl<W: CausalWrite> Simulated for CausalValue<W> {
     type Oracle = CausalOracle;
 
     fn shown(cell: &W::Store) -> Option<Bytes> {
-        let bytes = postcard::to_stdvec(cell).expect("cells serialise into memory");
-        cell.is_visible().then(|| bytes.into())
+        encoded(cell)
     }
+}
+
+impl<W: CausalWrite<Store: Clear>> Simulated for ExpiringValue<W> {
+    type Oracle = CausalOracle;
+
+    fn shown(cell: &Self::Cell) -> Option<Bytes> {
+        encoded(cell)
+    }
+}
+
+impl Simulated for Table {
+    type Oracle = CausalOracle;
+
+    fn shown(cell: &Self::Cell) -> Option<Bytes> {
+        encoded(cell)
+    }
+}
+
+fn encoded(cell: &(impl crdt::Cell + serde::Serialize)) -> Option<Bytes> {
+    let bytes = postcard::to_stdvec(cell).expect("cells serialise into memory");
+    cell.is_visible().then(|| bytes.into())
 }
 
 /// The [`Oracle`] for stores that order writes by causality instead of by timestamp. It records
@@ -201,11 +243,22 @@ struct Minting {
     is_live: bool,
     /// The events of the key that were obsolete at its writer then.
     obsolete: CausalContext,
+    /// The writer's last event for the key in the same step. An upgraded node can execute several
+    /// operations in one step, and the oracle sees only the state after all of them.
+    last: Dot,
 }
 
 impl<P: Policy> Oracle<P> for CausalOracle {
+    fn note_sent(&mut self, dot: Dot, key: &Bytes) {
+        self.minted.note_sent(dot, key);
+    }
+
     fn note_minted(&mut self, partition: &Partition<P>) -> Result<(), String> {
-        for (dot, key) in self.minted.news(partition)? {
+        let news = self.minted.news(partition)?;
+        for (dot, key) in news.iter().cloned() {
+            let last = news.iter().rfind(|(_, other)| *other == key);
+            let last = last.filter(|_| partition.is_upgraded());
+            let last = last.map_or(dot, |(last, _)| *last);
             let cell = partition.replica().map().get(&key);
             let events = self.by_key.entry(key.clone()).or_default();
             let known = partition.replica().events_of_key(&key);
@@ -213,7 +266,14 @@ impl<P: Policy> Oracle<P> for CausalOracle {
             let before = events.keys().copied();
             let obsolete = before.filter(|e| known.knows(*e) && !is_live(*e)).collect();
             let is_live = is_live(dot);
-            events.insert(dot, Minting { is_live, obsolete });
+            events.insert(
+                dot,
+                Minting {
+                    is_live,
+                    obsolete,
+                    last,
+                },
+            );
         }
         Ok(())
     }
@@ -225,11 +285,23 @@ impl<P: Policy> Oracle<P> for CausalOracle {
             .map_err(|violation| format!("{node}: {violation}"))?;
         for (key, events) in &self.by_key {
             let known = replica.events_of_key(key);
-            let known: Vec<_> = events.iter().filter(|(e, _)| known.knows(**e)).collect();
+            let seen: Vec<_> = events.iter().filter(|(e, _)| known.knows(**e)).collect();
+            let (mut obsolete, mut undecided) =
+                (CausalContext::default(), CausalContext::default());
+            for (dot, minting) in &seen {
+                if known.knows(minting.last) {
+                    obsolete.join(&minting.obsolete);
+                } else {
+                    undecided.join(&minting.obsolete);
+                    undecided.insert(**dot);
+                }
+            }
             let cell = replica.map().get(key);
-            for (dot, minting) in &known {
-                let mut others = known.iter();
-                let is_obsolete = others.any(|(_, other)| other.obsolete.knows(**dot));
+            for (dot, minting) in &seen {
+                let is_obsolete = obsolete.knows(**dot);
+                if !is_obsolete && undecided.knows(**dot) {
+                    continue;
+                }
                 let expected = minting.is_live && !is_obsolete;
                 let is_live = cell.is_some_and(|cell| cell.is_live(**dot));
                 let may_be_obsolete = || {

@@ -94,7 +94,7 @@ pub(super) fn replay(schedule: &Schedule) -> Report {
     }
 }
 
-fn replay_with<P: Simulated>(schedule: &Schedule, workload: impl Workload<P>) -> Report {
+pub(super) fn replay_with<P: Simulated>(schedule: &Schedule, workload: impl Workload<P>) -> Report {
     let steps = Vec::new();
     let start = Schedule {
         steps,
@@ -290,6 +290,8 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             // A node that is paused hears nothing.
             Step::Hint { .. } | Step::RaiseHorizon { .. } => {}
             Step::Run { ms } => simulation.run_for(*ms),
+            Step::Upgrade(node) => simulation.upgrade(*node),
+            Step::UpgradeAll => simulation.upgrade_all(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! The rare paths of runs: which there are, and which a system can take.
 
+use super::feature::Feature;
 use super::report::{Course, DiskFaults, NamedWrites, Report};
 use super::system::System;
 use crate::Counters;
@@ -40,6 +41,16 @@ impl Probes {
         let missing = missing.filter(|(path, times)| *times == 0 && applies(system, path));
         missing.map(|(path, _)| path).collect()
     }
+
+    /// Returns the names of the paths that matter to `feature` but that no run took.
+    pub fn missing_of(&self, feature: Feature) -> Vec<&'static str> {
+        let matters = |path| FAULT_PATHS.contains(path) || paths_of(feature).contains(path);
+        let all = self.all();
+        let missing = all
+            .iter()
+            .filter(|(path, times)| *times == 0 && matters(path));
+        missing.map(|(path, _)| *path).collect()
+    }
 }
 
 fn of_nodes(counters: Counters) -> Vec<(&'static str, u64)> {
@@ -73,7 +84,13 @@ fn of_nodes(counters: Counters) -> Vec<(&'static str, u64)> {
         messages_sent_again,
         times_ahead,
         refused_by_clock,
-        ..
+        atomic_rounds,
+        ballots_refused,
+        fenced_writes,
+        deltas_sent,
+        deltas_refused,
+        keys_expired,
+        remains_forgotten,
     } = counters;
     vec![
         ("writes minted again", writes_minted_again),
@@ -105,6 +122,13 @@ fn of_nodes(counters: Counters) -> Vec<(&'static str, u64)> {
         ("messages sent again", messages_sent_again),
         ("times ahead", times_ahead),
         ("writes refused by clocks", refused_by_clock),
+        ("atomic rounds", atomic_rounds),
+        ("ballots refused", ballots_refused),
+        ("writes below a fence", fenced_writes),
+        ("deltas sent", deltas_sent),
+        ("deltas refused", deltas_refused),
+        ("keys expired", keys_expired),
+        ("remains forgotten", remains_forgotten),
     ]
 }
 
@@ -167,9 +191,29 @@ fn of_course(course: Course) -> Vec<(&'static str, u64)> {
     ]
 }
 
+/// The paths that show that the runs of a feature had faults.
+const FAULT_PATHS: [&str; 6] = [
+    "incarnations closed",
+    "transfer chunks",
+    "messages sent again",
+    "failed commits",
+    "disks rolled back",
+    "pauses",
+];
+
+const fn paths_of(feature: Feature) -> &'static [&'static str] {
+    match feature {
+        Feature::Atomic => &["atomic rounds", "ballots refused", "writes below a fence"],
+        Feature::Expiry => &["keys expired", "remains forgotten", "atomic rounds"],
+        Feature::Deltas | Feature::Tables => &["deltas sent", "deltas refused"],
+    }
+}
+
 /// Whether runs of a system can take a path.
 fn applies(system: System, path: &str) -> bool {
     match path {
+        // The nodes of a system are not upgraded.
+        _ if Feature::ALL.iter().any(|f| paths_of(*f).contains(&path)) => false,
         // Only clients of C have sessions; those of D write above what they have read.
         "session waits" => matches!(system, System::Causal | System::Siblings),
         // Only level `Linearizable` writes back, which the callers' timestamps, sessions, siblings and gossip

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use super::feature::Feature;
 use super::simulation::{Lag, Round};
 use super::system::System;
 use crate::Counters;
@@ -199,11 +200,14 @@ impl fmt::Display for Report {
         for violation in self.violations.iter().take(5) {
             writeln!(f, "  {violation}")?;
         }
+        let workload = match self.setting.split(',').next().and_then(Feature::of_name) {
+            Some(feature) => format!("--feature {feature}"),
+            None => format!("--system {}", self.system.letter()),
+        };
         write!(
             f,
-            "  replay with: cargo run --release -p replica --example simulate -- --system {} \
+            "  replay with: cargo run --release -p replica --example simulate -- {workload} \
              --seeds {}..{} (--shrink prints it as a small test)",
-            self.system.letter(),
             self.seed,
             self.seed + 1
         )

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 mod printing;
 
+use super::feature::Feature;
 use super::network::Network;
 use super::player;
 use super::report::Report;
@@ -196,6 +197,11 @@ pub enum Step {
         /// The duration, in virtual milliseconds.
         ms: u64,
     },
+    /// The node learns that [all nodes are upgraded](crate::Node::handle_upgraded). It forgets that
+    /// if it loses its disk. Skipped if the node is down or paused.
+    Upgrade(NodeId),
+    /// Every node learns that all nodes are upgraded, now and whenever it starts.
+    UpgradeAll,
 }
 
 /// A simulation run written as a list of steps, which can be replayed and
@@ -225,6 +231,8 @@ pub enum Step {
 pub struct Schedule {
     /// The store to simulate. It selects the client workload and the guarantees to check.
     pub system: System,
+    /// The feature to simulate. If set, it replaces the workload and the guarantees of `system`.
+    pub feature: Option<Feature>,
     /// The seed for replica IDs and for the network's random behaviour.
     pub seed: u64,
     /// The configuration that all nodes share. The simulator sets its `node` field for each node.
@@ -252,6 +260,7 @@ impl Schedule {
     pub fn new(system: System, seed: u64, node: Config) -> Self {
         Self {
             system,
+            feature: None,
             seed,
             node,
             network: Network::default(),
@@ -265,15 +274,38 @@ impl Schedule {
     ///
     /// # Panics
     /// Panics if the configuration is invalid.
+    #[inline]
     pub fn run(&self) -> Report {
-        player::replay(self)
+        match self.feature {
+            Some(feature) => feature.replay(self),
+            None => player::replay(self),
+        }
+    }
+
+    /// Returns whether the network is reliable, and only clients act on upgraded nodes.
+    pub(super) fn is_free_of_faults(&self) -> bool {
+        let mut steps = self.steps.iter().map(|(_, step)| step);
+        self.network == Network::default()
+            && steps.next() == Some(&Step::UpgradeAll)
+            && steps.all(|step| {
+                matches!(
+                    step,
+                    Step::Write { .. }
+                        | Step::WriteOne { .. }
+                        | Step::Read { .. }
+                        | Step::Run { .. }
+                        | Step::Calm
+                )
+            })
     }
 
     /// The cluster and its network in one line.
     pub(super) fn setting(&self) -> String {
         let (config, network) = (&self.node, &self.network);
+        let feature = self.feature.map(|feature| format!("{feature}, "));
         format!(
-            "{} nodes, K {}, W {}, R {}, P {}, {:?}, loss {}, duplication {}, latency {} ms, stragglers {}",
+            "{}{} nodes, K {}, W {}, R {}, P {}, {:?}, loss {}, duplication {}, latency {} ms, stragglers {}",
+            feature.unwrap_or_default(),
             config.nodes,
             config.replication_factor,
             config.write_quorum,

@@ -228,12 +228,13 @@ fn keep_nodes(step: &mut Step, is_kept: impl Fn(NodeId) -> bool) -> bool {
         | Step::Recover(node)
         | Step::LoseTail(node)
         | Step::Image(node)
+        | Step::Upgrade(node)
         | Step::Pause(node)
         | Step::Resume(node)
         | Step::FreezeClock(node)
         | Step::ThawClock(node)
         | Step::RollBack(node) => is_kept(*node),
-        Step::Heal | Step::Calm | Step::Run { .. } => true,
+        Step::Heal | Step::Calm | Step::UpgradeAll | Step::Run { .. } => true,
     }
 }
 
@@ -272,11 +273,12 @@ fn map_nodes(step: &mut Step, to: impl Fn(NodeId) -> NodeId) {
         | Step::Recover(node)
         | Step::LoseTail(node)
         | Step::Image(node)
+        | Step::Upgrade(node)
         | Step::Pause(node)
         | Step::Resume(node)
         | Step::FreezeClock(node)
         | Step::ThawClock(node)
         | Step::RollBack(node) => *node = to(*node),
-        Step::Heal | Step::Calm | Step::Run { .. } => {}
+        Step::Heal | Step::Calm | Step::UpgradeAll | Step::Run { .. } => {}
     }
 }

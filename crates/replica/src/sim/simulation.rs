@@ -117,6 +117,9 @@ pub struct Simulation<P: Simulated = Lww> {
     paused_ms: u64,
     /// What has waited for nodes that were paused.
     held: u64,
+    /// Whether any node has been upgraded, and whether every node is upgraded when it starts.
+    is_ever_upgraded: bool,
+    starts_upgraded: bool,
 }
 
 /// The node that was asked, and what it has answered.
@@ -170,6 +173,8 @@ impl<P: Simulated> Simulation<P> {
             past: Vec::new(),
             paused_ms: 0,
             held: 0,
+            is_ever_upgraded: false,
+            starts_upgraded: false,
             config,
         };
         for node in (1..=nodes).map(NodeId) {
@@ -420,6 +425,9 @@ impl<P: Simulated> Simulation<P> {
         }
         if let Some(node) = self.nodes.get(&id).and_then(|n| n.node.as_ref()) {
             self.mints.note(node, self.now_ms);
+        }
+        if self.is_ever_upgraded {
+            self.note_sent(&ready.outputs);
         }
         match self.config.checks_every_step {
             true => self.check_step(id),

@@ -17,7 +17,7 @@ use crate::storage::CommitFault;
 use crate::{ClockKind, Config, Gossip, Lww, NodeId};
 
 /// Which faults a seed has on.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Faults {
     partitions: bool,
     crashes: bool,
@@ -35,6 +35,20 @@ pub(super) struct Faults {
     stalls: bool,
     /// Entries that are lost silently, and machines and disks that come back after they were replaced.
     mishaps: bool,
+}
+
+impl Faults {
+    pub(super) const fn has_partitions(&self) -> bool {
+        self.partitions
+    }
+
+    /// Returns no faults, with all operations on one key.
+    pub(super) fn only_contention() -> Self {
+        Self {
+            hot_spot: true,
+            ..Self::default()
+        }
+    }
 }
 
 /// Draws the cluster and the faults: swarm style, so that some runs have one fault in abundance.

@@ -8,20 +8,31 @@ use super::simulation::{Simulation, Ticket};
 use crate::check::{Call, History, OperationId, Version};
 use crate::{Command, Level, NodeId, Outcome, RequestError};
 
+mod atomic;
+mod clients;
+mod deadlines;
+mod elements;
 mod gossips;
 mod linearizable;
 mod majority;
 mod retries;
 mod sessions;
+mod sets;
 mod siblings;
+mod tables;
 mod timestamped;
 
+pub(super) use atomic::Atomic;
+pub(super) use clients::Clients;
+pub(super) use deadlines::{EXTENSION, ExpiringRegisters, LEASE, LEASE_MS};
 pub(super) use gossips::Gossips;
 pub(super) use linearizable::Linearizable;
 pub(super) use majority::Majority;
 pub(super) use retries::Names;
 pub(super) use sessions::Sessions;
+pub(super) use sets::{ExpiringSets, LargeSets};
 pub(super) use siblings::Siblings;
+pub(super) use tables::Tables;
 pub(super) use timestamped::Timestamped;
 
 /// An operation that is drawn, whatever the system.
@@ -106,6 +117,14 @@ pub(super) trait Workload<P: Simulated> {
 
     /// Takes the answers that have come.
     fn poll(&mut self, simulation: &mut Simulation<P>);
+
+    /// Observes the converged cluster before the liveness check writes to it.
+    fn note_converged(&mut self, _: &mut Simulation<P>) {}
+
+    /// Describes the failed requests, for a run in which none may fail.
+    fn failures(&self) -> Vec<String> {
+        Vec::new()
+    }
 
     /// What must be true once all is quiet.
     fn check(&mut self, simulation: &mut Simulation<P>, keys: &[Bytes]) -> Vec<String>;

@@ -220,6 +220,12 @@ impl<P: Policy> Partition<P> {
         own.unwrap_or_default().saturating_sub(self.cx.now.unix_ms)
     }
 
+    /// Returns whether this node keeps a fence or the history of a large value.
+    #[cfg(feature = "sim")]
+    pub(crate) fn has_fences_or_histories(&self) -> bool {
+        self.cx.fences.has_pending() || self.cx.local.has_histories()
+    }
+
     /// Returns the pending request for which this node sends `message`, for request tracing.
     pub(crate) fn request_behind_question(&self, message: &Message<P::Cell>) -> Option<RequestId> {
         self.coordinator.request_behind_query(message)

@@ -27,7 +27,9 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         // Whoever lacks something may fetch the damage with it.
         let (_, is_settled) = self.simulation.run_rounds(limit_ms);
         let mut held = self.simulation.held(key).into_iter();
-        let shows = held.any(|(owner, cell)| owner == node && cell.is_visible());
+        // Expiry would remove the entry everywhere before an audit finds the damage.
+        let stays = |cell: &P::Cell| P::deadline(cell).is_none() && !P::has_remains(cell);
+        let shows = held.any(|(owner, cell)| owner == node && cell.is_visible() && stays(&cell));
         if !has_ended || !is_settled || !shows || !self.may_lose_data(node) {
             return;
         }

@@ -61,6 +61,9 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         self.simulation.network = Network::default();
         self.simulation.heal_disks();
         self.simulation.heal_clocks();
+        if self.schedule.feature.is_some() {
+            self.simulation.upgrade_all();
+        }
         while let Some(down) = self.down.first() {
             self.bring_back(down.node, true);
         }
@@ -96,12 +99,16 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         }
         let (mut named, mut live_rounds) = (NamedWrites::default(), 0);
         if converged {
+            self.workload.note_converged(&mut self.simulation);
             live_rounds = self.check_liveness();
             found.extend(self.judge_names(&mut named));
             self.simulation.check_all();
             self.simulation.check_final();
             let keys = keys(self.schedule.node.nodes);
             found.extend(self.workload.check(&mut self.simulation, &keys));
+            if self.schedule.is_free_of_faults() {
+                found.extend(self.workload.failures());
+            }
         } else {
             found.extend(self.not_converged());
         }

@@ -140,6 +140,10 @@ impl fmt::Display for Schedule {
         if self.settle_ms != 120_000 {
             writeln!(f, "    schedule.settle_ms = {};", self.settle_ms)?;
         }
+        if let Some(feature) = self.feature {
+            let path = "replica::sim::Feature";
+            writeln!(f, "    schedule.feature = Some({path}::{feature:?});")?;
+        }
         if self.mixes {
             writeln!(f, "    schedule.mixes = true;")?;
         }

@@ -1,13 +1,13 @@
 //! What is looked at from outside: whether the cluster has settled, and whether the invariants hold.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Closed, Knowledge, Lattice as _};
+use crdt::{CausalContext, Closed, Knowledge, Lattice as _, Listing};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Round, Simulation};
 use crate::sim::network::Network;
 use crate::sim::oracle::{Oracle as _, Simulated, check_pair};
-use crate::{Node, NodeId, Partition, PartitionId, State};
+use crate::{Node, NodeId, NodeMessage, NodeOutput, Partition, PartitionId, State};
 
 /// All of a partition that is compared with the oracle and with other owners. No snapshot of its map: that would keep it from
 /// ever being changed in place.
@@ -183,6 +183,24 @@ impl<P: Simulated> Simulation<P> {
     /// The owners of each partition.
     pub(in crate::sim) const fn owners(&self) -> &BTreeMap<PartitionId, Vec<NodeId>> {
         &self.owners
+    }
+
+    /// Tells the oracles the keys of the events in the outgoing messages.
+    pub(super) fn note_sent(&mut self, outputs: &[NodeOutput<P>]) {
+        for output in outputs {
+            if let NodeOutput::Send { message, .. } = output
+                && let NodeMessage::Partition {
+                    partition,
+                    envelope,
+                } = message
+                && let [Listing::Key(listing)] = envelope.message.listings()
+            {
+                let oracle = self.oracles.entry(*partition).or_default();
+                for dot in listing.covered() {
+                    oracle.note_sent(*dot, listing.key());
+                }
+            }
+        }
     }
 
     /// The oracle has to see every event before logs are trimmed.

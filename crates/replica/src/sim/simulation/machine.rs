@@ -143,7 +143,12 @@ impl<P: Simulated> Simulation<P> {
             let changes = vec![(Table::Cells, key.to_vec(), None)];
             sim_node.is_damaged = sim_node.commit(partition, &WriteBatch { changes }).is_ok();
         }
-        self.restart(node);
+        // A node refuses a disk that has the deltas of a value without the value.
+        if let Err(error) = self.try_restart(node) {
+            assert!(self.is_ever_upgraded, "{node} refuses its disk: {error}");
+            self.nodes.entry(node).and_modify(|n| n.is_damaged = false);
+            self.recover(node);
+        }
     }
 
     /// Whether a node has not found out yet that it was [started without an entry](Self::restart_without).
@@ -164,7 +169,10 @@ impl<P: Simulated> Simulation<P> {
         self.run_on(node, state);
     }
 
-    fn run_on(&mut self, node: NodeId, state: Node<P>) {
+    fn run_on(&mut self, node: NodeId, mut state: Node<P>) {
+        if self.starts_upgraded {
+            state.handle_upgraded();
+        }
         if let Some(sim_node) = self.nodes.get_mut(&node) {
             sim_node.node = Some(state);
             sim_node.checked.clear();
@@ -229,6 +237,31 @@ impl<P: Simulated> Simulation<P> {
     /// timestamps. See [`Node::handle_horizon`].
     pub fn raise_horizon(&mut self, node: NodeId, horizon: crdt::Timestamp) {
         self.input(node, |node, now| node.handle_horizon(horizon, now));
+    }
+
+    /// Tells `node` that all nodes are upgraded, unless it is down or paused. See
+    /// [`Node::handle_upgraded`].
+    pub fn upgrade(&mut self, node: NodeId) {
+        self.is_ever_upgraded = true;
+        if !self.is_paused(node) {
+            self.input(node, |node, _| node.handle_upgraded());
+        }
+    }
+
+    /// Calls [`upgrade`](Self::upgrade) for every node, and again whenever a node starts.
+    pub fn upgrade_all(&mut self) {
+        self.starts_upgraded = true;
+        self.node_ids().for_each(|node| self.upgrade(node));
+    }
+
+    /// Returns the correct wall-clock time, in milliseconds since the Unix epoch.
+    pub const fn unix_ms(&self) -> u64 {
+        self.now_at(0).unix_ms
+    }
+
+    /// Iterates over the readings of the nodes' wall clocks.
+    pub(in crate::sim) fn clocks_ms(&self) -> impl Iterator<Item = u64> + '_ {
+        self.node_ids().map(|node| self.now_of(node).unix_ms)
     }
 
     /// Tells `node` that the peer `other` is reachable or unreachable. The hint does not change the

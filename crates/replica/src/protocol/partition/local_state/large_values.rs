@@ -43,6 +43,11 @@ impl<P: Policy> LocalState<P> {
         weight >= LARGE_BYTES
     }
 
+    #[cfg(feature = "sim")]
+    pub(crate) fn has_histories(&self) -> bool {
+        !self.histories.is_empty() || !self.with_steps.is_empty()
+    }
+
     /// Returns the changes to `key` that a replica with the causal context `known` lacks, if the
     /// key's history has them. `with_knowledge` adds the rest of the key's causal context.
     pub(crate) fn changes_since(

@@ -1,0 +1,88 @@
+//! Atomic operations, expiry, deltas and tables under faults.
+
+use replica::sim::{Campaign, Feature, Probes, Report, Step};
+use std::ops::Range;
+
+fn run(feature: Feature, seed: u64) -> Report {
+    let (report, _) = feature.record_seed(seed, &Campaign::default());
+    assert!(report.violations.is_empty(), "{report}");
+    report
+}
+
+/// Checks that the seeds break no guarantee and prove something, and returns their probes.
+fn run_seeds(feature: Feature, seeds: Range<u64>) -> Probes {
+    let (mut probes, mut succeeded, mut failed, mut unjudged) = (Probes::default(), 0, 0, 0);
+    for report in seeds.clone().map(|seed| run(feature, seed)) {
+        probes.note(&report);
+        (succeeded, failed) = (succeeded + report.succeeded.0, failed + report.refused);
+        unjudged += report.unjudged;
+    }
+    assert!(succeeded > failed, "{succeeded} succeeded, {failed} failed");
+    assert!(50 * unjudged <= seeds.count(), "{unjudged} keys undecided");
+    probes
+}
+
+#[test]
+fn first_seeds_of_every_feature_pass() {
+    for feature in Feature::ALL {
+        run_seeds(*feature, 1..5);
+    }
+}
+
+#[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn many_seeds_of_every_feature_pass_and_take_its_paths() {
+    for feature in Feature::ALL {
+        let missing = run_seeds(*feature, 0..200).missing_of(*feature);
+        assert!(missing.is_empty(), "{feature} has not reached {missing:?}");
+    }
+}
+
+#[test]
+fn schedule_of_a_feature_replays_and_names_the_feature() {
+    let campaign = Campaign {
+        actions: 40,
+        ..Campaign::default()
+    };
+    for feature in Feature::ALL {
+        let (report, schedule) = feature.record_seed(3, &campaign);
+        assert_eq!(schedule.run().trace_hash, report.trace_hash, "{report}");
+        let command = format!("--feature {feature} --seeds 3..4");
+        assert!(report.to_string().contains(&command), "{report}");
+        let line = format!("feature = Some(replica::sim::Feature::{feature:?});");
+        assert!(schedule.to_string().contains(&line), "{schedule}");
+    }
+}
+
+/// Runs a seed without faults, in which every request must therefore succeed.
+fn run_contended(feature: Feature, seed: u64) {
+    let (report, schedule) = feature.record_seed(seed, &Campaign::default());
+    assert_eq!(schedule.steps[0].1, Step::UpgradeAll);
+    assert!(report.counters.ballots_refused > 0, "{report}");
+    assert!(report.violations.is_empty(), "{report}");
+}
+
+#[test]
+fn later_plain_write_does_not_end_the_reservation_of_a_ballot() {
+    run_contended(Feature::Atomic, 33);
+}
+
+#[test]
+fn read_through_the_coordinator_does_not_end_the_reservation_of_its_ballot() {
+    run_contended(Feature::Atomic, 22);
+}
+
+#[test]
+fn coordinators_do_not_wait_for_each_others_abandoned_ballots() {
+    run_contended(Feature::Atomic, 363);
+}
+
+#[test]
+fn oracle_learns_the_key_of_an_event_that_was_trimmed_at_once() {
+    run(Feature::Deltas, 373);
+}
+
+#[test]
+fn tombstone_beyond_the_drift_bound_is_collected_after_a_later_write() {
+    run(Feature::Expiry, 230);
+}
