@@ -37,7 +37,7 @@ struct Options {
     /// or L (clients use the linearizable level).
     #[arg(long, default_value = "A", value_parser = parse_system)]
     system: System,
-    /// The feature to simulate instead of a store: atomic, expiry, deltas or tables.
+    /// The feature to simulate instead of a store: atomic, expiry, deltas, tables or siblings.
     #[arg(long, conflicts_with = "system", value_parser = parse_feature)]
     feature: Option<Feature>,
     /// The range of seeds to run, as FROM..TO. TO is excluded.

@@ -13,7 +13,7 @@ use super::swarm::{Faults, act, bring_back, draw};
 use super::system::System;
 use super::workload::{
     Atomic, Clients, EXTENSION, ExpiringRegisters, ExpiringSets, LEASE, LEASE_MS, LargeSets,
-    Tables, Workload,
+    Siblings, Tables, Workload,
 };
 use crate::NodeId;
 
@@ -46,6 +46,9 @@ pub enum Feature {
     /// Tables get batches of writes and paged range reads. Every replica has all of a batch or none
     /// of it, and a sequence of pages misses no entry that exists throughout.
     Tables,
+    /// The clients of [`System::Siblings`] write values that replicate as deltas, with causal
+    /// contexts and idempotency keys. The runs have the checks of that system, and keep their keys.
+    Siblings,
 }
 
 /// Evaluates `$run` with `$clients` bound to the workload of a feature and a seed.
@@ -59,6 +62,10 @@ macro_rules! with_clients {
             Feature::Expiry => with_clients!(ExpiringSets::new($seed), $clients, $run),
             Feature::Deltas => with_clients!(LargeSets::default(), $clients, $run),
             Feature::Tables => with_clients!(Tables::default(), $clients, $run),
+            Feature::Siblings => {
+                let $clients = Siblings::default();
+                $run
+            }
         }
     };
     ($model:expr, $clients:ident, $run:expr) => {{
@@ -70,7 +77,13 @@ macro_rules! with_clients {
 // With `#[inline]`, the protocol is compiled for these policies only in programs that run them.
 impl Feature {
     /// All features that the simulator can exercise.
-    pub const ALL: &[Self] = &[Self::Atomic, Self::Expiry, Self::Deltas, Self::Tables];
+    pub const ALL: &[Self] = &[
+        Self::Atomic,
+        Self::Expiry,
+        Self::Deltas,
+        Self::Tables,
+        Self::Siblings,
+    ];
 
     /// Returns the feature that is displayed as `name`, or `None` for an unknown name.
     pub fn of_name(name: &str) -> Option<Self> {
@@ -79,7 +92,8 @@ impl Feature {
 
     /// Runs the simulation that `seed` determines, and returns its report and its schedule.
     ///
-    /// The run ignores the fields `system`, `spread`, `fanout` and `retries` of `campaign`.
+    /// The run ignores the fields `system`, `spread` and `fanout` of `campaign`. Only
+    /// [`Siblings`](Self::Siblings) uses `retries`.
     #[inline]
     pub fn record_seed(self, seed: u64, campaign: &Campaign) -> (Report, Schedule) {
         let drawn = self.draw(seed, campaign);
@@ -98,11 +112,15 @@ impl Feature {
         let system = match self {
             Self::Atomic => System::Linearizable,
             Self::Expiry if has_registers(seed) => System::Majority,
-            Self::Expiry | Self::Deltas | Self::Tables => System::Siblings,
+            Self::Expiry | Self::Deltas | Self::Tables | Self::Siblings => System::Siblings,
         };
         let campaign = Campaign {
             system,
-            retries: Some(false),
+            retries: if self == Self::Siblings {
+                campaign.retries
+            } else {
+                Some(false)
+            },
             ..campaign.clone()
         };
         let (mut schedule, mut faults) = draw(seed, &campaign);
@@ -110,7 +128,12 @@ impl Feature {
         let config = &mut schedule.node;
         let replicas = if seed % 5 < 3 { 3 } else { 5 };
         *config = config.clone().with_owners(replicas.min(config.nodes));
-        config.partitions = if seed % 7 < 5 { 1 } else { 2 };
+        // The checks of siblings expect one partition.
+        config.partitions = if seed % 7 < 5 || self == Self::Siblings {
+            1
+        } else {
+            2
+        };
         // Expiry and garbage collection need several sync intervals within a run.
         config.sync_interval_ms = config.sync_interval_ms.min(300);
         if seed % 11 == 0 && campaign.loss.is_none() {
@@ -163,7 +186,7 @@ fn run<P: Simulated>(
                 player.take(Step::Run { ms });
             }
             if has_leases && player.simulation.rng().random_bool(0.02) {
-                miss_extension(player, action);
+                isolate_lease(player, action);
             }
             act(player, &faults, action);
         }
@@ -174,29 +197,28 @@ fn run<P: Simulated>(
     })
 }
 
-/// Isolates a node while the others extend a deadline, until the old deadline has long passed.
+/// Isolates a node while the others extend or delete a value, until its deadline has long passed.
 /// Single random steps almost never add up to this.
-fn miss_extension<P: Simulated>(player: &mut Player<P, impl Workload<P>>, action: usize) {
+fn isolate_lease<P: Simulated>(player: &mut Player<P, impl Workload<P>>, action: usize) {
     let mut other: Vec<NodeId> = player.simulation.node_ids().collect();
     let ms = LEASE_MS + 4 * player.simulation.config().sync_interval_ms;
     let rng = player.simulation.rng();
     let one = vec![other.remove(rng.random_range(0..other.len()))];
     let node = other[rng.random_range(0..other.len())];
-    let write = |value: &'static [u8]| Step::Write {
+    let (isolated, deletes) = (one[0], rng.random_bool(0.4));
+    let write = |node, value: Option<&'static [u8]>| Step::Write {
         node,
         key: format!("lease {action}").into(),
-        value: Some(value.into()),
+        value: value.map(Into::into),
     };
-    let steps = [
-        Step::Heal,
-        write(LEASE),
-        Step::Run { ms: LEASE_MS / 3 },
-        Step::Part { one, other },
-        write(EXTENSION),
-        // Clients notice replies only between steps.
-        Step::Run { ms: LEASE_MS / 3 },
-        Step::Run { ms },
-        Step::Heal,
-    ];
+    // Clients notice replies only between steps.
+    let wait = Step::Run { ms: LEASE_MS / 3 };
+    let part = Step::Part { one, other };
+    let mut steps = vec![Step::Heal, write(isolated, Some(LEASE)), wait.clone(), part];
+    match deletes {
+        true => steps.extend([write(node, None), write(isolated, Some(b"any"))]),
+        false => steps.push(write(node, Some(EXTENSION))),
+    }
+    steps.extend([wait, Step::Run { ms }, Step::Heal]);
     steps.into_iter().for_each(|step| player.take(step));
 }

@@ -205,7 +205,7 @@ const fn paths_of(feature: Feature) -> &'static [&'static str] {
     match feature {
         Feature::Atomic => &["atomic rounds", "ballots refused", "writes below a fence"],
         Feature::Expiry => &["keys expired", "remains forgotten", "atomic rounds"],
-        Feature::Deltas | Feature::Tables => &["deltas sent", "deltas refused"],
+        Feature::Deltas | Feature::Tables | Feature::Siblings => &["deltas sent", "deltas refused"],
     }
 }
 

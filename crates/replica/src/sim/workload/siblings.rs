@@ -22,6 +22,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Siblings {
     mixes: bool,
+    /// The length to which values are padded, so that a few siblings replicate as deltas.
+    value_bytes: usize,
     written: u64,
     open: Open<Asked>,
     retries: Retries<MultiValue, Asked>,
@@ -44,6 +46,12 @@ impl Siblings {
     fn tick(&mut self) -> u64 {
         self.moment += 1;
         self.moment
+    }
+
+    fn padded(&self, value: &Bytes) -> Bytes {
+        let mut padded = value.to_vec();
+        padded.resize(value.len().max(self.value_bytes), b'.');
+        padded.into()
     }
 
     /// The request, and what the history says of it.
@@ -113,8 +121,9 @@ impl Siblings {
         let operation = match operation {
             Operation::Put(_) if self.mixes => {
                 self.written += 1;
-                Operation::Put(format!("d{}", self.written).into())
+                Operation::Put(self.padded(&format!("d{}", self.written).into()))
             }
+            Operation::Put(value) => Operation::Put(self.padded(&value)),
             operation => operation,
         };
         let (request, call) = self.request(simulation, key.clone(), operation, level);
@@ -245,6 +254,7 @@ impl Workload<MultiValue> for Siblings {
 
     fn set_up(&mut self, schedule: &Schedule) {
         self.mixes = schedule.mixes;
+        self.value_bytes = if schedule.feature.is_some() { 400 } else { 0 };
     }
 
     fn levels(&self) -> &'static [Level] {
@@ -268,7 +278,8 @@ impl Workload<MultiValue> for Siblings {
         self.start(simulation, (node, key), operation, Level::One);
     }
 
-    fn begin(&mut self, simulation: &mut Simulation<MultiValue>, name: u32, write: NamedWrite) {
+    fn begin(&mut self, simulation: &mut Simulation<MultiValue>, name: u32, mut write: NamedWrite) {
+        write.value = write.value.map(|value| self.padded(&value));
         let operation = write.operation();
         let NamedWrite { node, key, value } = write;
         let level = Level::Quorum;
