@@ -136,7 +136,7 @@ impl Feature {
         };
         // Expiry and garbage collection need several sync intervals within a run.
         config.sync_interval_ms = config.sync_interval_ms.min(300);
-        if seed % 11 == 0 && campaign.loss.is_none() {
+        if seed.is_multiple_of(11) && campaign.loss.is_none() {
             config.request_timeout_ms = 2_000;
             (schedule.network, faults) = (Network::default(), Faults::only_contention());
         }
@@ -153,7 +153,7 @@ impl fmt::Display for Feature {
 
 /// Returns whether the run of [`Feature::Expiry`] uses registers instead of sets or counters.
 const fn has_registers(seed: u64) -> bool {
-    seed % 2 == 0
+    seed.is_multiple_of(2)
 }
 
 fn run<P: Simulated>(

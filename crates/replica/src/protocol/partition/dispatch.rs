@@ -175,7 +175,7 @@ impl<P: Policy> Partition<P> {
             (Message::TransferRequest { from: cut }, _)
                 if cx.local.incarnation().is_some() && !self.lifecycle.is_quarantined(cx) =>
             {
-                anti_entropy::send_chunk(cx, from, cut)
+                anti_entropy::send_chunk(cx, from, cut);
             }
             (
                 Message::TransferAnswer {

@@ -285,7 +285,7 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
     fn set_up(&mut self, schedule: &Schedule) {
         let session = Session::new(schedule.node.placement(), Guarantees::default());
         (self.sessions, self.idle) = (vec![session; SESSIONS], (0..SESSIONS).collect());
-        self.mixes = schedule.mixes && schedule.seed % 3 != 0;
+        self.mixes = schedule.mixes && !schedule.seed.is_multiple_of(3);
         if M::ROTATES_KEYS && schedule.seed % 13 < 9 {
             self.key_lifetime = 3 + schedule.seed % 13;
         }

@@ -29,7 +29,7 @@ impl ExpiringRegisters {
     pub(in crate::sim) const fn new(seed: u64) -> Self {
         Self {
             written: 0,
-            has_atomic_operations: seed % 4 == 0,
+            has_atomic_operations: seed.is_multiple_of(4),
         }
     }
 }

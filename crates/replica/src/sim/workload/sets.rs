@@ -38,8 +38,8 @@ impl CausalWrite for Change {
             Self::Add(_) | Self::Increment(_) => true,
         };
         match self {
-            Self::Add(elements) => elements.iter().for_each(|e| _ = edit.first().add(*e)),
-            Self::Remove(elements) => elements.iter().for_each(|e| _ = edit.first().remove(e)),
+            Self::Add(elements) => elements.iter().for_each(|e| edit.first().add(*e)),
+            Self::Remove(elements) => elements.iter().for_each(|e| edit.first().remove(e)),
             Self::Increment(bit) => Count::add_restarting(&mut edit.second(), 1 << bit),
             Self::Clear => Clear::clear_except(edit, &CausalContext::default()),
         }
