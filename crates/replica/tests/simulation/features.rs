@@ -84,5 +84,5 @@ fn oracle_learns_the_key_of_an_event_that_was_trimmed_at_once() {
 
 #[test]
 fn tombstone_beyond_the_drift_bound_is_collected_after_a_later_write() {
-    run(Feature::Expiry, 230);
+    run(Feature::Expiry, 518);
 }
