@@ -1,4 +1,12 @@
 //! Expired keys and deleted counters leave nothing on any node, although no client reads them.
+//!
+//! To run the test with a million keys:
+//!
+//! ```sh
+//! cargo build --release -p replicad
+//! REPLICAD_TEST_PROGRAM=$PWD/target/release/replicad \
+//!     cargo test -p replicad --test process -- --ignored --nocapture a_million
+//! ```
 
 use crate::dumps::load_commands;
 use crate::nodes::{Cluster, until};

@@ -111,3 +111,21 @@ fn keys_over_a_lowered_limit_can_be_read_and_deleted_but_not_written() {
     );
     assert_contains(ask(&cluster, &format!("DEL {key}")), over);
 }
+
+#[test]
+fn a_set_grows_beyond_1_mib_up_to_a_limit_that_its_refusal_names() {
+    let settings = "[limits]\npeer_frame_bytes = 4500000\nmax_value_bytes = 100000\n\
+        chunk_bytes = 65536\nmax_exception_bytes = 65536\n";
+    let cluster = Cluster::of(3, settings).begin();
+    let change = |name: &str, n: i64| ask(&cluster, &format!("{name} s {n:0>60000}"));
+    let is_refused = |n: &i64| change("SADD", *n) != Value::Integer(1);
+    let fitting = (0..100).find(is_refused).expect("there is a limit");
+    assert_eq!(fitting, 23);
+    assert_contains(change("SADD", fitting), "1412618");
+    assert_eq!(
+        cluster.ask(2, &[b"SCARD", b"s"]),
+        Some(Value::Integer(fitting))
+    );
+    assert_eq!(change("SREM", 0), Value::Integer(1));
+    assert_eq!(change("SADD", fitting), Value::Integer(1));
+}

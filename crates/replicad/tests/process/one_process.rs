@@ -94,30 +94,6 @@ fn a_cluster_in_one_process_is_explained_verified_and_copied() {
 }
 
 #[test]
-fn a_set_has_a_limit_which_its_refusal_names() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let process = Process::start(directory.path());
-    let member = |n: u32| format!("{n:0>60000}");
-    for n in 0..17 {
-        let added = process.ask(1, &[b"SADD", b"s", member(n).as_bytes()]);
-        assert_eq!(added, Value::Integer(1), "{n}");
-    }
-    // The node that has made all of them knows all of them.
-    let refused = process.ask(1, &[b"SADD", b"s", member(17).as_bytes()]);
-    let Value::Error(refusal) = refused else {
-        panic!("18 members of 60,000 bytes are over 1 MiB: {refused:?}");
-    };
-    assert!(refusal.contains("limit of 1048576 bytes"), "{refusal}");
-    assert_eq!(process.ask(3, &[b"SCARD", b"s"]), Value::Integer(17));
-    assert_eq!(
-        process.ask(3, &[b"SREM", b"s", member(0).as_bytes()]),
-        Value::Integer(1)
-    );
-    let added = process.ask(3, &[b"SADD", b"s", member(17).as_bytes()]);
-    assert_eq!(added, Value::Integer(1));
-}
-
-#[test]
 fn a_restored_node_of_one_process_takes_a_new_identity_and_catches_up() {
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().join("data");

@@ -69,12 +69,14 @@ fn a_request_has_one_name_in_the_logs_of_all_nodes_that_serve_a_part_of_it() {
     );
     let asked = distinct(&first, "a client asks");
     assert_eq!(distinct(&first, "a client is answered"), asked);
-    // A read at level `Quorum`, as those of what an increment has done, needs one of two owners.
-    let needs_both = |line: &&str| {
-        let is_write = ["put", "increment"].map(|name| line.contains(&format!("\"{name}\"")));
-        is_write.contains(&true) || line.contains("Linearizable")
+    // A read at level `Quorum` needs only one of two owners. An increment reads before it writes.
+    let needs_both = |line: &&str| line.contains("\"put\"") || line.contains("Linearizable");
+    let last_of_increment = |n| {
+        let key = format!("\"counter-{n}\"");
+        (first.lines()).rfind(|line| line.contains(&key) && line.contains("a client asks"))
     };
-    let lines: Vec<&str> = first.lines().filter(needs_both).collect();
+    let increments = (0..20).filter_map(last_of_increment);
+    let lines: Vec<&str> = first.lines().filter(needs_both).chain(increments).collect();
     let asked = distinct(&lines.join("\n"), "a client asks");
     assert!(asked.len() >= 60, "{asked:?}");
     let forwarded = &distinct(&first, "a request is forwarded") & &asked;
@@ -120,10 +122,8 @@ fn logs_name_requests_in_text_too_and_hold_no_values_and_no_whole_keys() {
     (0..3).for_each(|i| cluster.stop(i));
     let logs = [0, 1, 2].map(|i| log(&cluster, i));
     let mut asked = names(&logs[0], "a client asks");
-    // Two for each key, and a third where node 1 asks an owner what `SET` replaces.
-    assert!((61..90).contains(&asked.len()), "{asked:?}");
+    assert_eq!(asked.len(), 60, "one request for each command: {asked:?}");
     assert!(asked.iter().all(|name| name.starts_with("1/client/")));
-    // The two requests of one `SET` are answered in any order.
     let mut replied = names(&logs[0], "a client is answered");
     asked.sort();
     replied.sort();

@@ -1,4 +1,10 @@
 //! Measures what one `SADD` or `HSET` costs in a small and in a large collection. Needs Linux.
+//!
+//! ```sh
+//! cargo build --release -p replicad
+//! REPLICAD_TEST_PROGRAM=$PWD/target/release/replicad \
+//!     cargo test -p replicad --test process -- --ignored --nocapture write_cost
+//! ```
 
 use crate::clients::connect_to;
 use crate::dumps::load_commands;
@@ -8,14 +14,17 @@ use redis::cmd;
 use std::fs;
 use std::time::Duration;
 
-/// The number of writes over which a cost is averaged.
-const WRITES: usize = 10_000;
-
 /// The unit of the CPU times in `/proc`.
 const TICK_MICROSECONDS: u64 = 10_000;
 
 /// Bytes to peers, bytes to disk and microseconds of CPU, each for the three nodes together.
 type Cost = [u64; 3];
+
+/// Returns the number of writes over which a cost is averaged.
+fn writes() -> usize {
+    let text = std::env::var("REPLICAD_COST_WRITES");
+    text.map_or(10_000, |text| text.parse().expect("a number of writes"))
+}
 
 fn cost_so_far(cluster: &Cluster, metrics: u16) -> Cost {
     let number = |text: &str| text.trim().parse::<u64>().expect("a number");
@@ -37,14 +46,14 @@ fn cost_so_far(cluster: &Cluster, metrics: u16) -> Cost {
 
 /// Returns the average cost of adding one new member to a collection of about `size` members.
 fn measure(command: &str, size: usize) -> Cost {
-    let (cluster, metrics) = watched("");
+    let (cluster, metrics) = watched("[timeouts]\nrequest_ms = 60000\ndead_ms = 60000\n");
     let cluster = cluster.begin();
     let item = |n: usize| match command {
         "SADD" => format!(" member:{n:09}"),
         _ => format!(" field:{n:010} value:{n:010}"),
     };
     // The writes are spread over enough keys that no collection grows by more than a tenth.
-    let keys = (10 * WRITES).div_ceil(size);
+    let keys = (10 * writes()).div_ceil(size);
     let mut script = String::new();
     for key in 0..keys {
         for first in (0..size).step_by(100) {
@@ -62,14 +71,14 @@ fn measure(command: &str, size: usize) -> Cost {
 
     let mut client = connect_to(&cluster, 0);
     let before = settled_cost();
-    for n in 0..WRITES {
+    for n in 0..writes() {
         let mut write = cmd(command);
         write.arg(format!("key{}", n % keys));
         write.arg(Vec::from_iter(item(size + n).split_whitespace()));
         assert_eq!(write.query::<i64>(&mut client).expect("written"), 1);
     }
     let after = settled_cost();
-    [0, 1, 2].map(|i| (after[i] - before[i]) / WRITES as u64)
+    [0, 1, 2].map(|i| (after[i] - before[i]) / writes() as u64)
 }
 
 #[test]

@@ -84,6 +84,8 @@ impl Generator {
             .unwrap_or_else(|| self.connection_arguments(&name));
         let mut words = [vec![name], arguments].concat();
         match self.below(60) {
+            // Redis checks the options of a scan only if the key has the right type.
+            _ if words[0].ends_with("SCAN") => {}
             0 if words.len() > 1 => drop(words.pop()),
             1 => words.push(format!("v1{}", self.suffix)),
             _ => {}

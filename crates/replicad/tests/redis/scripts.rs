@@ -57,6 +57,8 @@ pub(crate) const DIFFERENT: &[(&str, &str)] = &[
         "MULTI; SET k v; KEYS *; GET k; EXEC",
         "Error(\"EXECABORT\")",
     ),
+    // Arguments are checked before the key is read.
+    ("SSCAN k 0 MATCH", "Error(\"ERR\")"),
     // There is one database.
     ("SELECT 1", "Error(\"ERR\")"),
     // A block is not atomic across keys, so it cannot depend on other keys either.
