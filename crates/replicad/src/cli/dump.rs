@@ -214,7 +214,7 @@ impl<W: Write> Dump<'_, W> {
         loop {
             let page = reply.accepted()?;
             let (cursor, words) = page_of(&page).ok_or_else(|| page.unexpected(kind.scan()))?;
-            let wants_more = self.rows.add(&mut collection, words.into());
+            let wants_more = self.rows.add(&mut collection, &Vec::from(words));
             if !wants_more.map_err(cannot_write)? || &cursor[..] == b"0" {
                 return self.rows.close(collection).map_err(cannot_write);
             }

@@ -228,7 +228,7 @@ impl<W: Write> RowWriter<W> {
     }
 
     /// Adds a page to a collection. Returns `false` if the format omits the collection.
-    pub(super) fn add(&mut self, to: &mut Collection<'_>, page: Vec<Bytes>) -> io::Result<bool> {
+    pub(super) fn add(&mut self, to: &mut Collection<'_>, page: &[Bytes]) -> io::Result<bool> {
         let omitted = match (&self.output, to.kind) {
             (Output::Commands(_), _) | (Output::Jsonl(_), Kind::Hash) => None,
             (_, Kind::Set) => Some(&mut self.left_out.sets),
