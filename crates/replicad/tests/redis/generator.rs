@@ -105,7 +105,12 @@ impl Generator {
                 words
             }
             "GETEX" => {
-                let options = self.options("PERSIST EX PX EXAT PXAT", 2);
+                let mut options = self.options("PERSIST EX PX EXAT PXAT", 2);
+                // Redis checks the time only if the key holds a string.
+                let is_invalid = |time: &String| !time.parse::<u64>().is_ok_and(|time| time > 0);
+                if options.get(1).is_some_and(is_invalid) {
+                    options.clear();
+                }
                 [vec![self.key(STRINGS)], options].concat()
             }
             "MSET" => self.several(|it| vec![it.key(STRINGS), it.value()]),

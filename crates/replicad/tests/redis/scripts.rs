@@ -58,6 +58,7 @@ pub(crate) const DIFFERENT: &[(&str, &str)] = &[
         "Error(\"EXECABORT\")",
     ),
     // Arguments are checked before the key is read.
+    ("GETEX k EX 0", "Error(\"ERR\")"),
     ("SSCAN k 0 MATCH", "Error(\"ERR\")"),
     // There is one database.
     ("SELECT 1", "Error(\"ERR\")"),
