@@ -86,3 +86,13 @@ fn oracle_learns_the_key_of_an_event_that_was_trimmed_at_once() {
 fn tombstone_beyond_the_drift_bound_is_collected_after_a_later_write() {
     run(Feature::Expiry, 518);
 }
+
+#[test]
+fn forwarded_operation_of_a_crashed_node_ends_before_the_keys_are_removed() {
+    run(Feature::Atomic, 1448);
+}
+
+#[test]
+fn replaced_machine_that_issued_a_removal_recovers_before_another_loses_its_data() {
+    run(Feature::Tables, 1994);
+}

@@ -38,5 +38,10 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         if !self.run_until(limit_ms, has_noticed) {
             self.violation(&format!("{node} was replaced and serves as who it was"));
         }
+        // The original may have issued removals under its old replica ID. It then discards its data,
+        // so no other node may lose its own until that is over.
+        if P::EXPIRES {
+            self.simulation.run_rounds(limit_ms);
+        }
     }
 }

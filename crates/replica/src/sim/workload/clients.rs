@@ -245,6 +245,14 @@ impl<M: Model> Clients<M> {
 
     /// Removes all keys, and checks that the replicas then keep nothing.
     fn check_collection(simulation: &mut Simulation<M::Policy>, keys: &[Bytes]) -> Option<String> {
+        // The request of a client whose node has crashed can take effect until it times out.
+        let nodes = simulation.node_ids().filter_map(|n| simulation.node(n));
+        if nodes
+            .flat_map(Node::partitions)
+            .any(|(_, p)| p.status().pending > 0)
+        {
+            simulation.run_for(simulation.config().request_timeout_ms);
+        }
         let end_ms = simulation.now_ms() + COLLECTION_MS;
         let is_hybrid = matches!(simulation.config().clock, ClockKind::Hybrid { .. });
         let mut present = keys.to_vec();
