@@ -14,9 +14,10 @@ pub(crate) fn value(counter: &Counter) -> Option<i64> {
     Count::total(counter).map(clamp)
 }
 
-/// Adds an amount. Adding zero does nothing.
+/// Adds an amount. Adding zero does nothing. The result stays right if a deleted counter is
+/// forgotten concurrently.
 pub(crate) fn add(counter: &mut Edit<'_, Counter>, by: i64) {
-    Count::add(counter, by);
+    Count::add_restarting(counter, by);
 }
 
 /// Removes the increments that the client has seen. Returns `false` if the counter has no value.
