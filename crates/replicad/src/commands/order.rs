@@ -8,12 +8,16 @@
 //! - Plain requests and steps can overtake each other, so each waits for writes of the other sort.
 //! - Steps overlap with earlier steps only if both are a single request to the same keyspace.
 //!
+//! A write that reads its key first takes effect late. Any other write therefore waits for all such
+//! writes, on any key.
+//!
 //! Other nodes forward commands, which could overtake each other on their way. A command there
 //! waits for all earlier commands on its keys. A command in a session waits for all earlier
 //! commands, because its causal dependencies come from them. So does a command without keys.
 
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
@@ -28,6 +32,8 @@ use crate::resp::reply::Reply;
 #[derive(Debug, Default)]
 pub(super) struct UnderWay {
     keys: Mutex<BTreeMap<Bytes, Touched>>,
+    /// The number of writes that read their key first.
+    late_writes: AtomicUsize,
     /// Some key is not touched any more.
     freed: Notify,
 }
@@ -36,6 +42,8 @@ pub(super) struct UnderWay {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Kind {
     is_write: bool,
+    /// Whether the command is a write that reads its key first.
+    is_late: bool,
     sort: Sort,
 }
 
@@ -79,12 +87,24 @@ impl Kind {
     /// Returns the kind of steps. `space` is their keyspace if they are a single request.
     pub(super) const fn steps(is_write: bool, space: Option<Space>) -> Self {
         let sort = Sort::Steps(space);
-        Self { is_write, sort }
+        let is_late = false;
+        Self {
+            is_write,
+            is_late,
+            sort,
+        }
+    }
+
+    /// Marks a write as one that reads its key first.
+    pub(super) const fn late_if(mut self, reads_first: bool) -> Self {
+        self.is_late = self.is_write && reads_first;
+        self
     }
 
     fn of(spec: &Spec) -> Self {
         Self {
             is_write: spec.is_write(),
+            is_late: false,
             sort: Sort::Plain(spec.data_type.map(DataType::index)),
         }
     }
@@ -121,6 +141,9 @@ impl UnderWay {
         for key in &keys {
             held.entry(key.clone()).or_default().count(kind, |n| n + 1);
         }
+        if kind.is_late {
+            self.late_writes.fetch_add(1, Ordering::SeqCst);
+        }
         drop(held);
         let under_way = Arc::clone(self);
         Entry {
@@ -150,6 +173,9 @@ impl UnderWay {
 
     /// Whether a command of a kind has to wait before it touches these keys.
     fn holds_up(&self, kind: Kind, keys: &[Bytes]) -> bool {
+        if kind.is_write && !kind.is_late && self.late_writes.load(Ordering::SeqCst) > 0 {
+            return true;
+        }
         let held = self.keys();
         let touched = keys.iter().filter_map(|key| held.get(key));
         !held.is_empty() && touched.into_iter().any(|touched| kind.waits_for(*touched))
@@ -181,6 +207,9 @@ impl Drop for Entry {
                     held.remove(key);
                 }
             }
+        }
+        if self.kind.is_late {
+            self.under_way.late_writes.fetch_sub(1, Ordering::SeqCst);
         }
         drop(held);
         self.under_way.freed.notify_waiters();

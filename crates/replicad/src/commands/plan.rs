@@ -104,6 +104,15 @@ impl Op {
         }
     }
 
+    /// Returns whether the operation reads a counter, set or hash from a quorum before it writes.
+    fn reads_record_first(&self) -> bool {
+        match self {
+            Self::Key(step) => !step.is_read(),
+            Self::String(_) => false,
+            Self::Collection(step) => step.mode() == replica::Mode::AfterRead,
+        }
+    }
+
     fn is_read(&self) -> bool {
         match self {
             Self::Key(step) | Self::String(step) => step.is_read(),

@@ -108,9 +108,10 @@ impl KeyRun {
     pub(super) fn kind(&self, path: Path) -> Kind {
         match path {
             _ if !self.asker.shared.backend.owns(&self.key) => Kind::EXCLUSIVE,
-            Path::Record => Kind::steps(self.is_write(), Some(Space::Types)),
+            Path::Record => Kind::steps(self.is_write(), Some(Space::Types))
+                .late_if(self.ops.iter().any(Op::reads_record_first)),
             Path::Overwrite => Kind::steps(true, Some(Space::Strings)),
-            Path::Read | Path::Survey => Kind::steps(self.is_write(), None),
+            Path::Read | Path::Survey => Kind::steps(self.is_write(), None).late_if(true),
         }
     }
 
