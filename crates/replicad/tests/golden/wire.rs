@@ -161,7 +161,7 @@ fn messages<P: Frozen>() -> Messages<P> {
     let mut messages = of_requests::<P>();
     messages.extend(of_nodes::<P>());
     messages.extend(of_synchronisation::<P>());
-    check_all_kinds_but_last(&messages, 1);
+    check_all_kinds_but_last(&messages, 8);
     messages
 }
 
@@ -175,7 +175,7 @@ fn requests<P: Frozen>() -> Vec<Request<P::Write>> {
         command
     });
     let commands: Vec<_> = with_context.chain([Command::get(bytes("key"))]).collect();
-    check_all_kinds(&commands);
+    check_all_kinds_but_last(&commands, 1);
     let levels = [Level::One, Level::Quorum, Level::All, Level::Linearizable];
     check_all_kinds_but_last(&levels, 1);
     let mut requests: Vec<_> = levels
@@ -218,7 +218,7 @@ fn outcomes<P: Frozen>() -> Vec<Outcome<P::Cell>> {
             met,
         },
     ];
-    check_all_kinds(&outcomes);
+    check_all_kinds_but_last(&outcomes, 1);
     outcomes
 }
 
@@ -317,7 +317,7 @@ fn errors() -> Vec<RequestError> {
             limit: 200,
         },
     ];
-    check_all_kinds_but_last(&errors, 1);
+    check_all_kinds_but_last(&errors, 5);
     errors
 }
 

@@ -205,6 +205,7 @@ fn new_kinds() -> Vec<Message<RecordCell>> {
             held,
             with_knowledge,
             ballot: time,
+            is_withdrawn: false,
         },
         Message::Refused { read, fence },
         Message::Fenced { dot, fence, time },
