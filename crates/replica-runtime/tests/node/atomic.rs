@@ -46,21 +46,8 @@ async fn racing_updates_return_each_number_once() -> Result<(), Error> {
     for task in 0..30 {
         tasks.spawn(cluster.node(task % 3 + 1).update("n", next).into_future());
     }
-    let mut numbers = BTreeSet::new();
-    for result in tasks.join_all().await {
-        match result {
-            Ok(number) => assert!(numbers.insert(number), "{number} was returned twice"),
-            // The update may or may not have taken a number.
-            Err(error) => assert_eq!(error, RequestError::Preempted.into()),
-        }
-    }
-    let last = cluster.node(1).update("n", Option::take).await?;
-    let highest = *numbers.last().expect("an update has succeeded");
-    assert!(
-        last.is_some_and(|last| (highest..=30).contains(&last)),
-        "{last:?} {numbers:?}"
-    );
-    assert_eq!(cluster.node(2).update("n", Option::take).await?, None);
+    let numbers: Result<BTreeSet<_>, _> = tasks.join_all().await.into_iter().collect();
+    assert_eq!(numbers?, (1..=30).collect());
     Ok(())
 }
 

@@ -127,6 +127,7 @@ fn sections(session: &Session) -> Vec<Section> {
             ("node", info.node.0.to_string()),
             ("state", info.state.as_str().into()),
             ("rejects_writes", Impairment::list(&impairments)),
+            ("cluster_upgraded", u8::from(session.backend().is_upgraded()).to_string()),
             ("nodes", info.nodes.to_string()),
             ("write_quorum", info.write_quorum.to_string()),
             ("read_quorum", info.read_quorum.to_string()),

@@ -360,13 +360,13 @@ pub enum RequestError {
     /// was changed.
     #[error("the values of this store do not support compare-and-set")]
     AtomicNotOffered,
-    /// An atomic operation on the same key started while this write was in flight, so too few
-    /// replicas confirmed the write. The write may still take effect.
+    /// Too few replicas confirmed the write, because an atomic operation may have overwritten it
+    /// unseen. The write may still take effect.
+    ///
+    /// The retry of a write that has been overwritten since also gets this error, if its partition
+    /// has ever run an atomic operation.
     #[doc(alias = "contention")]
-    #[error(
-        "a concurrent compare-and-set on the same key interrupted the write; the write may still \
-         take effect"
-    )]
+    #[error("a compare-and-set may have interrupted the write; the write may still take effect")]
     Preempted,
 }
 
