@@ -71,7 +71,7 @@ impl CausalWrite for MadeWrite {
 
     fn apply(&self, record: &mut Edit<'_, StoredRecord>) -> bool {
         let mut effect = Effect::default();
-        let took_effect = self.write.make(record, Some(MAX_SET_BYTES), &mut effect);
+        let took_effect = self.write.make(record, false, &mut effect);
         effect.counter = counter::value(&record.0);
         let _first = self.told.0.set(effect);
         took_effect
@@ -119,11 +119,11 @@ impl TypedWrite {
     }
 
     /// Applies the write, and returns whether the record changed. Counts the added and removed
-    /// members in `effect`.
+    /// members in `effect`. Unless `is_upgraded`, the write behaves as in version 0.1.0.
     pub(super) fn make(
         &self,
         record: &mut Edit<'_, StoredRecord>,
-        max_set_bytes: Option<usize>,
+        is_upgraded: bool,
         effect: &mut Effect,
     ) -> bool {
         match self {
@@ -131,13 +131,16 @@ impl TypedWrite {
                 let mut counter = record.first();
                 let sum = counter::value(&counter).unwrap_or(0);
                 let does = *by != 0 && sum.checked_add(*by).is_some();
-                if does {
-                    counter::add(&mut counter, *by);
+                match (does, is_upgraded) {
+                    (true, true) => counter::add(&mut counter, *by),
+                    (true, false) => counter::Count::add(&mut counter, *by),
+                    (false, _) => {}
                 }
                 does
             }
             Self::Add(members) => {
                 let mut set = record.second();
+                let max_set_bytes = (!is_upgraded).then_some(MAX_SET_BYTES);
                 let fits = max_set_bytes.is_none_or(|limit| {
                     let new = members.iter().filter(|member| !set.contains(*member));
                     let new: BTreeSet<&Bytes> = new.collect();

@@ -12,7 +12,7 @@ use super::read::{Budget, read};
 use super::run::run;
 use super::{RecordResult, RecordStep};
 use crate::backpressure::Aside;
-use crate::model::policies::{MAX_SET_BYTES, Told, TypedWrite, counter};
+use crate::model::policies::{Told, TypedWrite, counter};
 use crate::model::store::Effect;
 
 /// What each step after the first [`FREE_STEPS`] counts towards the size of its operation. This
@@ -125,10 +125,9 @@ impl RecordWrite {
 
     fn execute_typed(&self, write: &TypedWrite, state: &mut Edit<'_, State>, unix_ms: u64) -> bool {
         let is_upgraded = matches!(self.form, Form::Upgraded(_));
-        let max_set_bytes = (!is_upgraded).then_some(MAX_SET_BYTES);
         let mut effect = Effect::default();
         let change = |values: &mut Edit<'_, Values>| {
-            write.make(&mut values.first(), max_set_bytes, &mut effect)
+            write.make(&mut values.first(), is_upgraded, &mut effect)
         };
         let changed = match write {
             TypedWrite::Drop => Expiring::delete(state, unix_ms),
