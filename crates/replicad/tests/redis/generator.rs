@@ -67,6 +67,10 @@ impl Generator {
             {
                 first.clone_from(key);
             }
+            // Redis checks a subcommand's arguments when it queues them, and replicad at `EXEC`.
+            if words[0] == "CLIENT" {
+                words = ["CLIENT", "GETNAME"].map(str::to_owned).into();
+            }
             // These commands run alone, so replicad refuses a key on both sides of them.
             if block.len() == 1 || !["KEYS", "SELECT"].contains(&words[0].as_str()) {
                 block.push(words);
