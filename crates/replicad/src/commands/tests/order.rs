@@ -40,6 +40,15 @@ fn steps_on_one_keyspace_and_commands_on_other_keys_overlap() {
 }
 
 #[test]
+fn a_write_waits_for_a_write_to_another_key_that_reads_first() {
+    for first in ["SREM s a", "SADD new a", "INCR new"] {
+        assert!(!overlaps(first, "SET u 1", false), "{first}");
+        assert!(overlaps(first, "GET u", false), "{first}");
+    }
+    assert!(overlaps("SADD s b", "SET u 1", false));
+}
+
+#[test]
 fn a_command_waits_for_an_earlier_one_that_it_could_overtake() {
     for (first, second) in [
         ("SET t 2 NX", "GET t"),
