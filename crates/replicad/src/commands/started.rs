@@ -39,8 +39,8 @@ impl Started {
         Self::Resumed(Box::pin(async { Box::new(future.await) as Resume }))
     }
 
-    /// The same for a read of so many keys. If not all are asked for at once the next command waits, or it could show an earlier
-    /// value of one of them.
+    /// Holds the next command if a read has too many keys to submit at once. The read could otherwise
+    /// observe that command.
     pub(super) fn of_keys(self, keys: usize) -> Self {
         match keys > ask::KEYS_AT_A_TIME {
             true => self.awaited(),

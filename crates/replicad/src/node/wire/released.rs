@@ -17,13 +17,13 @@ use crate::node::status::StatusMessage;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub enum WireMessage<S: StringPolicy> {
-    /// Of the protocol.
+    /// A message of the replication protocol.
     Space(SpaceMessage<S>),
     /// What the sender is to a cluster, new or old.
     Standing(ClusterStanding),
     /// What an operator asks of all nodes.
     Status(StatusMessage),
-    /// Of the protocol, for a request that is followed in the logs.
+    /// A message of the replication protocol, for a request that is traced in the logs.
     Named(RequestName, SpaceMessage<S>),
 }
 
@@ -31,9 +31,9 @@ pub enum WireMessage<S: StringPolicy> {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub enum SpaceMessage<S: StringPolicy> {
-    /// Of the strings.
+    /// A message for the keyspace of strings.
     Strings(MessageOf<S>),
-    /// Of the counters and sets.
+    /// A message for the keyspace of counters and sets.
     Types(MessageOf<Types>),
 }
 
