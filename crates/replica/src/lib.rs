@@ -92,6 +92,7 @@ mod api;
 #[cfg(feature = "check")]
 pub mod check;
 mod driver;
+pub mod layout;
 pub mod policies;
 pub mod protocol;
 #[cfg(feature = "sim")]
@@ -126,7 +127,7 @@ pub use stores::siblings;
 pub use protocol::{
     Counters, Envelope, Explanation, Extent, HintMessage, Message, MessageOf, Node, NodeMessage,
     NodeOutput, NodeReady, Now, Output, Partition, PartitionId, Placement, Ready, Requester,
-    StandIn, State, Status, StoreListing, StoredCell, SyncAnswer, TombstoneReport, checksum,
+    StandIn, Start, State, Status, StoreListing, StoredCell, SyncAnswer, TombstoneReport, checksum,
     map_values, visit_values,
 };
 #[doc(no_inline)]

@@ -73,7 +73,9 @@ pub use message::{
     Envelope, Extent, HintMessage, Message, StoreListing, StoredCell, SyncAnswer, map_values,
     visit_values,
 };
-pub use node::{MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester};
+pub use node::{
+    Header, LayoutMessage, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester, Start,
+};
 pub use partition::{
     Counters, Explanation, Output, Partition, Ready, State, Status, TombstoneReport,
 };

@@ -182,12 +182,8 @@ pub struct Gossip {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// The number of nodes is below 3, so the cluster could not tolerate a failure, or above
-    /// [`MAX_NODES`].
-    #[error(
-        "the cluster has {nodes} nodes: it must have 3 to {MAX_NODES}; with fewer than 3, no \
-         majority remains when a node fails"
-    )]
+    /// The number of nodes is 0 or above [`MAX_NODES`].
+    #[error("the cluster has {nodes} nodes: it must have 1 to {MAX_NODES}")]
     Nodes {
         /// The configured number of nodes.
         nodes: u32,
@@ -318,7 +314,7 @@ impl Config {
     /// # Errors
     /// Returns the first problem found.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        if !(3..=MAX_NODES).contains(&self.nodes) {
+        if !(1..=MAX_NODES).contains(&self.nodes) {
             return Err(ConfigError::Nodes { nodes: self.nodes });
         }
         if !(1..=self.nodes).contains(&self.node.0) {

@@ -4,7 +4,10 @@ use crdt::ReplicaId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Identifies a node by its position in the cluster's fixed list of nodes, starting at 1.
+/// The bits of a position that hold the node ID.
+const NODE_BITS: u32 = 10;
+
+/// Identifies a node of the cluster. IDs start at 1, and the ID of a removed node is not reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NodeId(pub u32);
@@ -27,9 +30,37 @@ pub fn incarnation(node: NodeId, number: u16, random: u16) -> ReplicaId {
     ReplicaId(u64::from(node.0) << 32 | u64::from(number) << 16 | u64::from(random))
 }
 
-/// Extracts the node ID from a replica ID built by [`incarnation`].
+/// Extracts the node ID from the replica ID of one of its incarnations.
+///
+/// A node ID has 10 bits. If a [layout change](crate::layout) has made the node a replica, the 22
+/// bits above them hold the version of that layout.
 pub fn node_of(replica: ReplicaId) -> NodeId {
-    NodeId((replica.0 >> 32) as u32)
+    node_at(position_of(replica))
+}
+
+/// Returns the position in a membership view of the seat that `node` got in layout `since`.
+pub(crate) const fn position(node: NodeId, since: u32) -> u32 {
+    since << NODE_BITS | node.0
+}
+
+/// Returns the position of the seat at which `replica` writes.
+pub(crate) const fn position_of(replica: ReplicaId) -> u32 {
+    (replica.0 >> 32) as u32
+}
+
+/// Returns the node whose seat has this position.
+pub(crate) const fn node_at(position: u32) -> NodeId {
+    NodeId(position & ((1 << NODE_BITS) - 1))
+}
+
+/// Returns the layout version that created the seat with this position.
+pub(crate) const fn since_at(position: u32) -> u32 {
+    position >> NODE_BITS
+}
+
+/// Builds a replica ID like [`incarnation`], at the seat with this position.
+pub(crate) fn incarnation_at(position: u32, number: u16, random: u16) -> ReplicaId {
+    incarnation(NodeId(position), number, random)
 }
 
 /// Extracts the incarnation number from a replica ID built by [`incarnation`].

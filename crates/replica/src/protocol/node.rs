@@ -2,6 +2,7 @@
 
 mod behind;
 mod forwarding;
+mod layouts;
 mod leaving;
 mod serving;
 mod starting;
@@ -19,6 +20,7 @@ use crate::{
 };
 pub use behind::Requester;
 use forwarding::Forwards;
+pub use layouts::{LayoutMessage, Start};
 use serving::{Asked, Serving};
 
 type Answer<P> = Result<Outcome<<P as Policy>::Cell>, RequestError>;
@@ -123,6 +125,56 @@ pub enum NodeMessage<C, W> {
     /// The reply to [`NodeMessage::Leaving`]: the sender is no longer waiting for any reply from
     /// the node that is shutting down.
     Farewell,
+    /// A replication message between nodes that manage a [layout](crate::layout).
+    ///
+    /// This variant and all later ones are sent only once
+    /// [all nodes are upgraded](Node::handle_upgraded).
+    Replication {
+        /// The partition that the message belongs to.
+        partition: PartitionId,
+        /// What the receiver must check before it reads the envelope.
+        header: Header,
+        /// The replication message.
+        envelope: Envelope<C>,
+    },
+    /// A message with which the nodes agree on the layout, spread it, and report their progress.
+    Layout(Box<LayoutMessage>),
+}
+
+/// The header of a [`NodeMessage::Replication`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Header {
+    /// The layout version in which the partition's replicas or quorums last changed. A replica
+    /// ignores the messages of other epochs.
+    pub epoch: u32,
+}
+
+impl<C, W> NodeMessage<C, W> {
+    /// Returns the partition and the envelope, if this is a message between replicas of keys.
+    pub const fn envelope(&self) -> Option<(PartitionId, &Envelope<C>)> {
+        match self {
+            Self::Partition {
+                partition,
+                envelope,
+            }
+            | Self::Replication {
+                partition,
+                envelope,
+                ..
+            } => Some((*partition, envelope)),
+            _ => None,
+        }
+    }
+
+    /// Returns whether only an [upgraded](Node::handle_upgraded) cluster uses this message.
+    pub const fn needs_upgrade(&self) -> bool {
+        match self {
+            Self::Partition { envelope, .. } => envelope.message.needs_upgrade(),
+            Self::Replication { .. } | Self::Layout(_) => true,
+            _ => false,
+        }
+    }
 }
 
 /// The [`NodeMessage`] type of a store with the policy `P`.
@@ -346,6 +398,7 @@ impl<P: Policy> Node<P> {
             }
             NodeMessage::Leaving => self.forwards.note_leaving(from),
             NodeMessage::Farewell => self.note_farewell(from),
+            NodeMessage::Replication { .. } | NodeMessage::Layout(_) => {}
         }
     }
 

@@ -15,9 +15,17 @@ use crate::NodeId;
 #[serde(transparent)]
 pub struct PartitionId(pub u32);
 
+impl PartitionId {
+    /// The partition that stores the cluster's [layout](crate::layout). It holds no keys of clients.
+    pub const LAYOUT: Self = Self(u32::MAX);
+}
+
 impl fmt::Display for PartitionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "partition {}", self.0)
+        match *self {
+            Self::LAYOUT => f.write_str("the layout partition"),
+            Self(number) => write!(f, "partition {number}"),
+        }
     }
 }
 

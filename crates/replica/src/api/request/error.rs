@@ -368,6 +368,13 @@ pub enum RequestError {
     #[doc(alias = "contention")]
     #[error("a compare-and-set may have interrupted the write; the write may still take effect")]
     Preempted,
+    /// A [layout change](crate::layout) is moving the partition, and no replica could take the
+    /// request before its timeout. Nothing was changed.
+    #[error("{partition} is moving to other nodes, and none took the request in time; try again")]
+    Moving {
+        /// The partition of the key.
+        partition: PartitionId,
+    },
 }
 
 impl RequestError {
@@ -377,6 +384,7 @@ impl RequestError {
             self,
             Self::NodeFailed(_)
                 | Self::Recovering { .. }
+                | Self::Moving { .. }
                 | Self::NoRoom { .. }
                 | Self::ClockAhead { .. }
                 | Self::NoMajority {

@@ -33,7 +33,7 @@ pub fn visit_values<P: Policy>(
         }
     };
     match message {
-        NodeMessage::Partition { envelope, .. } => {
+        NodeMessage::Partition { envelope, .. } | NodeMessage::Replication { envelope, .. } => {
             for listing in envelope.message.listings() {
                 match listing {
                     Listing::Key(listing) => visit_cell(listing.cell()),
@@ -73,7 +73,7 @@ pub fn map_values<P: Policy>(
     map: &mut dyn FnMut(Bytes) -> Bytes,
 ) -> Result<(), InvalidBytes> {
     match message {
-        NodeMessage::Partition { envelope, .. } => {
+        NodeMessage::Partition { envelope, .. } | NodeMessage::Replication { envelope, .. } => {
             for listing in envelope.message.listings_mut() {
                 *listing = mapped::<P>(listing, map)?;
             }

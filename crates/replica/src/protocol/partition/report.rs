@@ -172,6 +172,13 @@ pub enum State {
     Returning,
     /// A commit has failed. The node serves no requests until it is restarted.
     StorageFailed,
+    /// A [layout change](crate::layout) has given the partition new replicas or quorums. The node
+    /// fetches the last writes of the previous replicas, and requests wait meanwhile.
+    Entering,
+    /// The node fetches the data because it will become a replica. It forwards requests.
+    Copying,
+    /// The node is no longer a replica. It hands over its last writes, and forwards requests.
+    Leaving,
 }
 
 /// A snapshot of one partition on one node, for monitoring. Returned by [`Partition::status`].

@@ -1,0 +1,1 @@
+//! Choosing the replicas of each partition.

@@ -1,0 +1,1 @@
+//! Deciding the next step of a change.
