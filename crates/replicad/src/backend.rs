@@ -8,6 +8,7 @@ pub mod verification;
 
 use bytes::Bytes;
 use crdt::Timestamp;
+use replica::layout::{ApplyError, Change, Layout, LayoutStatus, Plan, PlanError};
 use replica::{NodeId, Placement, RequestError};
 use serde::{Deserialize, Serialize};
 use std::future::ready;
@@ -214,6 +215,37 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(ready(Err(AdminError::NoHorizon)))
     }
 
+    /// Returns the latest layout that this node knows.
+    ///
+    /// # Errors
+    /// Fails if the node has not joined a cluster yet, or has failed.
+    fn layout(&self) -> Result<Arc<Layout>, AdminError> {
+        Err(ApplyError::Fixed.into())
+    }
+
+    /// Returns the progress of the running layout change, as far as this node has heard of it.
+    fn layout_status(&self) -> BoxFuture<Result<LayoutStatus, AdminError>> {
+        Box::pin(ready(Err(ApplyError::Fixed.into())))
+    }
+
+    /// Plans a change of the layout, and changes nothing.
+    ///
+    /// The plan also records the address of each member that has none in the layout. An added node
+    /// needs no address in `change` if it is connected to this node.
+    ///
+    /// # Errors
+    /// Fails if the change is impossible or unsafe, or if the address of an added node is unknown.
+    fn plan_layout(&self, change: Change) -> Result<Plan, AdminError> {
+        Ok(self.layout()?.plan(&change)?)
+    }
+
+    /// Asks the cluster to agree on a plan, and returns the version of the new layout. The nodes
+    /// then carry out the change on their own.
+    fn apply_layout(&self, plan: Plan) -> BoxFuture<Result<u32, AdminError>> {
+        let _ = plan;
+        Box::pin(ready(Err(ApplyError::Fixed.into())))
+    }
+
     /// Takes a node down: it loses its data and answers nothing. Complete when the node is down.
     fn fail(&self, node: NodeId) -> BoxFuture<Result<(), AdminError>>;
 
@@ -404,6 +436,22 @@ pub enum AdminError {
          (store.conflict = caller)"
     )]
     NoHorizon,
+    /// A layout change is impossible or unsafe.
+    #[error(transparent)]
+    Plan(#[from] PlanError),
+    /// A plan was not applied. After [`ApplyError::OutcomeUnknown`] it may still take effect.
+    #[error(transparent)]
+    Apply(#[from] ApplyError),
+    /// A plan adds a node whose address is unknown.
+    #[error(
+        "the address of {node} is unknown: start that node with --join and plan again, or give its \
+         peer address as in {}=HOST:PORT",
+        .node.0
+    )]
+    NoAddress {
+        /// The added node.
+        node: NodeId,
+    },
     /// Anything else, in words.
     #[error("{0}")]
     Other(String),

@@ -4,7 +4,8 @@ mod steps;
 
 use bytes::Bytes;
 use crdt::{CausalReplica, ObjectId, ReplicaId, Timestamp};
-use replica::{CausalWrite as _, Floor, Level, NodeId, Placement, RequestError};
+use replica::layout::{ApplyError, Layout, LayoutStatus, Plan, Stage};
+use replica::{CausalWrite as _, Config, Floor, Level, NodeId, Placement, RequestError};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::path::PathBuf;
@@ -109,6 +110,8 @@ pub(crate) struct State {
     pub(crate) impairments: Vec<Impairment>,
     /// Whether node 3 counts as recovering.
     pub(crate) recovering: bool,
+    /// The layout of the latest plan that was applied. Its change never makes progress.
+    pub(crate) layout: Option<Layout>,
 }
 
 /// What a key of counters and sets holds.
@@ -526,6 +529,46 @@ impl Backend for Fake {
 
     fn snapshot(&self, _: PathBuf) -> BoxFuture<Result<SnapshotReport, AdminError>> {
         Box::pin(async { Err(AdminError::Other("it has no store".into())) })
+    }
+
+    fn layout(&self) -> Result<Arc<Layout>, AdminError> {
+        let first = || Layout::first(&Config::new(NodeId(1), 3));
+        Ok(Arc::new(self.state().layout.clone().unwrap_or_else(first)))
+    }
+
+    fn layout_status(&self) -> BoxFuture<Result<LayoutStatus, AdminError>> {
+        let layout = self.layout().expect("the fake has a layout");
+        let at = |stage| {
+            let partitions = layout.partitions();
+            partitions
+                .filter(|id| layout.stage(*id) == Some(stage))
+                .count()
+        };
+        let status = serde_json::from_value(serde_json::json!({
+            "version": layout.version(),
+            "is_changing": layout.is_changing(),
+            "settled": at(Stage::Settled),
+            "copying": at(Stage::Copying),
+            "switched": at(Stage::Switched),
+            "percent": if layout.is_changing() { 0 } else { 100 },
+            "waits": [],
+        }));
+        Box::pin(std::future::ready(Ok(status.expect("a status"))))
+    }
+
+    fn apply_layout(&self, plan: Plan) -> BoxFuture<Result<u32, AdminError>> {
+        let current = self.layout().expect("the fake has a layout").version();
+        let planned_from = plan.planned_from();
+        let result = if planned_from == current {
+            self.state().layout = Some(plan.layout().clone());
+            Ok(plan.layout().version())
+        } else {
+            Err(ApplyError::Stale {
+                planned_from,
+                current,
+            })
+        };
+        Box::pin(std::future::ready(result.map_err(AdminError::from)))
     }
 
     fn fail(&self, node: NodeId) -> BoxFuture<Result<(), AdminError>> {
