@@ -25,7 +25,7 @@ use crate::{Config, MAX_NODES, MAX_PARTITIONS, NodeId, PartitionId};
 pub use assignment::Stage;
 pub(crate) use assignment::{Assignment, Phase, ReplicaSet, Seat};
 pub use change::Change;
-pub use plan::{ApplyError, Move, Plan, PlanError};
+pub use plan::{ApplyError, Move, Plan, PlanError, Warning};
 pub use status::{LayoutStatus, Wait, WaitReason};
 
 /// The default limit on the rate at which a node copies data for its new partitions.

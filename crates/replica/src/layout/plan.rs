@@ -1,16 +1,29 @@
-//! Checking a change against a layout, and the plan that results.
+//! A checked change, with its costs and its risks.
+
+mod errors;
+mod warnings;
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
 
 use super::{Change, Layout};
 use crate::{NodeId, PartitionId};
 
+pub use errors::{ApplyError, PlanError};
+pub use warnings::Warning;
+
 /// A checked change, and the layout that it leads to. Making a plan changes nothing.
+///
+/// `Display` prints a summary of several lines for an operator, including the warnings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[must_use = "a plan changes nothing until it is applied"]
 pub struct Plan {
-    change: Change,
-    next: Layout,
+    pub(super) change: Change,
+    pub(super) moves: Vec<Move>,
+    pub(super) minimum_moves: usize,
+    pub(super) warnings: Vec<Warning>,
+    pub(super) next: Layout,
 }
 
 /// One copy of a partition that a plan creates or removes.
@@ -25,66 +38,6 @@ pub struct Move {
     pub to: Option<NodeId>,
 }
 
-/// The reason why a change is impossible or unsafe. Nothing was changed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum PlanError {
-    /// The node is not a member.
-    #[error("{0} is not a member of the cluster")]
-    UnknownNode(NodeId),
-}
-
-/// The reason why a plan was not applied, or may not have been.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum ApplyError {
-    /// The layout has changed since the plan was made. Nothing was changed.
-    #[error(
-        "the plan was made from layout {planned_from}, and the cluster is at layout {current}; \
-         plan again"
-    )]
-    Stale {
-        /// The version that the plan was made from.
-        planned_from: u32,
-        /// The node's current version.
-        current: u32,
-    },
-    /// The plan's change leads to another layout in this cluster. Nothing was changed.
-    #[error("the plan was edited, or made for another cluster or by another version; plan again")]
-    Mismatch,
-    /// The change is impossible or unsafe in the current layout. Nothing was changed.
-    #[error(transparent)]
-    Refused(#[from] PlanError),
-    /// A node may still run version 0.1.0. Nothing was changed.
-    #[error("the layout can change only after every node has been upgraded from version 0.1.0")]
-    NotUpgraded,
-    /// The node does not manage a layout. Nothing was changed.
-    #[error("this node has a fixed layout; start it with `Node::open`, and not in gossip mode")]
-    Fixed,
-    /// The nodes did not agree in time. The plan may still take effect.
-    #[error(
-        "a majority of the nodes that store the layout did not reply within {timeout_ms} ms; the \
-         plan may still take effect, so check the layout's status"
-    )]
-    OutcomeUnknown {
-        /// The request timeout in milliseconds.
-        timeout_ms: u64,
-    },
-}
-
-impl Layout {
-    /// Checks `change` and chooses the replicas of each partition. Changes nothing.
-    ///
-    /// # Errors
-    /// Fails if the change is impossible or unsafe.
-    pub fn plan(&self, change: &Change) -> Result<Plan, PlanError> {
-        let mut next = self.clone();
-        next.version += 1;
-        let change = change.clone();
-        Ok(Plan { change, next })
-    }
-}
-
 impl Plan {
     /// Returns the version of the layout that the plan was made from.
     pub const fn planned_from(&self) -> u32 {
@@ -96,8 +49,79 @@ impl Plan {
         &self.change
     }
 
-    /// Returns the layout that the nodes agree on when the plan is applied.
+    /// Returns the layout that the nodes agree on when the plan is applied. Its
+    /// [owners](Layout::owners) are still the current ones, because no partition has switched.
     pub const fn layout(&self) -> &Layout {
         &self.next
+    }
+
+    /// Returns the copies that this plan moves, creates or removes, in order of partition. The
+    /// list covers the partitions that hold keys.
+    pub fn moves(&self) -> &[Move] {
+        &self.moves
+    }
+
+    /// Returns the number of copies of all partitions once the change is complete.
+    pub fn copies(&self) -> usize {
+        let sets = self.next.partitions.iter().map(|a| a.target());
+        sets.map(|set| set.seats.len()).sum()
+    }
+
+    /// Returns a lower bound on the number of [moves](Self::moves) of any plan that respects the
+    /// zones and leaves each node with as many copies as this plan does.
+    pub const fn minimum_moves(&self) -> usize {
+        self.minimum_moves
+    }
+
+    /// Returns the risks that an operator should know before applying the plan.
+    pub fn warnings(&self) -> &[Warning] {
+        &self.warnings
+    }
+
+    /// Writes a line for each node that gains or loses copies.
+    fn fmt_nodes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut nodes = BTreeMap::<NodeId, (usize, usize)>::new();
+        for step in &self.moves {
+            if let Some(node) = step.to {
+                nodes.entry(node).or_default().0 += 1;
+            }
+            if let Some(node) = step.from {
+                nodes.entry(node).or_default().1 += 1;
+            }
+        }
+        for (node, counts) in nodes {
+            match counts {
+                (gains, 0) => write!(f, "\n{node} receives {gains}")?,
+                (0, losses) => write!(f, "\n{node} gives up {losses}")?,
+                (gains, losses) => write!(f, "\n{node} receives {gains} and gives up {losses}")?,
+            }
+            if self.next.is_leaving(node) {
+                f.write_str(" and leaves")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let copied = self.moves.iter().filter(|step| step.to.is_some()).count();
+        let (from, copies) = (self.planned_from(), self.copies());
+        write!(f, "from layout {from}: {copied} of {copies} copies move")?;
+        if copied < self.moves.len() {
+            write!(f, ", and {} are deleted", self.moves.len() - copied)?;
+        }
+        if self.change.cancels {
+            f.write_str("\nthe partitions that are still copying keep their replicas")?;
+        }
+        self.fmt_nodes(f)?;
+        let quorums = self.next.quorums;
+        write!(
+            f,
+            "\nreplication factor {}, write quorum {}, read quorum {}",
+            quorums.replication_factor, quorums.write, quorums.read
+        )?;
+        let mut warnings = self.warnings.iter();
+        warnings.try_for_each(|warning| write!(f, "\nwarning: {warning}"))
     }
 }

@@ -1,0 +1,171 @@
+//! Why a change is refused.
+
+use crate::layout::MAX_VERSION;
+use crate::layout::planner::MAX_TEXT_BYTES;
+use crate::{MAX_NODES, NodeId, PartitionId};
+
+/// The reason why a change is impossible or unsafe. Nothing was changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PlanError {
+    /// The node is not a member.
+    #[error("{0} is not a member of the cluster")]
+    UnknownNode(NodeId),
+    /// The node to add is a member.
+    #[error("{0} is already a member of the cluster")]
+    AlreadyMember(NodeId),
+    /// The node to add has the ID of a former member.
+    #[error("{0} was removed, and node IDs are not reused; choose a new ID")]
+    RemovedId(NodeId),
+    /// The ID of the node to add is 0 or above [`MAX_NODES`].
+    #[error("the node ID is {}: it must be 1 to {MAX_NODES}", .0.0)]
+    IdOutOfRange(NodeId),
+    /// Two entries of the change contradict each other.
+    #[error("the change {conflict} {node}")]
+    Contradiction {
+        /// The node that both entries name.
+        node: NodeId,
+        /// What the entries ask for, such as "both adds and removes".
+        conflict: &'static str,
+    },
+    /// Fewer nodes would remain than each partition has replicas.
+    #[error(
+        "the replication factor is {replication_factor}, and the number of nodes would be {nodes}; \
+         add a node or lower the replication factor"
+    )]
+    TooFewNodes {
+        /// The number of nodes that would remain.
+        nodes: u32,
+        /// The number of replicas of each partition.
+        replication_factor: u32,
+    },
+    /// A quorum is 0 or above the replication factor.
+    #[error("{name} is {quorum}: it must be 1 to {replication_factor}, the replication factor")]
+    Quorum {
+        /// `write_quorum` or `read_quorum`.
+        name: &'static str,
+        /// The size of the quorum.
+        quorum: u32,
+        /// The number of replicas of each partition.
+        replication_factor: u32,
+    },
+    /// The named setting is 0.
+    #[error("{0} must not be zero")]
+    Zero(&'static str),
+    /// The node's weight is 0.
+    #[error("the weight of {0} must not be zero; to take all data off the node, remove it")]
+    ZeroWeight(NodeId),
+    /// A zone or an address is empty, is too long, or contains a control character.
+    #[error(
+        "the {name} of {node} must have 1 to {MAX_TEXT_BYTES} bytes and no control characters; it \
+         has {bytes} bytes"
+    )]
+    Text {
+        /// The node.
+        node: NodeId,
+        /// `zone` or `address`.
+        name: &'static str,
+        /// The length of the text.
+        bytes: usize,
+    },
+    /// Two members would have the same address.
+    #[error("{first} and {second} would both have the address {address}")]
+    DuplicateAddress {
+        /// The address.
+        address: String,
+        /// The member with the lower ID.
+        first: NodeId,
+        /// The member with the higher ID.
+        second: NodeId,
+    },
+    /// Another change is running, and this one is not an amendment.
+    #[error("a change is still running in layout {version}; wait for it, or cancel it")]
+    Running {
+        /// The version of the layout.
+        version: u32,
+    },
+    /// Partitions are copying, and the running change does not remove the node to declare dead.
+    #[error(
+        "the running change does not remove {0}; cancel the change or wait for it, then declare \
+         the node dead"
+    )]
+    NotLeaving(NodeId),
+    /// No partition is copying.
+    #[error("there is nothing to cancel: no partition is copying")]
+    NothingToCancel,
+    /// The layout already is as the change describes.
+    #[error("there is nothing to do: the change leaves the layout as it is")]
+    NothingToDo,
+    /// Without the dead nodes, acknowledged writes may be lost. See
+    /// [`Change::accept_loss`](crate::layout::Change::accept_loss).
+    #[error(
+        "{partition} needs {needed} live replicas to keep every acknowledged write, and has \
+         {live}; bring a node back, or accept the loss"
+    )]
+    WouldLoseWrites {
+        /// The first partition with too few replicas.
+        partition: PartitionId,
+        /// The number of its replicas that are not dead.
+        live: u32,
+        /// The number of replicas that it needs.
+        needed: u32,
+    },
+    /// Without the dead nodes, the nodes could not agree on any layout.
+    #[error(
+        "only {live} of the {replicas} nodes that store the layout would be alive, which is not a \
+         majority; start a node again under its old ID"
+    )]
+    NoLayoutMajority {
+        /// The number of those nodes that are not dead.
+        live: u32,
+        /// The number of nodes that store the layout.
+        replicas: u32,
+    },
+    /// The cluster has used up its layout versions.
+    #[error("the layout has version {version}, and no change can start after {MAX_VERSION}")]
+    VersionsExhausted {
+        /// The version of the layout.
+        version: u32,
+    },
+    /// The layout was decoded from damaged data.
+    #[error("the layout is damaged; fetch it from the cluster again")]
+    InvalidLayout,
+}
+
+/// The reason why a plan was not applied, or may not have been.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ApplyError {
+    /// The layout has changed since the plan was made. Nothing was changed.
+    #[error(
+        "the plan was made from layout {planned_from}, and the cluster is at layout {current}; \
+         plan again"
+    )]
+    Stale {
+        /// The version that the plan was made from.
+        planned_from: u32,
+        /// The node's current version.
+        current: u32,
+    },
+    /// The plan's change leads to another layout in this cluster. Nothing was changed.
+    #[error("the plan was edited, or made for another cluster or by another version; plan again")]
+    Mismatch,
+    /// The change is impossible or unsafe in the current layout. Nothing was changed.
+    #[error(transparent)]
+    Refused(#[from] PlanError),
+    /// A node may still run version 0.1.0. Nothing was changed.
+    #[error("the layout can change only after every node has been upgraded from version 0.1.0")]
+    NotUpgraded,
+    /// The node does not manage a layout. Nothing was changed.
+    #[error("this node has a fixed layout; start it with `Node::open`, and not in gossip mode")]
+    Fixed,
+    /// The nodes did not agree in time. The plan may still take effect.
+    #[error(
+        "a majority of the nodes that store the layout did not reply within {timeout_ms} ms; the \
+         plan may still take effect, so check the layout's status"
+    )]
+    OutcomeUnknown {
+        /// The request timeout in milliseconds.
+        timeout_ms: u64,
+    },
+}
