@@ -354,3 +354,8 @@ fn net_moves(moves: &[Move]) -> usize {
     let sum = |sign: isize| net.values().map(|n| (sign * n).max(0) as usize).sum();
     usize::max(sum(1), sum(-1))
 }
+
+#[cfg(test)]
+mod property_tests;
+#[cfg(test)]
+mod tests;
