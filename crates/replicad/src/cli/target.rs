@@ -20,12 +20,19 @@ const CONNECT_SECONDS: u64 = 20;
 /// Which node a subcommand asks.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Target {
+    /// Client address of the node to connect to.
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "port")]
+    pub(super) address: Option<String>,
+    #[command(flatten)]
+    pub(super) connection: Connection,
+}
+
+/// The connection options other than `--address`.
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct Connection {
     /// Client port of the node to connect to, on this machine.
     #[arg(long, default_value_t = DEFAULT_PORT)]
     port: u16,
-    /// Client address of the node to connect to.
-    #[arg(long, value_name = "HOST:PORT", conflicts_with = "port")]
-    address: Option<String>,
     /// File whose first line is the password. Without this option, the password is taken from the
     /// environment variable REPLICAD_PASSWORD.
     #[arg(long, value_name = "FILE")]
@@ -51,36 +58,42 @@ impl Target {
     /// A node on this machine.
     #[cfg(test)]
     pub(super) fn local(port: u16) -> Self {
-        Self {
+        let connection = Connection {
             port,
-            address: None,
             password_file: None,
             tls_ca: None,
             tls_cert: None,
             tls_key: None,
             tls_name: None,
             connect_timeout_seconds: CONNECT_SECONDS,
+        };
+        Self {
+            address: None,
+            connection,
         }
     }
 
-    /// The same with another node. A name that `replicad cert` gives to one node becomes that of the other.
+    /// Returns the target for another node, with that node's name if `replicad cert` chose the names.
     pub(super) fn at(&self, node: NodeId, address: String) -> Self {
         let of_node = |name: &String| match tls::cluster_of(name) {
             Some(cluster) => tls::node_name(node, cluster),
             None => name.clone(),
         };
+        let connection = Connection {
+            tls_name: self.connection.tls_name.as_ref().map(of_node),
+            ..self.connection.clone()
+        };
         Self {
-            tls_name: self.tls_name.as_ref().map(of_node),
             address: Some(address),
-            ..self.clone()
+            connection,
         }
     }
 
     /// Connects, and names the password if there is one.
     pub(super) async fn connect(&self) -> Result<Client, CliError> {
-        let local = || format!("127.0.0.1:{}", self.port);
+        let local = || format!("127.0.0.1:{}", self.connection.port);
         let address = self.address.clone().unwrap_or_else(local);
-        let seconds = self.connect_timeout_seconds;
+        let seconds = self.connection.connect_timeout_seconds;
         let greeted = time::timeout(Duration::from_secs(seconds), self.greet(&address)).await;
         greeted.map_err(|_| {
             CliError::Other(format!(
@@ -92,12 +105,20 @@ impl Target {
 
     /// Ends with an answer of the node: the system accepts connections for a process that stands still, too.
     async fn greet(&self, address: &str) -> Result<Client, CliError> {
-        let mut client = match &self.tls_ca {
+        let mut client = match &self.connection.tls_ca {
             None => Client::connect_to(address).await?,
             Some(authority) => {
-                let own = self.tls_cert.as_deref().zip(self.tls_key.as_deref());
+                let own = self
+                    .connection
+                    .tls_cert
+                    .as_deref()
+                    .zip(self.connection.tls_key.as_deref());
                 let config = tls::for_clients(authority, own).map_err(CliError::other)?;
-                let name = self.tls_name.as_deref().unwrap_or_else(|| host(address));
+                let name = self
+                    .connection
+                    .tls_name
+                    .as_deref()
+                    .unwrap_or_else(|| host(address));
                 Client::connect_in_tls(address, name, config).await?
             }
         };
@@ -118,7 +139,7 @@ impl Target {
     }
 
     fn password(&self) -> Result<Option<String>, CliError> {
-        match &self.password_file {
+        match &self.connection.password_file {
             Some(path) => read_line(path).map(Some),
             None => Ok(env::var(PASSWORD).ok().filter(|word| !word.is_empty())),
         }
@@ -157,7 +178,7 @@ mod tests {
     async fn a_node_that_accepts_and_never_answers_is_given_up() {
         let silent = crate::server::bind(0).await.expect("some port is free");
         let mut target = Target::local(silent.local_addr().expect("an address").port());
-        target.connect_timeout_seconds = 1;
+        target.connection.connect_timeout_seconds = 1;
         let error = target.connect().await.expect_err("it says nothing");
         assert!(
             error.to_string().contains("did not respond within 1 s"),
@@ -172,9 +193,9 @@ mod tests {
             ("db.example", "db.example"),
         ] {
             let mut target = Target::local(1);
-            target.tls_name = Some(given.into());
+            target.connection.tls_name = Some(given.into());
             let other = target.at(NodeId(12), String::new());
-            assert_eq!(other.tls_name.as_deref(), Some(expected));
+            assert_eq!(other.connection.tls_name.as_deref(), Some(expected));
         }
     }
 
