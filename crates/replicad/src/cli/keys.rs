@@ -1,4 +1,4 @@
-//! The keys of a cluster in order: those of all its nodes together, as each lists only what it owns.
+//! Lists the keys of a cluster in order, by merging the keys that each node stores.
 
 use bytes::Bytes;
 use replica::{NodeId, Placement};
@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::time;
 
 use super::status::cluster_status;
-use super::{CliError, Target, info};
+use super::{CliError, Target, info, layout, optional_info};
 use crate::backend::ClusterStatus;
-use crate::client::{Client, ClientError, Value};
+use crate::client::{Client, Value};
 
 /// Keys asked for at a time.
 const PAGE_KEYS: &[u8] = b"256";
@@ -17,9 +17,14 @@ const PAGE_KEYS: &[u8] = b"256";
 /// How long a node that has answered may take to list its first keys.
 const PATIENCE: Duration = Duration::from_secs(10);
 
+const LAYOUT_CHANGED: &str = "the layout changed while the keys were listed, so some could be \
+    missing; run `replicad layout status --wait`, and then try again";
+
 /// The keys of one node.
 struct Scan {
     client: Client,
+    /// The version of the node's layout before the first page.
+    version: u32,
     /// Where the next page begins; `None` behind the last.
     cursor: Option<Bytes>,
     page: VecDeque<Bytes>,
@@ -30,8 +35,9 @@ pub(super) struct Keys(Vec<Scan>);
 
 impl Scan {
     /// Begins to list the keys of a node.
-    async fn begin(client: Client) -> Result<Self, ClientError> {
+    async fn begin(mut client: Client) -> Result<Self, CliError> {
         let mut scan = Self {
+            version: layout_version(&mut client).await?,
             client,
             cursor: Some(Bytes::from_static(b"0")),
             page: VecDeque::new(),
@@ -41,7 +47,7 @@ impl Scan {
     }
 
     /// Has the next key in the page, if there is one.
-    async fn turn(&mut self) -> Result<(), ClientError> {
+    async fn turn(&mut self) -> Result<(), CliError> {
         while self.page.is_empty()
             && let Some(cursor) = &self.cursor
         {
@@ -50,6 +56,10 @@ impl Scan {
             let (next, keys) = page_of(&reply).ok_or_else(|| reply.unexpected("SCAN"))?;
             self.cursor = (&next[..] != b"0").then_some(next);
             self.page = keys;
+            // A node stops listing a partition that has moved away.
+            if self.cursor.is_none() && layout_version(&mut self.client).await? != self.version {
+                return Err(CliError::other(LAYOUT_CHANGED));
+            }
         }
         Ok(())
     }
@@ -71,12 +81,13 @@ pub(super) fn page_of(reply: &Value) -> Option<(Bytes, VecDeque<Bytes>)> {
 }
 
 impl Keys {
-    /// The keys of a cluster of which one node is the target. Nodes that cannot be asked are done without, as long as a
-    /// read quorum of the owners of every key is left: one of those has any write that was acknowledged.
+    /// Starts to list the keys of the target's cluster. Nodes may be unavailable as long as each
+    /// partition has a read quorum, which has every acknowledged write.
     pub(super) async fn of_cluster(target: &Target) -> Result<Self, CliError> {
         let mut client = target.connect().await?;
         let asked = info(&mut client, "node").await?;
         let status = cluster_status(&mut client).await?;
+        let (version, partitions) = read_quorums(&mut client, &status).await?;
         let (mut scans, mut scanned, mut silent) = (Vec::new(), BTreeSet::new(), Vec::new());
         for node in &status.nodes {
             // It may be known to this machine by another address than to others.
@@ -86,11 +97,13 @@ impl Keys {
             };
             let begin = async {
                 let begun = time::timeout(PATIENCE, Scan::begin(there.connect().await?)).await;
-                Ok::<_, CliError>(
-                    begun.map_err(|_| CliError::other("timed out while listing keys"))??,
-                )
+                begun.map_err(|_| CliError::other("timed out while listing keys"))?
             };
             match begin.await {
+                Ok(scan) if scan.version != version => silent.push(format!(
+                    "{}: has layout {} instead of {version}; try again when no layout change runs",
+                    node.node, scan.version
+                )),
                 Ok(scan) => {
                     scans.push(scan);
                     scanned.insert(node.node);
@@ -98,13 +111,15 @@ impl Keys {
                 Err(error) => silent.push(format!("{}: {error}", node.node)),
             }
         }
-        match are_covered(&status, &scanned) {
-            true => Ok(Self(scans)),
-            false => Err(CliError::Other(format!(
+        let lacks_quorum = |(replicas, quorum): &&ReadQuorum| {
+            replicas.iter().filter(|it| scanned.contains(it)).count() < *quorum
+        };
+        match partitions.iter().find(lacks_quorum) {
+            None => Ok(Self(scans)),
+            Some((replicas, quorum)) => Err(CliError::Other(format!(
                 "cannot list all keys because too few nodes responded: some keys have fewer than \
-                 {} of their {} replicas available ({})",
-                status.read_quorum,
-                status.replication_factor,
+                 {quorum} of their {} replicas available ({})",
+                replicas.len(),
                 silent.join("; ")
             ))),
         }
@@ -117,7 +132,7 @@ impl Keys {
     }
 
     /// The next keys, ascending and each once; none at the end.
-    pub(super) async fn next(&mut self, limit: usize) -> Result<Vec<Bytes>, ClientError> {
+    pub(super) async fn next(&mut self, limit: usize) -> Result<Vec<Bytes>, CliError> {
         let mut keys = Vec::with_capacity(limit);
         while keys.len() < limit {
             let heads = self.0.iter().filter_map(|scan| scan.page.front());
@@ -136,14 +151,30 @@ impl Keys {
     }
 }
 
-/// Whether enough owners of every key are among some nodes.
-fn are_covered(status: &ClusterStatus, scanned: &BTreeSet<NodeId>) -> bool {
-    let nodes = u32::try_from(status.nodes.len()).unwrap_or(u32::MAX);
-    let placement = Placement::new(nodes, status.replication_factor, status.partitions.max(1));
-    let is_covered = |partition| {
-        let owners = placement.owners(partition);
-        let among = owners.iter().filter(|owner| scanned.contains(owner));
-        among.count() >= status.read_quorum
+/// The replicas of a partition, and how many of them a read needs.
+type ReadQuorum = (Vec<NodeId>, usize);
+
+/// Returns the version of the node's layout, and the read quorum of each partition in it.
+async fn read_quorums(
+    client: &mut Client,
+    status: &ClusterStatus,
+) -> Result<(u32, Vec<ReadQuorum>), CliError> {
+    if optional_info(client, "layout_version").await?.is_none() {
+        // Version 0.1.0 has only layout 0.
+        let nodes = u32::try_from(status.nodes.len()).unwrap_or(u32::MAX);
+        let placement = Placement::new(nodes, status.replication_factor, status.partitions.max(1));
+        let quorum = |partition| (placement.owners(partition), status.read_quorum);
+        return Ok((0, placement.partitions().map(quorum).collect()));
+    }
+    let layout = layout::current(client).await?;
+    let quorum = |partition| {
+        let quorums = layout.quorums_of(partition).unwrap_or(layout.quorums());
+        (layout.owners(partition), quorums.read as usize)
     };
-    placement.partitions().all(is_covered)
+    Ok((layout.version(), layout.partitions().map(quorum).collect()))
+}
+
+async fn layout_version(client: &mut Client) -> Result<u32, CliError> {
+    let version = optional_info(client, "layout_version").await?;
+    version.map_or(Ok(0), |version| version.parse().map_err(CliError::other))
 }

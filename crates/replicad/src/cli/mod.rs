@@ -10,6 +10,7 @@ mod dump;
 mod explain;
 mod horizon;
 mod keys;
+mod layout;
 mod load;
 mod markers;
 mod node;
@@ -18,6 +19,7 @@ mod rows;
 mod snapshot;
 mod start;
 mod status;
+mod table;
 mod target;
 mod tsv;
 mod verify;
@@ -59,6 +61,8 @@ enum Command {
     ///
     /// Start all nodes first. Then run this command once, against any one of them.
     Bootstrap(start::BootstrapArgs),
+    /// Add, remove or replace nodes, or change the replication factor, while the cluster serves.
+    Layout(layout::LayoutOptions),
     /// Import keys and values from a file into a running cluster.
     ///
     /// The input may be compressed with gzip. A file is checked before anything is written, so an
@@ -149,8 +153,14 @@ fn print_json(answer: &impl serde::Serialize) -> Result<(), CliError> {
     say(json)
 }
 
-/// What a node says of itself under this name in the section `Node` of INFO.
+/// Returns a field of the section `Node` of INFO.
 async fn info(client: &mut Client, name: &str) -> Result<String, CliError> {
+    let field = optional_info(client, name).await?;
+    field.ok_or_else(|| CliError::Other(format!("the node's reply to INFO has no field {name}")))
+}
+
+/// Returns a field of the section `Node` of INFO, or `None` if the node's version lacks the field.
+async fn optional_info(client: &mut Client, name: &str) -> Result<Option<String>, CliError> {
     let reply = client.call(&[b"INFO", b"node"]).await?;
     let text = match &reply {
         Value::Bytes(text) => String::from_utf8_lossy(text),
@@ -158,9 +168,7 @@ async fn info(client: &mut Client, name: &str) -> Result<String, CliError> {
     };
     let mut fields = text.lines().filter_map(|line| line.split_once(':'));
     let field = fields.find(|(field, _)| *field == name);
-    field
-        .map(|(_, value)| value.to_owned())
-        .ok_or_else(|| CliError::Other(format!("the node's reply to INFO has no field {name}")))
+    Ok(field.map(|(_, value)| value.to_owned()))
 }
 
 /// Asks a question whose answer is JSON.
@@ -212,6 +220,7 @@ pub fn main() -> ExitCode {
             Command::Bootstrap(arguments) => start::bootstrap(&arguments)
                 .await
                 .map(|()| ExitCode::SUCCESS),
+            Command::Layout(options) => layout::layout(&options).await.map(|()| ExitCode::SUCCESS),
             Command::Load(options) => load::load(&options).await,
             Command::Dump(options) => dump::dump(&options).await,
             Command::Status(options) => status::status(&options).await.map(|()| ExitCode::SUCCESS),

@@ -5,7 +5,8 @@ use replica::NodeId;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use super::{CliError, Target, ask_json, print_json, say};
+use super::table::columns;
+use super::{CliError, Target, ask_json, layout, print_json, say};
 use crate::backend::{ClusterStatus, Impairment, Lack, NodeState, NodeStatus};
 use crate::client::Client;
 
@@ -24,7 +25,15 @@ pub(super) async fn status(options: &StatusOptions) -> Result<(), CliError> {
     if options.json {
         return print_json(&status);
     }
-    say(table(&status).trim_end())
+    say(table(&status).trim_end())?;
+    // A node of version 0.1.0, or one without a cluster, has no layout to report.
+    match layout::current(&mut client).await {
+        Ok(layout) if layout.is_changing() => say(
+            "a layout change is running, so the nodes can hold different keys; `replicad layout \
+             status` shows its progress",
+        ),
+        _ => Ok(()),
+    }
 }
 
 /// Asks a node for the status of the cluster.
@@ -46,22 +55,7 @@ pub(super) const HEAD: [&str; 9] = [
 
 /// The status as a person reads it.
 pub(super) fn table(status: &ClusterStatus) -> String {
-    let mut rows = vec![HEAD.map(str::to_owned)];
-    rows.extend(status.nodes.iter().map(row));
-    let mut widths = [0; HEAD.len()];
-    for row in &rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
-        }
-    }
-    let mut text = String::new();
-    for row in &rows {
-        let mut line = String::new();
-        for (cell, &width) in row.iter().zip(&widths) {
-            let _ = write!(line, "{cell:width$}  ");
-        }
-        let _ = writeln!(text, "{}", line.trim_end());
-    }
+    let mut text = columns(HEAD, status.nodes.iter().map(row));
     let ClusterStatus {
         write_quorum,
         read_quorum,

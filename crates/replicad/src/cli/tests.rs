@@ -25,14 +25,14 @@ mod dumping;
 #[path = "load_tests.rs"]
 mod loading;
 
-struct Served {
-    fake: Arc<Fake>,
-    port: u16,
+pub(super) struct Served {
+    pub(super) fake: Arc<Fake>,
+    pub(super) port: u16,
     _stop: watch::Sender<bool>,
 }
 
 impl Served {
-    async fn new(limits: Limits) -> Self {
+    pub(super) async fn new(limits: Limits) -> Self {
         let fake = Arc::new(Fake::new(limits));
         let listener = bind(0).await.expect("some port is free");
         let port = listener
@@ -53,7 +53,7 @@ impl Served {
         }
     }
 
-    async fn client(&self) -> Client {
+    pub(super) async fn client(&self) -> Client {
         Client::connect(self.port)
             .await
             .expect("the server listens")

@@ -8,9 +8,15 @@
 //! | `REPLICAD SNAPSHOT path` | a [`SnapshotReport`](replica_runtime::disk::SnapshotReport) as JSON, once it is made |
 //! | `REPLICAD HORIZON t` | a [`HorizonReport`](crate::backend::HorizonReport) as JSON |
 //! | `REPLICAD BOOTSTRAP` | the id of the new cluster, once this node has begun |
+//! | `REPLICAD LAYOUT SHOW` | the node's [`Layout`](replica::layout::Layout) as JSON |
+//! | `REPLICAD LAYOUT STATUS` | a [`LayoutStatus`](replica::layout::LayoutStatus) as JSON |
+//! | `REPLICAD LAYOUT PLAN change` | a [`Plan`](replica::layout::Plan) as JSON |
+//! | `REPLICAD LAYOUT APPLY plan [part ...]` | the version that the nodes have agreed on |
 //! | `REPLICAD FAIL n` | `OK` once node n is down |
 //! | `REPLICAD RECOVER n [ACCEPT-LOSS]` | `OK` once node n has come back empty and is catching up |
 //! | `REPLICAD HELP` | these lines |
+
+mod layout;
 
 use bytes::Bytes;
 use replica::NodeId;
@@ -26,13 +32,13 @@ use crate::backend::AdminError;
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[command(
-    "REPLICAD STATUS|EXPLAIN|VERIFY|SNAPSHOT|HORIZON|BOOTSTRAP|FAIL|RECOVER|HELP [argument ...]",
+    "REPLICAD STATUS|EXPLAIN|VERIFY|SNAPSHOT|HORIZON|BOOTSTRAP|LAYOUT|FAIL|RECOVER|HELP [argument ...]",
     -2,
     ADMIN,
     Keys::NONE,
     "server",
-    "Administers the cluster: status, verification, snapshots, bootstrap, node failure and \
-     recovery.",
+    "Administers the cluster: status, verification, snapshots, bootstrap, layout changes, node \
+     failure and recovery.",
     replicad,
 )];
 
@@ -49,6 +55,12 @@ const HELP: &[&str] = &[
     "    Makes all nodes reject writes at or below the timestamp, so tombstones up to it can be purged.",
     "REPLICAD BOOTSTRAP",
     "    Creates a new cluster and returns its ID. All nodes must be running and hold no data.",
+    "REPLICAD LAYOUT SHOW|STATUS",
+    "    Returns the nodes and the replicas of each partition, or the progress of a change, as JSON.",
+    "REPLICAD LAYOUT PLAN <change>",
+    "    Checks a change and returns its plan, both as JSON. Changes nothing.",
+    "REPLICAD LAYOUT APPLY <plan> [<part> ...]",
+    "    Starts a planned change and returns the new layout version. A long plan is sent in parts.",
     "REPLICAD FAIL <node>",
     "    Simulates the failure of a node in a single-process cluster. The node loses its data.",
     "REPLICAD RECOVER <node> [ACCEPT-LOSS]",
@@ -97,6 +109,9 @@ fn replicad(session: &mut Session, arguments: &[Bytes]) -> Started {
             [] => bootstrap(session),
             _ => wrong_arity("replicad|bootstrap").into(),
         };
+    }
+    if is(subcommand, "layout") {
+        return layout::layout(session, rest);
     }
     if is(subcommand, "fail") {
         return match rest {

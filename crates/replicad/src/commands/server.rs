@@ -85,6 +85,8 @@ fn sections(session: &Session) -> Vec<Section> {
     let max_memory = session.shared.options.max_memory_bytes;
     let metrics = &session.shared.metrics;
     let is_loading = matches!(info.state, NodeState::Recovering | NodeState::Waiting);
+    let cluster = session.backend().cluster().map(|id| id.to_string());
+    let layout_version = session.backend().layout().map_or(0, |layout| layout.version());
     vec![
         ("Server", vec![
             ("redis_version", REDIS_VERSION.into()),
@@ -128,6 +130,8 @@ fn sections(session: &Session) -> Vec<Section> {
             ("state", info.state.as_str().into()),
             ("rejects_writes", Impairment::list(&impairments)),
             ("cluster_upgraded", u8::from(session.backend().is_upgraded()).to_string()),
+            ("cluster_id", cluster.unwrap_or_default()),
+            ("layout_version", layout_version.to_string()),
             ("nodes", info.nodes.to_string()),
             ("write_quorum", info.write_quorum.to_string()),
             ("read_quorum", info.read_quorum.to_string()),

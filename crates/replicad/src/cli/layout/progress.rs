@@ -1,0 +1,191 @@
+//! The progress of a layout change, and waiting for its end.
+
+use clap::Args;
+use indicatif::{ProgressBar, ProgressStyle};
+use replica::layout::{Layout, LayoutStatus, WaitReason};
+use replica::{NodeId, PartitionId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, IsTerminal, Write};
+use std::time::{Duration, Instant};
+use tokio::time;
+
+use super::{ask, current};
+use crate::cli::table::escaped;
+use crate::cli::{CliError, Target};
+use crate::client::Client;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long one poll may take. A machine that loses power does not close its connections.
+const POLL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long the node may be unavailable. Enough to reboot a machine and load a large store.
+const MAX_OUTAGE: Duration = Duration::from_secs(600);
+
+/// The most partitions that one line lists.
+const LISTED_PARTITIONS: usize = 8;
+
+#[derive(Debug, Args)]
+pub(super) struct WaitArgs {
+    /// Wait until the change is complete. Shows a progress bar on a terminal, and reconnects if the
+    /// node restarts.
+    #[arg(long)]
+    pub(super) wait: bool,
+    /// Stop waiting after this time and exit with status 1. The change continues.
+    #[arg(long, value_name = "SECONDS", requires = "wait")]
+    timeout_seconds: Option<u64>,
+}
+
+pub(super) async fn status(client: &mut Client) -> Result<LayoutStatus, CliError> {
+    ask(client, &[b"STATUS"]).await
+}
+
+/// Describes a status: a summary, and one line for each node and reason that delays the change.
+pub(super) fn text(status: &LayoutStatus) -> String {
+    let lines = [status.to_string()].into_iter();
+    let lines = lines.chain(waits(status).into_iter().map(|(_, _, line)| line));
+    Vec::from_iter(lines).join("\n")
+}
+
+/// Waits until the node knows at least layout `version` and no change is running.
+pub(super) async fn wait(
+    target: &Target,
+    version: u32,
+    arguments: &WaitArgs,
+) -> Result<(LayoutStatus, Layout), CliError> {
+    let watched = watch(target, version);
+    let Some(seconds) = arguments.timeout_seconds else {
+        return watched.await;
+    };
+    let result = time::timeout(Duration::from_secs(seconds), watched).await;
+    result.unwrap_or_else(|_| {
+        Err(CliError::Other(format!(
+            "the change is not complete after {seconds} s; it continues, and `replicad layout \
+             status` shows its progress"
+        )))
+    })
+}
+
+async fn watch(target: &Target, version: u32) -> Result<(LayoutStatus, Layout), CliError> {
+    let mut report = Report::new();
+    let (mut client, mut outage) = (None, None::<Instant>);
+    loop {
+        let polled = time::timeout(POLL_TIMEOUT, poll(target, &mut client)).await;
+        match polled.unwrap_or_else(|_| Err(CliError::other("the node does not reply"))) {
+            // A node that has lost its disk starts again from layout 0.
+            Ok((status, _)) if status.version < version => outage = None,
+            Ok((status, Some(layout))) => return Ok((status, layout)),
+            Ok((status, None)) => {
+                outage = None;
+                report.show(&status);
+            }
+            Err(error) if outage.is_some_and(|since| since.elapsed() > MAX_OUTAGE) => {
+                return Err(CliError::Other(format!(
+                    "{error}; stopped waiting after {} s; the change continues, so run `replicad \
+                     layout status --wait` against another node",
+                    MAX_OUTAGE.as_secs()
+                )));
+            }
+            Err(_) if outage.is_some() => {}
+            Err(error) => {
+                outage = Some(Instant::now());
+                report.note(&format!("{error}; waiting for the node to return"));
+            }
+        }
+        time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns the status, and the layout if no change is running. Drops the connection on an error.
+async fn poll(
+    target: &Target,
+    kept: &mut Option<Client>,
+) -> Result<(LayoutStatus, Option<Layout>), CliError> {
+    let mut client = match kept.take() {
+        Some(client) => client,
+        None => target.connect().await?,
+    };
+    let status = status(&mut client).await?;
+    let layout = match status.is_changing {
+        true => None,
+        false => Some(current(&mut client).await?),
+    };
+    *kept = Some(client);
+    Ok((status, layout))
+}
+
+/// Returns a line for each node and reason that delays the change, and whether the node is silent.
+fn waits(status: &LayoutStatus) -> Vec<(NodeId, bool, String)> {
+    let mut groups = BTreeMap::<_, Vec<PartitionId>>::new();
+    for wait in &status.waits {
+        let is_silent = matches!(wait.reason, WaitReason::Silent { .. });
+        let group = groups.entry((wait.node, is_silent, wait.reason.to_string()));
+        group.or_default().push(wait.partition);
+    }
+    let line = |((node, is_silent, reason), partitions): ((NodeId, bool, String), Vec<_>)| {
+        let mut line = format!("waiting for {node} ({reason}): {}", list(&partitions));
+        if is_silent {
+            line += &format!("; if it is gone for good: replicad layout dead {}", node.0);
+        }
+        (node, is_silent, line)
+    };
+    groups.into_iter().map(line).collect()
+}
+
+fn list(partitions: &[PartitionId]) -> String {
+    let of_keys = partitions.iter().filter(|it| **it != PartitionId::LAYOUT);
+    let numbers: Vec<String> = of_keys.map(|it| it.0.to_string()).collect();
+    match numbers.len() {
+        0 => "the partition that stores the layout".into(),
+        1 => format!("partition {}", numbers[0]),
+        2..=LISTED_PARTITIONS => format!("partitions {}", numbers.join(", ")),
+        count => format!("{count} partitions"),
+    }
+}
+
+/// Reports progress on standard error: a bar on a terminal, and notes about problems everywhere.
+struct Report {
+    bar: ProgressBar,
+    /// The nodes whose current silence was reported.
+    silent: BTreeSet<NodeId>,
+}
+
+impl Report {
+    fn new() -> Self {
+        let bar = match io::stderr().is_terminal() {
+            true => ProgressBar::new(100),
+            false => ProgressBar::hidden(),
+        };
+        if let Ok(style) = ProgressStyle::with_template("{wide_bar} {pos:>3} % {elapsed}, {msg}") {
+            bar.set_style(style);
+        }
+        let silent = BTreeSet::new();
+        Self { bar, silent }
+    }
+
+    fn show(&mut self, status: &LayoutStatus) {
+        let (copying, switched) = (status.copying, status.switched);
+        let message = format!("{copying} partitions copying, {switched} switched");
+        self.bar.set_message(message);
+        self.bar.set_position(status.percent.into());
+        let before = std::mem::take(&mut self.silent);
+        for (node, is_silent, line) in waits(status) {
+            if is_silent && self.silent.insert(node) && !before.contains(&node) {
+                self.note(&line);
+            }
+        }
+    }
+
+    fn note(&self, text: &str) {
+        // Waiting continues even if nobody reads standard error.
+        let _ = self
+            .bar
+            .suspend(|| writeln!(io::stderr(), "{}", escaped(text)));
+    }
+}
+
+impl Drop for Report {
+    fn drop(&mut self) {
+        self.bar.finish_and_clear();
+    }
+}
