@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::time;
 
 use super::{CliError, Target, ask_json, print_json, say};
+use crate::backend::NodeState;
 use crate::backend::verification::{ClusterVerification, StoreVerdict, Verdict};
 
 /// How often nodes that are behind are asked again.
@@ -60,7 +61,8 @@ fn sentences(verification: &ClusterVerification) -> String {
     let mut text = String::new();
     for node in &verification.nodes {
         let _ = match &node.store {
-            _ if node.partitions.is_empty() => {
+            // A node that is up may be a replica of no partition.
+            _ if node.partitions.is_empty() && node.state != NodeState::Up => {
                 writeln!(
                     text,
                     "{} did not answer: {}",

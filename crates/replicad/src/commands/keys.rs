@@ -130,7 +130,7 @@ impl KeyRead {
         let (record, types) = self.record.summary(asker, &self.key).await?;
         let string = match &strings {
             StoreAnswer::Values { values, .. } => !values.is_empty(),
-            _ => asker.shared.backend.peek(Space::Strings, &self.key),
+            _ => has_string(asker, &self.key).await?,
         };
         Ok(Found {
             kinds: Kinds {
@@ -140,6 +140,17 @@ impl KeyRead {
             strings: strings.seen().clone(),
             types,
         })
+    }
+}
+
+/// Returns whether a key holds a string, after a read whose values were dropped.
+async fn has_string(asker: &Asker, key: &Bytes) -> Result<bool, Reply> {
+    let backend = &asker.shared.backend;
+    let is_local = backend.peek(Space::Strings, key);
+    // A layout change may have taken the key from this node since the read.
+    match backend.owns(key) {
+        true => Ok(is_local),
+        false => Ok(!asker.get(key, None).values().await?.is_empty()),
     }
 }
 

@@ -12,6 +12,7 @@ use super::scans::{MAX_COUNT, Page, Scan};
 use super::table::{Keys, READ, READ_MUCH, Removal, Spec, WRITE, command};
 use super::types::DataType;
 use super::{Session, Shared, Started, glob, is, keys, syntax_error};
+use crate::backend::Backend;
 use crate::model::store::{ConflictPolicy, Kinds};
 use crate::resp::reply::Reply;
 
@@ -120,19 +121,21 @@ fn alone(
 }
 
 /// Checks that the cluster offers `command`, and that this node can list every key.
-fn check_all_keys(session: &Session, command: &str) -> Result<(), Reply> {
-    errors::check_upgraded(session.backend(), command)?;
-    match session.backend().owns_everything() {
+///
+/// A layout change can take partitions from the node, so a command checks again after reading.
+fn check_all_keys(backend: &dyn Backend, command: &str) -> Result<(), Reply> {
+    errors::check_upgraded(backend, command)?;
+    match backend.owns_everything() {
         true => Ok(()),
         false => Err(Reply::error(format!(
-            "{command} needs a node that stores every key, but store.replication_factor is lower \
-             than the number of nodes; use SCAN on every node"
+            "{command} needs a node that stores every key, but the replication factor is lower \
+             than the number of nodes, or the layout is changing; use SCAN on every node"
         ))),
     }
 }
 
 fn list(session: &Session, pattern: &Bytes) -> Result<Started, Reply> {
-    check_all_keys(session, "KEYS")?;
+    check_all_keys(session.backend(), "KEYS")?;
     glob::check_length(std::slice::from_ref(pattern)).map_err(Reply::error)?;
     let (shared, pattern) = (Arc::clone(&session.shared), pattern.clone());
     Ok(alone(session, async move {
@@ -153,13 +156,14 @@ fn list(session: &Session, pattern: &Bytes) -> Result<Started, Reply> {
             }
             after = page.next;
             if after.is_none() {
+                check_all_keys(&*shared.backend, "KEYS")?;
                 return Ok(Reply::Array(keys));
             }
         }
     }))
 }
 
-fn flush(session: &Session, command: &str, arguments: &[Bytes]) -> Result<Started, Reply> {
+fn flush(session: &Session, command: &'static str, arguments: &[Bytes]) -> Result<Started, Reply> {
     match arguments {
         [] => {}
         [mode] if is(mode, "ASYNC") || is(mode, "SYNC") => {}
@@ -170,17 +174,17 @@ fn flush(session: &Session, command: &str, arguments: &[Bytes]) -> Result<Starte
             "{command} is not allowed, because limits.allow_flush is false"
         )));
     }
-    check_all_keys(session, command)?;
+    check_all_keys(session.backend(), command)?;
     if session.backend().conflict() == ConflictPolicy::Caller {
         return Err(Reply::error(format!(
             "{command} cannot delete strings in a store that requires client-supplied timestamps; \
              use SCAN and R.DEL key TIMESTAMP t"
         )));
     }
-    Ok(alone(session, delete_all(session.asker())))
+    Ok(alone(session, delete_all(session.asker(), command)))
 }
 
-async fn delete_all(asker: Asker) -> Result<Reply, Reply> {
+async fn delete_all(asker: Asker, command: &str) -> Result<Reply, Reply> {
     let (mut after, mut deleted) = (None, 0);
     loop {
         let failed = |error| match deleted {
@@ -190,6 +194,7 @@ async fn delete_all(asker: Asker) -> Result<Reply, Reply> {
         let page = page(&asker.shared, after, MAX_COUNT)
             .await
             .map_err(failed)?;
+        check_all_keys(&*asker.shared.backend, command).map_err(failed)?;
         let count = page.elements.len();
         let found = page.elements.into_iter().map(|(key, _)| key);
         let deleting = keys::read_and_delete(&asker, found.collect()).await;
