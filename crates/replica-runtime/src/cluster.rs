@@ -1,10 +1,12 @@
-//! The identity of a cluster, the settings that its nodes must share, and its bootstrap.
+//! The identity of a cluster, the settings that its nodes must share, its bootstrap, and joining it.
 
 mod formation;
 mod id;
+mod invitation;
 mod terms;
 
 pub use formation::{ClusterStanding, Offer};
 pub(crate) use formation::{Formation, Step};
 pub use id::{ClusterId, ParseClusterIdError};
+pub use invitation::{Invitation, JoinError};
 pub use terms::{ConflictPolicy, StoreTerms, TermsDifference};

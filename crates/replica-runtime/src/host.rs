@@ -7,7 +7,8 @@
 //! - An [`Actor`] drives a machine. It commits the machine's changes to a [`Disk`] before it releases
 //!   messages and replies. Other tasks reach it through a [`Mailbox`] and a [`Control`].
 //! - A [`Host`] connects an actor to a [`Transport`]. It bootstraps or joins the cluster, loads the
-//!   node from its [`Home`], detects failed peers and shuts the node down.
+//!   node from its [`Home`], follows the members of the layout, detects failed peers and shuts the
+//!   node down.
 //! - A [`Service`] gives a host the parts that depend on the machine's type.
 
 mod actor;
@@ -15,10 +16,12 @@ mod admission;
 mod control;
 mod disk;
 mod home;
+mod layouts;
 mod links;
 mod loading;
 mod machine;
 mod mailbox;
+mod plans;
 mod saving;
 mod startup;
 mod suspects;
@@ -42,15 +45,17 @@ pub use admission::Admission;
 pub use control::{Control, NodeState, Signal};
 pub use disk::Disk;
 pub use home::{BeginError, Directory, Home};
+pub use layouts::LayoutError;
 pub use loading::{Build, OpenError, Origin, Source, load, open_file};
 pub use machine::{Batches, Flush, Keyspace, Machine, Output, Permit, fail};
 pub use mailbox::{InboxLimits, Mailbox};
 
-use crate::cluster::{ClusterId, ClusterStanding};
+use crate::cluster::{ClusterId, ClusterStanding, Invitation, JoinError};
 use crate::disk::StoreReader;
 use crate::lock;
 use crate::net::tcp::Versions;
 use crate::net::{Frame, Handler, Transport};
+use layouts::Membership;
 use links::Links;
 use startup::{Event, Startup};
 use wire::InvalidMessage;
@@ -101,6 +106,7 @@ pub trait Service: Send + Sync + 'static {
 pub struct Host {
     node: NodeId,
     peers: Vec<NodeId>,
+    membership: Membership,
     service: Arc<dyn Service>,
     transport: OnceLock<Arc<dyn Transport>>,
     links: Mutex<Links>,
@@ -125,10 +131,11 @@ impl Host {
         let (sender, events) = mpsc::channel(MAX_EVENTS);
         Arc::new(Self {
             node,
+            links: Mutex::new(Links::new(peers.as_slice().into(), detector)),
             peers,
+            membership: Membership::of(&*home),
             service,
             transport: OnceLock::new(),
-            links: Mutex::new(Links::new(detector)),
             startup: Arc::new(Some(Startup { home, events }).into()),
             events: sender,
             running: OnceLock::new(),
@@ -166,7 +173,8 @@ impl Host {
         self.node
     }
 
-    /// Returns the IDs of the node's peers.
+    /// Returns the peers that the host was created with. See also
+    /// [`current_peers`](Self::current_peers).
     pub fn peers(&self) -> &[NodeId] {
         &self.peers
     }
@@ -200,9 +208,9 @@ impl Host {
         lock(&self.links).is_reachable(peer)
     }
 
-    /// Returns the number of reachable peers.
+    /// Returns the number of reachable [members](Self::current_peers).
     pub fn reachable_count(&self) -> usize {
-        self.peers
+        self.current_peers()
             .iter()
             .filter(|peer| self.is_reachable(**peer))
             .count()
@@ -278,16 +286,17 @@ impl Host {
         let _never_closed = is_stopping.wait_for(|is| *is).await;
     }
 
-    fn run(&self, cluster: ClusterId, control: Control, store: Option<StoreReader>) {
+    fn run(self: &Arc<Self>, cluster: ClusterId, control: Control, store: Option<StoreReader>) {
         *lock(&self.store) = store;
-        lock(&self.links).attach(control.clone(), &self.peers);
-        self.running.get_or_init(|| (cluster, control));
+        lock(&self.links).attach(control.clone());
+        self.running.get_or_init(|| (cluster, control.clone()));
+        self.follow_layouts(control);
         self.broadcast(ClusterStanding::Member(cluster));
     }
 
     fn broadcast(&self, standing: ClusterStanding) {
         let frame = self.service.encode_standing(standing);
-        for peer in &self.peers {
+        for peer in self.current_peers().iter() {
             self.send(*peer, frame.clone());
         }
     }
@@ -338,6 +347,11 @@ impl Handler for Arrivals {
         if let Some(host) = self.0.upgrade() {
             host.service.greeted(peer, versions);
         }
+    }
+
+    fn invite(&self, node: NodeId, cluster: Option<ClusterId>) -> Result<Invitation, JoinError> {
+        let host = self.0.upgrade().ok_or(JoinError::NotReady)?;
+        host.invite(node, cluster)
     }
 
     fn cluster(&self, from: NodeId, cluster: ClusterId) {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use replica::NodeId;
 use std::pin::Pin;
 
-use crate::cluster::ClusterId;
+use crate::cluster::{ClusterId, Invitation, JoinError};
 pub use frame::{Frame, LEAST_PIECE_BYTES};
 pub use listening::listen;
 
@@ -32,6 +32,22 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub trait Transport: Send + Sync + 'static {
     /// Sends a frame to a peer, or drops it. It MUST NOT block.
     fn send(&self, to: NodeId, frame: Frame);
+
+    /// Replaces the list of peers with the other members of the current [layout](replica::layout),
+    /// and their addresses in it. It MUST NOT block. The default does nothing.
+    ///
+    /// A transport should also carry frames to and from a node outside the list, because a node
+    /// forwards requests before it is added and after it is removed.
+    fn set_peers(&self, peers: &[(NodeId, Option<String>)]) {
+        let _ = peers;
+    }
+
+    /// Returns the address at which `node` can be reached, which may be this node. Plans record
+    /// these addresses in the layout. The default is `None`, for a transport without addresses.
+    fn address_of(&self, node: NodeId) -> Option<String> {
+        let _ = node;
+        None
+    }
 
     /// Returns why `peer` is unreachable, if the transport knows.
     fn trouble(&self, peer: NodeId) -> Option<String> {
@@ -78,5 +94,14 @@ pub trait Handler: Send + Sync + 'static {
     /// [`set_cluster`](tcp::TcpTransport::set_cluster).
     fn cluster(&self, from: NodeId, cluster: ClusterId) {
         let _ = (from, cluster);
+    }
+
+    /// Replies to `node`, which asks to [join](tcp::join) and has the data of `cluster`, if any.
+    ///
+    /// # Errors
+    /// Fails if the node may not join now. The default always fails.
+    fn invite(&self, node: NodeId, cluster: Option<ClusterId>) -> Result<Invitation, JoinError> {
+        let _ = (node, cluster);
+        Err(JoinError::Fixed)
     }
 }

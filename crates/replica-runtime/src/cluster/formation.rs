@@ -80,7 +80,7 @@ impl Formation {
     /// Handles an operator's bootstrap command. A node that already has an offer keeps it.
     pub(crate) fn bootstrap(&self, cluster: ClusterId) -> Step {
         match self.offer {
-            Some(_) => Step::Wait,
+            Some(_) => self.begin_if_agreed(),
             None => Step::Keep(Offer {
                 by: self.node,
                 cluster,
@@ -92,6 +92,14 @@ impl Formation {
     pub(crate) fn note_kept(&mut self, offer: Offer) {
         self.offer = Some(offer);
         self.agreed.clear();
+    }
+
+    /// Starts the cluster if all other nodes have accepted this node's offer. A cluster of one node
+    /// has no others.
+    pub(crate) fn begin_if_agreed(&self) -> Step {
+        let is_agreed = self.missing().is_some_and(|missing| missing.is_empty());
+        let offer = self.offer.filter(|_| is_agreed);
+        offer.map_or(Step::Wait, |offer| Step::Begin(offer.cluster))
     }
 
     /// Returns the state to report to peers.
@@ -128,11 +136,8 @@ impl Formation {
         if self.offer == Some(theirs) {
             if theirs.by == self.node {
                 self.agreed.insert(from);
-                if self.missing().is_some_and(|missing| missing.is_empty()) {
-                    return Step::Begin(theirs.cluster);
-                }
             }
-            return Step::Wait;
+            return self.begin_if_agreed();
         }
         self.agreed.remove(&from);
         let is_better = self.offer.is_none_or(|held| theirs.by <= held.by);

@@ -38,6 +38,9 @@ impl ConflictPolicy {
 /// placed keys differently or waited for fewer replicas would silently break the guarantees of the
 /// others. A data directory also records its terms, and a node refuses to start with incompatible
 /// ones.
+///
+/// The terms describe the cluster as it was created. A [layout change](replica::layout) does not
+/// change them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreTerms {
     /// How concurrent writes to a string are resolved.
@@ -77,6 +80,15 @@ impl StoreTerms {
             write_quorum: config.write_quorum,
             read_quorum: config.read_quorum,
         }
+    }
+
+    /// Makes `config` describe the layout 0 of these terms.
+    pub(crate) const fn configure(&self, config: &mut Config) {
+        config.nodes = self.nodes;
+        config.replication_factor = self.replication_factor;
+        config.partitions = self.partitions;
+        config.write_quorum = self.write_quorum;
+        config.read_quorum = self.read_quorum;
     }
 
     /// Checks that a peer has the same terms as this node.

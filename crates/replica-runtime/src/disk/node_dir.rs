@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 
 use super::create::{create_directory, create_file, holds_only, private_file, rename, with_suffix};
 use super::{ClusterId, OpenedStore, Store, StoreFile, StoreOptions, StoreOwner};
-use crate::cluster::{Offer, StoreTerms};
+use crate::cluster::{Invitation, Offer, StoreTerms};
 pub use error::NodeDirError;
 
 /// The version of the directory layout. Other versions are rejected.
@@ -39,8 +39,8 @@ pub(super) const LOCK: &str = "lock";
 /// The name of the store.
 pub(super) const STORE: &str = "store";
 
-/// The maximum size of a manifest, in bytes.
-const MAX_MANIFEST_BYTES: u64 = 1 << 16;
+/// The maximum size of a manifest, in bytes. Its invitation can list 1,023 addresses.
+const MAX_MANIFEST_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Manifest {
@@ -58,6 +58,9 @@ struct Manifest {
     /// The value type of a [`Node`](crate::Node). The Redis server has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     value_type: Option<String>,
+    /// The latest invitation, if the node has ever joined with one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    invitation: Option<Invitation>,
 }
 
 /// The data directory of one node. It stays locked until this value is dropped.
@@ -131,15 +134,7 @@ impl NodeDir {
         let Some(manifest) = &self.manifest else {
             return Ok(());
         };
-        if manifest.value_type != self.value_type {
-            let [stored, given] = [&manifest.value_type, &self.value_type]
-                .map(|name| name.clone().unwrap_or_else(|| "Redis data".into()));
-            return Err(NodeDirError::ValueType {
-                path: self.path.join(MANIFEST),
-                stored,
-                given,
-            });
-        }
+        self.check_value_type(manifest.value_type.as_deref())?;
         if let Some(kept) = &manifest.terms {
             let checked = terms.check_stored(kept);
             checked.map_err(|difference| NodeDirError::Terms {
@@ -169,6 +164,38 @@ impl NodeDir {
         self.manifest
             .as_ref()
             .map(|manifest| manifest.owner.cluster)
+    }
+
+    /// Returns the invitation with which the node has joined, unless it is a founding member.
+    pub fn invitation(&self) -> Option<&Invitation> {
+        self.manifest.as_ref()?.invitation.as_ref()
+    }
+
+    /// Durably records the cluster, the terms and the members of an invitation, so that the node
+    /// can restart without asking again.
+    ///
+    /// # Errors
+    /// Fails if the directory belongs to another cluster, if the cluster has another value type, or
+    /// if the manifest cannot be written.
+    pub fn accept(&mut self, invitation: &Invitation) -> Result<(), NodeDirError> {
+        self.check_value_type(invitation.value_type.as_deref())?;
+        if self.invitation() == Some(invitation) {
+            return Ok(());
+        }
+        let manifest = self.manifest_in(invitation.cluster)?;
+        self.write(Manifest {
+            terms: manifest.terms.or(Some(invitation.terms)),
+            invitation: Some(invitation.clone()),
+            ..manifest
+        })
+    }
+
+    pub(crate) const fn terms(&self) -> Option<StoreTerms> {
+        self.terms
+    }
+
+    pub(crate) fn value_type(&self) -> Option<&str> {
+        self.value_type.as_deref()
     }
 
     /// Returns whether the node has ever started in its cluster.
@@ -210,24 +237,10 @@ impl NodeDir {
     /// # Errors
     /// Fails if the node belongs to another cluster, or if the manifest cannot be written.
     pub fn join(&mut self, cluster: ClusterId) -> Result<(), NodeDirError> {
-        match self.cluster() {
-            Some(found) if found == cluster => Ok(()),
-            Some(found) => Err(NodeDirError::Cluster {
-                path: self.path.join(MANIFEST),
-                found,
-                expected: cluster,
-            }),
-            None => self.write(Manifest {
-                format: FORMAT,
-                owner: StoreOwner {
-                    cluster,
-                    node: self.node,
-                },
-                started: false,
-                restored: false,
-                terms: None,
-                value_type: self.value_type.clone(),
-            }),
+        let manifest = self.manifest_in(cluster)?;
+        match self.manifest {
+            Some(_) => Ok(()),
+            None => self.write(manifest),
         }
     }
 
@@ -291,6 +304,43 @@ impl NodeDir {
         &self.path
     }
 
+    fn check_value_type(&self, stored: Option<&str>) -> Result<(), NodeDirError> {
+        if stored == self.value_type() {
+            return Ok(());
+        }
+        let [stored, given] =
+            [stored, self.value_type()].map(|name| name.unwrap_or("Redis data").to_owned());
+        Err(NodeDirError::ValueType {
+            path: self.path.join(MANIFEST),
+            stored,
+            given,
+        })
+    }
+
+    /// Returns the manifest if it belongs to `cluster`, or a new one if there is none.
+    fn manifest_in(&self, cluster: ClusterId) -> Result<Manifest, NodeDirError> {
+        match &self.manifest {
+            Some(manifest) if manifest.owner.cluster == cluster => Ok(manifest.clone()),
+            Some(manifest) => Err(NodeDirError::Cluster {
+                path: self.path.join(MANIFEST),
+                found: manifest.owner.cluster,
+                expected: cluster,
+            }),
+            None => Ok(Manifest {
+                format: FORMAT,
+                owner: StoreOwner {
+                    cluster,
+                    node: self.node,
+                },
+                started: false,
+                restored: false,
+                terms: None,
+                value_type: self.value_type.clone(),
+                invitation: None,
+            }),
+        }
+    }
+
     fn known(&self) -> Result<&Manifest, NodeDirError> {
         self.manifest
             .as_ref()
@@ -313,6 +363,15 @@ pub(super) fn write_restored(
     owner: StoreOwner,
     terms: Option<StoreTerms>,
 ) -> Result<(), NodeDirError> {
+    // A node that was added later finds the members in the layout that its store holds.
+    let added_later = terms.filter(|terms| owner.node.0 > terms.nodes);
+    let invitation = added_later.map(|terms| Invitation {
+        cluster: owner.cluster,
+        terms,
+        value_type: None,
+        layout_version: 0,
+        members: Vec::new(),
+    });
     let manifest = Manifest {
         format: FORMAT,
         owner,
@@ -320,6 +379,7 @@ pub(super) fn write_restored(
         restored: true,
         terms,
         value_type: None,
+        invitation,
     };
     write_manifest(path, &manifest)
 }

@@ -1,7 +1,7 @@
 //! Creates a data directory from a snapshot.
 
 use redb::Database;
-use replica::NodeId;
+use replica::{Config, NodeId, PartitionId};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -61,7 +61,8 @@ pub enum RestoreError {
 /// new cluster. The store gets its final name once it is complete, and the manifest is written
 /// last.
 ///
-/// The restored node starts a new incarnation, because the old one may have sent peers writes that
+/// The layout in the snapshot may be out of date too, and the node gets the current one from its
+/// peers. The restored node starts a new incarnation, because the old one may have sent peers writes that
 /// the snapshot lacks. The snapshot shortens recovery, and the other nodes supply the rest:
 ///
 /// - **Enough other nodes are running.** The restored node catches up and then serves. No write is
@@ -74,7 +75,7 @@ pub enum RestoreError {
 ///   afterwards.
 /// - **The nodes form a new cluster.** This works like the previous case, but the new cluster ID
 ///   makes the nodes reject members of the old cluster. If every node holds every key, one snapshot
-///   can be restored for all nodes. The number of nodes cannot change.
+///   can be restored for all nodes. The new cluster has the members of the snapshots' layout.
 ///
 /// # Errors
 /// Fails if the target is not empty, if the snapshot is corrupt or lacks keys of the target node,
@@ -87,7 +88,6 @@ pub fn restore_snapshot(
     check_empty(data_dir)?;
     let manifest = read_snapshot_manifest(snapshot)?;
     let owner = owner.unwrap_or(manifest.owner);
-    check_fits(&manifest, owner.node)?;
     let is_new = !data_dir.exists();
     create_directory(data_dir).map_err(|e| StoreError::io(data_dir, e))?;
     let _lock = node_dir::lock(data_dir)?;
@@ -143,6 +143,7 @@ fn copy_store(
             StoreError::damaged(&from, "the file is a node's live store, not a snapshot").into(),
         );
     }
+    check_fits(&store, &from, manifest, owner.node)?;
     drop(store);
     if owner != manifest.owner {
         give_to(to, owner)?;
@@ -158,18 +159,32 @@ fn give_to(path: &Path, owner: StoreOwner) -> Result<(), StoreError> {
     })
 }
 
-/// Checks that a snapshot has all keys of a node.
-fn check_fits(manifest: &SnapshotManifest, meant_for: NodeId) -> Result<(), RestoreError> {
+/// Checks that `store`, the copy of the snapshot at `path`, has all keys of a node.
+fn check_fits(
+    store: &Store,
+    path: &Path,
+    manifest: &SnapshotManifest,
+    meant_for: NodeId,
+) -> Result<(), RestoreError> {
     let made_of = manifest.owner.node;
-    match manifest.terms {
-        Some(terms) if !(1..=terms.nodes).contains(&meant_for.0) => {
-            let nodes = terms.nodes;
-            Err(RestoreError::NoSuchNode { meant_for, nodes })
-        }
-        Some(terms) if terms.replication_factor < terms.nodes && meant_for != made_of => {
-            Err(RestoreError::OtherKeys { made_of, meant_for })
-        }
-        _ => Ok(()),
+    let Some(terms) = manifest.terms.filter(|_| meant_for != made_of) else {
+        return Ok(());
+    };
+    let mut config = Config::new(made_of, terms.nodes);
+    terms.configure(&mut config);
+    let layout = store.layout(&config);
+    let layout = layout.map_err(|error| StoreError::damaged(path, error.to_string()))?;
+    if layout.version() == 0 && layout.member(meant_for).is_none() {
+        let nodes = terms.nodes;
+        return Err(RestoreError::NoSuchNode { meant_for, nodes });
+    }
+    let is_shared = |id: PartitionId| {
+        let owners = layout.owners(id);
+        owners.contains(&made_of) && owners.contains(&meant_for)
+    };
+    match layout.partitions().all(is_shared) {
+        true => Ok(()),
+        false => Err(RestoreError::OtherKeys { made_of, meant_for }),
     }
 }
 

@@ -9,6 +9,9 @@
 //! The state record and the journal are checked in the same way, and nothing is salvaged if either
 //! is corrupt. Without the record, it is unknown how the last run ended. The journal may hold later
 //! changes of any partition.
+//!
+//! If the layout may have been lost, the new store is marked as incomplete. A node with an intact
+//! store would take a missing layout for layout 0, and serve with replicas that have left.
 
 mod check;
 mod pages;
@@ -28,7 +31,7 @@ use super::journal::{JOURNAL_TABLE, replay};
 use super::record::{RECORD_TABLE, STATE_KEY, put_state, read_life};
 use super::state::Life;
 use super::tables::put_rows;
-use super::{Space, StoreError, StoreOwner};
+use super::{Space, Standing, StoreError, StoreOwner};
 pub(super) use check::Commit;
 pub(super) use pages::other_version;
 use pages::{Pages, Tree, Visit, table_of};
@@ -38,6 +41,9 @@ const CACHE_BYTES: usize = 16 << 20;
 
 /// A partition of a keyspace.
 pub(super) type Place = (Space, PartitionId);
+
+/// The partition that stores the layout.
+const LAYOUT: Place = (Space::Strings, PartitionId::LAYOUT);
 
 /// A corrupt store whose state record is intact.
 pub(super) struct Salvage<'p, F> {
@@ -162,12 +168,19 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
                 .create_with_backend(medium)
                 .map_err(|e| StoreError::opening(to, e))?;
             let transaction = database.begin_write().map_err(|e| written(e.into()))?;
+            let may_have_layout =
+                self.tables.contains_key(&LAYOUT) || self.may_have_more_tables(LAYOUT);
             let saved = self.save_all(&transaction).map_err(|stop| match stop {
                 Stop::Source(error) => StoreError::io(self.path, error),
                 Stop::Target(error) => written(error),
                 Stop::Damaged => unreachable!("damage makes a partition lost, and nothing else"),
             })?;
-            put_state(&transaction, self.owner, self.life).map_err(written)?;
+            let is_layout_lost = may_have_layout && !saved.contains(&LAYOUT);
+            let life = match self.life.standing() {
+                Standing::Intact if is_layout_lost => Life::RunningUnsynced,
+                _ => self.life,
+            };
+            put_state(&transaction, self.owner, life).map_err(written)?;
             transaction.commit().map_err(|e| written(e.into()))?;
             Ok(saved)
         })

@@ -23,7 +23,8 @@ pub enum Standing {
 /// The reason why a node cannot keep its incarnation although its store has data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HeadStart {
-    /// The last run had a weak sync policy and did not shut down cleanly.
+    /// The last run had a weak sync policy and did not shut down cleanly, or corruption may have
+    /// destroyed the layout.
     UncleanStop,
     /// The store was restored from a snapshot.
     Restored,
@@ -44,7 +45,7 @@ pub(super) enum Life {
     New,
     /// A run under `Always` has not been closed.
     RunningSynced,
-    /// A run under a weaker policy has not been closed.
+    /// A run under a weaker policy has not been closed, or a salvage has lost the layout.
     RunningUnsynced,
     /// The last run was closed.
     Closed,

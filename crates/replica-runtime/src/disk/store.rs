@@ -2,7 +2,8 @@
 
 use redb::StorageBackend;
 use redb::backends::FileBackend;
-use replica::{PartitionId, StorageError, WriteBatch};
+use replica::layout::Layout;
+use replica::{Config, Lww, Node, Now, PartitionId, Start, Storage, StorageError, WriteBatch};
 use std::fmt;
 use std::fs::File;
 use std::path::Path;
@@ -116,6 +117,20 @@ impl Store {
     /// Returns the tables of one partition.
     pub fn partition(&self, space: Space, partition: PartitionId) -> PartitionStore {
         PartitionStore::new(Arc::clone(&self.engine), space, partition)
+    }
+
+    /// Reads the stored layout, which may be out of date. `config` describes layout 0.
+    pub(crate) fn layout(&self, config: &Config) -> Result<Layout, StorageError> {
+        let config = Config {
+            durable: true,
+            ..config.clone()
+        };
+        let own = self.partition(Space::Strings, PartitionId::LAYOUT);
+        let stored = |id| (id == PartitionId::LAYOUT).then_some(&own as &dyn Storage);
+        // The policy does not matter, because the node gets no keys.
+        let node = Node::<Lww>::open(config, Start::Recover, stored, 0, Now::default())?;
+        let first = || Layout::first(node.config());
+        Ok(node.layout().map_or_else(first, |it| Layout::clone(it)))
     }
 
     /// Begins a run by making the initial state of *all* partitions of both keyspaces durable.

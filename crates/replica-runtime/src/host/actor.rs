@@ -4,6 +4,7 @@
 //! releases the messages and replies that depend on them (group commit). The next batch accumulates
 //! in the inbox during the commit.
 
+use replica::layout::ApplyError;
 use replica::{NodeId, Now, RequestError, RequestId, StorageError};
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
@@ -12,16 +13,19 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant, SystemTime};
 use std::{fmt, io, mem, thread};
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{self, Sleep};
 
 use super::admission::FreeSpace;
-use super::control::{Acknowledged, Health};
-use super::mailbox::{Input, Inspection, Shared, Weighed};
+use super::control::{Command, Health};
+use super::machine::leader;
+use super::mailbox::{Input, Inspection, Shared, URGENT_MESSAGES, Weighed};
+use super::plans::Plans;
 use super::saving::Saving;
 use super::watch::Watch;
 use super::{
-    Batches, Control, Disk, Flush, InboxLimits, Keyspace, Machine, Mailbox, Output, Signal,
+    Batches, Control, Disk, Flush, InboxLimits, Keyspace, LayoutError, Machine, Mailbox, Output,
+    Signal,
 };
 
 /// The most inputs in one batch, so that the first of them does not wait indefinitely.
@@ -55,7 +59,9 @@ pub struct Actor<M: Machine> {
     health: Arc<Health>,
     router: Router<M::Message>,
     inbox: mpsc::Receiver<Weighed<M>>,
-    signals: mpsc::UnboundedReceiver<Acknowledged>,
+    urgent: mpsc::Receiver<Weighed<M>>,
+    signals: mpsc::UnboundedReceiver<Command>,
+    plans: Plans,
     clients: BTreeMap<RequestId, M::Client>,
     batch: Batch<M>,
     next_request: u64,
@@ -70,7 +76,9 @@ pub struct Actor<M: Machine> {
 
 /// The work of one batch.
 struct Batch<M: Machine> {
-    signals: Vec<Acknowledged>,
+    commands: Vec<Command>,
+    /// The channels to notify once the signals are committed.
+    acknowledgements: Vec<oneshot::Sender<()>>,
     changes: Batches,
     /// Whether `changes` includes the changes that may be deferred.
     is_flushed: bool,
@@ -92,20 +100,17 @@ impl<M: Machine> Actor<M> {
         router: Router<M::Message>,
         limits: InboxLimits,
     ) -> (Self, Mailbox<M>) {
-        let node = machine
-            .keyspaces()
-            .next()
-            .expect("a machine has a keyspace")
-            .config()
-            .node;
+        let node = leader(&machine).config().node;
         let health = Arc::new(Health::default());
-        health.publish(&machine);
+        health.publish(&machine, false);
         let shared = Arc::new(Shared::new(machine));
         let (control, signals) = Control::new(Arc::clone(&health));
         let (sender, inbox) = mpsc::channel(limits.inputs);
+        let (urgent_sender, urgent) = mpsc::channel(URGENT_MESSAGES);
         let mailbox = Mailbox {
             node,
             inbox: sender,
+            urgent: urgent_sender,
             limits,
             shared: Arc::clone(&shared),
             control,
@@ -120,10 +125,13 @@ impl<M: Machine> Actor<M> {
             health,
             router,
             inbox,
+            urgent,
             signals,
+            plans: Plans::default(),
             clients: BTreeMap::new(),
             batch: Batch {
-                signals: Vec::new(),
+                commands: Vec::new(),
+                acknowledgements: Vec::new(),
                 changes: Vec::new(),
                 is_flushed: false,
                 outputs: Vec::new(),
@@ -197,12 +205,13 @@ impl<M: Machine> Actor<M> {
         }
         let first = tokio::select! {
             biased;
+            Some(first) = self.urgent.recv() => Some(first),
             first = self.inbox.recv() => {
                 self.is_stopping |= first.is_none();
                 first
             }
-            Some(signal) = self.signals.recv() => {
-                self.batch.signals.push(signal);
+            Some(command) = self.signals.recv() => {
+                self.batch.commands.push(command);
                 None
             }
             () = alarm => None,
@@ -233,7 +242,7 @@ impl<M: Machine> Actor<M> {
             Err(error) => self.fail(&error),
         }
         // A client that gets a reply may ask for the key count next.
-        self.health.publish(&*self.shared.read());
+        self.health.publish(&*self.shared.read(), self.has_failed);
         self.release();
     }
 
@@ -246,9 +255,9 @@ impl<M: Machine> Actor<M> {
 
     fn take_inputs(&mut self, first: Option<Weighed<M>>) {
         let shared = Arc::clone(&self.shared);
-        let mut next = first.or_else(|| self.inbox.try_recv().ok());
+        let mut next = first.or_else(|| self.next_input());
         // A signal that was sent before the first input takes effect before it.
-        self.take_signals();
+        self.take_commands();
         let (began, mut inputs, mut bytes) = (Instant::now(), 0, 0);
         loop {
             let now = now(self.started);
@@ -261,8 +270,9 @@ impl<M: Machine> Actor<M> {
                 shared.dequeue(weight);
                 self.saving.add_bytes(weight);
                 self.handle(&mut machine, input, now);
+                machine.lead(now);
                 if inputs < BATCH_INPUTS && bytes < BATCH_BYTES && began.elapsed() < BATCH_TIME {
-                    next = self.inbox.try_recv().ok();
+                    next = self.next_input();
                 }
             }
             let is_last = next.is_none();
@@ -270,8 +280,10 @@ impl<M: Machine> Actor<M> {
                 machine
                     .keyspaces_mut()
                     .for_each(|keyspace| keyspace.handle_timeout(now));
+                machine.lead(now);
             }
             machine.take_outputs(&mut self.batch.outputs);
+            self.plans.take_results(&mut *machine);
             let is_deferred = self.saving.is_deferred();
             self.batch.is_flushed =
                 !is_deferred || is_last && (self.saving.is_due() || self.is_stopping);
@@ -291,28 +303,55 @@ impl<M: Machine> Actor<M> {
         }
     }
 
-    fn take_signals(&mut self) {
-        while let Ok(signal) = self.signals.try_recv() {
-            self.batch.signals.push(signal);
+    fn next_input(&mut self) -> Option<Weighed<M>> {
+        self.urgent
+            .try_recv()
+            .or_else(|_| self.inbox.try_recv())
+            .ok()
+    }
+
+    fn take_commands(&mut self) {
+        while let Ok(command) = self.signals.try_recv() {
+            self.batch.commands.push(command);
         }
-        if self.batch.signals.is_empty() {
+        if self.batch.commands.is_empty() {
             return;
         }
-        let now = now(self.started);
-        let mut machine = self.shared.write();
-        // A signal can change the machine. The end of the batch sets the flag again.
-        self.shared.set_durable(false);
-        for (signal, _) in &self.batch.signals {
-            match signal {
-                Signal::Save => self.saving.request(),
-                Signal::Stop => {
-                    self.is_stopping = true;
-                    self.inbox.close();
+        let (now, shared) = (now(self.started), Arc::clone(&self.shared));
+        let mut machine = shared.write();
+        // A command can change the machine. The end of the batch sets the flag again.
+        shared.set_durable(false);
+        for command in mem::take(&mut self.batch.commands) {
+            match command {
+                Command::Signal(signal, done) => {
+                    self.handle_signal(&mut machine, signal, now);
+                    self.batch.acknowledgements.extend(done);
                 }
-                _ => machine
-                    .keyspaces_mut()
-                    .for_each(|keyspace| keyspace.handle_signal(*signal, now)),
+                Command::Apply(_, reply) if self.has_failed => {
+                    drop(reply.send(Err(LayoutError::NotRunning)));
+                }
+                Command::Apply(plan, reply) => self.plans.start(&mut *machine, *plan, reply, now),
+                Command::Status(_) if self.has_failed => {}
+                Command::Status(reply) => {
+                    let status = leader(&*machine).layout_status(now);
+                    drop(reply.send(status.ok_or(ApplyError::Fixed.into())));
+                }
             }
+            machine.lead(now);
+        }
+    }
+
+    fn handle_signal(&mut self, machine: &mut M, signal: Signal, now: Now) {
+        match signal {
+            Signal::Save => self.saving.request(),
+            Signal::Stop => {
+                self.is_stopping = true;
+                self.inbox.close();
+                self.urgent.close();
+            }
+            _ => machine
+                .keyspaces_mut()
+                .for_each(|keyspace| keyspace.handle_signal(signal, now)),
         }
     }
 
@@ -359,6 +398,7 @@ impl<M: Machine> Actor<M> {
     fn fail(&mut self, error: &StorageError) {
         let node = self.node;
         self.has_failed = true;
+        self.plans = Plans::default();
         tracing::error!(%node, %error, "storage failed; the node stops serving");
         let mut unsent = Vec::new();
         for output in mem::take(&mut self.batch.outputs) {
@@ -395,7 +435,8 @@ impl<M: Machine> Actor<M> {
         if self.saving.is_withholding() && !self.is_disk_behind() {
             self.saving.release_permits();
         }
-        for done in self.batch.signals.drain(..).filter_map(|(_, done)| done) {
+        self.plans.release();
+        for done in self.batch.acknowledgements.drain(..) {
             let _cancelled = done.send(());
         }
         if !self.batch.inspections.is_empty() {

@@ -106,7 +106,7 @@ fn is_removal<P: Policy>(node: &Node<P>, message: &MessageOf<P>) -> bool {
         NodeMessage::Forward { request, .. } => {
             request.command.written().is_some_and(P::is_removal)
         }
-        NodeMessage::Partition { envelope, .. } => {
+        NodeMessage::Partition { envelope, .. } | NodeMessage::Replication { envelope, .. } => {
             let (listing, is_whole) = match &envelope.message {
                 Message::Write { listing, .. } => (listing, true),
                 Message::Delta { listing, .. } => (listing, false),
@@ -127,9 +127,10 @@ fn is_removal<P: Policy>(node: &Node<P>, message: &MessageOf<P>) -> bool {
 }
 
 /// Returns whether a message carries entries that need disk space. Replies to this node's reads do
-/// not count, because the node could not serve reads without them.
+/// not count, because the node could not serve reads without them. Neither do layout
+/// messages, because an operator may change the layout to free space.
 fn carries_entries<C, W>(message: &NodeMessage<C, W>) -> bool {
-    let NodeMessage::Partition { envelope, .. } = message else {
+    let Some((_, envelope)) = message.envelope() else {
         return false;
     };
     matches!(

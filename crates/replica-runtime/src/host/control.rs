@@ -1,16 +1,17 @@
 //! Signals to a running actor, and the health that it publishes.
 
 use crdt::Timestamp;
+use replica::layout::{ApplyError, Layout, LayoutStatus, Plan};
 use replica::{NodeId, State};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time;
 
-use super::Machine;
-use super::machine::{Keyspace, worst};
+use super::machine::{Keyspace, leader, worst};
+use super::{LayoutError, Machine};
 
 /// How often a leaving node repeats its announcement while peers still wait for its replies.
 const LEAVE_INTERVAL: Duration = Duration::from_millis(20);
@@ -54,13 +55,22 @@ pub enum NodeState {
     Stopped,
 }
 
-/// A signal, and a channel that is notified once the signal's effects are committed.
-pub(super) type Acknowledged = (Signal, Option<oneshot::Sender<()>>);
+/// The destination of a reply about the layout.
+pub(super) type LayoutReply<T> = oneshot::Sender<Result<T, LayoutError>>;
+
+/// An input that a [`Control`] sends to its actor.
+#[derive(Debug)]
+pub(super) enum Command {
+    /// A signal, and a channel that is notified once the signal's effects are committed.
+    Signal(Signal, Option<oneshot::Sender<()>>),
+    Apply(Box<Plan>, LayoutReply<u32>),
+    Status(LayoutReply<LayoutStatus>),
+}
 
 /// Signals a running actor and reads its health. No method waits for the actor's lock.
 #[derive(Debug, Clone)]
 pub struct Control {
-    signals: mpsc::UnboundedSender<Acknowledged>,
+    signals: mpsc::UnboundedSender<Command>,
     health: Arc<Health>,
 }
 
@@ -71,13 +81,30 @@ pub(super) struct Health {
     is_up: AtomicBool,
     has_failed: AtomicBool,
     is_awaited: AtomicBool,
+    is_upgraded: AtomicBool,
+    layout: watch::Sender<Option<Arc<Layout>>>,
     pub(super) is_disk_full: AtomicBool,
     pub(super) is_clock_ahead: AtomicBool,
 }
 
 impl Health {
-    pub(super) fn publish(&self, machine: &impl Machine) {
-        let state = worst(machine.keyspaces().map(Keyspace::state));
+    /// Publishes the state of `machine`. After a failed commit its layout may not be durable, and a
+    /// node without partitions would look healthy.
+    pub(super) fn publish(&self, machine: &impl Machine, has_failed: bool) {
+        let state = match has_failed {
+            true => State::StorageFailed,
+            false => worst(machine.keyspaces().map(Keyspace::state)),
+        };
+        let leader = leader(machine);
+        if !self.is_upgraded.load(Relaxed) {
+            self.is_upgraded.store(leader.is_upgraded(), Relaxed);
+        }
+        if let Some(layout) = leader.layout().filter(|_| !has_failed) {
+            let is_known = |known: &Arc<Layout>| Arc::ptr_eq(known, layout);
+            if !self.layout.borrow().as_ref().is_some_and(is_known) {
+                self.layout.send_replace(Some(Arc::clone(layout)));
+            }
+        }
         self.keys.store(machine.key_count(), Relaxed);
         self.has_failed
             .store(state == State::StorageFailed, Relaxed);
@@ -88,21 +115,76 @@ impl Health {
 }
 
 impl Control {
-    pub(super) fn new(health: Arc<Health>) -> (Self, mpsc::UnboundedReceiver<Acknowledged>) {
+    pub(super) fn new(health: Arc<Health>) -> (Self, mpsc::UnboundedReceiver<Command>) {
         let (signals, receiver) = mpsc::unbounded_channel();
         (Self { signals, health }, receiver)
     }
 
     /// Sends a signal without waiting for its effects. A stopped actor ignores it.
     pub fn send(&self, signal: Signal) {
-        let _stopped = self.signals.send((signal, None));
+        let _stopped = self.signals.send(Command::Signal(signal, None));
     }
 
     /// Sends a signal and waits until its effects are committed. Returns `false` if the actor has
     /// stopped first.
     pub async fn apply(&self, signal: Signal) -> bool {
         let (done, applied) = oneshot::channel();
-        self.signals.send((signal, Some(done))).is_ok() && applied.await.is_ok()
+        let command = Command::Signal(signal, Some(done));
+        self.signals.send(command).is_ok() && applied.await.is_ok()
+    }
+
+    /// Returns the layout after the latest batch, or `None` if the machine has a fixed layout.
+    pub fn layout(&self) -> Option<Arc<Layout>> {
+        self.health.layout.borrow().clone()
+    }
+
+    /// Waits until the node has a layout for which `is_wanted` holds, and returns it. Layouts that
+    /// follow each other quickly may be skipped.
+    ///
+    /// # Errors
+    /// Fails if the layout is fixed, or if the actor stops first.
+    pub async fn layout_when(
+        &self,
+        mut is_wanted: impl FnMut(&Layout) -> bool,
+    ) -> Result<Arc<Layout>, LayoutError> {
+        let mut layouts = self.health.layout.subscribe();
+        loop {
+            let layout = layouts.borrow_and_update().clone();
+            let layout = layout.ok_or(ApplyError::Fixed)?;
+            if is_wanted(&layout) {
+                return Ok(layout);
+            }
+            tokio::select! {
+                Ok(()) = layouts.changed() => {}
+                () = self.ended() => return Err(LayoutError::NotRunning),
+            }
+        }
+    }
+
+    /// Returns the progress of the running layout change, as far as this node has heard of it.
+    ///
+    /// # Errors
+    /// Fails if the layout is fixed, or if the actor has failed or stopped.
+    pub async fn layout_status(&self) -> Result<LayoutStatus, LayoutError> {
+        let (reply, status) = oneshot::channel();
+        let _stopped = self.signals.send(Command::Status(reply));
+        status.await.map_err(|_| LayoutError::NotRunning)?
+    }
+
+    /// Asks the cluster to agree on `plan`, and returns the new layout version. The change itself is
+    /// then still running.
+    ///
+    /// # Errors
+    /// Fails if the plan is refused, the nodes do not agree in time, or the actor fails or stops.
+    pub async fn apply_plan(&self, plan: Plan) -> Result<u32, LayoutError> {
+        let (reply, version) = oneshot::channel();
+        let sent = self.signals.send(Command::Apply(Box::new(plan), reply));
+        sent.map_err(|_| LayoutError::NotRunning)?;
+        version.await.map_err(|_| LayoutError::Interrupted)?
+    }
+
+    pub(super) fn is_upgraded(&self) -> bool {
+        self.health.is_upgraded.load(Relaxed)
     }
 
     /// Asks the peers to use other nodes, and waits until no peer expects a reply from this one.

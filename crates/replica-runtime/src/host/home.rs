@@ -4,7 +4,7 @@ use replica::{Config, StorageError};
 
 use super::Disk;
 use super::loading::{Build, OpenError, Origin, open_file};
-use crate::cluster::{ClusterId, Offer};
+use crate::cluster::{ClusterId, Invitation, Offer, StoreTerms};
 use crate::disk::{NodeDir, NodeDirError, Space, Standing, StoreSettings};
 
 /// The reason why a node could not join its cluster or load its data. The stored data is unchanged.
@@ -29,6 +29,21 @@ pub trait Home: Send {
 
     /// Returns the bootstrap proposal that the node has accepted.
     fn offer(&self) -> Option<Offer>;
+
+    /// Returns the cluster-wide settings. Without them, the node invites no other nodes.
+    fn terms(&self) -> Option<StoreTerms> {
+        None
+    }
+
+    /// Returns the name of the value type, if the node is a [`Node`](crate::Node).
+    fn value_type(&self) -> Option<&str> {
+        None
+    }
+
+    /// Returns the invitation with which the node has joined, unless it is a founding member.
+    fn invitation(&self) -> Option<&Invitation> {
+        None
+    }
 
     /// Durably records that the node accepts a bootstrap proposal, instead of any earlier one.
     ///
@@ -82,6 +97,18 @@ impl Home for Directory {
 
     fn offer(&self) -> Option<Offer> {
         self.dir.offer()
+    }
+
+    fn terms(&self) -> Option<StoreTerms> {
+        self.dir.terms()
+    }
+
+    fn value_type(&self) -> Option<&str> {
+        self.dir.value_type()
+    }
+
+    fn invitation(&self) -> Option<&Invitation> {
+        self.dir.invitation()
     }
 
     fn keep_offer(&mut self, offer: Offer) -> Result<(), BeginError> {

@@ -3,6 +3,7 @@
 use replica::NodeId;
 use replica::liveness::PhiAccrual;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::suspects::Suspects;
 use super::{Control, Signal};
@@ -10,6 +11,9 @@ use super::{Control, Signal};
 /// The state of the connections to a node's peers.
 #[derive(Debug)]
 pub(super) struct Links {
+    /// The other members.
+    peers: Arc<[NodeId]>,
+    /// The reachable nodes, including those that are not members.
     reachable: BTreeSet<NodeId>,
     suspects: Suspects,
     /// The actor, once it runs.
@@ -17,12 +21,17 @@ pub(super) struct Links {
 }
 
 impl Links {
-    pub(super) const fn new(detector: Option<PhiAccrual>) -> Self {
+    pub(super) const fn new(peers: Arc<[NodeId]>, detector: Option<PhiAccrual>) -> Self {
         Self {
+            peers,
             reachable: BTreeSet::new(),
             suspects: Suspects::new(detector),
             actor: None,
         }
+    }
+
+    pub(super) fn peers(&self) -> Arc<[NodeId]> {
+        Arc::clone(&self.peers)
     }
 
     pub(super) fn is_reachable(&self, node: NodeId) -> bool {
@@ -34,15 +43,20 @@ impl Links {
     }
 
     /// Sends the current state to a new actor, and all later changes too.
-    pub(super) fn attach(&mut self, actor: Control, peers: &[NodeId]) {
-        for &peer in peers {
-            if !self.is_reachable(peer) {
-                actor.send(Signal::Reachable(peer, false));
-            } else if self.is_suspected(peer) {
-                actor.send(Signal::Suspected(peer, true));
+    pub(super) fn attach(&mut self, actor: Control) {
+        self.actor = Some(actor);
+        self.report_unreachable(self.peers.iter());
+        for &node in &self.reachable {
+            self.signal(Signal::Reachable(node, true));
+            if self.is_suspected(node) {
+                self.signal(Signal::Suspected(node, true));
             }
         }
-        self.actor = Some(actor);
+    }
+
+    pub(super) fn set_peers(&mut self, peers: Arc<[NodeId]>) {
+        self.report_unreachable(peers.iter().filter(|peer| !self.peers.contains(peer)));
+        self.peers = peers;
     }
 
     pub(super) fn set_reachable(&mut self, node: NodeId, is_reachable: bool) {
@@ -71,6 +85,13 @@ impl Links {
                 "peer is connected but unresponsive; routing requests to other nodes"
             );
             self.signal(Signal::Suspected(node, true));
+        }
+    }
+
+    /// The protocol takes a member for reachable until it is told otherwise.
+    fn report_unreachable<'a>(&self, peers: impl Iterator<Item = &'a NodeId>) {
+        for &peer in peers.filter(|peer| !self.is_reachable(**peer)) {
+            self.signal(Signal::Reachable(peer, false));
         }
     }
 

@@ -1,13 +1,14 @@
 //! Builds a state machine from a node's stored data.
 
-use replica::{Config, Node, Now, PartitionId, Policy, Storage, StorageError};
+use replica::layout::Layout;
+use replica::{Config, Node, Now, PartitionId, Policy, Start, Storage, StorageError};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Instant;
 
 use super::actor::now;
 use super::{Batches, Disk, Flush, Machine};
-use crate::disk::{PutAside, Space, Standing, StoreError, StoreFile};
+use crate::disk::{PutAside, Space, Standing, Store, StoreError, StoreFile};
 use crate::random;
 
 /// The most lost partitions that one log line names. A node can have thousands.
@@ -59,20 +60,49 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Starts the protocol for one keyspace.
+    /// Starts the protocol for the keyspace that manages the layout.
     ///
     /// # Errors
     /// Fails if the configuration is invalid, or the stored data is unreadable or does not fit it.
     pub fn node<P: Policy>(&self, space: Space, config: &Config) -> Result<Node<P>, StorageError> {
-        let (config, random, now) = (config.clone(), random(), self.now);
-        let open = |id| Some((id, (self.stored)(space, id)?));
-        let stores: BTreeMap<_, _> = config.placement().partitions().filter_map(open).collect();
+        let stores = self.stores(space, config);
         let stored = |id| stores.get(&id).map(|store| &**store);
+        Node::open(config.clone(), self.start(), stored, random(), self.now)
+    }
+
+    /// Starts the protocol for a second keyspace, which uses the layout of `leader`.
+    ///
+    /// # Errors
+    /// Fails if the configuration is invalid, or the stored data is unreadable or does not fit it.
+    pub fn follower<P: Policy, Q: Policy>(
+        &self,
+        leader: &Node<Q>,
+        space: Space,
+        config: &Config,
+    ) -> Result<Node<P>, StorageError> {
+        let stores = self.stores(space, config);
+        let stored = |id| stores.get(&id).map(|store| &**store);
+        Node::open_following(
+            leader,
+            config.clone(),
+            self.start(),
+            stored,
+            random(),
+            self.now,
+        )
+    }
+
+    fn stores(&self, space: Space, config: &Config) -> BTreeMap<PartitionId, Box<dyn Storage>> {
+        let all = config.placement().partitions().chain([PartitionId::LAYOUT]);
+        all.filter_map(|id| Some((id, (self.stored)(space, id)?)))
+            .collect()
+    }
+
+    const fn start(&self) -> Start {
         match self.origin {
-            Origin::Bootstrap => Ok(Node::bootstrap(config, random, now)?),
-            Origin::Others if stores.is_empty() => Ok(Node::recover(config, random, now)?),
-            Origin::Others => Node::recover_with(config, stored, random, now),
-            Origin::Store => Node::restore(config, stored, random, now),
+            Origin::Bootstrap => Start::Bootstrap,
+            Origin::Store => Start::Restore,
+            Origin::Others => Start::Recover,
         }
     }
 }
@@ -122,13 +152,13 @@ pub fn open_file(
     build: &mut Build<'_>,
 ) -> Result<Box<dyn Disk>, OpenError> {
     let node = keyspaces.first().map_or(0, |(_, config)| config.node.0);
-    let mut lost = 0;
+    let (mut lost, mut aside) = (0, None);
     loop {
         let opened = file.open()?;
         let mut store = opened.store;
-        lost += opened
-            .put_aside
-            .map_or(0, |aside| report_lost(node, keyspaces, &aside));
+        for aside in aside.take().iter().chain(&opened.put_aside) {
+            lost += report_lost(node, keyspaces, &store, aside);
+        }
         let origin = origin(store.standing());
         tracing::info!(node, ?origin, "the node begins");
         if let Standing::HeadStart(why) = store.standing() {
@@ -149,7 +179,7 @@ pub fn open_file(
         if let Err(error) = started {
             let cause = store.damage().map(str::to_owned).ok_or(error)?;
             drop(store);
-            lost += report_lost(node, keyspaces, &file.put_aside(&cause)?);
+            aside = Some(file.put_aside(&cause)?);
             continue;
         }
         store.reader().count_lost(lost);
@@ -158,14 +188,14 @@ pub fn open_file(
 }
 
 /// Logs the partitions that a corrupt store has lost, and returns their number.
-fn report_lost(node: u32, keyspaces: &[(Space, Config)], aside: &PutAside) -> u64 {
+fn report_lost(node: u32, keyspaces: &[(Space, Config)], store: &Store, aside: &PutAside) -> u64 {
     let owned = keyspaces.iter().flat_map(|(space, config)| {
-        let placement = config.placement();
-        let is_owned = move |id: &PartitionId| placement.owners(*id).contains(&config.node);
-        placement
-            .partitions()
-            .filter(is_owned)
-            .map(|id| (*space, id))
+        let layout = store
+            .layout(config)
+            .unwrap_or_else(|_| Layout::first(config));
+        let partitions = layout.partitions();
+        let is_owned = move |id: &PartitionId| layout.owners(*id).contains(&config.node);
+        partitions.filter(is_owned).map(|id| (*space, id))
     });
     let lost: Vec<_> = owned.filter(|place| !aside.saved.contains(place)).collect();
     let named = lost.iter().take(MAX_NAMED);

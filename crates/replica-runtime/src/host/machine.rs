@@ -1,10 +1,12 @@
 //! The state machine that an actor runs.
 
+use replica::layout::{ApplyError, Layout, LayoutStatus, Plan};
 use replica::{
     Config, NodeId, NodeOutput, Now, PartitionId, Policy, RequestError, RequestId, State,
     StorageError, WriteBatch,
 };
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::{Admission, Signal};
 use crate::disk::Space;
@@ -29,7 +31,8 @@ pub trait Machine: Send + Sync + Sized + 'static {
     /// A message between two nodes.
     type Message: Send;
 
-    /// Iterates over the keyspaces. There MUST be at least one.
+    /// Iterates over the keyspaces. There MUST be at least one. The first manages the layout, and
+    /// MUST be stored as [`Space::Strings`].
     fn keyspaces(&self) -> impl Iterator<Item = &dyn Keyspace>;
 
     /// Iterates mutably over the keyspaces.
@@ -48,6 +51,19 @@ pub trait Machine: Send + Sync + Sized + 'static {
 
     /// Passes a message to its keyspace through [`Admission::message`].
     fn handle_message(&mut self, from: NodeId, message: Self::Message, admission: Admission);
+
+    /// Returns whether a message may overtake the inbox. This should hold for
+    /// [`NodeMessage::Layout`](replica::NodeMessage::Layout), so that load cannot stall a change.
+    fn is_urgent(message: &Self::Message) -> bool {
+        let _ = message;
+        false
+    }
+
+    /// Passes the first keyspace's layout to the second with [`replica::Node::lead`]. The actor calls
+    /// this after every input. The default suits a machine with one keyspace.
+    fn lead(&mut self, now: Now) {
+        let _ = now;
+    }
 
     /// Appends the pending messages and replies to `outputs`.
     fn take_outputs(&mut self, outputs: &mut Vec<Output<Self>>);
@@ -121,7 +137,8 @@ pub trait Keyspace {
     /// Runs the timers that are due.
     fn handle_timeout(&mut self, now: Now);
 
-    /// Returns the worst state of the node's partitions.
+    /// Returns the worst state of the node's partitions. A node without partitions is up, and so is
+    /// one whose requests wait for a moment because a partition switches to new replicas.
     fn state(&self) -> State;
 
     /// Returns whether a peer still waits for a reply from this node, which is leaving.
@@ -135,6 +152,32 @@ pub trait Keyspace {
 
     /// Returns the nodes whose clocks are too far ahead, and their leads in milliseconds.
     fn clocks_ahead(&self) -> BTreeMap<NodeId, u64>;
+
+    /// Returns whether all nodes are known to be upgraded. See [`replica::Node::is_upgraded`].
+    fn is_upgraded(&self) -> bool {
+        false
+    }
+
+    /// Returns the current layout. The default is `None`, which means that the layout is fixed.
+    fn layout(&self) -> Option<&Arc<Layout>> {
+        None
+    }
+
+    /// Returns the progress of a layout change. See [`replica::Node::layout_status`].
+    fn layout_status(&self, now: Now) -> Option<LayoutStatus> {
+        let _ = now;
+        None
+    }
+
+    /// Starts to apply a plan, if the keyspace has a layout. See [`replica::Node::handle_plan`].
+    fn handle_plan(&mut self, id: RequestId, plan: Plan, now: Now) {
+        let _ = (id, plan, now);
+    }
+
+    /// Takes the results of plans. See [`replica::Node::take_applied`].
+    fn take_applied(&mut self) -> Vec<(RequestId, Result<u32, ApplyError>)> {
+        Vec::new()
+    }
 }
 
 impl<P: Policy> Keyspace for replica::Node<P> {
@@ -187,6 +230,37 @@ impl<P: Policy> Keyspace for replica::Node<P> {
             .flat_map(|(_, partition)| partition.clocks_ahead())
             .collect()
     }
+
+    fn is_upgraded(&self) -> bool {
+        self.is_upgraded()
+    }
+
+    fn layout(&self) -> Option<&Arc<Layout>> {
+        self.layout()
+    }
+
+    fn layout_status(&self, now: Now) -> Option<LayoutStatus> {
+        self.layout_status(now)
+    }
+
+    fn handle_plan(&mut self, id: RequestId, plan: Plan, now: Now) {
+        self.handle_plan(id, plan, now);
+    }
+
+    fn take_applied(&mut self) -> Vec<(RequestId, Result<u32, ApplyError>)> {
+        self.take_applied()
+    }
+}
+
+/// Returns the keyspace that manages the layout.
+pub(super) fn leader(machine: &impl Machine) -> &dyn Keyspace {
+    let first = machine.keyspaces().next();
+    first.expect("a machine has a keyspace")
+}
+
+pub(super) fn leader_mut(machine: &mut impl Machine) -> &mut dyn Keyspace {
+    let first = machine.keyspaces_mut().next();
+    first.expect("a machine has a keyspace")
 }
 
 /// Returns the state that is furthest from serving.
@@ -197,7 +271,8 @@ pub(super) fn worst(states: impl Iterator<Item = State>) -> State {
         State::Recovering => 2,
         _ => 3,
     };
-    states.max_by_key(severity).unwrap_or(State::Up)
+    let lasting = states.filter(|state| *state != State::Entering);
+    lasting.max_by_key(severity).unwrap_or(State::Up)
 }
 
 /// Stops every partition of `node` because a commit failed. The node replaces its replies to
@@ -209,8 +284,8 @@ pub fn fail<P: Policy>(
 ) {
     let send = |(to, message)| NodeOutput::Send { to, message };
     let mut dropped: Vec<_> = unsent.into_iter().map(send).collect();
-    let partitions: Vec<PartitionId> = node.partitions().map(|(id, _)| id).collect();
-    for partition in partitions {
+    // `Node::partitions` omits those that the node copies or hands over.
+    for partition in node.placement().partitions().chain([PartitionId::LAYOUT]) {
         node.handle_storage_failure(partition, error, std::mem::take(&mut dropped));
     }
 }

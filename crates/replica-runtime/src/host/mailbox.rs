@@ -10,6 +10,9 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{Control, Machine};
 
+/// The capacity of the queue for [urgent](Machine::is_urgent) messages. Further ones use the inbox.
+pub(super) const URGENT_MESSAGES: usize = 256;
+
 /// The capacity of a node's inbox.
 ///
 /// A full inbox rejects clients as overloaded. It drops the messages of peers, which send them
@@ -52,6 +55,7 @@ pub(super) type Weighed<M> = (Input<M>, usize);
 pub struct Mailbox<M: Machine> {
     pub(super) node: NodeId,
     pub(super) inbox: mpsc::Sender<Weighed<M>>,
+    pub(super) urgent: mpsc::Sender<Weighed<M>>,
     pub(super) limits: InboxLimits,
     pub(super) shared: Arc<Shared<M>>,
     pub(super) control: Control,
@@ -124,7 +128,13 @@ impl<M: Machine> Mailbox<M> {
     }
 
     /// Queues a peer's message whose values have `bytes` bytes, or drops it if the inbox is full.
+    /// An [urgent](Machine::is_urgent) message overtakes the inbox.
     pub fn deliver(&self, from: NodeId, message: M::Message, bytes: usize) {
+        if M::is_urgent(&message)
+            && let Ok(slot) = self.urgent.try_reserve()
+        {
+            return slot.send((Input::Message(from, message), 0));
+        }
         if let Err(cause) = self.push(Input::Message(from, message), bytes) {
             tracing::debug!(node = self.node.0, %cause, "dropped a message");
         }
@@ -196,6 +206,7 @@ impl<M: Machine> Clone for Mailbox<M> {
         Self {
             node: self.node,
             inbox: self.inbox.clone(),
+            urgent: self.urgent.clone(),
             limits: self.limits,
             shared: Arc::clone(&self.shared),
             control: self.control.clone(),

@@ -90,6 +90,8 @@ impl Host {
                     blocking(|| home.keep_offer(offer))?;
                     formation.note_kept(offer);
                     self.broadcast(formation.standing());
+                    step = formation.begin_if_agreed();
+                    continue;
                 }
                 Step::Begin(cluster) | Step::Recover(cluster) => {
                     blocking(|| home.join(cluster))?;

@@ -120,30 +120,24 @@ impl<T> Default for LastFrame<T> {
 
 /// Returns whether two messages are equal replication messages. Only those go to several peers.
 pub fn is_same<C: crdt::Cell, W>(a: &NodeMessage<C, W>, b: &NodeMessage<C, W>) -> bool {
-    match (a, b) {
-        (
-            NodeMessage::Partition {
-                partition: of_a,
-                envelope: a,
-            },
-            NodeMessage::Partition {
-                partition: of_b,
-                envelope: b,
-            },
-        ) => of_a == of_b && a == b,
-        _ => false,
-    }
+    let header = |message: &NodeMessage<C, W>| match message {
+        NodeMessage::Replication { header, .. } => Some(*header),
+        _ => None,
+    };
+    a.envelope().is_some() && header(a) == header(b) && a.envelope() == b.envelope()
 }
 
 /// Returns the approximate bytes of the entries in a protocol message.
 pub fn weight<P: Policy>(message: &MessageOf<P>) -> usize {
     match message {
-        NodeMessage::Partition { envelope, .. } => envelope
-            .message
-            .listings()
-            .iter()
-            .map(listing_weight::<P>)
-            .sum(),
+        NodeMessage::Partition { envelope, .. } | NodeMessage::Replication { envelope, .. } => {
+            envelope
+                .message
+                .listings()
+                .iter()
+                .map(listing_weight::<P>)
+                .sum()
+        }
         NodeMessage::Forward { request, .. } => match &request.command {
             Command::Write { write, .. } | Command::Execute { write, .. } => P::size(write),
             _ => 0,

@@ -29,6 +29,14 @@
 //! The first frame in each direction identifies the sender; `handshake.rs` defines the format. A
 //! rejected node receives the reason.
 //!
+//! # Membership
+//!
+//! [`Transport::set_peers`] changes the list of peers while the transport runs. A peer is dialled at
+//! its listed address, its configured address and the address that it has
+//! [announced](TcpTransport::start_open), until one of them works. A node outside the list is a
+//! *guest*, and is dialled back for as long as it stays connected. A new node learns the members
+//! with [`join`].
+//!
 //! # Limits
 //!
 //! Each lane to each peer has a queue with limits on frames and bytes, which include the bytes that
@@ -37,11 +45,13 @@
 //! messages.
 
 mod accept;
+mod addresses;
 mod backoff;
 mod batch;
 mod counters;
 mod error;
 mod handshake;
+mod joining;
 mod lane;
 mod options;
 mod peer;
@@ -55,12 +65,13 @@ mod stream;
 mod tests;
 
 use replica::NodeId;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
@@ -68,13 +79,17 @@ use tokio::time::{self, Instant};
 use super::listening::listen;
 use super::{BoxFuture, Frame, Handler, Transport};
 use crate::cluster::ClusterId;
+use crate::lock;
 pub use counters::{Counters, LaneCounters, PeerCounters};
 pub use error::TransportError;
+pub(crate) use handshake::LAYOUT_VERSION;
 #[doc(hidden)]
 pub use handshake::check_first_frame;
 pub use handshake::{Lane, VERSIONS, Versions};
+pub use joining::join;
 pub use options::{TransportLimits, TransportOptions, TransportTimeouts};
 use peer::Peer;
+pub use peers::MAX_GUESTS;
 use peers::Peers;
 pub use receiving::OWN_BUFFER_BYTES;
 use resolver::Resolver;
@@ -84,7 +99,7 @@ pub struct TcpTransport {
     shared: Arc<Shared>,
     address: SocketAddr,
     stop: watch::Sender<bool>,
-    tasks: Mutex<JoinSet<()>>,
+    tasks: Arc<Mutex<JoinSet<()>>>,
 }
 
 /// The state that all tasks share.
@@ -98,6 +113,11 @@ struct Shared {
     peers: Peers,
     /// The address that this node gives to its peers, if it accepts unlisted nodes.
     own_address: Option<String>,
+    /// The IP address at which other nodes have reached this one.
+    local_ip: Mutex<Option<IpAddr>>,
+    /// The reference is weak, so that dropping the transport ends its tasks.
+    tasks: Weak<Mutex<JoinSet<()>>>,
+    runtime: Handle,
     stopped: watch::Receiver<bool>,
     counters: Counters,
     /// The boot ID, which distinguishes this process from others with the same node ID.
@@ -116,26 +136,12 @@ impl Shared {
         self.last_warning.swap(now, Relaxed) != now
     }
 
-    /// Adds an unlisted node as a peer and starts to dial it, or updates its address.
-    fn learn(self: &Arc<Self>, node: NodeId, address: String) {
-        let Some(slot) = self.peers.slot(node) else {
-            return;
-        };
-        let new = Peer::new(
-            address.clone(),
-            &self.options.limits,
-            self.options.versions.min,
-        );
-        if slot.set(Box::new(new)).is_err() {
-            return self.peers[&node].set_address(address);
-        }
-        for lane in Lane::ALL {
-            tokio::spawn(lane::run(
-                Arc::clone(self),
-                node,
-                lane,
-                self.stopped.clone(),
-            ));
+    /// Records the IP address at which a node has reached this one.
+    fn note_local(&self, ip: IpAddr) {
+        let mut known = lock(&self.local_ip);
+        // Only nodes on the same machine can use a loopback address.
+        if known.is_none() || !ip.to_canonical().is_loopback() {
+            *known = Some(ip);
         }
     }
 
@@ -185,12 +191,12 @@ impl TcpTransport {
     }
 
     /// Starts a transport like [`start_on`](Self::start_on) that also accepts nodes which are not
-    /// in `options.peers`.
+    /// in its list of peers, and follows peers that move.
     ///
-    /// This suits gossip, where a node knows only some of the others. Both sides must be started
-    /// this way. Each node sends its `address` in the handshake, and an unlisted node is dialled
-    /// back at its address. If the host is `0.0.0.0` or `[::]`, the receiver uses the IP address
-    /// that the connection came from.
+    /// Both sides must be started this way. Each node announces its `address` in the handshake. If
+    /// the host is `0.0.0.0` or `[::]`, the receiver uses the IP address that the connection came
+    /// from. Version 0.1.0 knows no addresses, so a node announces its own only once its
+    /// [minimum version](Self::require_version) is 6.
     ///
     /// # Errors
     /// Fails in the same cases as [`start_on`](Self::start_on).
@@ -229,37 +235,38 @@ impl TcpTransport {
             .peers
             .iter()
             .map(|(node, address)| {
-                let peer = Peer::new(address.clone(), &options.limits, options.versions.min);
+                let peer = Peer::new(Some(address.clone()), &options.limits, options.versions.min);
                 (*node, peer)
             })
             .collect();
         let (stop, stopped) = watch::channel(false);
+        let tasks = Arc::new(Mutex::new(JoinSet::new()));
         let shared = Arc::new(Shared {
             cluster: watch::Sender::new(options.cluster),
             versions: watch::Sender::new(options.versions),
             options,
             handler,
             resolver,
-            peers: Peers::new(peers, own_address.is_some()),
+            peers: Peers::new(peers),
             own_address,
+            local_ip: Mutex::default(),
+            tasks: Arc::downgrade(&tasks),
+            runtime: Handle::current(),
             stopped: stopped.clone(),
             counters: Counters::default(),
             process,
             started: Instant::now(),
             last_warning: AtomicU64::new(0),
         });
-        let mut tasks = JoinSet::new();
-        tasks.spawn(accept::run(listener, Arc::clone(&shared), stopped.clone()));
+        lock(&tasks).spawn(accept::run(listener, Arc::clone(&shared), stopped));
         for (node, _) in &shared.options.peers {
-            for lane in Lane::ALL {
-                tasks.spawn(lane::run(Arc::clone(&shared), *node, lane, stopped.clone()));
-            }
+            shared.spawn_lanes(*node);
         }
         Ok(Self {
             shared,
             address,
             stop,
-            tasks: Mutex::new(tasks),
+            tasks,
         })
     }
 
@@ -359,11 +366,12 @@ impl TcpTransport {
         &self.shared.counters
     }
 
-    /// Iterates over the peers and their counters.
+    /// Iterates over the listed peers and the connected guests, with their counters.
     pub fn peers(&self) -> impl Iterator<Item = (NodeId, &PeerCounters)> {
         self.shared
             .peers
             .iter()
+            .filter(|(_, peer)| self.shared.wants(peer))
             .map(|(node, peer)| (node, &peer.counters))
     }
 
@@ -392,10 +400,7 @@ impl TcpTransport {
     /// A second call does nothing.
     pub async fn stop(&self) {
         self.stop.send_replace(true);
-        let mut tasks = {
-            let mut held = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
-            std::mem::take(&mut *held)
-        };
+        let mut tasks = std::mem::take(&mut *lock(&self.tasks));
         let all = async { while tasks.join_next().await.is_some() {} };
         if time::timeout(self.shared.options.timeouts.stop, all)
             .await
@@ -410,6 +415,25 @@ impl TcpTransport {
 impl Transport for TcpTransport {
     fn send(&self, to: NodeId, frame: Frame) {
         self.send_frame(to, frame);
+    }
+
+    fn set_peers(&self, peers: &[(NodeId, Option<String>)]) {
+        self.shared.set_peers(peers);
+    }
+
+    fn address_of(&self, node: NodeId) -> Option<String> {
+        let shared = &self.shared;
+        if node != shared.options.node {
+            let candidates = shared.peers.get(node)?.addresses().candidates();
+            return candidates.into_iter().next();
+        }
+        let own = shared.own_address.as_ref()?;
+        let address = match *lock(&shared.local_ip) {
+            Some(ip) => handshake::with_host(own, ip),
+            None => own.clone(),
+        };
+        let is_wildcard = |parsed: SocketAddr| parsed.ip().is_unspecified();
+        (!address.parse().is_ok_and(is_wildcard)).then_some(address)
     }
 
     fn trouble(&self, peer: NodeId) -> Option<String> {

@@ -7,6 +7,7 @@
 //! has no such name, cannot act as any node. If a revocation list is configured, both sides reject
 //! revoked certificates.
 
+mod any_node;
 mod inspect;
 
 use replica::NodeId;
@@ -178,6 +179,7 @@ impl Trusted {
 pub struct PeerTls {
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
+    of_servers: Arc<WebPkiServerVerifier>,
     own: Identity,
     certificate: PathBuf,
     /// Why a peer with the same trust settings would reject this node's certificate.
@@ -197,13 +199,14 @@ impl PeerTls {
         let objection = trusted.objection_to(&chain);
         let is_for_servers = inspect::is_for_servers(&chain);
         let configs = peer_configs(&trusted, chain, private_key(key, certificate)?);
-        let (client, server) = configs.map_err(|cause| TlsError::Unusable {
+        let (client, server, of_servers) = configs.map_err(|cause| TlsError::Unusable {
             certificate: certificate.to_owned(),
             cause,
         })?;
         Ok(Self {
             client: Arc::new(client),
             server: Arc::new(server),
+            of_servers,
             own,
             objection,
             is_for_servers,
@@ -250,6 +253,27 @@ impl PeerTls {
     ) -> io::Result<client::TlsStream<TcpStream>> {
         let name = ServerName::try_from(node_name(to, cluster_name)).map_err(io::Error::other)?;
         TlsConnector::from(Arc::clone(&self.client))
+            .connect(name, tcp)
+            .await
+    }
+
+    /// Performs the TLS handshake with a node of the cluster, whatever its ID.
+    pub(super) async fn connect_to_any(
+        &self,
+        tcp: TcpStream,
+        cluster_name: &str,
+    ) -> io::Result<client::TlsStream<TcpStream>> {
+        let verifier = any_node::AnyNode {
+            verifier: Arc::clone(&self.of_servers),
+            cluster_name: cluster_name.to_owned(),
+        };
+        let mut config = ClientConfig::clone(&self.client);
+        config.resumption = rustls::client::Resumption::disabled();
+        config
+            .dangerous()
+            .set_certificate_verifier(Arc::new(verifier));
+        let name = ServerName::from(tcp.peer_addr()?.ip());
+        TlsConnector::from(Arc::new(config))
             .connect(name, tcp)
             .await
     }
@@ -385,7 +409,7 @@ fn peer_configs(
     trusted: &Trusted,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
-) -> Result<(ClientConfig, ServerConfig), String> {
+) -> Result<(ClientConfig, ServerConfig, Arc<WebPkiServerVerifier>), String> {
     let (of_clients, of_servers) = (trusted.of_clients()?, trusted.of_servers()?);
     let server = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&version::TLS13])
@@ -397,11 +421,11 @@ fn peer_configs(
     let client = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&version::TLS13])
         .and_then(|config| {
-            let config = config.with_webpki_verifier(of_servers);
+            let config = config.with_webpki_verifier(Arc::clone(&of_servers));
             config.with_client_auth_cert(chain, key)
         })
         .map_err(|error| error.to_string())?;
-    Ok((client, server))
+    Ok((client, server, of_servers))
 }
 
 fn provider() -> Arc<CryptoProvider> {

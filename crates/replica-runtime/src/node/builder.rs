@@ -385,6 +385,8 @@ impl Builder {
             }
         }
         options.tls = self.tls;
+        // No release of this crate has an earlier version.
+        options.versions.min = crate::net::tcp::LAYOUT_VERSION;
         options.limits.max_frame_bytes = frame_bytes(config);
         Ok(match config.gossip {
             Some(_) => TcpTransport::start_open(

@@ -1,7 +1,8 @@
 //! The state machine of a node with one keyspace.
 
 use replica::{
-    MessageOf, NodeId, NodeOutput, Outcome, Policy, Request, RequestError, RequestId, StorageError,
+    MessageOf, NodeId, NodeMessage, NodeOutput, Outcome, Policy, Request, RequestError, RequestId,
+    StorageError,
 };
 use std::iter::once;
 use std::sync::Arc;
@@ -52,6 +53,10 @@ impl<P: Policy> Machine for Single<P> {
 
     fn handle_message(&mut self, from: NodeId, message: Self::Message, admission: Admission) {
         admission.message(&mut self.node, from, message);
+    }
+
+    fn is_urgent(message: &Self::Message) -> bool {
+        matches!(message, NodeMessage::Layout(_))
     }
 
     fn take_outputs(&mut self, outputs: &mut Vec<Output<Self>>) {

@@ -21,8 +21,9 @@ use super::handshake::{self, Answer, Hello, Lane, Refusal, Versions, Welcome};
 use super::lane::HEARTBEAT;
 use super::receiving::{Receiving, codec};
 use super::stream::Stream;
-use super::{Shared, stopped};
+use super::{Shared, joining, stopped};
 use crate::cluster::ClusterId;
+use crate::net::tls::Identity;
 
 /// The pause after a failed `accept`, which usually means that the system lacks resources.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -70,8 +71,6 @@ pub(super) async fn run(
     mut stop: watch::Receiver<bool>,
 ) {
     let mut handshakes = Handshakes::default();
-    // All peers may connect both lanes at the same time.
-    let places = (2 * shared.options.peers.len()).max(shared.options.limits.max_handshakes);
     let current = Current::default();
     let mut connections = JoinSet::new();
     loop {
@@ -90,6 +89,9 @@ pub(super) async fn run(
             }
         };
         shared.counters.accepted.fetch_add(1, Relaxed);
+        // All peers may connect both lanes at the same time.
+        let listed = shared.peers.iter().filter(|(_, peer)| peer.is_listed());
+        let places = (2 * listed.count()).max(shared.options.limits.max_handshakes);
         let place = handshakes.enter(address.ip(), places);
         let (shared, current) = (Arc::clone(&shared), Arc::clone(&current));
         connections.spawn(async move {
@@ -146,7 +148,7 @@ async fn welcome(
         }
     };
     match greeted.unwrap_or(Err(LinkError::HandshakeTimeout(limit))) {
-        Ok(incoming) => Some(incoming),
+        Ok(incoming) => incoming,
         Err(error) => {
             shared.counters.refused.fetch_add(1, Relaxed);
             // Non-members must not be able to flood the log.
@@ -160,12 +162,14 @@ async fn welcome(
     }
 }
 
+/// Performs the handshake. Returns `None` for a request to join, which ends with its reply.
 async fn greet(
     tcp: TcpStream,
     address: SocketAddr,
     shared: &Arc<Shared>,
-) -> Result<Incoming, LinkError> {
+) -> Result<Option<Incoming>, LinkError> {
     tcp.set_nodelay(true)?;
+    let local = tcp.local_addr()?.ip();
     let options = &shared.options;
     let (mut stream, identity): (Stream, _) = match &options.tls {
         Some(tls) => {
@@ -178,12 +182,7 @@ async fn greet(
     let frame = read_frame(&mut stream, &mut buffer, handshake::MAX_BYTES).await?;
     let versions = *shared.versions.borrow();
     let checked = Hello::decode(&frame, versions).and_then(|hello| {
-        if let Some(identity) = &identity
-            && !identity.is(hello.node, &options.cluster_name)
-        {
-            return Err(Refusal::Certificate(hello.node).into());
-        }
-        hello.check(shared)?;
+        admit(shared, &hello, identity.as_ref(), address.ip())?;
         Ok(hello)
     });
     let hello = match checked {
@@ -197,8 +196,12 @@ async fn greet(
             return Err(error);
         }
     };
-    if let Some(given) = hello.address_from(address.ip()) {
-        shared.learn(hello.node, given);
+    shared.note_local(local);
+    if hello.to == joining::ANY_MEMBER {
+        let reply = joining::reply(shared, &hello, versions);
+        write_frame(&mut stream, &reply).await?;
+        stream.shutdown().await?;
+        return Ok(None);
     }
     if let Some(other) = shared.peers[&hello.node].greeted_by(hello.process, address) {
         tracing::warn!(peer = %hello.node, %address, %other, "two processes use the same node id and keep replacing each other's connection");
@@ -220,13 +223,34 @@ async fn greet(
         shared.handler.cluster(hello.node, theirs);
     }
     tracing::debug!(node = hello.node.0, lane = ?hello.lane, process = hello.process, "accepted");
-    Ok(Incoming {
+    Ok(Some(Incoming {
         stream,
         lane,
         cluster: hello.cluster,
         offered,
         buffer,
-    })
+    }))
+}
+
+/// Checks the sender of `hello`, and records the address that it announces.
+fn admit(
+    shared: &Arc<Shared>,
+    hello: &Hello,
+    identity: Option<&Identity>,
+    source: IpAddr,
+) -> Result<(), Refusal> {
+    let name = &shared.options.cluster_name;
+    if identity.is_some_and(|identity| !identity.is(hello.node, name)) {
+        return Err(Refusal::Certificate(hello.node));
+    }
+    if hello.to == joining::ANY_MEMBER {
+        return hello.check_name(name);
+    }
+    hello.check(shared)?;
+    match hello.address_from(source) {
+        Some(address) if shared.own_address.is_some() => shared.learn(hello, address),
+        _ => Ok(()),
+    }
 }
 
 /// Delivers the peer's frames and replies to heartbeats. Returns the error that ended the
@@ -291,6 +315,9 @@ impl Reader {
         let bytes = read.map_err(|_| LinkError::Dead(dead))??;
         if bytes == 0 {
             return Err(LinkError::Closed);
+        }
+        if !shared.wants(&shared.peers[&from]) {
+            return Err(LinkError::Unlisted);
         }
         shared.handler.heard(from);
         let (mut frames, mut is_asked) = (0, false);

@@ -74,6 +74,10 @@ pub(super) enum LinkError {
     Dead(Duration),
     #[error("the peer closed the connection")]
     Closed,
+    #[error("the peer's address is unknown: set it with a layout change")]
+    NoAddress,
+    #[error("the peer is not a member of the cluster")]
+    Unlisted,
     #[error("replaced by a newer connection from the same peer")]
     Replaced,
     #[error("connection lost: {0}")]

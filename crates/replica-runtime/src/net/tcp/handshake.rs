@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-use super::Shared;
 use super::error::LinkError;
+use super::{MAX_GUESTS, Shared};
 use crate::cluster::ClusterId;
 use crate::cluster::{StoreTerms, TermsDifference};
 
@@ -27,6 +27,9 @@ pub(super) const MAX_BYTES: usize = 1024;
 
 /// The maximum size in bytes of a rejection reason, whether sent or received.
 const MAX_REASON_BYTES: usize = 512;
+
+/// The first version with layouts. Earlier versions get no address in a [`Hello`], and cannot join.
+pub(crate) const LAYOUT_VERSION: u16 = 6;
 
 const MAGIC: [u8; 8] = *b"replicad";
 
@@ -64,7 +67,7 @@ struct Prefix {
 pub(super) struct Hello {
     /// The sender's node ID.
     pub(super) node: NodeId,
-    /// The node that the sender intended to dial.
+    /// The node that the sender intended to dial, or [`ANY_MEMBER`](super::joining::ANY_MEMBER).
     pub(super) to: NodeId,
     pub(super) lane: Lane,
     pub(super) cluster_name: String,
@@ -75,8 +78,7 @@ pub(super) struct Hello {
     pub(super) process: u64,
     /// The sender's cluster-wide settings.
     pub(super) terms: Option<StoreTerms>,
-    /// Where a receiver that does not list this node can dial it. It is appended after
-    /// [`ADDRESS_TAG`].
+    /// Where the receiver can dial this node. It is appended after [`ADDRESS_TAG`].
     #[serde(skip)]
     pub(super) address: Option<String>,
 }
@@ -124,6 +126,13 @@ pub(super) enum Refusal {
     )]
     UnknownNode(NodeId),
     #[error(
+        "{0} is not a member, and {MAX_GUESTS} such nodes are already connected: add or stop some \
+         of them"
+    )]
+    TooManyGuests(NodeId),
+    #[error("two processes use the same node id: {node} is already connected from {address}")]
+    InUse { node: NodeId, address: String },
+    #[error(
         "the connection was meant for {wanted} but reached {is}: an address in the list of nodes \
          is wrong"
     )]
@@ -165,13 +174,7 @@ impl Hello {
 
     /// Returns the sender's address, with `source` in place of an unspecified IP address.
     pub(super) fn address_from(&self, source: IpAddr) -> Option<String> {
-        let address = self.address.as_ref()?;
-        Some(match address.parse::<SocketAddr>() {
-            Ok(given) if given.ip().is_unspecified() => {
-                SocketAddr::new(source, given.port()).to_string()
-            }
-            _ => address.clone(),
-        })
+        Some(with_host(self.address.as_ref()?, source))
     }
 
     /// Decodes a frame, and rejects it if there is no common version.
@@ -196,24 +199,24 @@ impl Hello {
         if self.node == options.node {
             return Err(Refusal::OwnId(self.node));
         }
-        let is_welcome = self.address.is_some() && shared.peers.slot(self.node).is_some();
-        if shared.peers.get(self.node).is_none() && !is_welcome {
-            return Err(Refusal::UnknownNode(self.node));
-        }
+        shared.check_listed(self)?;
         if self.to != options.node {
             let (is, wanted) = (options.node, self.to);
             return Err(Refusal::WrongNode { is, wanted });
         }
-        if self.cluster_name != options.cluster_name {
-            return Err(Refusal::ClusterName {
-                ours: options.cluster_name.clone(),
-                theirs: self.cluster_name.clone(),
-            });
-        }
+        self.check_name(&options.cluster_name)?;
         if let (Some(ours), Some(theirs)) = (&options.terms, &self.terms) {
             ours.check_peer(theirs)?;
         }
         same_cluster(*shared.cluster.borrow(), self.cluster)
+    }
+
+    pub(super) fn check_name(&self, ours: &str) -> Result<(), Refusal> {
+        if self.cluster_name == ours {
+            return Ok(());
+        }
+        let (ours, theirs) = (ours.to_owned(), self.cluster_name.clone());
+        Err(Refusal::ClusterName { ours, theirs })
     }
 }
 
@@ -256,6 +259,16 @@ impl Welcome {
     }
 }
 
+/// Returns `address`, with `host` in place of an unspecified IP address.
+pub(super) fn with_host(address: &str, host: IpAddr) -> String {
+    match address.parse::<SocketAddr>() {
+        Ok(given) if given.ip().is_unspecified() => {
+            SocketAddr::new(host.to_canonical(), given.port()).to_string()
+        }
+        _ => address.to_owned(),
+    }
+}
+
 /// Two nodes that know which cluster they belong to must agree.
 pub(super) const fn same_cluster(
     ours: Option<ClusterId>,
@@ -273,6 +286,9 @@ pub(super) const fn same_cluster(
 /// Panics unless the frame either survives a round trip or is rejected with a message that is safe
 /// to log.
 pub fn check_first_frame(frame: &[u8]) {
+    if let Err(error) = super::joining::decode_reply("", frame) {
+        assert!(!error.to_string().contains(char::is_control), "{error:?}");
+    }
     if let Ok(hello) = Hello::decode(frame, VERSIONS) {
         let again = Hello::decode(&hello.encode(VERSIONS), VERSIONS);
         assert_eq!(again.ok(), Some(hello));
@@ -287,13 +303,13 @@ pub fn check_first_frame(frame: &[u8]) {
     }
 }
 
-fn encode(versions: Versions, message: &impl Serialize) -> Vec<u8> {
+pub(super) fn encode(versions: Versions, message: &impl Serialize) -> Vec<u8> {
     let magic = MAGIC;
     postcard::to_stdvec(&(Prefix { magic, versions }, message))
         .expect("a message of numbers and text has an encoding")
 }
 
-fn decode_prefix(bytes: &[u8]) -> Result<(Versions, &[u8]), LinkError> {
+pub(super) fn decode_prefix(bytes: &[u8]) -> Result<(Versions, &[u8]), LinkError> {
     match postcard::take_from_bytes::<Prefix>(bytes) {
         Ok((prefix, rest)) if prefix.magic == MAGIC => Ok((prefix.versions, rest)),
         _ => Err(LinkError::Malformed("it does not begin with `replicad`")),
@@ -308,7 +324,7 @@ fn shortened(text: &str) -> String {
 }
 
 /// Makes a peer's text safe for a log line.
-fn printable(text: &str) -> String {
+pub(super) fn printable(text: &str) -> String {
     let shown = |c: char| if c.is_control() { '?' } else { c };
     shortened(text).chars().map(shown).collect()
 }

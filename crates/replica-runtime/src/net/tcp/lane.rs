@@ -50,8 +50,8 @@ struct Dialler {
     lane: Lane,
     cluster: watch::Receiver<Option<ClusterId>>,
     versions: watch::Receiver<Versions>,
-    /// The address of the last connection that completed its handshake.
-    last_good: Option<SocketAddr>,
+    /// The name and the address of the last connection that completed its handshake.
+    last_good: Option<(String, SocketAddr)>,
 }
 
 /// Keeps a lane connected until the transport stops.
@@ -77,7 +77,7 @@ pub(super) async fn run(
         let connected = tokio::select! {
             biased;
             () = stopped(&mut stop) => break,
-            connected = dialler.connect() => connected,
+            connected = dialler.connect_when_wanted() => connected,
         };
         drop(before.take());
         let ended = match connected {
@@ -141,24 +141,46 @@ impl Dialler {
             .failures
             .fetch_add(1, Relaxed);
         let changed = |reachable| shared.tell_reachable(to, reachable);
-        match self.peer().lane_is_down(lane, error.to_string(), changed) {
+        let is_new = self.peer().lane_is_down(lane, error.to_string(), changed);
+        match is_new && self.peer().is_listed() {
             true => tracing::warn!(node = to.0, %error, "not connected"),
             false => tracing::debug!(node = to.0, ?lane, %error, "not connected"),
         }
     }
 
+    /// Waits until the peer is wanted, and tries each of its addresses. Returns the error of the
+    /// first.
+    async fn connect_when_wanted(&mut self) -> Result<Greeted, LinkError> {
+        while !self.shared.wants(self.peer()) {
+            self.peer().heard_of(self.lane).await;
+        }
+        let (names, mut failed) = (self.peer().addresses().candidates(), None);
+        for name in names {
+            match self.connect(&name).await {
+                Ok(greeted) => {
+                    self.peer().addresses().set_working(name);
+                    return Ok(greeted);
+                }
+                Err(error) => failed = failed.or(Some(error)),
+            }
+        }
+        Err(failed.unwrap_or(LinkError::NoAddress))
+    }
+
     /// Looks up the peer and connects to it. If DNS fails, tries the last good address: the
     /// handshake detects if another process has that address by now.
-    async fn connect(&mut self) -> Result<Greeted, LinkError> {
-        let name = self.peer().address();
-        let dns = match self.shared.resolver.resolve(&name).await {
-            Ok(found) => return self.connect_to(&name, found).await,
+    async fn connect(&mut self, name: &str) -> Result<Greeted, LinkError> {
+        let dns = match self.shared.resolver.resolve(name).await {
+            Ok(found) => return self.connect_to(name, name, found).await,
             Err(dns) => dns,
         };
-        let Some(address) = self.last_good else {
+        let Some((_, address)) = self.last_good.clone().filter(|(of, _)| of == name) else {
             return Err(dns);
         };
-        match self.connect_to(&address.to_string(), vec![address]).await {
+        match self
+            .connect_to(name, &address.to_string(), vec![address])
+            .await
+        {
             Ok(greeted) => {
                 let (node, lane) = (self.to.0, self.lane);
                 tracing::warn!(node, ?lane, %address, error = %dns, "DNS failed; using the peer's last good address");
@@ -171,18 +193,20 @@ impl Dialler {
         }
     }
 
-    /// Connects to one of `addresses` and performs the handshake.
+    /// Connects to one of the `addresses` of `name` and performs the handshake. Errors name the
+    /// target as `shown`.
     async fn connect_to(
         &mut self,
         name: &str,
+        shown: &str,
         addresses: Vec<SocketAddr>,
     ) -> Result<Greeted, LinkError> {
         let times = self.shared.options.timeouts.clone();
-        let tcp = connect_to_one(name, times.connect, addresses).await?;
+        let tcp = connect_to_one(shown, times.connect, addresses).await?;
         let address = tcp.peer_addr()?;
         let greeted = time::timeout(times.handshake, self.greet(tcp)).await;
         let greeted = greeted.unwrap_or(Err(LinkError::HandshakeTimeout(times.handshake)))?;
-        self.last_good = Some(address);
+        self.last_good = Some((name.to_owned(), address));
         Ok(greeted)
     }
 
@@ -196,6 +220,8 @@ impl Dialler {
             }
             None => Box::new(tcp),
         };
+        let versions = *self.versions.borrow_and_update();
+        let address = self.shared.own_address.clone();
         let hello = Hello {
             node: options.node,
             to: self.to,
@@ -205,9 +231,8 @@ impl Dialler {
             nonce: getrandom::u64().map_err(io::Error::other)?,
             process: self.shared.process,
             terms: options.terms,
-            address: self.shared.own_address.clone(),
+            address: address.filter(|_| versions.min >= handshake::LAYOUT_VERSION),
         };
-        let versions = *self.versions.borrow_and_update();
         accept::write_frame(&mut stream, &hello.encode(versions)).await?;
         let mut buffer = BytesMut::new();
         let answer = accept::read_frame(&mut stream, &mut buffer, handshake::MAX_BYTES).await?;
@@ -264,6 +289,9 @@ impl Dialler {
                 _ = ticks.tick() => {
                     if writer.alive.elapsed() > dead {
                         return Err(LinkError::Dead(dead));
+                    }
+                    if !shared.wants(peer) {
+                        return Err(LinkError::Unlisted);
                     }
                     writer.write_heartbeat(stream).await?;
                 }

@@ -1,12 +1,13 @@
 //! The transport's state for one peer.
 
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicU16;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU16};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
+use super::addresses::Addresses;
 use super::counters::PeerCounters;
 use super::handshake::{Lane, Versions};
 use super::options::TransportLimits;
@@ -19,7 +20,9 @@ const TWINS_INTERVAL: Duration = Duration::from_secs(60);
 /// The queues, counters and reachability of a peer.
 #[derive(Debug)]
 pub(super) struct Peer {
-    address: Mutex<String>,
+    addresses: Mutex<Addresses>,
+    /// Whether the node is in the list of peers.
+    is_listed: AtomicBool,
     pub(super) counters: PeerCounters,
     lanes: [LaneOfPeer; 2],
     link: Mutex<Link>,
@@ -57,15 +60,17 @@ struct Greetings {
 }
 
 impl Peer {
-    /// Creates a peer that uses `version` until a version is negotiated.
-    pub(super) fn new(address: String, limits: &TransportLimits, version: u16) -> Self {
+    /// Creates a peer that uses `version` until a version is negotiated. A peer with a configured
+    /// address is listed.
+    pub(super) fn new(address: Option<String>, limits: &TransportLimits, version: u16) -> Self {
         let lane = || LaneOfPeer {
             queue: Queue::new(limits.queue_frames, limits.queue_bytes),
             heard_of: Notify::new(),
             version: AtomicU16::new(version),
         };
         Self {
-            address: Mutex::new(address),
+            is_listed: AtomicBool::new(address.is_some()),
+            addresses: Mutex::new(Addresses::new(address)),
             counters: PeerCounters::default(),
             lanes: [lane(), lane()],
             link: Mutex::default(),
@@ -73,12 +78,24 @@ impl Peer {
         }
     }
 
-    pub(super) fn address(&self) -> String {
-        crate::lock(&self.address).clone()
+    pub(super) fn addresses(&self) -> MutexGuard<'_, Addresses> {
+        crate::lock(&self.addresses)
     }
 
-    pub(super) fn set_address(&self, address: String) {
-        *crate::lock(&self.address) = address;
+    pub(super) fn is_listed(&self) -> bool {
+        self.is_listed.load(Relaxed)
+    }
+
+    /// Adds the peer to the list and wakes its lanes, or removes it from the list.
+    pub(super) fn set_listed(&self, is_listed: bool) {
+        if !self.is_listed.swap(is_listed, Relaxed) && is_listed {
+            self.was_heard_of();
+        }
+    }
+
+    /// Returns whether the peer has a connection to this node.
+    pub(super) fn has_incoming(&self) -> bool {
+        self.link().incoming != [0; 2]
     }
 
     pub(super) const fn queue(&self, lane: Lane) -> &Queue {
@@ -229,7 +246,7 @@ mod tests {
 
     #[test]
     fn two_processes_that_are_one_peer_are_told_from_one_that_is_started_again() {
-        let peer = Peer::new(String::new(), &TransportLimits::default(), 1);
+        let peer = Peer::new(None, &TransportLimits::default(), 1);
         let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
         for (process, port) in [(1, 11), (1, 12), (2, 21), (2, 22), (3, 31), (4, 41)] {
             assert_eq!(peer.greeted_by(process, at(port)), None, "{process}");

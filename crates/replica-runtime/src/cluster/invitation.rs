@@ -1,0 +1,125 @@
+//! What a node must learn from a member before it can join a cluster.
+
+use replica::{Config, MAX_NODES, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::{ClusterId, StoreTerms};
+
+/// The identity, the settings and the members of a cluster, as one member reports them.
+///
+/// A node that stores an invitation belongs to the cluster. It forwards all requests until the
+/// [layout](replica::layout) gives it partitions. An invitation is not a secret: the transport
+/// decides which nodes may connect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Invitation {
+    /// The cluster's ID.
+    pub cluster: ClusterId,
+    /// The settings with which the cluster was created. They describe layout 0, and never change.
+    pub terms: StoreTerms,
+    /// The value type of a cluster of [`Node`](crate::Node)s. The Redis server has none.
+    pub value_type: Option<String>,
+    /// The version of the member's layout. The node is not ready until it has this version.
+    pub layout_version: u32,
+    /// The members of that layout, and their addresses if they are known.
+    pub members: Vec<(NodeId, Option<String>)>,
+}
+
+/// The reason why a node could not join a cluster. Nothing was changed on either side.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
+pub enum JoinError {
+    /// The member did not reply.
+    #[error(
+        "cannot reach {seed} to join its cluster: {cause}; give the peer address of a running member"
+    )]
+    Unreachable {
+        /// The address that was dialled.
+        seed: String,
+        /// The error of the last attempt.
+        cause: String,
+    },
+    /// The cluster name or a certificate does not fit, or the address does not belong to a node.
+    #[error("cannot join the cluster of {seed}: {reason}")]
+    Refused {
+        /// The address that was dialled.
+        seed: String,
+        /// The reason.
+        reason: String,
+    },
+    /// A node of the cluster may still run version 0.1.0.
+    #[error(
+        "nodes can join only after every member has been upgraded from version 0.1.0 and has \
+         connected to the others"
+    )]
+    NotUpgraded,
+    /// The member has not joined a cluster or loaded its data yet, or it has stopped.
+    #[error("the member is not running in a cluster; try again later, or ask another member")]
+    NotReady,
+    /// The cluster has no layout that could change.
+    #[error(
+        "the cluster replicates by gossip or has fixed members; list its nodes as peers instead"
+    )]
+    Fixed,
+    /// The ID is out of range.
+    #[error("{0} cannot join: a node ID must be between 1 and {MAX_NODES}")]
+    InvalidId(NodeId),
+    /// A node with this ID was removed or declared dead.
+    #[error(
+        "{0} was removed from the cluster, and IDs are not reused; join with a new ID and an empty directory"
+    )]
+    Removed(NodeId),
+    /// A running node has this ID.
+    #[error("{0} is already running in the cluster; stop that node, or join with a new ID")]
+    InUse(NodeId),
+    /// The joining node has the data of another cluster.
+    #[error(
+        "the node's data belongs to cluster {ours}, but the member belongs to cluster {theirs}; \
+         use an empty directory, or a member of the right cluster"
+    )]
+    OtherCluster {
+        /// The cluster of the joining node's data.
+        ours: ClusterId,
+        /// The member's cluster.
+        theirs: ClusterId,
+    },
+}
+
+impl Invitation {
+    /// Sets the node count, the replication factor, the quorums and the partition count of layout 0.
+    pub const fn configure(&self, config: &mut Config) {
+        self.terms.configure(config);
+    }
+
+    /// Returns the members other than `node` whose addresses are known.
+    pub fn peers(&self, node: NodeId) -> Vec<(NodeId, String)> {
+        let others = self.members.iter().filter(|(id, _)| *id != node);
+        others
+            .filter_map(|(id, address)| Some((*id, address.clone()?)))
+            .collect()
+    }
+
+    /// Returns whether an invitation from a peer has valid terms, ordered IDs and printable text.
+    pub(crate) fn is_valid(&self) -> bool {
+        let mut config = Config::new(NodeId(1), 1);
+        self.configure(&mut config);
+        let addresses = self.members.iter().flat_map(|(_, address)| address);
+        let mut texts = addresses.chain(&self.value_type);
+        let mut ids = self.members.iter().map(|(id, _)| id.0);
+        config.validate().is_ok()
+            && texts.all(|text| !text.contains(char::is_control))
+            && ids.clone().is_sorted_by(|a, b| a < b)
+            && ids.all(|id| (1..=MAX_NODES).contains(&id))
+    }
+}
+
+impl JoinError {
+    /// Returns whether a later attempt can succeed without an operator. A member needs a moment to
+    /// notice that the previous process of a node has ended.
+    pub(crate) const fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Unreachable { .. } | Self::NotUpgraded | Self::NotReady | Self::InUse(_)
+        )
+    }
+}

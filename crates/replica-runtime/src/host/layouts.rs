@@ -1,0 +1,228 @@
+//! Follows the members of the layout, plans changes of it, and invites new nodes.
+
+use replica::layout::{ApplyError, Change, Layout, Plan, PlanError};
+use replica::{MAX_NODES, NodeId};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::{Control, Home, Host, NodeState};
+use crate::cluster::{ClusterId, Invitation, JoinError, StoreTerms};
+use crate::lock;
+
+/// The reason why a layout could not be read, planned or changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LayoutError {
+    /// The change is impossible or unsafe. Nothing was changed.
+    #[error(transparent)]
+    Plan(#[from] PlanError),
+    /// The plan was not applied, or may not have been.
+    #[error(transparent)]
+    Apply(#[from] ApplyError),
+    /// The change adds a node that the members could not dial. Nothing was changed.
+    #[error(
+        "{0} has not connected, so its address is unknown; start it and let it join, or give its \
+         address in the change"
+    )]
+    NoAddress(NodeId),
+    /// The node is starting, has failed or has stopped. Nothing was changed.
+    #[error("the node is starting, has failed or has stopped, so it has no current layout")]
+    NotRunning,
+    /// The node failed or stopped while it applied the plan, which may still take effect.
+    #[error(
+        "the node failed or stopped while it applied the plan; the plan may still take effect, so \
+         check the layout's status on another node"
+    )]
+    Interrupted,
+}
+
+/// What a host must know about its home after the actor has taken over the store.
+#[derive(Debug)]
+pub(super) struct Membership {
+    terms: Option<StoreTerms>,
+    value_type: Option<String>,
+    /// The version in the node's invitation. An older layout is known to be out of date.
+    invited_at: u32,
+}
+
+impl Membership {
+    pub(super) fn of(home: &dyn Home) -> Self {
+        Self {
+            terms: home.terms(),
+            value_type: home.value_type().map(str::to_owned),
+            invited_at: home.invitation().map_or(0, |it| it.layout_version),
+        }
+    }
+}
+
+impl Host {
+    /// Returns the node's layout.
+    ///
+    /// Returns `None` if the layout is fixed, before the actor runs, and until a joining node has
+    /// learned the layout of its invitation.
+    pub fn layout(&self) -> Option<Arc<Layout>> {
+        let layout = self.control()?.layout()?;
+        (layout.version() >= self.membership.invited_at).then_some(layout)
+    }
+
+    /// Returns the other members of the current layout, or the [initial peers](Self::peers) while
+    /// the node has none.
+    pub fn current_peers(&self) -> Arc<[NodeId]> {
+        lock(&self.links).peers()
+    }
+
+    /// Returns the address at which the transport reaches `node`, or at which it is reached itself.
+    pub fn address_of(&self, node: NodeId) -> Option<String> {
+        self.transport.get()?.address_of(node)
+    }
+
+    /// Returns whether the node has a [layout](Self::layout), and reaches as many members as the
+    /// largest quorum has. The node counts too if it is a member.
+    pub fn reaches_quorum(&self) -> bool {
+        self.layout().is_some_and(|layout| {
+            let quorums = layout.partitions().filter_map(|id| layout.quorums_of(id));
+            let needed = quorums.map(|it| it.write.max(it.read)).max().unwrap_or(1);
+            let is_up = |(node, _): &(NodeId, _)| *node == self.node || self.is_reachable(*node);
+            layout.members().filter(is_up).count() >= needed as usize
+        })
+    }
+
+    /// Plans `change` from the node's layout, and adds the known address of each member that has
+    /// none. Changes nothing.
+    ///
+    /// # Errors
+    /// Fails if the node has no current layout, if the change is impossible or unsafe, or if the
+    /// transport needs an address for a new node and knows none.
+    pub fn plan(&self, change: &Change) -> Result<Plan, LayoutError> {
+        let layout = self.current_layout()?;
+        let plan = layout.plan(change)?;
+        let filled = layout.plan(&self.with_addresses(change, &layout, plan.layout())?)?;
+        // Addresses alone would turn a change that evens out the partitions into an amendment.
+        Ok(match filled.moves() == plan.moves() {
+            true => filled,
+            false => plan,
+        })
+    }
+
+    /// Returns `change`, which leads from `layout` to `next`, with the addresses that `next` lacks.
+    fn with_addresses(
+        &self,
+        change: &Change,
+        layout: &Layout,
+        next: &Layout,
+    ) -> Result<Change, LayoutError> {
+        let uses_addresses = layout
+            .members()
+            .any(|(id, _)| self.address_of(id).is_some());
+        let given = next.members().filter_map(|(_, it)| it.address.clone());
+        let mut taken: BTreeSet<String> = given.collect();
+        let lacking = next.members().filter(|(_, it)| it.address.is_none());
+        let (added, old): (Vec<_>, Vec<_>) = lacking
+            .map(|(node, _)| node)
+            .partition(|node| layout.member(*node).is_none());
+        let mut change = change.clone();
+        for node in added.into_iter().filter(|_| uses_addresses) {
+            let address = self.address_of(node).ok_or(LayoutError::NoAddress(node))?;
+            taken.insert(address.clone());
+            change = change.address(node, address);
+        }
+        for node in old {
+            // A new node may have taken over the address of the member that it replaces.
+            if let Some(address) = self.address_of(node).filter(|it| taken.insert(it.clone())) {
+                change = change.address(node, address);
+            }
+        }
+        Ok(change)
+    }
+
+    /// Returns what `node` needs to join the cluster. `cluster` is the cluster of the data that the
+    /// node already has. Changes nothing.
+    ///
+    /// # Errors
+    /// Fails if this node is not running or not upgraded, if the clusters differ, or if the ID is
+    /// invalid, was removed or belongs to a running node.
+    pub fn invite(
+        &self,
+        node: NodeId,
+        cluster: Option<ClusterId>,
+    ) -> Result<Invitation, JoinError> {
+        let (ours, control) = self.running.get().ok_or(JoinError::NotReady)?;
+        if let Some(other) = cluster.filter(|other| other != ours) {
+            let (ours, theirs) = (other, *ours);
+            return Err(JoinError::OtherCluster { ours, theirs });
+        }
+        let layout = self.current_layout().map_err(|error| match error {
+            LayoutError::NotRunning => JoinError::NotReady,
+            _ => JoinError::Fixed,
+        })?;
+        if !control.is_upgraded() && layout.version() == 0 {
+            return Err(JoinError::NotUpgraded);
+        }
+        if !(1..=MAX_NODES).contains(&node.0) {
+            return Err(JoinError::InvalidId(node));
+        }
+        if layout.is_dead(node) || layout.removed().any(|removed| removed == node) {
+            return Err(JoinError::Removed(node));
+        }
+        if node == self.node || self.is_reachable(node) {
+            return Err(JoinError::InUse(node));
+        }
+        let members = layout
+            .members()
+            .map(|(id, member)| (id, self.address_of(id).or_else(|| member.address.clone())));
+        Ok(Invitation {
+            cluster: *ours,
+            terms: self.membership.terms.ok_or(JoinError::Fixed)?,
+            value_type: self.membership.value_type.clone(),
+            layout_version: layout.version(),
+            members: members.collect(),
+        })
+    }
+
+    /// Returns the layout, or the reason why the node has none.
+    pub(crate) fn current_layout(&self) -> Result<Arc<Layout>, LayoutError> {
+        let is_running = matches!(self.state(), NodeState::Up | NodeState::Recovering);
+        let control = self.control().filter(|_| is_running);
+        let control = control.ok_or(LayoutError::NotRunning)?;
+        control.layout().ok_or(ApplyError::Fixed)?;
+        self.layout().ok_or(LayoutError::NotRunning)
+    }
+
+    /// Passes the members of the current layout, and of each later one, to the transport.
+    pub(super) fn follow_layouts(self: &Arc<Self>, control: Control) {
+        let mut followed = self.layout();
+        followed.iter().for_each(|layout| self.follow(layout));
+        let (host, invited_at) = (Arc::downgrade(self), self.membership.invited_at);
+        tokio::spawn(async move {
+            while let Ok(layout) = control
+                .layout_when(|it| it.version() >= invited_at && followed.as_deref() != Some(it))
+                .await
+                && let Some(host) = host.upgrade()
+            {
+                host.follow(&layout);
+                followed = Some(layout);
+            }
+        });
+    }
+
+    fn follow(&self, layout: &Layout) {
+        let others = layout.members().filter(|(node, _)| *node != self.node);
+        let peers: Vec<_> = others
+            .map(|(node, member)| (node, member.address.clone()))
+            .collect();
+        lock(&self.links).set_peers(peers.iter().map(|(node, _)| *node).collect());
+        if let Some(transport) = self.transport.get() {
+            transport.set_peers(&peers);
+        }
+        if layout.version() > 0 {
+            tracing::info!(
+                node = self.node.0,
+                version = layout.version(),
+                members = layout.members().count(),
+                is_member = layout.member(self.node).is_some(),
+                is_changing = layout.is_changing(),
+                "adopted a layout"
+            );
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Asking any member for an [`Invitation`].
+//!
+//! The request is a [`Hello`] that is addressed to [`ANY_MEMBER`]. The member checks the certificate
+//! and the cluster name, sends one [`Reply`], and closes the connection.
+
+use bytes::BytesMut;
+use replica::NodeId;
+use serde::{Deserialize, Serialize};
+use std::io;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::time::{self, Instant};
+
+use super::accept::{read_frame, write_frame};
+use super::error::LinkError;
+use super::handshake::{self, Hello, LAYOUT_VERSION, Lane, VERSIONS, Versions, Welcome, printable};
+use super::lane::connect_to_one;
+use super::resolver::Resolver;
+use super::stream::Stream;
+use super::{Shared, TransportOptions};
+use crate::cluster::{Invitation, JoinError};
+
+/// The addressee of a request to join. No node has this ID.
+pub(super) const ANY_MEMBER: NodeId = NodeId(0);
+
+/// The maximum size of a reply, which has an address for each of up to 1,023 members.
+const MAX_REPLY_BYTES: usize = 512 << 10;
+
+/// The pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The reply to a request to join. The first two variants are those of [`handshake::Answer`].
+#[derive(Debug, Serialize, Deserialize)]
+enum Reply {
+    Welcome(Welcome),
+    Refused(String),
+    Invited(Invitation),
+    Declined(JoinError),
+}
+
+/// Asks the member at the address `seed` for an invitation to its cluster. Changes nothing.
+///
+/// The request uses the node ID, the cluster name and ID, the TLS settings and the timeouts of
+/// `options`. With TLS, the node needs a certificate for its ID, and the member one for any ID.
+///
+/// A new node tries for up to `timeout` while the error may pass. A node that has joined before
+/// passes its `stored` invitation. It asks once, and keeps that invitation if it gets no new one.
+///
+/// # Errors
+/// Fails if the member is unreachable or declines. With a `stored` invitation, fails only if the
+/// node was removed or belongs to another cluster.
+pub async fn join(
+    seed: &str,
+    options: &TransportOptions,
+    stored: Option<Invitation>,
+    timeout: Duration,
+) -> Result<Invitation, JoinError> {
+    let started = Instant::now();
+    loop {
+        let error = match ask(seed, options).await {
+            Ok(reply) => match decode_reply(seed, &reply) {
+                Ok(invitation) => return Ok(invitation),
+                Err(error) => error,
+            },
+            Err(error) => failure(seed, &error),
+        };
+        match (&error, stored.as_ref()) {
+            (JoinError::Removed(_) | JoinError::OtherCluster { .. }, _) => return Err(error),
+            (_, Some(stored)) => {
+                tracing::info!(%error, "starting with the members that the node already knows");
+                return Ok(stored.clone());
+            }
+            _ if error.is_transient() && started.elapsed() < timeout => time::sleep(PAUSE).await,
+            _ => return Err(error),
+        }
+    }
+}
+
+/// Returns the frame with which a member replies to a request that has passed its checks.
+pub(super) fn reply(shared: &Shared, hello: &Hello, versions: Versions) -> Vec<u8> {
+    let reply = match shared.handler.invite(hello.node, hello.cluster) {
+        Ok(invitation) => Reply::Invited(invitation),
+        Err(error) => {
+            tracing::debug!(node = hello.node.0, %error, "declined a request to join");
+            Reply::Declined(error)
+        }
+    };
+    handshake::encode(versions, &reply)
+}
+
+pub(super) fn decode_reply(seed: &str, frame: &[u8]) -> Result<Invitation, JoinError> {
+    let (versions, rest) = handshake::decode_prefix(frame).map_err(|e| failure(seed, &e))?;
+    if versions.max < LAYOUT_VERSION {
+        return Err(JoinError::NotUpgraded);
+    }
+    let error = match postcard::take_from_bytes(rest).map(|(reply, _later)| reply) {
+        Ok(Reply::Invited(invitation)) if invitation.is_valid() => return Ok(invitation),
+        Ok(Reply::Refused(reason) | Reply::Declined(JoinError::Refused { reason, .. })) => {
+            LinkError::RefusedByPeer(printable(&reason))
+        }
+        Ok(Reply::Declined(error)) if !matches!(error, JoinError::Unreachable { .. }) => {
+            return Err(error);
+        }
+        _ => LinkError::Malformed("its reply is not a valid invitation"),
+    };
+    Err(failure(seed, &error))
+}
+
+async fn ask(seed: &str, options: &TransportOptions) -> Result<BytesMut, LinkError> {
+    let times = &options.timeouts;
+    let addresses = Resolver::system().resolve(seed).await?;
+    let tcp = connect_to_one(seed, times.connect, addresses).await?;
+    let reply = time::timeout(times.handshake, exchange(tcp, options)).await;
+    reply.unwrap_or(Err(LinkError::HandshakeTimeout(times.handshake)))
+}
+
+async fn exchange(tcp: TcpStream, options: &TransportOptions) -> Result<BytesMut, LinkError> {
+    let mut stream: Stream = match &options.tls {
+        Some(tls) => {
+            let connected = tls.connect_to_any(tcp, &options.cluster_name).await;
+            Box::new(connected.map_err(LinkError::Tls)?)
+        }
+        None => Box::new(tcp),
+    };
+    let hello = Hello {
+        node: options.node,
+        to: ANY_MEMBER,
+        lane: Lane::Small,
+        cluster_name: options.cluster_name.clone(),
+        cluster: options.cluster,
+        nonce: 0,
+        process: 0,
+        terms: None,
+        address: None,
+    };
+    let versions = Versions {
+        min: LAYOUT_VERSION,
+        ..VERSIONS
+    };
+    write_frame(&mut stream, &hello.encode(versions)).await?;
+    read_frame(&mut stream, &mut BytesMut::new(), MAX_REPLY_BYTES).await
+}
+
+fn failure(seed: &str, error: &LinkError) -> JoinError {
+    let (seed, text) = (seed.to_owned(), error.to_string());
+    let is_refusal = match error {
+        // rustls reports a rejected certificate as invalid data.
+        LinkError::Tls(cause) | LinkError::Io(cause) => cause.kind() == io::ErrorKind::InvalidData,
+        LinkError::RefusedByPeer(_) | LinkError::Malformed(_) => true,
+        _ => false,
+    };
+    match is_refusal {
+        true => JoinError::Refused { seed, reason: text },
+        false => JoinError::Unreachable { seed, cause: text },
+    }
+}
