@@ -47,6 +47,8 @@ pub struct Layout {
     version: u32,
     /// Identifies the latest plan that was applied.
     plan: u64,
+    /// The version that the latest plan created.
+    plan_version: u32,
     /// The nodes that may hold data, including those in `leaving`.
     members: BTreeMap<NodeId, Member>,
     /// The members that are removed as soon as they have no seat.
@@ -113,6 +115,15 @@ impl Quorums {
         }
     }
 
+    /// Returns the quorums of layout 0.
+    pub(crate) const fn of(config: &Config) -> Self {
+        Self {
+            replication_factor: config.replication_factor,
+            write: config.write_quorum,
+            read: config.read_quorum,
+        }
+    }
+
     /// Returns `K - W + 1`: the number of replicas that include a member of every write quorum.
     pub(crate) const fn meeting_writes(self) -> usize {
         (self.replication_factor - self.write + 1) as usize
@@ -139,11 +150,7 @@ impl Layout {
     /// Panics if [`Config::partitions`] is 0.
     pub fn first(config: &Config) -> Self {
         let placement = config.placement();
-        let quorums = Quorums {
-            replication_factor: config.replication_factor,
-            write: config.write_quorum,
-            read: config.read_quorum,
-        };
+        let quorums = Quorums::of(config);
         let assign = |partition| Assignment::first(placement.owners(partition), quorums);
         let partitions: Vec<Assignment> = placement.partitions().map(assign).collect();
         // Only a node that stores data can tell at its start whether it has lost its disk.
@@ -154,6 +161,7 @@ impl Layout {
         Self {
             version: 0,
             plan: 0,
+            plan_version: 0,
             members: members.collect(),
             leaving: BTreeSet::new(),
             dead: BTreeSet::new(),
@@ -238,6 +246,10 @@ impl Layout {
 
     pub(crate) const fn plan_id(&self) -> u64 {
         self.plan
+    }
+
+    pub(crate) const fn plan_version(&self) -> u32 {
+        self.plan_version
     }
 
     pub(crate) fn assignment(&self, partition: PartitionId) -> Option<&Assignment> {

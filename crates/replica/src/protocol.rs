@@ -61,6 +61,7 @@
 
 mod checksum;
 pub(crate) mod clock;
+pub(crate) mod layout_agent;
 pub(crate) mod message;
 pub(crate) mod node;
 pub(crate) mod partition;
@@ -69,13 +70,12 @@ pub(crate) mod stand_in;
 
 pub use checksum::checksum;
 pub use clock::Now;
+pub use layout_agent::LayoutMessage;
 pub use message::{
     Envelope, Extent, HintMessage, Message, StoreListing, StoredCell, SyncAnswer, map_values,
     visit_values,
 };
-pub use node::{
-    Header, LayoutMessage, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester, Start,
-};
+pub use node::{Header, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester, Start};
 pub use partition::{
     Counters, Explanation, Output, Partition, Ready, State, Status, TombstoneReport,
 };

@@ -49,6 +49,23 @@ pub struct WriteBatch {
     pub changes: Vec<(Table, Vec<u8>, Option<Vec<u8>>)>,
 }
 
+impl WriteBatch {
+    /// Combines two batches into one that has the effect of `first` and then `second`.
+    pub(crate) fn chain(first: Option<Self>, second: Option<Self>) -> Option<Self> {
+        let (mut first, second) = match (first, second) {
+            (Some(first), Some(second)) => (first, second),
+            (first, second) => return first.or(second),
+        };
+        let rows = second.changes.iter().map(|(table, key, _)| (*table, key));
+        let replaced: std::collections::BTreeSet<_> = rows.collect();
+        first
+            .changes
+            .retain(|(table, key, _)| !replaced.contains(&(*table, key)));
+        first.changes.extend(second.changes);
+        Some(first)
+    }
+}
+
 /// The error returned when a storage operation fails.
 ///
 /// The node must not send any reply or message that depends on the failed operation.

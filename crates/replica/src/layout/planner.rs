@@ -94,6 +94,7 @@ impl Layout {
         let mut next = Self {
             version: version + 1,
             plan: XxHash3_64::oneshot(&identity),
+            plan_version: self.version + 1,
             ..self.clone()
         };
         match change.copy_bytes_per_second {

@@ -290,7 +290,22 @@ pub enum Message<C = StoredCell> {
         /// The highest ballot that the sender has promised for any key.
         fence: Timestamp,
     },
+    /// A [`Message::SyncAnswer`] without entries, in a partition whose replicas have changed. It
+    /// has what the requester needs in order to enter the epoch.
+    Handover {
+        /// The reply.
+        answer: Box<SyncAnswer<C>>,
+        /// Whether the sender has all that it acknowledged in earlier epochs, and does not serve.
+        is_sealed: bool,
+        /// A ballot that covers the sender's promises for all keys that are not in `fences`.
+        fence: Timestamp,
+        /// The sender's latest promises: each key with its ballot and the ballot's coordinator.
+        fences: Vec<(Bytes, Timestamp, ReplicaId)>,
+    },
 }
+
+/// A key, the latest ballot that was promised for it, and the ballot's coordinator.
+pub(crate) type KeyFence = (Bytes, Timestamp, ReplicaId);
 
 /// The reply to an anti-entropy request: the writes that the requester lacks, and the sender's
 /// causal context at the time of the reply.
@@ -365,7 +380,9 @@ impl<C> Message<C> {
                 listing.as_deref().map_or(&[], std::slice::from_ref)
             }
             Self::SyncAnswer(answer) => &answer.listings,
-            Self::ExtendedSyncAnswer { answer, .. } => &answer.listings,
+            Self::ExtendedSyncAnswer { answer, .. } | Self::Handover { answer, .. } => {
+                &answer.listings
+            }
             Self::TransferAnswer { listings, .. } => listings,
             Self::Hint(hint) => hint.listing().map_or(&[], std::slice::from_ref),
             _ => &[],
@@ -384,6 +401,7 @@ impl<C> Message<C> {
                 | Self::Refused { .. }
                 | Self::Fenced { .. }
                 | Self::ExtendedSyncAnswer { .. }
+                | Self::Handover { .. }
         )
     }
 
@@ -402,7 +420,9 @@ impl<C> Message<C> {
                 ..
             } => std::slice::from_mut(Arc::make_mut(listing)),
             Self::SyncAnswer(answer) => &mut answer.listings,
-            Self::ExtendedSyncAnswer { answer, .. } => &mut answer.listings,
+            Self::ExtendedSyncAnswer { answer, .. } | Self::Handover { answer, .. } => {
+                &mut answer.listings
+            }
             Self::TransferAnswer { listings, .. } => listings,
             Self::Hint(hint) => match hint.listing_mut() {
                 Some(listing) => std::slice::from_mut(Arc::make_mut(listing)),

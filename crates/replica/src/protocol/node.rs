@@ -4,14 +4,14 @@ mod behind;
 mod forwarding;
 mod layouts;
 mod leaving;
+mod message;
+mod replication;
+mod routing;
 mod serving;
 mod starting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-
-use crdt::Cell;
-use serde::{Deserialize, Serialize};
 
 use crate::storage::{StorageError, WriteBatch};
 use crate::{
@@ -20,16 +20,19 @@ use crate::{
 };
 pub use behind::Requester;
 use forwarding::Forwards;
-pub use layouts::{LayoutMessage, Start};
+use layouts::Layouts;
+pub use message::{Header, MessageOf, NodeMessage};
+use routing::Waiting;
 use serving::{Asked, Serving};
+pub use starting::Start;
 
 type Answer<P> = Result<Outcome<<P as Policy>::Cell>, RequestError>;
 
 /// The state machine of one node in a partitioned store.
 ///
 /// A `Node` holds a [`Partition`] for each partition that it replicates, and forwards requests for
-/// all other keys. It only routes between partitions and has no durable state of its own. A driver
-/// that runs each partition on its own thread can drive the partitions directly instead.
+/// all other keys. If it was started with [`open`](Self::open), it also manages the
+/// [layout](crate::layout), which decides what those partitions are.
 ///
 /// Inputs, outputs and the rules for drivers are the same as for [`Partition`].
 ///
@@ -55,6 +58,8 @@ pub struct Node<P: Policy = Lww> {
     forwards: Forwards<P>,
     serving: Serving<P>,
     stand_in: StandIn<P>,
+    /// The stand-in's messages to other nodes.
+    hints: Vec<(NodeId, PartitionId, Envelope<P::Cell>)>,
     /// Whose request each request at a partition is.
     origins: BTreeMap<RequestId, Origin>,
     next_request: u64,
@@ -63,6 +68,14 @@ pub struct Node<P: Policy = Lww> {
     outputs: Vec<NodeOutput<P>>,
     /// Empty between calls, with room for what a partition has to say.
     taken: Vec<Output<P::Cell>>,
+    /// `None` if the configuration determines the replicas for good.
+    layouts: Option<Box<Layouts>>,
+    /// The plans that were given to a node that manages no layout.
+    unmanaged_plans: Vec<RequestId>,
+    waiting: Waiting<P>,
+    is_watched: bool,
+    /// The time of the latest message or timeout.
+    now: Now,
 }
 
 /// Where the answer to a request goes.
@@ -71,114 +84,6 @@ enum Origin {
     Client(RequestId),
     Peer(Asked),
 }
-
-/// A message between two [`Node`]s: either replication traffic for one partition, or part of
-/// request forwarding.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(bound(
-    serialize = "C: Cell + Serialize, W: Serialize",
-    deserialize = "C: Cell + serde::de::DeserializeOwned, W: serde::de::DeserializeOwned"
-))]
-#[non_exhaustive]
-pub enum NodeMessage<C, W> {
-    /// A replication message between two replicas of a partition.
-    Partition {
-        /// The partition that the message belongs to.
-        partition: PartitionId,
-        /// The replication message and its header.
-        envelope: Envelope<C>,
-    },
-    /// A forwarded client request. The receiver is a replica of the key, and the sender is not.
-    Forward {
-        /// The request number, assigned by the forwarding node.
-        number: u64,
-        /// The boot ID of the forwarding node. Request numbers are unique within one boot ID.
-        asker: u64,
-        /// The receiver's epoch, if the forwarding node knows it. The receiver executes a write
-        /// only in this epoch. See [`NodeMessage::Life`].
-        life: Option<u64>,
-        /// The client's request, with its timeout set to the time that remains.
-        request: Request<W>,
-    },
-    /// Rejects a forwarded write that did not carry the replica's current epoch.
-    ///
-    /// The epoch changes when the replica or the forwarding node restarts. The replica has not
-    /// executed the write in the current epoch, and cannot tell whether it did so in an earlier
-    /// one.
-    #[doc(alias = "epoch")]
-    Life {
-        /// The number that the forwarding node assigned to the rejected request.
-        number: u64,
-        /// The replica's current epoch.
-        life: u64,
-    },
-    /// The reply to a [`NodeMessage::Forward`].
-    Answer {
-        /// The number that the forwarding node assigned to the request.
-        number: u64,
-        /// The result of the forwarded request.
-        result: Result<Outcome<C>, RequestError>,
-    },
-    /// Announces that the sender is about to shut down. The receiver should forward new requests to
-    /// other replicas.
-    Leaving,
-    /// The reply to [`NodeMessage::Leaving`]: the sender is no longer waiting for any reply from
-    /// the node that is shutting down.
-    Farewell,
-    /// A replication message between nodes that manage a [layout](crate::layout).
-    ///
-    /// This variant and all later ones are sent only once
-    /// [all nodes are upgraded](Node::handle_upgraded).
-    Replication {
-        /// The partition that the message belongs to.
-        partition: PartitionId,
-        /// What the receiver must check before it reads the envelope.
-        header: Header,
-        /// The replication message.
-        envelope: Envelope<C>,
-    },
-    /// A message with which the nodes agree on the layout, spread it, and report their progress.
-    Layout(Box<LayoutMessage>),
-}
-
-/// The header of a [`NodeMessage::Replication`].
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Header {
-    /// The layout version in which the partition's replicas or quorums last changed. A replica
-    /// ignores the messages of other epochs.
-    pub epoch: u32,
-}
-
-impl<C, W> NodeMessage<C, W> {
-    /// Returns the partition and the envelope, if this is a message between replicas of keys.
-    pub const fn envelope(&self) -> Option<(PartitionId, &Envelope<C>)> {
-        match self {
-            Self::Partition {
-                partition,
-                envelope,
-            }
-            | Self::Replication {
-                partition,
-                envelope,
-                ..
-            } => Some((*partition, envelope)),
-            _ => None,
-        }
-    }
-
-    /// Returns whether only an [upgraded](Node::handle_upgraded) cluster uses this message.
-    pub const fn needs_upgrade(&self) -> bool {
-        match self {
-            Self::Partition { envelope, .. } => envelope.message.needs_upgrade(),
-            Self::Replication { .. } | Self::Layout(_) => true,
-            _ => false,
-        }
-    }
-}
-
-/// The [`NodeMessage`] type of a store with the policy `P`.
-pub type MessageOf<P> = NodeMessage<<P as Policy>::Cell, <P as Policy>::Write>;
 
 /// A message or a client reply that the driver must send on behalf of a [`Node`].
 #[derive(Debug)]
@@ -216,14 +121,15 @@ impl<P: Policy> Node<P> {
         &self.config
     }
 
-    /// Returns the mapping from keys to partitions and from partitions to replicas.
+    /// Returns the mapping from keys to partitions, and from partitions to their replicas in layout
+    /// 0. [`owners`](Self::owners) returns the current replicas.
     pub const fn placement(&self) -> Placement {
         self.placement
     }
 
     /// Returns the state machine of `partition`, or `None` if this node is not one of its replicas.
     pub fn partition(&self, partition: PartitionId) -> Option<&Partition<P>> {
-        self.partitions.get(&partition)
+        self.partitions.get(&partition).filter(|p| p.is_owner())
     }
 
     /// Returns the state machine of the partition that `key` belongs to, or `None` if this node is not
@@ -241,6 +147,7 @@ impl<P: Policy> Node<P> {
     pub fn partitions(&self) -> impl Iterator<Item = (PartitionId, &Partition<P>)> + '_ {
         self.partitions
             .iter()
+            .filter(|(_, partition)| partition.is_owner())
             .map(|(id, partition)| (*id, partition))
     }
 
@@ -257,7 +164,15 @@ impl<P: Policy> Node<P> {
     /// [`handle_timeout`](Self::handle_timeout), on the `Now::elapsed_ms` clock.
     pub fn deadline(&self) -> Option<u64> {
         let partitions = self.partitions.values().filter_map(Partition::deadline);
-        let others = [self.forwards.next_due(), self.stand_in.deadline()];
+        let others = [
+            self.forwards.next_due(),
+            self.stand_in.deadline(),
+            self.waiting.due_ms,
+            self.agent().and_then(|agent| agent.deadline()),
+            self.layouts
+                .as_ref()
+                .and_then(|layouts| layouts.copy_due_ms),
+        ];
         partitions.chain(others.into_iter().flatten()).min()
     }
 
@@ -273,10 +188,16 @@ impl<P: Policy> Node<P> {
     /// Moves each partition's pending state changes to the end of `persist`, so that a driver can
     /// reuse one buffer. See [`Partition::take_batch`].
     pub fn take_batches(&mut self, persist: &mut Vec<(PartitionId, WriteBatch)>) {
+        // The layout goes first: an upgraded partition without it means that it was lost.
+        let layout = self.agent_mut().and_then(|agent| agent.take_batch());
+        persist.extend(layout.map(|batch| (PartitionId::LAYOUT, batch)));
+        let layouts = self.layouts.as_mut();
+        let mut removals = layouts.map_or_else(BTreeMap::new, |l| std::mem::take(&mut l.removals));
         for (id, partition) in &mut self.partitions {
-            let batch = partition.take_batch();
+            let batch = WriteBatch::chain(removals.remove(id), partition.take_batch());
             persist.extend(batch.map(|batch| (*id, batch)));
         }
+        persist.extend(removals);
     }
 
     /// Moves the pending outputs to the end of `outputs`, so that a driver can reuse one buffer.
@@ -285,35 +206,7 @@ impl<P: Policy> Node<P> {
     /// are durable.
     pub fn take_outputs(&mut self, outputs: &mut Vec<NodeOutput<P>>) {
         outputs.append(&mut self.outputs);
-        let mut taken = std::mem::take(&mut self.taken);
-        let mut answers = Vec::new();
-        for (id, partition) in &mut self.partitions {
-            partition.take_outputs(&mut taken);
-            for output in taken.drain(..) {
-                match output {
-                    Output::Send { to, envelope } => {
-                        let partition = *id;
-                        let message = NodeMessage::Partition {
-                            partition,
-                            envelope,
-                        };
-                        outputs.push(NodeOutput::Send { to, message });
-                    }
-                    Output::Reply { request, result } => answers.push((request, result)),
-                }
-            }
-        }
-        self.taken = taken;
-        for (to, partition, envelope) in self.stand_in.take_outputs() {
-            let message = NodeMessage::Partition {
-                partition,
-                envelope,
-            };
-            outputs.push(NodeOutput::Send { to, message });
-        }
-        for (request, result) in answers {
-            self.answer(request, result);
-        }
+        self.take_replication(outputs);
         outputs.append(&mut self.outputs);
         let farewells = self.forwards.take_farewells().into_iter();
         outputs.extend(farewells.map(|to| NodeOutput::Send {
@@ -325,6 +218,7 @@ impl<P: Policy> Node<P> {
     /// Turns the tracking of changed keys on or off in every partition. See
     /// [`Partition::watch_changes`].
     pub fn watch_changes(&mut self, is_watched: bool) {
+        self.is_watched = is_watched;
         for partition in self.partitions.values_mut() {
             partition.watch_changes(is_watched);
         }
@@ -342,15 +236,7 @@ impl<P: Policy> Node<P> {
     /// Starts a client request, and forwards it if this node is not a replica of the key. The
     /// result arrives as a [`NodeOutput::Reply`] with the same `id`.
     pub fn handle_request(&mut self, id: RequestId, request: Request<P::Write>, now: Now) {
-        let partition = self.placement.partition_of(request.command.key());
-        if self.partitions.contains_key(&partition) {
-            return self.ask_partition(partition, Origin::Client(id), request, now);
-        }
-        let owners = self.placement.owners(partition);
-        let sent = self
-            .forwards
-            .start(id, partition, owners, request, &self.config, now);
-        self.send_forward(sent);
+        self.start_request(Origin::Client(id), request, now);
     }
 
     /// Processes a message that the driver received from the peer `from`.
@@ -374,14 +260,20 @@ impl<P: Policy> Node<P> {
         refusal: Option<RequestError>,
         now: Now,
     ) {
+        self.now = now;
+        if self.layouts.is_some() && !self.has_active_layout() && message.needs_upgrade() {
+            self.handle_upgraded();
+        }
         match message {
             NodeMessage::Partition {
                 partition,
                 envelope,
-            } => match self.partitions.get_mut(&partition) {
-                Some(partition) => partition.handle_message(from, envelope, now),
-                None => self.stand_in.handle_message(from, envelope, now),
-            },
+            } => self.handle_replication(from, partition, Header::default(), envelope, now),
+            NodeMessage::Replication {
+                partition,
+                header,
+                envelope,
+            } => self.handle_replication(from, partition, header, envelope, now),
             NodeMessage::Forward {
                 number,
                 asker,
@@ -390,15 +282,19 @@ impl<P: Policy> Node<P> {
             } => self.serve((from, asker, number), life, request, refusal, now),
             NodeMessage::Life { number, life } => {
                 let next = self.forwards.note_life(from, number, life, now);
-                self.send_forward(next);
+                self.send_forward(next, now);
+                self.release_any(now);
             }
             NodeMessage::Answer { number, result } => {
                 let next = self.forwards.note_answer(from, number, result, now);
-                self.send_forward(next);
+                self.send_forward(next, now);
+                self.release_any(now);
             }
             NodeMessage::Leaving => self.forwards.note_leaving(from),
             NodeMessage::Farewell => self.note_farewell(from),
-            NodeMessage::Replication { .. } | NodeMessage::Layout(_) => {}
+            NodeMessage::Layout(message) => {
+                self.with_agent(now, |agent| agent.handle_message(from, *message, now));
+            }
         }
     }
 
@@ -406,6 +302,7 @@ impl<P: Policy> Node<P> {
     ///
     /// Call this at the time that [`deadline`](Self::deadline) returns.
     pub fn handle_timeout(&mut self, now: Now) {
+        self.now = now;
         for partition in self.partitions.values_mut() {
             if partition
                 .deadline()
@@ -416,8 +313,11 @@ impl<P: Policy> Node<P> {
         }
         self.stand_in.handle_timeout(now);
         for next in self.forwards.expire(now) {
-            self.send_forward(Some(next));
+            self.send_forward(Some(next), now);
         }
+        self.handle_layout_timeout(now);
+        self.take_stand_in_outputs(now);
+        self.release_any(now);
     }
 
     /// Reports that the peer `node` has become reachable or unreachable.
@@ -431,6 +331,8 @@ impl<P: Policy> Node<P> {
         for partition in self.partitions.values_mut() {
             partition.handle_reachable(node, reachable, now);
         }
+        self.with_agent(now, |agent| agent.handle_reachable(node, reachable, now));
+        self.release_any(now);
     }
 
     /// Reports that a failure detector has started or stopped suspecting the connected peer `node`.
@@ -455,6 +357,8 @@ impl<P: Policy> Node<P> {
         for partition in self.partitions.values_mut() {
             partition.handle_accept_loss(now);
         }
+        self.with_agent(now, |agent| agent.handle_accept_loss(now));
+        self.release_any(now);
     }
 
     /// Raises the garbage-collection watermark (the *horizon*) of every partition on this node. See
@@ -469,14 +373,15 @@ impl<P: Policy> Node<P> {
     /// Reports to all partitions that no node runs version 0.1.0. See
     /// [`Partition::handle_upgraded`].
     pub fn handle_upgraded(&mut self) {
-        for partition in self.partitions.values_mut() {
-            partition.handle_upgraded();
-        }
+        self.upgrade(self.partitions.values().any(Partition::is_whole));
     }
 
-    /// Returns whether any partition knows that [all nodes are upgraded](Self::handle_upgraded).
+    /// Returns whether this node knows that [all nodes are upgraded](Self::handle_upgraded).
     pub fn is_upgraded(&self) -> bool {
-        self.partitions.values().any(Partition::is_upgraded)
+        match &self.layouts {
+            Some(layouts) => layouts.is_upgraded,
+            None => self.partitions.values().any(Partition::is_upgraded),
+        }
     }
 
     /// Stops `partition` because the driver could not commit its last batch. The other partitions
@@ -493,6 +398,15 @@ impl<P: Policy> Node<P> {
     ) {
         if let Some(failed) = self.partitions.get_mut(&partition) {
             failed.handle_storage_failure(error, &[]);
+        }
+        if let Some(layouts) = &mut self.layouts {
+            layouts.failed.insert(partition);
+        }
+        if let Some(agent) = self
+            .agent_mut()
+            .filter(|_| partition == PartitionId::LAYOUT)
+        {
+            agent.handle_storage_failure(error);
         }
         let node = self.config.node;
         let cause = error.to_string();
@@ -536,23 +450,40 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    fn answer(&mut self, id: RequestId, result: Answer<P>) {
-        match self.origins.remove(&id) {
-            Some(Origin::Client(request)) => {
-                self.outputs.push(NodeOutput::Reply { request, result });
-            }
-            Some(Origin::Peer(asked)) => self.answer_peer(asked, result),
-            None => {}
+    /// Returns whether the node has a layout that can change, and all nodes are upgraded.
+    fn has_active_layout(&self) -> bool {
+        self.layouts.as_ref().is_some_and(|l| l.is_upgraded)
+    }
+
+    fn release_any(&mut self, now: Now) {
+        if !self.waiting.is_empty() {
+            self.release_waiting(now);
         }
     }
 
-    fn send_forward(&mut self, next: Option<forwarding::Next<P>>) {
+    fn answer(&mut self, id: RequestId, result: Answer<P>) {
+        if let Some(origin) = self.origins.remove(&id) {
+            self.reply_to(origin, result);
+        }
+    }
+
+    fn reply_to(&mut self, origin: Origin, result: Answer<P>) {
+        match origin {
+            Origin::Client(request) => self.outputs.push(NodeOutput::Reply { request, result }),
+            Origin::Peer(asked) => self.answer_peer(asked, result),
+        }
+    }
+
+    fn send_forward(&mut self, next: Option<forwarding::Next<P>>, now: Now) {
         match next {
             Some(forwarding::Next::Send { to, message }) => {
                 self.outputs.push(NodeOutput::Send { to, message });
             }
             Some(forwarding::Next::Reply { request, result }) => {
                 self.outputs.push(NodeOutput::Reply { request, result });
+            }
+            Some(forwarding::Next::StartAgain { request, forwarded }) => {
+                self.start_again(request, forwarded, now);
             }
             None => {}
         }

@@ -15,9 +15,10 @@
 //! | [`AntiEntropy`] | periodic exchanges, full state transfers and audits |
 //! | [`Lifecycle`] | recovery, and whether the node serves |
 //! | [`TombstoneGc`] | the writers' low watermarks |
+//! | [`Switch`] | the messages that wait for a new epoch, and a leaver's handover |
 //!
-//! The first three are in the [`Context`], which the other four borrow for each call. Those four
-//! never call each other. They return results, and [`Partition`] passes the results on.
+//! The first three are in the [`Context`], which the others borrow for each call. Those never
+//! call each other. They return results, and [`Partition`] passes the results on.
 
 mod anti_entropy;
 mod backoff;
@@ -34,7 +35,9 @@ mod local_state;
 mod membership;
 mod persistence;
 mod report;
+mod seats;
 mod starting;
+mod switch;
 
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -52,6 +55,8 @@ pub use explain::{Explanation, TombstoneReport};
 use gc::TombstoneGc;
 use lifecycle::Lifecycle;
 pub use report::{Counters, State, Status};
+pub(crate) use seats::Placing;
+use switch::Switch;
 
 /// The replication state machine of one partition on one node. It holds the node's copy of the
 /// partition's data.
@@ -84,6 +89,7 @@ pub struct Partition<P: Policy = Lww> {
     anti_entropy: AntiEntropy,
     lifecycle: Lifecycle,
     gc: TombstoneGc,
+    switch: Switch<P::Cell>,
 }
 
 /// The pending work of a [`Partition`]. The driver commits `persist` first, and then sends
@@ -127,7 +133,10 @@ impl<P: Policy> Partition<P> {
             return None;
         }
         let tick_ms = self.anti_entropy.next_tick_ms();
-        let due_ms = self.coordinator.next_due_ms();
+        let due_ms = match self.state() {
+            State::Entering => self.switch.deadline_ms,
+            _ => self.coordinator.next_due_ms(),
+        };
         Some(due_ms.map_or(tick_ms, |due_ms| due_ms.min(tick_ms)))
     }
 
@@ -217,7 +226,7 @@ impl<P: Policy> Partition<P> {
             }
             return;
         }
-        let is_known = self.cx.is_gossip() || self.cx.peers().contains(from);
+        let is_known = self.cx.is_gossip() || self.cx.members.role_of(from).is_some();
         if self.lifecycle.has_failed() || !is_known {
             return;
         }
@@ -229,7 +238,7 @@ impl<P: Policy> Partition<P> {
             self.handle_upgraded();
         }
         self.dispatch(from, envelope);
-        self.lifecycle.check_reconciled(&mut self.cx);
+        self.check_reconciled();
     }
 
     /// Runs the timers that are due: request timeouts, retransmissions and periodic anti-entropy.
@@ -240,11 +249,16 @@ impl<P: Policy> Partition<P> {
         if self.lifecycle.has_failed() {
             return;
         }
-        self.coordinator.handle_timeout(&mut self.cx);
+        match self.state() {
+            State::Entering => {
+                self.switch.deadline_ms = self.coordinator.fail_expired(&mut self.cx)
+            }
+            _ => self.coordinator.handle_timeout(&mut self.cx),
+        }
         if self.anti_entropy.take_tick(&self.cx.config, now) {
             self.tick();
         }
-        self.lifecycle.check_reconciled(&mut self.cx);
+        self.check_reconciled();
     }
 
     /// Reports that the peer `node` has become reachable or unreachable.
@@ -259,9 +273,10 @@ impl<P: Policy> Partition<P> {
         }
         match reachable {
             true => self.greet(node),
+            false if self.lifecycle.state() == State::Entering => {}
             false => self.coordinator.abort_unreachable(cx),
         }
-        self.lifecycle.check_reconciled(&mut self.cx);
+        self.check_reconciled();
     }
 
     /// Reports that a failure detector has started or stopped suspecting the connected peer `node`.
@@ -283,7 +298,7 @@ impl<P: Policy> Partition<P> {
         if let Some(recovery) = self.lifecycle.recovery_mut() {
             recovery.accept_loss(&mut self.cx);
             self.advance_recovery();
-            self.lifecycle.check_reconciled(&mut self.cx);
+            self.check_reconciled();
         }
     }
 

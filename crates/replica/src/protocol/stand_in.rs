@@ -5,6 +5,7 @@ use crdt::{CausalContext, DotStore as _, Listing, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::layout::Layout;
 use crate::{
     ClockKind, Config, Envelope, HintMessage, Lww, Message, NodeId, Now, PartitionId, Placement,
     Policy, StoreListing,
@@ -33,6 +34,8 @@ const WINDOW: usize = 64;
 #[derive(Debug)]
 pub struct StandIn<P: Policy = Lww> {
     placement: Placement,
+    /// The replicas of the partitions, if `placement` no longer determines them.
+    layout: Option<Arc<Layout>>,
     /// Zero if the store has no sloppy quorums.
     max_hints: usize,
     interval_ms: u64,
@@ -59,6 +62,7 @@ impl<P: Policy> StandIn<P> {
         let is_used = config.clock == ClockKind::Caller && config.gossip.is_none();
         Self {
             placement: config.placement(),
+            layout: None,
             max_hints: if is_used { config.max_pending } else { 0 },
             interval_ms: config.sync_interval_ms,
             hints: BTreeMap::new(),
@@ -129,13 +133,38 @@ impl<P: Policy> StandIn<P> {
         }
     }
 
+    /// Hands the hints of partitions whose replicas have changed to the new replicas.
+    pub(crate) fn follow(&mut self, layout: &Arc<Layout>) {
+        let keys = self.hints.keys().cloned();
+        let before: Vec<_> = keys.map(|key| (self.replicas_of(&key), key)).collect();
+        self.layout = Some(Arc::clone(layout));
+        for (before, key) in before {
+            let replicas = self.replicas_of(&key);
+            if replicas != before {
+                self.owed
+                    .retain(|_, keys| !keys.remove(&key) || !keys.is_empty());
+                for replica in replicas {
+                    self.owed.entry(replica).or_default().insert(key.clone());
+                }
+            }
+        }
+    }
+
+    fn replicas_of(&self, key: &[u8]) -> Vec<NodeId> {
+        let partition = self.placement.partition_of(key);
+        match &self.layout {
+            Some(layout) => layout.owners(partition),
+            None => self.placement.owners(partition),
+        }
+    }
+
     /// Returns the key if this node now holds the write or a newer one.
     fn keep(&mut self, from: NodeId, listing: &Arc<StoreListing<P::Cell>>) -> Option<Bytes> {
         let Listing::Key(new) = &**listing else {
             return None;
         };
         let key = new.key();
-        let replicas = self.placement.owners(self.placement.partition_of(key));
+        let replicas = self.replicas_of(key);
         if !replicas.contains(&from) {
             return None;
         }

@@ -474,6 +474,7 @@ fn is_bulk<C>(message: &Message<C>) -> bool {
         | Message::SyncRequest { .. }
         | Message::SyncAnswer(_)
         | Message::ExtendedSyncAnswer { .. }
+        | Message::Handover { .. }
         | Message::TransferRequest { .. }
         | Message::TransferAnswer { .. } => true,
     }

@@ -32,6 +32,11 @@ impl<P: Policy> Node<P> {
             NodeMessage::Partition {
                 partition,
                 envelope,
+            }
+            | NodeMessage::Replication {
+                partition,
+                envelope,
+                ..
             } => {
                 let partition = self.partitions.get(partition)?;
                 self.requester(partition.request_behind_question(&envelope.message)?)
@@ -48,6 +53,11 @@ impl<P: Policy> Node<P> {
             NodeMessage::Partition {
                 partition,
                 envelope,
+            }
+            | NodeMessage::Replication {
+                partition,
+                envelope,
+                ..
             } => {
                 let partition = self.partitions.get(partition)?;
                 self.requester(partition.request_behind_answer(&envelope.message)?)

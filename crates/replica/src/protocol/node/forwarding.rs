@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Answer, MessageOf, NodeMessage};
+use crate::layout::Layout;
 use crate::{Config, Level, NodeId, Now, PartitionId, Policy, Request, RequestError, RequestId};
 
 /// The requests that this node has forwarded.
@@ -64,6 +65,8 @@ struct Pending<P: Policy> {
     refusals: usize,
     /// Whether an owner that was asked before, or another life of it, may have carried out the write.
     is_doubtful: bool,
+    /// Whether the partition may have other replicas than those that were asked.
+    has_moved: bool,
     deadline_ms: u64,
     resend_ms: u64,
     resend_after_ms: u64,
@@ -78,6 +81,11 @@ pub(super) enum Next<P: Policy> {
     Reply {
         request: RequestId,
         result: Answer<P>,
+    },
+    /// No replica has executed the request, and the partition has moved.
+    StartAgain {
+        request: RequestId,
+        forwarded: Request<P::Write>,
     },
 }
 
@@ -114,6 +122,30 @@ impl<P: Policy> Forwards<P> {
 
     pub(super) fn reaches(&self, node: NodeId) -> bool {
         !self.avoided.unreachable.contains(&node)
+    }
+
+    pub(super) const fn unreachable(&self) -> &BTreeSet<NodeId> {
+        &self.avoided.unreachable
+    }
+
+    /// Returns whether a forwarded request for `key` has no reply yet.
+    pub(super) fn has_key(&self, key: &[u8]) -> bool {
+        let mut pending = self.pending.values();
+        pending.any(|pending| pending.forwarded.command.key() == key)
+    }
+
+    /// Lets each request go on to the replicas in `layout` after the node that has it now.
+    pub(super) fn follow(&mut self, own: NodeId, layout: &Layout) {
+        for pending in self.pending.values_mut() {
+            let mut owners = layout.owners(pending.partition);
+            if owners != pending.owners {
+                let asked = pending.owners[pending.asked];
+                owners.retain(|owner| *owner != own && *owner != asked);
+                owners.insert(0, asked);
+                (pending.owners, pending.asked) = (owners, 0);
+                (pending.refusals, pending.has_moved) = (0, true);
+            }
+        }
     }
 
     pub(super) fn set_suspected(&mut self, node: NodeId, suspected: bool) {
@@ -192,6 +224,7 @@ impl<P: Policy> Forwards<P> {
             asked: first.unwrap_or(0),
             refusals: 0,
             is_doubtful: false,
+            has_moved: false,
             deadline_ms: now.elapsed_ms + timeout_ms,
             resend_ms: now.elapsed_ms + config.resend_ms,
             resend_after_ms: config.resend_ms,
@@ -217,12 +250,19 @@ impl<P: Policy> Forwards<P> {
             // A late refusal of one that is no longer asked.
             return None;
         }
+        pending.has_moved |= matches!(result, Err(RequestError::Moving { .. }));
         if is_refusal && pending.refusals + 1 < pending.owners.len() {
             pending.refusals += 1;
             pending.ask_next(&self.lives, &self.avoided);
             return Some(pending.send(number, self.life, now));
         }
-        let pending = self.pending.remove(&number)?;
+        let mut pending = self.pending.remove(&number)?;
+        if is_refusal && pending.has_moved && !pending.is_doubtful {
+            let left_ms = pending.deadline_ms.saturating_sub(now.elapsed_ms);
+            pending.forwarded.timeout_ms = Some(left_ms);
+            let (request, forwarded) = (pending.request, pending.forwarded);
+            return Some(Next::StartAgain { request, forwarded });
+        }
         let result = result.map_err(|error| pending.as_far_as_known(error));
         let request = pending.request;
         Some(Next::Reply { request, result })

@@ -1,103 +1,130 @@
 //! Starting, changing and dropping partitions as the layout says.
 
-use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Node;
+use super::starting::of_partition;
+use super::{Node, NodeMessage, NodeOutput};
+use crate::layout::steps::{SeatReport, SeatReports};
 use crate::layout::{ApplyError, Layout, LayoutStatus, Plan, Quorums};
-use crate::{Config, NodeId, Now, PartitionId, Policy, RequestId, Storage, StorageError};
+use crate::protocol::layout_agent::{Known, LayoutAgent};
+use crate::{NodeId, Now, Output, Partition, PartitionId, Policy, RequestId, State, WriteBatch};
 
-/// The content of a [`NodeMessage::Layout`](super::NodeMessage::Layout). Drivers only carry it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LayoutMessage(u32);
+/// The state of a node whose layout can change.
+#[derive(Debug)]
+pub(super) struct Layouts {
+    /// The layout that the partitions follow.
+    pub(super) known: Known,
+    /// `None` in a second keyspace, which gets the layout from its leader.
+    pub(super) agent: Option<LayoutAgent>,
+    pub(super) is_upgraded: bool,
+    /// The changes that remove the rows of the partitions that the node has given up.
+    pub(super) removals: BTreeMap<PartitionId, WriteBatch>,
+    /// The partitions whose storage has failed. The node takes no new seat in them.
+    pub(super) failed: BTreeSet<PartitionId>,
+    /// When the next chunk may be requested. `None` if no partition is copying.
+    pub(super) copy_due_ms: Option<u64>,
+    /// Whether a second keyspace has to be heard before this node reports.
+    is_leading: bool,
+    has_skipped_report: bool,
+    random: u64,
+}
 
-/// What a node may assume about its storage. See [`Node::open`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Start {
-    /// The cluster has never held data, as for [`Node::bootstrap`]. The storage is not read.
-    Bootstrap,
-    /// The storage has every commit of this node, as for [`Node::restore`]. A partition without
-    /// storage recovers from other replicas.
-    Restore,
-    /// The storage may be incomplete or out of date, as for [`Node::recover_with`].
-    Recover,
+impl Layouts {
+    pub(super) const fn new(known: Known, agent: Option<LayoutAgent>, random: u64) -> Self {
+        Self {
+            known,
+            agent,
+            is_upgraded: false,
+            removals: BTreeMap::new(),
+            failed: BTreeSet::new(),
+            copy_due_ms: None,
+            is_leading: false,
+            has_skipped_report: false,
+            random,
+        }
+    }
 }
 
 impl<P: Policy> Node<P> {
-    /// Starts a node whose [layout](crate::layout) can change.
-    ///
-    /// `config` describes layout 0 for the whole life of the cluster, on nodes that are added later
-    /// too. The ID of such a node is above [`Config::nodes`]. It forwards all requests until a plan
-    /// gives it partitions.
-    ///
-    /// The node asks for the storage of every partition and of [`PartitionId::LAYOUT`], and may
-    /// return batches for any of them. When it gives up a partition, a batch removes all its rows.
-    /// A node that is not [durable](Config::durable) has no storage.
-    ///
-    /// # Errors
-    /// Fails if the configuration is invalid, or if a storage is unreadable or holds invalid data.
-    pub fn open<'s>(
-        config: Config,
-        start: Start,
-        storage: impl Fn(PartitionId) -> Option<&'s dyn Storage>,
-        random: u64,
-        now: Now,
-    ) -> Result<Self, StorageError> {
-        match start {
-            Start::Bootstrap => Ok(Self::bootstrap(config, random, now)?),
-            _ if !config.durable => Ok(Self::recover(config, random, now)?),
-            Start::Restore => Self::restore(config, storage, random, now),
-            Start::Recover => Self::recover_with(config, storage, random, now),
+    /// Passes this node's layout to a [second keyspace](Self::open_following), and includes the
+    /// progress of that keyspace in this node's reports. Takes constant time if no change runs.
+    pub fn lead<Q: Policy>(&mut self, follower: &mut Node<Q>, now: Now) {
+        let (Some(own), Some(theirs)) = (&mut self.layouts, &mut follower.layouts) else {
+            return;
+        };
+        own.is_leading = true;
+        // One rate limit covers both keyspaces.
+        if let (Some(ours), Some(theirs)) = (&mut own.copy_due_ms, &mut theirs.copy_due_ms) {
+            *ours = (*ours).max(*theirs);
+            *theirs = *ours;
+        }
+        if self.is_report_due(now) {
+            let (mut seats, theirs) = (self.seat_reports(), follower.seat_reports());
+            for (partition, seat) in &mut seats {
+                seat.include(theirs.get(partition));
+            }
+            self.with_agent(now, |agent| agent.report(seats, now));
+        }
+        let (Some(own), Some(theirs)) = (&self.layouts, &mut follower.layouts) else {
+            return;
+        };
+        if !theirs.known.is_same(&own.known) {
+            theirs.known = own.known.clone();
+            follower.follow_layout(false, now);
+        }
+        match (own.is_upgraded, follower.is_upgraded()) {
+            (true, false) => follower.handle_upgraded(),
+            (false, true) => self.handle_upgraded(),
+            _ => {}
         }
     }
 
-    /// Starts a second keyspace that uses the layout of `leader`, on the same machine.
-    ///
-    /// Both configurations must have the same node, layout 0 and number of partitions. The driver
-    /// MUST call [`lead`](Self::lead) after each input to `leader`, and before it takes the outputs
-    /// of either.
-    ///
-    /// # Errors
-    /// The same as for [`open`](Self::open).
-    pub fn open_following<'s, Q: Policy>(
-        _leader: &Node<Q>,
-        config: Config,
-        start: Start,
-        storage: impl Fn(PartitionId) -> Option<&'s dyn Storage>,
-        random: u64,
-        now: Now,
-    ) -> Result<Self, StorageError> {
-        Self::open(config, start, storage, random, now)
-    }
-
-    /// Passes this node's layout to a [second keyspace](Self::open_following), and includes the
-    /// progress of that keyspace in this node's reports. Takes constant time if no change runs.
-    pub fn lead<Q: Policy>(&mut self, _follower: &mut Node<Q>, _now: Now) {}
-
     /// Returns the latest layout that this node knows, or `None` if the node has a fixed layout.
     pub fn layout(&self) -> Option<&Arc<Layout>> {
-        None
+        self.layouts.as_ref().map(|layouts| &layouts.known.layout)
     }
 
     /// Returns the progress of the running change, or `None` if this node manages no layout.
-    pub fn layout_status(&self, _now: Now) -> Option<LayoutStatus> {
-        None
+    pub fn layout_status(&self, now: Now) -> Option<LayoutStatus> {
+        self.agent().map(|agent| agent.status(now))
     }
 
     /// Returns the current replicas of `partition`, most preferred first.
     pub fn owners(&self, partition: PartitionId) -> Vec<NodeId> {
-        self.placement.owners(partition)
+        let Some(layout) = self.layout() else {
+            return self.placement.owners(partition);
+        };
+        // After a crash, a partition may know a later assignment than the node's layout has.
+        let own = self.partitions.get(&partition);
+        let assigned = own.and_then(Partition::assigned_owners);
+        assigned.unwrap_or_else(|| layout.owners(partition))
     }
 
     /// Returns the current replication factor and quorums of `partition`.
-    pub fn quorums(&self, _partition: PartitionId) -> Quorums {
-        Quorums::majority(self.config.replication_factor)
+    pub fn quorums(&self, partition: PartitionId) -> Quorums {
+        let assigned = self.layout().and_then(|l| l.quorums_of(partition));
+        assigned.unwrap_or_else(|| Quorums::of(&self.config))
+    }
+
+    /// Replaces [`Config::max_cell_bytes`](crate::Config::max_cell_bytes) in all partitions.
+    ///
+    /// A driver whose messages have a fixed size limit lowers it when the replication factor grows.
+    pub fn set_max_cell_bytes(&mut self, bytes: usize) {
+        self.config.max_cell_bytes = bytes;
+        for partition in self.partitions.values_mut() {
+            partition.set_max_cell_bytes(bytes);
+        }
     }
 
     /// Asks the cluster to agree on `plan`. [`take_applied`](Self::take_applied) returns the result
     /// with the same `id`, within the request timeout.
-    pub fn handle_plan(&mut self, _id: RequestId, _plan: Plan, _now: Now) {}
+    pub fn handle_plan(&mut self, id: RequestId, plan: Plan, now: Now) {
+        match self.agent() {
+            Some(_) => self.with_agent(now, |agent| agent.handle_plan(id, plan, now)),
+            None => self.unmanaged_plans.push(id),
+        }
+    }
 
     /// Takes the results of [`handle_plan`](Self::handle_plan): the version that the nodes have
     /// agreed on, or the reason why they have not. The change itself is then still running.
@@ -105,6 +132,188 @@ impl<P: Policy> Node<P> {
     /// A driver reports a result once the changes from [`take_batches`](Self::take_batches) are
     /// durable.
     pub fn take_applied(&mut self) -> Vec<(RequestId, Result<u32, ApplyError>)> {
-        Vec::new()
+        let refused = self.unmanaged_plans.drain(..);
+        let mut results: Vec<_> = refused.map(|id| (id, Err(ApplyError::Fixed))).collect();
+        results.extend(
+            self.agent_mut()
+                .into_iter()
+                .flat_map(LayoutAgent::take_applied),
+        );
+        results
+    }
+
+    pub(super) fn agent(&self) -> Option<&LayoutAgent> {
+        self.layouts.as_ref()?.agent.as_ref()
+    }
+
+    pub(super) fn agent_mut(&mut self) -> Option<&mut LayoutAgent> {
+        self.layouts.as_mut()?.agent.as_mut()
+    }
+
+    /// Passes an input to the agent, and follows the layout that the agent knows afterwards.
+    pub(super) fn with_agent(&mut self, now: Now, input: impl FnOnce(&mut LayoutAgent)) {
+        let Some(layouts) = self.layouts.as_deref_mut() else {
+            return;
+        };
+        let Some(agent) = &mut layouts.agent else {
+            return;
+        };
+        input(agent);
+        let sent = agent.take_outputs().into_iter();
+        self.outputs
+            .extend(sent.map(|(to, message)| NodeOutput::Send {
+                to,
+                message: NodeMessage::Layout(Box::new(message)),
+            }));
+        if !layouts.known.is_same(agent.known()) {
+            layouts.known = agent.known().clone();
+            self.follow_layout(false, now);
+        }
+    }
+
+    /// Enables everything that version 0.1.0 lacks. See [`LayoutAgent::handle_upgraded`].
+    pub(super) fn upgrade(&mut self, has_data: bool) {
+        for partition in self.partitions.values_mut() {
+            partition.handle_upgraded();
+        }
+        if let Some(layouts) = &mut self.layouts {
+            layouts.is_upgraded = true;
+        }
+        let now = self.now;
+        self.with_agent(now, |agent| agent.handle_upgraded(has_data, now));
+    }
+
+    /// Runs the timers of the agent and of the copies.
+    pub(super) fn handle_layout_timeout(&mut self, now: Now) {
+        let is_due = |due: Option<u64>| due.is_some_and(|due| due <= now.elapsed_ms);
+        if is_due(self.agent().and_then(LayoutAgent::deadline)) {
+            self.with_agent(now, |agent| agent.handle_timeout(now));
+        }
+        let is_report_due = self.is_report_due(now);
+        let Some(layouts) = &mut self.layouts else {
+            return;
+        };
+        // The driver has had a chance to call `lead` once the first report has been skipped.
+        let reports = is_report_due
+            && std::mem::replace(&mut layouts.has_skipped_report, true)
+            && !layouts.is_leading;
+        if is_due(layouts.copy_due_ms) {
+            self.request_chunk(now);
+        }
+        if reports {
+            let seats = self.seat_reports();
+            self.with_agent(now, |agent| agent.report(seats, now));
+        }
+    }
+
+    /// Delays the next chunk by the time that a received one takes at the layout's rate.
+    pub(super) fn note_copied(&mut self, bytes: usize, now: Now) {
+        if let Some(layouts) = &mut self.layouts {
+            let rate = layouts.known.layout.copy_bytes_per_second();
+            let pause_ms = (bytes as u64).saturating_mul(1_000) / rate;
+            layouts.copy_due_ms = Some(now.elapsed_ms.saturating_add(pause_ms));
+        }
+    }
+
+    /// Makes every partition follow the layout. `is_new` says that the cluster has never held data.
+    pub(super) fn follow_layout(&mut self, is_new: bool, now: Now) {
+        // The pending messages belong to the epochs in which they were produced.
+        let mut outputs = Vec::new();
+        self.take_outputs(&mut outputs);
+        self.outputs = outputs;
+        let Some(known) = self.layouts.as_ref().map(|layouts| layouts.known.clone()) else {
+            return;
+        };
+        for id in self.placement.partitions() {
+            let was_owner = self.partition(id).is_some();
+            self.follow_in(id, &known, is_new, now);
+            if self.partition(id).is_some() != was_owner && known.layout.version() > 0 {
+                self.waiting.note_new_role(id, &self.config, now);
+            }
+        }
+        let is_copying = self
+            .partitions
+            .values()
+            .any(|p| p.state() == State::Copying);
+        if let Some(layouts) = &mut self.layouts {
+            let due_ms = layouts.copy_due_ms.unwrap_or(now.elapsed_ms);
+            layouts.copy_due_ms = is_copying.then_some(due_ms);
+        }
+        if known.layout.version() > 0 {
+            self.stand_in.follow(&known.layout);
+            self.forwards.follow(self.config.node, &known.layout);
+        }
+        self.release_waiting(now);
+    }
+
+    fn follow_in(&mut self, id: PartitionId, known: &Known, is_new: bool, now: Now) {
+        let placing = known.placing(id, self.forwards.unreachable());
+        let (Some(layouts), Some(placing)) = (&mut self.layouts, placing) else {
+            return;
+        };
+        if self
+            .partitions
+            .get_mut(&id)
+            .is_some_and(|p| p.follow(placing, now))
+        {
+            return;
+        }
+        let given_up = self.partitions.remove(&id).map(Partition::give_up_seat);
+        let mut replies = Vec::new();
+        if let Some(ready) = given_up {
+            let removal = WriteBatch::chain(layouts.removals.remove(&id), ready.persist);
+            layouts.removals.extend(removal.map(|batch| (id, batch)));
+            replies = ready.outputs;
+        }
+        if placing.assignment.seat_of(self.config.node).is_some() && !layouts.failed.contains(&id) {
+            let random = layouts.random ^ u64::from(placing.version).rotate_left(32);
+            let (config, random) = of_partition(&self.config, id, random);
+            if let Some(mut partition) = Partition::take_seat(config, placing, is_new, random, now)
+            {
+                partition.watch_changes(self.is_watched);
+                if layouts.is_upgraded {
+                    partition.handle_upgraded();
+                }
+                self.partitions.insert(id, partition);
+            }
+        }
+        for reply in replies {
+            if let Output::Reply { request, result } = reply {
+                self.answer(request, result);
+            }
+        }
+    }
+
+    /// Requests one chunk for the first partition that lacks any. Partitions are copied one after
+    /// the other, so that each can switch early.
+    fn request_chunk(&mut self, now: Now) {
+        let is_requested = self.partitions.values_mut().any(|p| p.request_chunk(now));
+        let pause_ms = match is_requested {
+            true => 2 * self.config.sync_interval_ms,
+            false => self.config.resend_ms.div_ceil(4),
+        };
+        if let Some(layouts) = &mut self.layouts {
+            layouts.copy_due_ms = Some(now.elapsed_ms + pause_ms);
+        }
+    }
+
+    fn is_report_due(&self, now: Now) -> bool {
+        let due_ms = self.agent().and_then(LayoutAgent::report_due_ms);
+        due_ms.is_some_and(|due| due <= now.elapsed_ms)
+    }
+
+    /// Returns the state of this node's seats in the partitions that are changing.
+    fn seat_reports(&self) -> SeatReports {
+        let assignments = self.layout().into_iter().flat_map(|l| l.assignments());
+        let changing = assignments.filter(|(id, a)| *id != PartitionId::LAYOUT && !a.is_settled());
+        let reports = changing.filter_map(|(id, assignment)| {
+            let seat = assignment.seat_of(self.config.node)?;
+            let report = self.partitions.get(&id).map(Partition::seat_report);
+            Some((
+                id,
+                report.unwrap_or_else(|| SeatReport::without_replica(assignment, seat)),
+            ))
+        });
+        reports.collect()
     }
 }

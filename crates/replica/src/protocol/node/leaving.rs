@@ -13,12 +13,15 @@ impl<P: Policy> Node<P> {
     #[doc(alias = "graceful shutdown")]
     pub fn handle_leave(&mut self) {
         let (node, nodes) = (self.config.node, self.config.nodes);
-        let forwards = self.config.replication_factor < nodes;
-        let may_await =
-            |other: &NodeId| forwards && *other != node && self.forwards.reaches(*other);
+        let others: Vec<NodeId> = match self.layout().filter(|layout| layout.version() > 0) {
+            Some(layout) => layout.members().map(|(member, _)| member).collect(),
+            None if self.config.replication_factor < nodes => (1..=nodes).map(NodeId).collect(),
+            None => Vec::new(),
+        };
+        let may_await = |other: &NodeId| *other != node && self.forwards.reaches(*other);
         let awaited_by = self
             .awaited_by
-            .get_or_insert_with(|| (1..=nodes).map(NodeId).filter(may_await).collect());
+            .get_or_insert_with(|| others.into_iter().filter(may_await).collect());
         let said = awaited_by.iter().map(|to| NodeOutput::Send {
             to: *to,
             message: NodeMessage::Leaving,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Answer, Node, NodeMessage, NodeOutput, Origin};
-use crate::{NodeId, Now, Policy, Request, RequestError, State};
+use crate::{MAX_NODES, NodeId, Now, Partition, Policy, Request, RequestError, State};
 
 /// A forwarded request: who asks, in which life, and the number in that life.
 pub(super) type Asked = (NodeId, u64, u64);
@@ -60,8 +60,13 @@ impl<P: Policy> Node<P> {
         now: Now,
     ) {
         let partition = self.placement.partition_of(request.command.key());
-        let is_node = (1..=self.config.nodes).contains(&from.0);
-        if !self.partitions.contains_key(&partition) || !is_node {
+        let own = self.partition(partition).map(Partition::state);
+        // Under a layout, the sender may not be a member yet, and may know of former replicas only.
+        if self.has_active_layout() && (1..=MAX_NODES).contains(&from.0) {
+            if own.is_none() {
+                self.with_agent(now, |agent| agent.compare_with(from, now));
+            }
+        } else if own.is_none() || !(1..=self.config.nodes).contains(&from.0) {
             return;
         }
         let asked = (from, asker, number);
@@ -87,11 +92,11 @@ impl<P: Policy> Node<P> {
         }
         // The partition would say that its storage has failed, which leaves a write undecided. This one is not begun, and
         // another owner may do better.
-        let has_failed = self.partitions[&partition].state() == State::StorageFailed;
+        let has_failed = own == Some(State::StorageFailed);
         let failure = has_failed.then_some(RequestError::NodeFailed(self.config.node));
         match failure.or_else(|| refusal.filter(|_| request.command.is_write())) {
             Some(refusal) => self.answer_peer(asked, Err(refusal)),
-            None => self.ask_partition(partition, Origin::Peer(asked), request, now),
+            None => self.start_request(Origin::Peer(asked), request, now),
         }
     }
 

@@ -2,17 +2,102 @@
 
 use std::collections::BTreeMap;
 
-use super::{Forwards, Node, Serving};
+use super::{Forwards, Layouts, Node, Serving, Waiting};
+use crate::protocol::layout_agent::LayoutAgent;
 use crate::storage::{Storage, StorageError};
-use crate::{Config, ConfigError, Now, Partition, PartitionId, Policy, StandIn};
+use crate::{Config, ConfigError, MAX_NODES, NodeId, Now, Partition, PartitionId, Policy, StandIn};
+
+/// What a node may assume about its storage. See [`Node::open`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Start {
+    /// The cluster has never held data, as for [`Node::bootstrap`]. The storage is not read.
+    Bootstrap,
+    /// The storage has every commit of this node, as for [`Node::restore`]. A partition without
+    /// storage recovers from other replicas.
+    Restore,
+    /// The storage may be incomplete or out of date, as for [`Node::recover_with`].
+    Recover,
+}
 
 impl<P: Policy> Node<P> {
+    /// Starts a node whose [layout](crate::layout) can change.
+    ///
+    /// `config` describes layout 0 for the whole life of the cluster, on nodes that are added later
+    /// too. The ID of such a node is above [`Config::nodes`]. It forwards all requests until a plan
+    /// gives it partitions.
+    ///
+    /// The node asks for the storage of every partition and of [`PartitionId::LAYOUT`], and may
+    /// return batches for any of them. When it gives up a partition, a batch removes all its rows.
+    /// A node that is not [durable](Config::durable) has no storage.
+    ///
+    /// # Errors
+    /// Fails if the configuration is invalid, or if a storage is unreadable or holds invalid data.
+    pub fn open<'s>(
+        config: Config,
+        start: Start,
+        storage: impl Fn(PartitionId) -> Option<&'s dyn Storage>,
+        random: u64,
+        now: Now,
+    ) -> Result<Self, StorageError> {
+        if config.gossip.is_some() {
+            return match start {
+                Start::Bootstrap => Ok(Self::bootstrap(config, random, now)?),
+                _ if !config.durable => Ok(Self::recover(config, random, now)?),
+                Start::Restore => Self::restore(config, storage, random, now),
+                Start::Recover => Self::recover_with(config, storage, random, now),
+            };
+        }
+        Self::check_first_layout(&config)?;
+        let own = storage(PartitionId::LAYOUT).filter(|_| config.durable);
+        let agent = LayoutAgent::open(&config, start, own, random, now)?;
+        let layouts = Layouts::new(agent.known().clone(), Some(agent), random);
+        Self::open_partitions(config, layouts, start, storage, random, now)
+    }
+
+    /// Starts a second keyspace that uses the layout of `leader`, on the same machine.
+    ///
+    /// Both configurations must have the same node, layout 0 and number of partitions. The driver
+    /// MUST call [`lead`](Self::lead) after each input to `leader`, and before it takes the outputs
+    /// of either.
+    ///
+    /// # Errors
+    /// The same as for [`open`](Self::open).
+    pub fn open_following<'s, Q: Policy>(
+        leader: &Node<Q>,
+        config: Config,
+        start: Start,
+        storage: impl Fn(PartitionId) -> Option<&'s dyn Storage>,
+        random: u64,
+        now: Now,
+    ) -> Result<Self, StorageError> {
+        let Some(led) = &leader.layouts else {
+            return Self::open(config, start, storage, random, now);
+        };
+        Self::check_first_layout(&config)?;
+        let terms = |c: &Config| {
+            (
+                c.node,
+                c.placement(),
+                c.write_quorum,
+                c.read_quorum,
+                c.gossip.is_some(),
+            )
+        };
+        if terms(&config) != terms(&leader.config) {
+            let cause = "its node, layout 0 or number of partitions differs from the leader's";
+            return Err(StorageError::new("starting a second keyspace", cause));
+        }
+        let layouts = Layouts::new(led.known.clone(), None, random);
+        Self::open_partitions(config, layouts, start, storage, random, now)
+    }
+
     /// Starts an empty node of a new cluster. The rules of [`Partition::bootstrap`] apply.
     ///
     /// # Errors
     /// Fails if the configuration is invalid.
     pub fn bootstrap(config: Config, random: u64, now: Now) -> Result<Self, ConfigError> {
-        Self::start(config, random, |config, random| {
+        Self::start(config, random, now, |config, random| {
             Partition::bootstrap(config, random, now)
         })
     }
@@ -23,7 +108,7 @@ impl<P: Policy> Node<P> {
     /// # Errors
     /// Fails if the configuration is invalid.
     pub fn recover(config: Config, random: u64, now: Now) -> Result<Self, ConfigError> {
-        Self::start(config, random, |config, random| {
+        Self::start(config, random, now, |config, random| {
             Partition::recover(config, random, now)
         })
     }
@@ -63,6 +148,50 @@ impl<P: Policy> Node<P> {
         Self::load(config, storage, random, now, Partition::recover_with)
     }
 
+    /// Checks a configuration whose node may have been added after layout 0.
+    fn check_first_layout(config: &Config) -> Result<(), ConfigError> {
+        if !(1..=MAX_NODES).contains(&config.node.0) {
+            let (node, nodes) = (config.node, MAX_NODES);
+            return Err(ConfigError::UnknownNode { node, nodes });
+        }
+        Partition::<P>::check_config(&Config {
+            node: NodeId(1),
+            ..config.clone()
+        })
+    }
+
+    /// Reads the stored partitions, and then lets all partitions follow the layout.
+    fn open_partitions<'s>(
+        config: Config,
+        layouts: Layouts,
+        start: Start,
+        storage: impl Fn(PartitionId) -> Option<&'s dyn Storage>,
+        random: u64,
+        now: Now,
+    ) -> Result<Self, StorageError> {
+        let mut partitions = BTreeMap::new();
+        let reads_storage = config.durable && start != Start::Bootstrap;
+        for id in config.placement().partitions().filter(|_| reads_storage) {
+            if let Some(storage) = storage(id) {
+                let (config, random) = of_partition(&config, id, random);
+                let is_doubted = layouts.known.is_doubted;
+                let stored = Partition::open(config, (start, storage), is_doubted, random, now)?;
+                partitions.extend(stored.map(|partition| (id, partition)));
+            }
+        }
+        let was_upgraded = layouts.agent.as_ref().is_some_and(|a| a.is_upgraded())
+            || partitions.values().any(Partition::is_upgraded)
+            || config.node.0 > config.nodes;
+        let mut node = Self::with_partitions(config, partitions, random, now);
+        node.layouts = Some(Box::new(layouts));
+        node.follow_layout(start == Start::Bootstrap, now);
+        if was_upgraded {
+            // A replica of the layout key that had no state to read has lost that state.
+            node.upgrade(false);
+        }
+        Ok(node)
+    }
+
     /// Starts each partition with `load`, or recovers it from other replicas if it has no data.
     fn load<'s>(
         config: Config,
@@ -72,7 +201,7 @@ impl<P: Policy> Node<P> {
         load: impl Fn(Config, &'s dyn Storage, u64, Now) -> Result<Option<Partition<P>>, StorageError>,
     ) -> Result<Self, StorageError> {
         config.check_durable()?;
-        Self::start(config, random, |config, random| {
+        Self::start(config, random, now, |config, random| {
             if let Some(storage) = storage(config.partition)
                 && let Some(partition) = load(config.clone(), storage, random, now)?
             {
@@ -85,6 +214,7 @@ impl<P: Policy> Node<P> {
     fn start<E: From<ConfigError>>(
         config: Config,
         random: u64,
+        now: Now,
         mut start: impl FnMut(Config, u64) -> Result<Partition<P>, E>,
     ) -> Result<Self, E> {
         config.validate()?;
@@ -94,16 +224,20 @@ impl<P: Policy> Node<P> {
             if !placement.owners(partition).contains(&config.node) {
                 continue;
             }
-            let own = Config {
-                partition,
-                ..config.clone()
-            };
-            // Every partition has random numbers of its own.
-            let random = random ^ u64::from(partition.0 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+            let (own, random) = of_partition(&config, partition, random);
             partitions.insert(partition, start(own, random)?);
         }
+        Ok(Self::with_partitions(config, partitions, random, now))
+    }
+
+    fn with_partitions(
+        config: Config,
+        partitions: BTreeMap<PartitionId, Partition<P>>,
+        random: u64,
+        now: Now,
+    ) -> Self {
         let forwards = Forwards::new(random);
-        Ok(Self {
+        Self {
             serving: Serving::new(forwards.life(), config.max_kept_answers),
             forwards,
             stand_in: StandIn::new(&config, random),
@@ -112,9 +246,25 @@ impl<P: Policy> Node<P> {
             awaited_by: None,
             outputs: Vec::new(),
             taken: Vec::new(),
-            placement,
+            placement: config.placement(),
+            layouts: None,
+            waiting: Waiting::default(),
+            is_watched: false,
+            hints: Vec::new(),
+            unmanaged_plans: Vec::new(),
+            now,
             partitions,
             config,
-        })
+        }
     }
+}
+
+/// Returns the configuration of one partition, and a random seed of its own.
+pub(super) fn of_partition(config: &Config, partition: PartitionId, random: u64) -> (Config, u64) {
+    let own = Config {
+        partition,
+        ..config.clone()
+    };
+    let mixed = u64::from(partition.0 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    (own, random ^ mixed)
 }

@@ -41,8 +41,8 @@ pub(super) struct AntiEntropy {
 impl AntiEntropy {
     pub(super) fn new(config: &Config, now: Now) -> Self {
         // Nodes that start together must not all synchronise at the same moment.
-        let offset_ms =
-            config.sync_interval_ms * u64::from(config.node.0) / u64::from(config.nodes);
+        let turn = config.node.0 % (config.nodes + 1);
+        let offset_ms = config.sync_interval_ms * u64::from(turn) / u64::from(config.nodes);
         Self {
             next_tick_ms: now.elapsed_ms + offset_ms,
             transfer: None,
@@ -76,6 +76,12 @@ impl AntiEntropy {
         is_due
     }
 
+    /// Brings the next tick forward, for a node whose requests or data wait for a layout change.
+    pub(super) fn hurry(&mut self, config: &Config, now: Now) {
+        let soon_ms = now.elapsed_ms + config.resend_ms.div_ceil(2);
+        self.next_tick_ms = self.next_tick_ms.min(soon_ms);
+    }
+
     /// Starts the exchanges of one sync interval, and trims the event log.
     pub(super) fn tick<P: Policy>(&mut self, cx: &mut Context<P>) {
         if cx.is_gossip() {
@@ -87,6 +93,9 @@ impl AntiEntropy {
             if let Some(peer) = cx.members.peers_mut().next_round_robin() {
                 cx.request_entries_unless_pending(peer);
             }
+            for leaver in cx.members.leavers() {
+                cx.request_entries(leaver);
+            }
             if has_too_many_exceptions(cx.local.knowledge(), &cx.config)
                 && let Some(peer) = transfer_source(cx)
             {
@@ -96,7 +105,8 @@ impl AntiEntropy {
             let known_to_all = cx.peers().known_to_all(cx.local.knowledge().base());
             let closed = cx.local.replica().closed();
             cx.members.update_stable(&known_to_all, closed);
-            cx.local.trim_log(&known_to_all);
+            cx.local
+                .trim_log(&cx.members.known_to_learners(known_to_all));
         }
         cx.local.limit_log(cx.config.max_log_events);
     }
@@ -186,8 +196,9 @@ pub(super) fn answer_probe<P: Policy>(cx: &mut Context<P>, from: NodeId, digest:
 /// Records a peer's base causal context. A gossip node has too many peers for that.
 pub(super) fn note_base<P: Policy>(cx: &mut Context<P>, sender: ReplicaId, base: &CausalContext) {
     if !cx.is_gossip() {
-        let peers = cx.members.peers_mut();
-        peers.note_base(crate::node_of(sender), sender, base);
+        let node = crate::node_of(sender);
+        cx.members.peers_mut().note_base(node, sender, base);
+        cx.members.note_learner(node, base);
     }
 }
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use super::fences::Fences;
 use super::local_state::LocalState;
-use super::membership::{Membership, Peers};
+use super::membership::{Membership, Peers, Role};
 use super::{Counters, Output};
+use crate::layout::Assignment;
 use crate::protocol::message::{Envelope, Message};
 use crate::{Config, NodeId, Now, Outcome, Policy, RequestError, RequestId};
 
@@ -26,6 +27,9 @@ pub(super) struct Context<P: Policy> {
     pub(super) local: LocalState<P>,
     pub(super) members: Membership,
     pub(super) fences: Fences,
+    /// Whether the node has lost its layout, and has yet to hear from all members of the one that
+    /// it has now. A sole replica could not tell otherwise that the partition has moved on.
+    pub(super) doubts_layout: bool,
     /// Distinguishes this start of the node from earlier ones, whose replies may still arrive.
     boot_id: u64,
     /// State of the random number generator.
@@ -41,6 +45,7 @@ impl<P: Policy> Context<P> {
             local: LocalState::new(&config, random),
             members: Membership::new(&config),
             fences: Fences::default(),
+            doubts_layout: false,
             boot_id: random,
             random,
             outputs: Vec::new(),
@@ -73,6 +78,20 @@ impl<P: Policy> Context<P> {
     /// Returns the events of `context` that are permanently lost.
     pub(super) fn lost_of(&self, context: &CausalContext) -> CausalContext {
         self.members.lost_of(self.local.replica(), context)
+    }
+
+    /// Follows `assignment` from the layout with this version, and takes over its quorums.
+    ///
+    /// A leaver finishes its requests in flight. A coordinator always counts itself, so a leaver
+    /// adds itself to the replica set and to both quorums.
+    pub(super) fn assign(&mut self, version: u32, assignment: Assignment) {
+        let quorums = assignment.set.quorums();
+        self.members.assign(version, assignment);
+        let own = u32::from(self.members.has_role(Role::Leaver));
+        self.config.replication_factor = quorums.replication_factor + own;
+        self.config.write_quorum = quorums.write + own;
+        self.config.read_quorum = quorums.read + own;
+        self.local.upgrade();
     }
 
     /// Advances the local clock to a peer's, unless the peer is ahead by more than the drift bound.

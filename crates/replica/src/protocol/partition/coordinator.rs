@@ -5,6 +5,7 @@
 //! ([`Command::Execute`]) waits in the queue of its key, and then becomes a read or a write.
 
 mod ballots;
+mod epochs;
 mod executions;
 mod expiry;
 mod jobs;
@@ -133,10 +134,13 @@ impl<P: Policy> Coordinator<P> {
         let Request {
             command,
             level,
-            floor,
+            mut floor,
             timeout_ms,
             operation,
         } = request;
+        if let Some(events) = sessions::without_epochs(&floor.context, cx.members.epoch()) {
+            floor.context = events;
+        }
         let timer = self.start_timer(cx, timeout_ms);
         match command {
             Command::Get { key } => {
@@ -165,6 +169,8 @@ impl<P: Policy> Coordinator<P> {
                     id: operation.id.of_key(&key),
                     ..operation
                 });
+                let events = |read| sessions::without_epochs(&read, u32::MAX).unwrap_or(read);
+                let context = context.map(events);
                 let write = NewWrite {
                     request: id,
                     operation,

@@ -1,18 +1,18 @@
 //! Routing messages and timer ticks to the parts of a partition, and their results to other parts.
 
+mod sync;
 mod upgraded;
 
-use bytes::Bytes;
-use crdt::{Closed, Cut, Dot, DotStore as _, Knowledge, Listing, OwnerView, ReplicaId, Timestamp};
-use std::sync::Arc;
+use crdt::{Dot, DotStore as _, Listing};
 
-use super::Partition;
 use super::anti_entropy::{self, Corrupt};
 use super::coordinator::{self, Query};
-use super::lifecycle::old_disks;
-use super::membership::{Admission, Copied};
-use crate::protocol::message::{Envelope, Extent, Message, StoreListing, SyncAnswer};
+use super::membership::{Admission, Role};
+use super::{Partition, State};
+use crate::api::identity::position_of;
+use crate::protocol::message::{Envelope, Message, StoreListing};
 use crate::{NodeId, OperationId, Policy};
+use sync::Origin;
 
 impl<P: Policy> Partition<P> {
     /// Merges the header of a message. Returns `false` if the message must be dropped.
@@ -22,6 +22,15 @@ impl<P: Policy> Partition<P> {
             // No node knows all members, so there is no view to merge and no sender to fence.
             cx.observe_clock(envelope.clock);
             return envelope.from.is_some_and(|id| crate::node_of(id) == from);
+        }
+        if cx.members.role_of(from) == Some(Role::Learner) {
+            // A learner only fetches data. Nothing that it knows reaches the replicas.
+            return envelope.from.map(position_of) == Some(cx.members.position(from))
+                && cx.members.has_role(Role::Owner)
+                && matches!(
+                    envelope.message,
+                    Message::SyncRequest { .. } | Message::TransferRequest { .. }
+                );
         }
         let mut listings = envelope.message.listings().iter();
         if !listings.all(|listing| cx.members.is_written_by_replicas(listing)) {
@@ -50,7 +59,7 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Tells the other parts of a change of the view. Returns whether the message is accepted.
-    fn apply_admission(&mut self, admission: Admission) -> bool {
+    pub(super) fn apply_admission(&mut self, admission: Admission) -> bool {
         if admission == Admission::ViewChanged {
             if let Some(recovery) = self.lifecycle.recovery_mut() {
                 recovery.forget_fenced(&self.cx.members);
@@ -170,7 +179,8 @@ impl<P: Policy> Partition<P> {
                 Some(id),
             ) => self.handle_sync_request(id, life, &knowledge, want_entries),
             (Message::SyncAnswer(answer), Some(id)) => {
-                self.handle_sync_answer(id, &answer, envelope.clock, &envelope.view, 0);
+                let origin = Origin::new(id, envelope.clock, &envelope.view);
+                self.handle_sync_answer(&origin, &answer);
             }
             (Message::TransferRequest { from: cut }, _)
                 if cx.local.incarnation().is_some() && !self.lifecycle.is_quarantined(cx) =>
@@ -192,13 +202,15 @@ impl<P: Policy> Partition<P> {
 
     /// Runs the periodic work of one sync interval.
     pub(super) fn tick(&mut self) {
+        self.switch.forget_old(&self.cx.config, self.cx.now);
         if !self.lifecycle.is_ready() {
-            return self.advance_recovery();
+            return self.tick_without_serving();
         }
         let cx = &mut self.cx;
         self.anti_entropy.tick(cx);
         self.coordinator.sweep(cx);
-        if cx.is_gossip() {
+        // A leaver may still bring events of any previous incarnation.
+        if cx.is_gossip() || cx.members.former().is_some() {
             return;
         }
         if cx.members.retire_previous_incarnations() {
@@ -209,6 +221,18 @@ impl<P: Policy> Partition<P> {
             self.coordinator.abort_lost_sessions(cx);
         }
         self.gc.purge(cx);
+    }
+
+    fn tick_without_serving(&mut self) {
+        if matches!(self.state(), State::Copying | State::Entering) {
+            self.anti_entropy.hurry(&self.cx.config, self.cx.now);
+        }
+        if let Some(copying) = self.lifecycle.copying() {
+            copying.tick(&mut self.cx);
+        } else if let Some(recovery) = self.lifecycle.recovery_mut() {
+            recovery.tick();
+            self.advance_recovery();
+        }
     }
 
     /// Resumes the exchange with a peer that has become reachable.
@@ -262,207 +286,6 @@ impl<P: Policy> Partition<P> {
             && self.lifecycle.is_ready()
         {
             coordinator::answer_write(&mut self.cx, from, dot, listing, verdict);
-        }
-    }
-
-    /// Sends a peer what it lacks, and asks in turn if the peer has events that are missing here.
-    fn handle_sync_request(
-        &mut self,
-        sender: ReplicaId,
-        boot_id: u64,
-        remote: &Knowledge<Bytes>,
-        want_entries: bool,
-    ) {
-        if self.cx.local.lacks_own_events_of(remote) {
-            self.give_up_identity();
-        }
-        anti_entropy::note_base(&mut self.cx, sender, remote.base());
-        if self.incarnation().is_none() || (want_entries && self.lifecycle.is_quarantined(&self.cx))
-        {
-            return;
-        }
-        let (listings, extent) = if want_entries {
-            self.add_fenced_events_to_base();
-            anti_entropy::missing_entries(&mut self.cx, remote)
-        } else {
-            (Vec::new(), Extent::KnowledgeOnly)
-        };
-        let (cx, is_ready) = (&mut self.cx, self.lifecycle.is_ready());
-        let promises = extent == Extent::Complete && is_ready && !cx.is_gossip();
-        let operations = self.coordinator.operations();
-        let answer = SyncAnswer {
-            to: sender,
-            life: boot_id,
-            reconciled: is_ready,
-            returning: self.lifecycle.is_returning(),
-            // A gossip peer has no use for the causal context.
-            knowledge: match cx.is_gossip() {
-                true => Arc::default(),
-                false => Arc::new(cx.local.knowledge().clone()),
-            },
-            listings,
-            extent,
-            promises: promises.then(|| self.gc.promise(cx)),
-            retired: cx.members.retired().clone(),
-            closed: Arc::clone(cx.local.replica().closed()),
-            operations: match want_entries {
-                true => Vec::new(),
-                false => operations.latest(cx.config.operation_memory),
-            },
-            unix_ms: cx.local.clock().unix_ms(cx.now).unwrap_or_default(),
-        };
-        let from = crate::node_of(sender);
-        let (unix_ms, fence) = (cx.now.unix_ms, cx.fences.highest());
-        let message = match cx.local.is_upgraded() && (P::EXPIRES || P::OFFERS_ATOMIC) {
-            true => Message::ExtendedSyncAnswer {
-                answer: Box::new(answer),
-                unix_ms,
-                fence,
-            },
-            false => Message::SyncAnswer(answer),
-        };
-        cx.send(from, message);
-        if is_ready && want_entries && !cx.local.knowledge().includes(remote) {
-            cx.request_entries_unless_pending(from);
-        }
-    }
-
-    /// Adds the live events of fenced incarnations to the base causal context.
-    ///
-    /// Complete replies then report these events to the replicas that close the incarnations. A
-    /// fenced incarnation sends nothing more, and any event of it that a peer still reports is in
-    /// that peer's base.
-    ///
-    /// This waits during a full state transfer. The base would be full of gaps, and the transfer
-    /// completes it anyway.
-    fn add_fenced_events_to_base(&mut self) {
-        let cx = &mut self.cx;
-        let is_transferring = match self.lifecycle.recovery() {
-            Some(recovery) => recovery.is_transferring(),
-            None => self.anti_entropy.is_transferring(cx),
-        };
-        if !is_transferring && cx.members.take_newly_fenced() {
-            let is_fenced = |writer| cx.members.is_fenced(writer);
-            cx.local.add_live_events_to_base(is_fenced);
-        }
-    }
-
-    /// Merges an anti-entropy reply. `clock` and `view` are from the header of its message.
-    /// `unix_ms` is the sender's wall-clock time, or zero if that is unknown.
-    fn handle_sync_answer(
-        &mut self,
-        sender: ReplicaId,
-        answer: &SyncAnswer<P::Cell>,
-        clock: Timestamp,
-        view: &Arc<OwnerView>,
-        unix_ms: u64,
-    ) {
-        let (cx, from) = (&mut self.cx, crate::node_of(sender));
-        if answer.to != cx.local.id() || answer.life != cx.boot_id() {
-            return;
-        }
-        if let Some(clock) = cx.members.peers_mut().clock_mut(from) {
-            clock.note_reply(answer.unix_ms);
-        }
-        if cx.local.lacks_own_events_of(&answer.knowledge) {
-            return self.give_up_identity();
-        }
-        if answer.extent != Extent::KnowledgeOnly {
-            cx.members.peers_mut().reset_backoff(from);
-        }
-        anti_entropy::note_base(cx, sender, answer.knowledge.base());
-        self.merge_closed(&answer.closed);
-        if self.lifecycle.is_quarantined(&self.cx) {
-            self.discard_old_disk(&old_disks::possibly_closed(&self.cx, answer));
-        }
-        let peers = self.cx.members.peers_mut();
-        peers.note_retired(from, sender, &answer.retired);
-        let needs_transfer = self.anti_entropy.note_extent(&self.cx, from, answer.extent);
-        // The reply may contain deltas that build on data that this node has just discarded.
-        if answer.to != self.cx.local.id() {
-            return;
-        }
-        let mut grew = false;
-        for listing in &answer.listings {
-            grew |= self.join(listing);
-        }
-        // The reply may have revealed that this node has lost events of its own. A reply to the old
-        // replica ID proves nothing for the next one.
-        let cx = &mut self.cx;
-        if answer.to != cx.local.id() {
-            return;
-        }
-        if let Some(promises) = &answer.promises {
-            self.gc.merge(promises);
-        }
-        // A rejoining peer may know less than it did before its restart.
-        if answer.extent == Extent::Complete && !answer.returning {
-            cx.members.peers_mut().note_complete(from, sender, view);
-        }
-        if P::EXPIRES && answer.extent == Extent::Complete && answer.reconciled {
-            let (base, unix_ms) = (answer.knowledge.base().clone(), unix_ms.min(cx.now.unix_ms));
-            cx.members
-                .peers_mut()
-                .note_copied(from, sender, Copied { base, unix_ms });
-        }
-        if let Some(recovery) = self.lifecycle.recovery_mut() {
-            recovery.note_peer_state(from, answer.reconciled || answer.returning);
-            if recovery.note_source(cx, sender, answer, clock) {
-                self.coordinator.import_operations(cx, &answer.operations);
-            }
-        }
-        // A partial reply with nothing new is a duplicate, or was overtaken. If each copy caused
-        // another request, the copies would multiply with every part.
-        if answer.extent == Extent::Part && grew {
-            cx.request_entries(from);
-        } else if let Some(recovery) = self.lifecycle.recovery_mut() {
-            recovery.follow_up(cx, from, answer.extent);
-        } else if needs_transfer {
-            self.anti_entropy.start_transfer(cx, from);
-        }
-    }
-
-    /// Joins a chunk of a full state transfer, and requests the next one.
-    ///
-    /// A chunk is valid on its own, so one from an earlier transfer is joined too.
-    fn handle_chunk(
-        &mut self,
-        from: NodeId,
-        cut: &Cut<Bytes>,
-        listings: &[StoreListing<P::Cell>],
-        next: Option<Cut<Bytes>>,
-        closed: &Closed,
-    ) {
-        self.merge_closed(closed);
-        for listing in listings {
-            self.cx.counters.transfer_chunks += 1;
-            self.join(listing);
-        }
-        let Some(recovery) = self.lifecycle.recovery_mut() else {
-            let cx = &mut self.cx;
-            return self.anti_entropy.continue_transfer(cx, from, cut, next);
-        };
-        if recovery.note_chunk(cut, next) {
-            self.advance_recovery();
-        }
-    }
-
-    /// Merges a peer's record of closed writers. A record with an unfenced writer is invalid.
-    fn merge_closed(&mut self, closed: &Closed) {
-        if !closed.writers().all(|id| self.cx.members.is_fenced(id)) {
-            return;
-        }
-        self.discard_old_disk(closed);
-        if self.cx.local.merge_closed(closed) {
-            self.coordinator.abort_lost_sessions(&mut self.cx);
-        }
-    }
-
-    /// Discards all local data if it contains an event that `closed` declares lost.
-    fn discard_old_disk(&mut self, closed: &Closed) {
-        if old_disks::holds_lost_events(&self.cx, closed) {
-            self.cx.counters.old_disks_given_up += 1;
-            self.give_up_everything();
         }
     }
 }

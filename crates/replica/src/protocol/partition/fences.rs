@@ -10,11 +10,19 @@ use bytes::Bytes;
 use crdt::{ReplicaId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::protocol::message::KeyFence;
+
 /// The number of keys with a fence of their own. Beyond it, the older half share one fence.
 const MAX_KEYS: usize = 1 << 16;
 
 /// The number of withdrawn ballots that are remembered in case their `Prepare` message is late.
 const MAX_WITHDRAWN: usize = 256;
+
+/// The most bytes of fences that are handed over key by key. The older ones share one fence.
+const MAX_HANDED_BYTES: usize = 256 << 10;
+
+/// The approximate encoded size of a fence without its key.
+const FENCE_BYTES: usize = 24;
 
 /// The fences of one partition, and the ballots of this node that have no event yet.
 #[derive(Debug, Default)]
@@ -128,6 +136,37 @@ impl Fences {
             self.shared = ballot;
             self.by_key.retain(|_, fence| fence.ballot > ballot);
             self.note_promised(ballot);
+        }
+    }
+
+    /// Returns the latest fences by key, and a fence for all keys that covers the others.
+    ///
+    /// A fence for all keys would do, but it would interrupt every atomic operation in flight.
+    pub(super) fn hand_over(&self) -> (Timestamp, Vec<KeyFence>) {
+        let all = self.by_key.iter();
+        let mut fences: Vec<_> = all.map(|(k, f)| (k.clone(), f.ballot, f.owner)).collect();
+        fences.sort_by_key(|(_, ballot, _)| std::cmp::Reverse(*ballot));
+        let mut bytes = 0;
+        let fitting = fences.iter().take_while(|(key, ..)| {
+            bytes += key.len() + FENCE_BYTES;
+            bytes <= MAX_HANDED_BYTES
+        });
+        let rest = fences.split_off(fitting.count());
+        let highest_of_rest = rest.first().map(|(_, ballot, _)| *ballot);
+        let shared = self.shared.max(self.passed);
+        (shared.max(highest_of_rest.unwrap_or_default()), fences)
+    }
+
+    /// Takes over a fence of another replica.
+    pub(super) fn take_over(&mut self, (key, ballot, owner): &KeyFence) {
+        let fence = Fence {
+            ballot: *ballot,
+            owner: *owner,
+            reserved_ms: None,
+        };
+        // Two coordinators have taken the same ballot, so neither may be confirmed.
+        if !self.promise(key, fence) && self.of_key(key).is_some_and(|f| f.ballot == *ballot) {
+            self.raise_all(*ballot);
         }
     }
 

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use super::TombstoneReport;
 use super::context::Context;
 use super::membership::Membership;
+use crate::api::identity::node_at;
 use crate::protocol::clock::Clock;
 use crate::{NodeId, Policy};
 
@@ -99,7 +100,7 @@ impl TombstoneGc {
         cx.fences.pass(horizon.time());
         // An amendment keeps its entry's timestamp, so no promise rules it out. Only a replica
         // that has seen a tombstone can no longer amend the deleted entry.
-        let settled = P::EXPIRES.then(|| cx.peers().settled(cx.local.knowledge().base()));
+        let settled = P::EXPIRES.then(|| cx.members.settled(cx.local.knowledge().base()));
         cx.counters.tombstones_purged += cx.local.purge(horizon, settled.as_ref());
     }
 
@@ -114,7 +115,13 @@ impl TombstoneGc {
 /// Retirement at this node alone does not exclude an incarnation. Until all replicas have retired
 /// it, an old disk may bring one of its events to a replica that accepts the event.
 fn open_writers(members: &Membership) -> OwnerView {
-    let retired = members.retired_by_all();
+    let mut retired = members.retired_by_all();
+    // The last incarnation of an ended seat never writes, and so makes no promise.
+    for first in retired.values_mut() {
+        first.0 = first
+            .0
+            .saturating_add(u64::from(members.is_end_of_seat(*first)));
+    }
     members.view().without_those_before(&retired)
 }
 
@@ -122,6 +129,7 @@ fn open_writers(members: &Membership) -> OwnerView {
 ///
 /// The promises of such an incarnation are unknown, and its events may still arrive. Each
 /// incarnation number is one above the highest recorded one, so a gap reveals an incarnation.
+/// A leaver makes no promises, so it is listed too.
 fn with_unknown_incarnations<P: Policy>(cx: &Context<P>) -> Vec<NodeId> {
     let (view, retired) = (cx.members.view(), cx.members.retired_by_all());
     let is_known = |position, number| {
@@ -134,8 +142,12 @@ fn with_unknown_incarnations<P: Policy>(cx: &Context<P>) -> Vec<NodeId> {
         let mut before = first..crate::incarnation_number(*current);
         before.any(|number| !is_known(*position, number))
     });
-    let with_gaps = with_gaps.map(|(position, _)| NodeId(position));
-    let never_seen = cx.config.peers().filter(|n| view.current(n.0).is_none());
-    let all: BTreeSet<NodeId> = never_seen.chain(with_gaps).collect();
+    let with_gaps = with_gaps.map(|(position, _)| node_at(position));
+    let is_unseen = |node: &NodeId| view.current(cx.members.position(*node)).is_none();
+    let never_seen = cx.peers().all().filter(is_unseen);
+    let all: BTreeSet<NodeId> = never_seen
+        .chain(with_gaps)
+        .chain(cx.members.leavers())
+        .collect();
     all.into_iter().collect()
 }

@@ -21,7 +21,8 @@ impl Partition {
 }
 
 impl<P: Policy> Partition<P> {
-    /// Returns the configuration that this partition was started with.
+    /// Returns the configuration that this partition was started with. Its replication factor and
+    /// quorums follow the [layout](crate::layout).
     pub const fn config(&self) -> &Config {
         &self.cx.config
     }

@@ -1,17 +1,23 @@
 //! The lifecycle of a replica: whether it serves, and under which replica ID.
 
+mod copying;
+mod entering;
 mod identity;
 pub(super) mod old_disks;
 mod recovery;
+mod seats;
 
 use crdt::ReplicaId;
 
 use super::State;
 use super::context::Context;
+use super::membership::Role;
 use crate::protocol::message::Message;
 use crate::storage::StorageError;
 use crate::{Config, NodeId, Policy, RequestError};
+use copying::Copying;
 use recovery::Recovery;
+pub(super) use seats::{Tenure, Transition};
 
 /// Number of sync intervals for which a node keeps a replica ID that it took because of a peer's
 /// claim. Otherwise false claims could use up its IDs, and add one to the view with each message.
@@ -21,6 +27,7 @@ const MIN_ID_INTERVALS: u64 = 10;
 #[derive(Debug)]
 pub(super) struct Lifecycle {
     phase: Phase,
+    tenure: Tenure,
     /// Whether the node certainly has everything that it acknowledged under its replica ID. That is
     /// so if this process chose the ID, or if peers have confirmed the data since the restart.
     is_confirmed: bool,
@@ -36,6 +43,10 @@ enum Phase {
     Ready,
     /// The node merges what peers send, but serves nothing and counts in no quorum.
     Recovering(Recovery),
+    /// The node is a learner.
+    Copying(Copying),
+    /// The node is a leaver that has all that it acknowledged.
+    Leaving,
     /// The node does nothing until it is restarted.
     StorageFailed(StorageError),
 }
@@ -49,6 +60,7 @@ impl Lifecycle {
     pub(super) fn new() -> Self {
         Self {
             phase: Phase::Recovering(Recovery::after_loss()),
+            tenure: Tenure::default(),
             is_confirmed: false,
             renamed_ms: None,
             is_unsaved: false,
@@ -56,13 +68,15 @@ impl Lifecycle {
     }
 
     /// Creates the lifecycle of a node whose state was read from storage.
-    pub(super) fn restored<P: Policy>(cx: &Context<P>, was_reconciled: bool) -> Self {
-        let recovery = match was_reconciled {
-            true => Recovery::after_restart(),
-            false => Recovery::after_loss().with_old_data(cx.local.knowledge()),
+    pub(super) fn restored<P: Policy>(cx: &Context<P>, was_whole: bool, tenure: Tenure) -> Self {
+        let phase = match was_whole {
+            _ if cx.members.has_role(Role::Learner) => Phase::Copying(Copying::new(cx)),
+            true => Phase::Recovering(Recovery::after_restart()),
+            false => Phase::Recovering(Recovery::after_loss().with_old_data(cx.local.knowledge())),
         };
         Self {
-            phase: Phase::Recovering(recovery),
+            phase,
+            tenure,
             ..Self::new()
         }
     }
@@ -71,7 +85,10 @@ impl Lifecycle {
         match &self.phase {
             Phase::Ready => State::Up,
             Phase::Recovering(recovery) if recovery.is_returning() => State::Returning,
+            Phase::Recovering(recovery) if recovery.is_entering() => State::Entering,
             Phase::Recovering(_) => State::Recovering,
+            Phase::Copying(_) => State::Copying,
+            Phase::Leaving => State::Leaving,
             Phase::StorageFailed(_) => State::StorageFailed,
         }
     }
@@ -95,8 +112,13 @@ impl Lifecycle {
     }
 
     /// Returns whether the node must send no entries, because its data may be from an
-    /// [old disk](old_disks).
+    /// [old disk](old_disks) or is a learner's copy.
     pub(super) fn is_quarantined<P: Policy>(&self, cx: &Context<P>) -> bool {
+        self.has_copy() || self.may_have_old_disk(cx)
+    }
+
+    /// Returns whether the node has data of a previous incarnation that no source has checked.
+    pub(super) fn may_have_old_disk<P: Policy>(&self, cx: &Context<P>) -> bool {
         self.recovery().is_some_and(|r| r.is_quarantined(cx))
     }
 
@@ -105,7 +127,7 @@ impl Lifecycle {
     /// A node that certainly has all that it acknowledged rejoins as it does after a restart, and
     /// needs no operator. That requires a configuration in which a restarted node waits for peers.
     pub(super) const fn may_rejoin(&self, config: &Config) -> bool {
-        self.is_confirmed && (self.is_ready() || self.is_returning()) && waits_after_restart(config)
+        self.is_confirmed && self.is_whole() && waits_after_restart(config)
     }
 
     pub(super) const fn recovery(&self) -> Option<&Recovery> {
@@ -127,7 +149,7 @@ impl Lifecycle {
         let node = cx.config.node;
         match &self.phase {
             Phase::Ready => Ok(()),
-            Phase::Recovering(recovery) => {
+            Phase::Recovering(recovery) if !recovery.is_entering() => {
                 let (reconciled, needed) = recovery.progress(cx);
                 Err(RequestError::Recovering {
                     node,
@@ -139,6 +161,10 @@ impl Lifecycle {
                 node,
                 cause: error.to_string(),
             }),
+            Phase::Recovering(_) | Phase::Copying(_) | Phase::Leaving => {
+                let partition = cx.config.partition;
+                Err(RequestError::Moving { partition })
+            }
         }
     }
 
@@ -156,7 +182,7 @@ impl Lifecycle {
         let answer = Message::HelloAnswer {
             life: boot_id,
             reconciled: self.is_ready(),
-            returning: self.is_returning(),
+            returning: self.has_data_without_serving(),
         };
         cx.send(from, answer);
         if let Some(recovery) = self.recovery()
@@ -189,6 +215,10 @@ impl Lifecycle {
         if cx.is_gossip() {
             return self.join_gossip(cx);
         }
+        if cx.members.has_role(Role::Learner) {
+            return self.start_copying(cx);
+        }
+        self.tenure.copy = None;
         let mut recovery = Recovery::after_loss().with_old_data(cx.local.knowledge());
         if cx.local.replica().map().entry_count() > 0 {
             recovery.skip_transfer();
@@ -212,7 +242,7 @@ impl Lifecycle {
         match waits_after_restart(&cx.config) {
             true => recovery.wait_until(cx.now.elapsed_ms.saturating_add(timeout_ms)),
             // Storage holds the same state for a rejoining node and a serving one.
-            false => self.phase = Phase::Ready,
+            false => self.phase = self.phase_of_whole(cx),
         }
     }
 
@@ -244,16 +274,23 @@ impl Lifecycle {
 
     /// Ends the recovery if the node has caught up with enough sources.
     ///
-    /// A rejoining node also serves once its timeout has passed.
-    pub(super) fn check_reconciled<P: Policy>(&mut self, cx: &mut Context<P>) {
+    /// A rejoining node also goes on once its timeout has passed.
+    #[must_use]
+    pub(super) fn check_reconciled<P: Policy>(
+        &mut self,
+        cx: &mut Context<P>,
+    ) -> Option<Transition> {
         let Phase::Recovering(recovery) = &self.phase else {
-            return;
+            return None;
         };
-        if cx.local.incarnation().is_none() {
-            return;
-        }
+        cx.local.incarnation()?;
+        let was_entering = recovery.is_entering();
         match (recovery.is_returning(), recovery.has_caught_up(cx)) {
-            (false, true) => {}
+            (false, true) if recovery.has_stale_copy(cx) => return Some(Transition::StaleCopy),
+            (false, true) => {
+                recovery.inherit_retired(cx);
+                self.tenure = Tenure::default();
+            }
             (true, true) => {
                 self.is_confirmed = true;
                 cx.counters.returns_confirmed += 1;
@@ -261,17 +298,30 @@ impl Lifecycle {
             (true, false) if recovery.has_timed_out(cx.now) => {
                 cx.counters.returns_unconfirmed += 1;
             }
-            (_, false) => return,
+            (_, false) => return None,
         }
-        self.enter(Phase::Ready);
-        for peer in cx.peers().all() {
+        self.enter(self.phase_of_whole(cx));
+        if !self.is_ready() {
+            return Some(Transition::Sealed);
+        }
+        for peer in cx.peers().all().chain(cx.members.leavers()) {
             cx.request_entries(peer);
         }
+        was_entering.then_some(Transition::Entered)
     }
 
     /// Stops the node until it is restarted. This phase is never saved.
     pub(super) fn fail(&mut self, error: StorageError) {
         self.phase = Phase::StorageFailed(error);
+    }
+
+    pub(super) const fn is_unsaved(&self) -> bool {
+        self.is_unsaved
+    }
+
+    /// Makes the next batch save the phase and the seat.
+    pub(super) const fn note_unsaved(&mut self) {
+        self.is_unsaved = true;
     }
 
     /// Returns whether the phase changed since the previous call.

@@ -2,6 +2,7 @@
 
 mod peers;
 mod retirement;
+mod seating;
 
 use crdt::{CausalContext, Claim, Closed, Lattice as _, Listing};
 use crdt::{OwnerView, ReplicaId};
@@ -9,10 +10,13 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::api::identity::{node_at, position_of};
 use crate::protocol::message::StoreListing;
 use crate::{ClockKind, Config, NodeId};
 pub(super) use peers::{Copied, Peers};
 pub(super) use retirement::{Retired, is_retired};
+pub(super) use seating::Role;
+use seating::{Seating, last_incarnation};
 
 /// The highest incarnation number of a node that is accepted from a third party. A node must report
 /// higher numbers itself. Otherwise one message could use up all of its replica IDs.
@@ -29,7 +33,11 @@ pub(super) struct Membership {
     /// A received view that `view` is known to include, so it needs no second comparison.
     included: Arc<OwnerView>,
     retired: Retired,
+    /// The other replicas that count in quorums.
     peers: Peers,
+    seating: Option<Seating>,
+    /// The nodes of the layout. Empty while the configuration determines them.
+    cluster: Arc<[NodeId]>,
     /// Unreachable nodes that are not replicas. Tracked only in stores with sloppy quorums.
     unreachable_stand_ins: BTreeSet<NodeId>,
     /// The events that every replica has.
@@ -58,7 +66,9 @@ impl Membership {
             view: Arc::default(),
             included: Arc::default(),
             retired: BTreeMap::new(),
-            peers: Peers::new(config),
+            peers: Peers::new(config.peers()),
+            seating: None,
+            cluster: Arc::default(),
             unreachable_stand_ins: BTreeSet::new(),
             stable: Arc::default(),
             has_newly_fenced: true,
@@ -82,13 +92,14 @@ impl Membership {
         &self.stable
     }
 
+    /// Returns whether `node` is this node or a peer.
     pub(super) fn is_replica(&self, node: NodeId) -> bool {
         node == self.node || self.peers.contains(node)
     }
 
     /// Returns whether a later incarnation has replaced `writer`.
     pub(super) fn is_fenced(&self, writer: ReplicaId) -> bool {
-        self.view.is_fenced(crate::node_of(writer).0, writer)
+        self.view.is_fenced(position_of(writer), writer)
     }
 
     /// Returns whether replicas of this partition issued all events in `listing`.
@@ -96,7 +107,7 @@ impl Membership {
     /// No other node writes. Another writer would never be closed, so it would stay in every causal
     /// context and in every session token.
     pub(super) fn is_written_by_replicas<C: crdt::Cell>(&self, listing: &StoreListing<C>) -> bool {
-        let may_write = |writer| self.is_replica(crate::node_of(writer));
+        let may_write = |writer| self.may_have_written(position_of(writer));
         let all_may = |known: &CausalContext| known.ranges().all(|run| may_write(run.replica));
         match listing {
             Listing::Interval(listing) => all_may(listing.known()),
@@ -115,15 +126,36 @@ impl Membership {
     ///
     /// Only a store whose clients supply the timestamps has any.
     pub(super) fn stand_ins(&self, config: &Config) -> impl Iterator<Item = NodeId> + use<'_> {
-        let nodes = config.nodes;
+        let nodes = match self.cluster.len() {
+            0 => config.nodes,
+            members => members as u32,
+        };
         let candidates = match config.clock {
             ClockKind::Caller => 0..nodes,
             _ => 0..0,
         };
         // Each partition starts at another node, which spreads the hints.
         let first = config.partition.0 % nodes;
-        let all = candidates.map(move |i| NodeId(1 + (first + i) % nodes));
+        let nth = |i: u32| {
+            self.cluster
+                .get(i as usize)
+                .copied()
+                .unwrap_or(NodeId(1 + i))
+        };
+        let all = candidates.map(move |i| nth((first + i) % nodes));
         all.filter(|node| !self.is_replica(*node) && !self.unreachable_stand_ins.contains(node))
+    }
+
+    /// Returns whether `node` may hold hints for this partition. After a layout change, a replica
+    /// may still have hints from before it became one.
+    pub(super) fn may_stand_in(&self, config: &Config, node: NodeId) -> bool {
+        let is_member = (1..=config.nodes).contains(&node.0);
+        !self.cluster.is_empty() || (is_member && !self.is_replica(node))
+    }
+
+    /// Sets the nodes of the layout, which may stand in for replicas.
+    pub(super) fn set_cluster(&mut self, nodes: Arc<[NodeId]>) {
+        self.cluster = nodes;
     }
 
     /// Records whether `node` is reachable. Returns `true` if it is a peer and its state changed.
@@ -152,37 +184,41 @@ impl Membership {
             return Admission::Accepted;
         }
         let is_plausible = |(position, id): (u32, ReplicaId)| {
-            let node = NodeId(position);
+            let node = node_at(position);
             let is_first_hand = node == from || (node == self.node && !is_confirmed);
-            crate::node_of(id) == node
-                && self.is_replica(node)
+            position_of(id) == position
+                && self.may_have_written(position)
                 && (crate::incarnation_number(id) <= MAX_SECOND_HAND_NUMBER
-                    || is_first_hand
+                    || (is_first_hand && (self.epoch() == 0 || id != last_incarnation(position)))
+                    || self.is_end_of_seat(id)
                     || self.view.current(position) >= Some(id))
         };
-        let limit = MAX_INCARNATIONS * config.replication_factor as usize;
+        let limit = MAX_INCARNATIONS
+            .saturating_mul(config.replication_factor as usize + self.epoch() as usize);
         if view.incarnations().count() > limit || !view.incarnations().all(is_plausible) {
             return Admission::Rejected;
         }
         Arc::make_mut(&mut self.view).join(view);
+        self.end_unlisted_seats();
         self.view_changed()
     }
 
     /// Checks the replica ID in the header of a message from `from`, and records it in the view.
     pub(super) fn admit_sender(&mut self, from: NodeId, sender: ReplicaId) -> Admission {
-        if crate::node_of(sender) != from || self.is_fenced(sender) {
+        let position = self.position(from);
+        if position_of(sender) != position || self.is_fenced(sender) {
             return Admission::Rejected;
         }
-        if self.view.current(from.0) == Some(sender) {
+        if self.view.current(position) == Some(sender) {
             return Admission::Accepted;
         }
-        Arc::make_mut(&mut self.view).record(from.0, sender);
+        Arc::make_mut(&mut self.view).record(position, sender);
         self.view_changed()
     }
 
     /// Records this node's new replica ID in the view.
     pub(super) fn record_own(&mut self, id: ReplicaId) {
-        Arc::make_mut(&mut self.view).record(self.node.0, id);
+        Arc::make_mut(&mut self.view).record(position_of(id), id);
         self.is_unsaved = true;
     }
 
@@ -196,9 +232,18 @@ impl Membership {
         self.is_unsaved = true;
     }
 
+    /// Returns the events of `own` that are causally stable. See [`Peers::settled`].
+    pub(super) fn settled(&self, own: &CausalContext) -> CausalContext {
+        match self.may_hear_of_leavers() {
+            true => CausalContext::default(),
+            false => self.peers.settled(own),
+        }
+    }
+
     /// Updates the stable events from the events that every replica has reported.
     pub(super) fn update_stable(&mut self, known_to_all: &CausalContext, closed: &Closed) {
-        if self.peers.ids().is_empty() {
+        // A leaver that has not sealed its epoch yet still answers sessions.
+        if self.peers.ids().is_empty() || self.former().is_some() {
             return;
         }
         // Every possible event of a closed writer counts as known. A session that has seen a lost

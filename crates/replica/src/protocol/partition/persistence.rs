@@ -9,9 +9,11 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::lifecycle::Tenure;
 use super::local_state::Unsaved;
 use super::membership::Retired;
 use super::{Lifecycle, Partition, TombstoneGc};
+use crate::layout::Assignment;
 use crate::protocol::clock::Clock;
 use crate::storage::{Storage, StorageError, Table, WriteBatch};
 use crate::{OperationId, PartitionId, Policy};
@@ -19,6 +21,9 @@ use deltas::StoredDeltas;
 
 /// The key in [`Table::Meta`] of the [`Stored`] state.
 const STATE: &[u8] = b"state";
+
+/// The key in [`Table::Meta`] of the [`StoredSeat`]. It exists once a layout assigns the replicas.
+const SEAT: &[u8] = b"seat";
 
 /// The prefix of the keys of remembered operations in [`Table::Meta`]. The operation ID follows.
 const OPERATION: &[u8] = b"operation ";
@@ -65,6 +70,9 @@ struct Stored<'p> {
     remembers_since: Option<u64>,
 }
 
+/// The layout version, the assignment from that layout, and the node's progress at its seat.
+type StoredSeat = (u32, Assignment, Tenure);
+
 impl<P: Policy> Partition<P> {
     /// Takes all state changes since the previous batch, as one batch for the driver to commit.
     ///
@@ -75,6 +83,7 @@ impl<P: Policy> Partition<P> {
         if !self.cx.config.durable {
             return None;
         }
+        let has_new_seat = self.lifecycle.is_unsaved();
         let (unsaved, operations) = self.take_unsaved();
         let mut changes = Vec::new();
         for key in unsaved.keys {
@@ -96,7 +105,29 @@ impl<P: Policy> Partition<P> {
         if unsaved.metadata {
             changes.push((Table::Meta, STATE.to_vec(), Some(self.encode_state())));
         }
+        if let Some(seating) = self.cx.members.seating().filter(|_| has_new_seat) {
+            let seat = (
+                seating.version,
+                &seating.assignment,
+                self.lifecycle.tenure(),
+            );
+            changes.push((Table::Meta, SEAT.to_vec(), Some(encode(&seat, 0))));
+        }
         (!changes.is_empty()).then_some(WriteBatch { changes })
+    }
+
+    /// Discards all data, and returns the batch that removes every row of this partition.
+    pub(super) fn take_removal(&mut self) -> Option<WriteBatch> {
+        self.cx.local.reset(0);
+        let mut batch = self.take_batch()?;
+        let operations = self.coordinator.operations().latest(usize::MAX).into_iter();
+        let rows = operations.map(|(id, _)| operation_key(id));
+        let rows = rows.chain([STATE.to_vec(), SEAT.to_vec()]);
+        batch.changes.retain(|(_, _, value)| value.is_none());
+        batch
+            .changes
+            .extend(rows.map(|key| (Table::Meta, key, None)));
+        Some(batch)
     }
 
     /// Forgets the changes since the previous batch without saving them.
@@ -116,7 +147,6 @@ impl<P: Policy> Partition<P> {
 
     fn encode_state(&self) -> Vec<u8> {
         let (cx, config) = (&self.cx, &self.cx.config);
-        let has_data = self.lifecycle.is_ready() || self.lifecycle.is_returning();
         let stored = Stored {
             format: if self.is_upgraded() {
                 FORMAT_UPGRADED
@@ -128,7 +158,7 @@ impl<P: Policy> Partition<P> {
             replication_factor: config.replication_factor,
             partition: config.partition,
             id: cx.local.id(),
-            reconciled: has_data && self.incarnation().is_some(),
+            reconciled: self.lifecycle.is_whole() && self.incarnation().is_some(),
             knowledge: Cow::Borrowed(cx.local.knowledge()),
             clock: cx.local.clock().clone(),
             view: Cow::Borrowed(cx.members.view()),
@@ -152,11 +182,13 @@ impl<P: Policy> Partition<P> {
         storage: &dyn Storage,
         identity: Identity,
     ) -> Result<bool, StorageError> {
-        let mut stored = None;
+        let (mut stored, mut seat) = (None, None);
         let (mut operations, mut deltas) = (Vec::new(), StoredDeltas::<P::Cell>::default());
         storage.scan(Table::Meta, &mut |name, bytes| {
             if name == STATE {
                 stored = Some(self.decode_state(bytes)?);
+            } else if name == SEAT {
+                seat = Some(decode::<StoredSeat>("seat", bytes)?);
             } else if let Some(id) = operation_of(name) {
                 operations.push((id, decode("operation", bytes)?));
             } else if let Some(number) = deltas::number_of(name) {
@@ -167,6 +199,7 @@ impl<P: Policy> Partition<P> {
         let Some((stored, partitions, fence)) = stored else {
             return Ok(false);
         };
+        let tenure = self.restore_seat(seat)?;
         self.check_stored(&stored, partitions, identity)?;
         let mut entries = Vec::new();
         storage.scan(Table::Cells, &mut |key, bytes| {
@@ -197,8 +230,19 @@ impl<P: Policy> Partition<P> {
         self.gc = TombstoneGc::restored(stored.promises.into_owned());
         let table = self.coordinator.operations_mut();
         table.restore(operations, stored.remembers_since);
-        self.lifecycle = Lifecycle::restored(cx, stored.reconciled);
+        self.lifecycle = Lifecycle::restored(cx, stored.reconciled, tenure);
         Ok(true)
+    }
+
+    fn restore_seat(&mut self, seat: Option<StoredSeat>) -> Result<Tenure, StorageError> {
+        let Some((version, assignment, tenure)) = seat else {
+            return Ok(Tenure::default());
+        };
+        if !assignment.is_valid(version) {
+            return Err(StorageError::new("decoding", "seat: inconsistent replicas"));
+        }
+        self.cx.assign(version, assignment);
+        Ok(tenure)
     }
 
     /// Decodes the state, the number of partitions that it was written with, and the highest ballot.
@@ -225,6 +269,11 @@ impl<P: Policy> Partition<P> {
         partitions: u32,
         identity: Identity,
     ) -> Result<(), StorageError> {
+        // A layout may have changed the replication factor.
+        let replication_factor = match self.cx.members.seating() {
+            Some(_) => stored.replication_factor,
+            None => self.cx.config.replication_factor,
+        };
         let checked = [
             ("node of the store", stored.node, self.cx.config.node.0),
             (
@@ -235,7 +284,7 @@ impl<P: Policy> Partition<P> {
             (
                 "owners of each key of the store",
                 stored.replication_factor,
-                self.cx.config.replication_factor,
+                replication_factor,
             ),
             (
                 "partition of the store",
@@ -249,7 +298,13 @@ impl<P: Policy> Partition<P> {
             ),
         ];
         // A node that takes a new replica ID may start from the storage of another node.
-        let skipped = usize::from(identity == Identity::GivenUp);
+        // Such storage may also have left partitions here that this node does not replicate.
+        let config = &self.cx.config;
+        let is_foreign = || {
+            let owners = config.placement().owners(config.partition);
+            self.cx.members.seating().is_none() && !owners.contains(&config.node)
+        };
+        let skipped = usize::from(identity == Identity::GivenUp || is_foreign());
         for (what, is, expected) in checked.into_iter().skip(skipped) {
             if is != expected {
                 return Err(differs(what, is, expected));

@@ -2,7 +2,7 @@
 
 use super::lifecycle::RestartedAfterLoss;
 use super::persistence::Identity;
-use super::{AntiEntropy, Context, Coordinator, Lifecycle, Partition, TombstoneGc};
+use super::{AntiEntropy, Context, Coordinator, Lifecycle, Partition, State, Switch, TombstoneGc};
 use crate::storage::{Storage, StorageError};
 use crate::{ClockKind, Config, ConfigError, Now, Policy};
 
@@ -67,6 +67,7 @@ impl<P: Policy> Partition<P> {
         if !partition.restore_from(storage, Identity::GivenUp)? {
             return Ok(None);
         }
+        partition.check_fixed()?;
         partition.start_over();
         Ok(Some(partition))
     }
@@ -98,22 +99,53 @@ impl<P: Policy> Partition<P> {
         config.check_durable()?;
         let mut partition = Self::empty(config, random, now)?;
         let restored = partition.restore_from(storage, Identity::Kept)?;
+        partition.check_fixed()?;
         partition.request_confirmation();
         Ok(restored.then_some(partition))
     }
 
-    fn empty(config: Config, random: u64, now: Now) -> Result<Self, ConfigError> {
+    /// Checks that `config` is valid and suits the policy.
+    pub(crate) fn check_config(config: &Config) -> Result<(), ConfigError> {
         config.validate()?;
-        if config.clock == ClockKind::Caller && !P::BY_TIME {
-            return Err(ConfigError::TimestampsDecideNothing);
+        match config.clock == ClockKind::Caller && !P::BY_TIME {
+            true => Err(ConfigError::TimestampsDecideNothing),
+            false => Ok(()),
         }
-        Ok(Self {
+    }
+
+    fn empty(config: Config, random: u64, now: Now) -> Result<Self, ConfigError> {
+        Self::check_config(&config)?;
+        Ok(Self::unchecked(config, random, now))
+    }
+
+    /// Creates a replica without data from a configuration that the caller has checked.
+    pub(super) fn unchecked(config: Config, random: u64, now: Now) -> Self {
+        Self {
             coordinator: Coordinator::new(&config, random),
             anti_entropy: AntiEntropy::new(&config, now),
             lifecycle: Lifecycle::new(),
             gc: TombstoneGc::default(),
+            switch: Switch::default(),
             cx: Context::new(config, random, now),
-        })
+        }
+    }
+
+    /// Rejects stored state whose replicas the configuration no longer describes.
+    fn check_fixed(&self) -> Result<(), StorageError> {
+        match self.cx.members.seating() {
+            None => Ok(()),
+            Some(_) => Err(StorageError::new(
+                "layout of the store",
+                "it has changed since the cluster was created; start the node with `Node::open`",
+            )),
+        }
+    }
+
+    /// Ends a recovery that has caught up, and lets the other parts follow.
+    pub(super) fn check_reconciled(&mut self) {
+        if let Some(transition) = self.lifecycle.check_reconciled(&mut self.cx) {
+            self.follow_transition(transition);
+        }
     }
 
     /// Takes the next step of a recovery, if one is running.
@@ -140,13 +172,18 @@ impl<P: Policy> Partition<P> {
 
     /// Discards all local data, and recovers like a node that has lost it.
     pub(super) fn give_up_everything(&mut self) {
+        let id = self.incarnation();
         self.cx.local.reset(self.cx.hash_seed());
         self.anti_entropy.reset();
+        if self.lifecycle.has_copy() && !self.lifecycle.is_returning() {
+            self.cx.local.set_id(id);
+            return self.lifecycle.copy_again(&self.cx);
+        }
         self.start_over();
     }
 
     /// Recovers as a new incarnation, and keeps the local data to shorten the recovery.
-    fn start_over(&mut self) {
+    pub(super) fn start_over(&mut self) {
         self.forget_identity();
         self.lifecycle.start_over(&mut self.cx);
     }
@@ -158,11 +195,11 @@ impl<P: Policy> Partition<P> {
     }
 
     /// Asks the peers to confirm that the data of a rejoining node is current.
-    fn request_confirmation(&mut self) {
+    pub(super) fn request_confirmation(&mut self) {
         self.lifecycle.start_waiting(&self.cx);
-        if self.lifecycle.is_returning() {
+        if matches!(self.state(), State::Returning | State::Entering) {
             self.advance_recovery();
-            self.lifecycle.check_reconciled(&mut self.cx);
+            self.check_reconciled();
         }
     }
 }

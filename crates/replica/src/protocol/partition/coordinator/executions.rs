@@ -81,21 +81,26 @@ impl<P: Policy> Coordinator<P> {
     pub(super) fn expire_jobs(&mut self, cx: &mut Context<P>) {
         self.jobs.due_ms = None;
         for key in self.jobs.keys() {
-            let mut index = 0;
-            while let Some(job) = self.jobs.get(&key).and_then(|q| q.jobs().get(index)) {
-                if !job.timer.has_expired(cx.now) {
-                    self.jobs.wake_at(job.timer.deadline_ms());
-                    index += 1;
-                    continue;
-                }
-                let error = RequestError::Deadline {
-                    answered: 1,
-                    needed: replicas_needed(&cx.config, job.met.level, cx.config.write_quorum),
-                    may_take_effect: false,
-                };
-                self.fail_job(cx, &key, index, error);
-            }
+            self.fail_expired_jobs(cx, &key);
             self.advance(cx, &key);
+        }
+    }
+
+    /// Fails the operations of `key` that are past their deadline, and schedules the others.
+    pub(super) fn fail_expired_jobs(&mut self, cx: &mut Context<P>, key: &Bytes) {
+        let mut index = 0;
+        while let Some(job) = self.jobs.get(key).and_then(|q| q.jobs().get(index)) {
+            if !job.timer.has_expired(cx.now) {
+                self.jobs.wake_at(job.timer.deadline_ms());
+                index += 1;
+                continue;
+            }
+            let error = RequestError::Deadline {
+                answered: 1,
+                needed: replicas_needed(&cx.config, job.met.level, cx.config.write_quorum),
+                may_take_effect: false,
+            };
+            self.fail_job(cx, key, index, error);
         }
     }
 

@@ -73,7 +73,7 @@ impl<P: Policy> Coordinator<P> {
             return false;
         }
         self.sweep.cursor = keys.get(BATCH_KEYS - 1).cloned();
-        let settled = cx.peers().settled(cx.local.knowledge().base());
+        let settled = cx.members.settled(cx.local.knowledge().base());
         let is_settled = |cell: &P::Cell| cell.dot_ranges().all(|run| settled.contains_range(run));
         keys.retain(|key| cx.local.cell(key).is_some_and(is_settled));
         for key in &keys {
@@ -110,7 +110,7 @@ fn remove<P: Policy>(
 /// partitions, so that the nodes share the work.
 fn rank<P: Policy>(cx: &Context<P>) -> u64 {
     let config = &cx.config;
-    let position = |node: NodeId| (node.0 + config.partition.0) % config.nodes;
+    let position = |node: NodeId| ((node.0 + config.partition.0) % config.nodes, node);
     let before = cx.peers().reachable();
     before
         .filter(|peer| position(*peer) < position(config.node))

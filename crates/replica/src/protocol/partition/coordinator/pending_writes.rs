@@ -408,6 +408,19 @@ impl<W> PendingWrites<W> {
         dropped
     }
 
+    /// Discards all replies of replicas, and sets how many each request needs from now on.
+    pub(super) fn forget_replies(&mut self, needed: impl Fn(Level) -> usize) {
+        for writes in self.by_key.values_mut() {
+            for request in &mut writes.requests {
+                request.needed = needed(request.met.level);
+            }
+            for attempt in &mut writes.attempts {
+                attempt.replies.clear();
+                attempt.fenced_at.clear();
+            }
+        }
+    }
+
     fn of_event(&self, dot: Dot) -> Option<&KeyWrites<W>> {
         self.by_key.get(self.keys.get(&dot)?).map(Box::as_ref)
     }

@@ -63,6 +63,17 @@ pub(crate) fn answer_write<P: Policy>(
     listing: &KeyListing<Bytes, P::Cell>,
     verdict: Verdict,
 ) {
+    let answer = judge_write(cx, dot, listing, verdict);
+    cx.send(from, answer);
+}
+
+/// Returns this replica's reply to the event `dot`, which it has joined with `listing`.
+pub(super) fn judge_write<P: Policy>(
+    cx: &mut Context<P>,
+    dot: Dot,
+    listing: &KeyListing<Bytes, P::Cell>,
+    verdict: Verdict,
+) -> Message<P::Cell> {
     let (key, cell) = (listing.key(), listing.cell());
     let fence = cx.fences.bound(key);
     // A retransmission may carry a later entry, which does not show the timestamp of `dot`.
@@ -70,15 +81,14 @@ pub(crate) fn answer_write<P: Policy>(
         cx.counters.fenced_writes += 1;
         let held = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
         let time = held.max(fence).max(cx.local.clock().last());
-        return cx.send(from, Message::Fenced { dot, fence, time });
+        return Message::Fenced { dot, fence, time };
     }
-    let answer = match verdict {
+    match verdict {
         Verdict::Holds(held) => Message::Acknowledged { dot, held },
         Verdict::Lost(winner) => {
             cx.counters.superseded_answers += 1;
             let time = winner.unwrap_or_default().max(cx.local.clock().last());
             Message::Superseded { dot, time }
         }
-    };
-    cx.send(from, answer);
+    }
 }

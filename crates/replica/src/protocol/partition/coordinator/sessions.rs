@@ -1,11 +1,33 @@
 //! Session guarantees: checking a session's causal dependencies (its *floor*) against local state.
 
 use bytes::Bytes;
-use crdt::Timestamp;
+use crdt::{CausalContext, DotRange, ReplicaId, Timestamp};
 use std::sync::Arc;
 
 use super::Context;
 use crate::{Floor, Met, Mode, Outcome, Policy, RequestError};
+
+/// The writer whose events in a session's dependencies stand for epochs. No node has this ID.
+///
+/// A token drops the writes that every replica has. A replica that was declared dead may lack
+/// those writes and still serve its old epoch, so the token names the epoch that began without it.
+const EPOCHS: ReplicaId = ReplicaId(1);
+
+/// Returns the events that stand for the epochs up to `last`.
+fn epochs(last: u64) -> CausalContext {
+    let range = (last > 0).then_some(DotRange {
+        replica: EPOCHS,
+        first: 1,
+        last,
+    });
+    range.into_iter().collect()
+}
+
+/// Returns `context` without the epochs up to `epoch`, or `None` if it names no epoch.
+pub(super) fn without_epochs(context: &CausalContext, epoch: u32) -> Option<CausalContext> {
+    let names_epoch = epoch > 0 && context.last_counter(EPOCHS) > 0;
+    names_epoch.then(|| context.difference(&epochs(epoch.into())))
+}
 
 /// Rejects a session that depends on permanently lost events. Waiting cannot bring those back.
 pub(crate) fn check_nothing_lost<P: Policy>(
@@ -31,7 +53,9 @@ pub(crate) fn check_nothing_lost<P: Policy>(
 /// A permanently lost event is in the causal context, but does not satisfy a dependency.
 pub(crate) fn is_satisfied<P: Policy>(cx: &Context<P>, key: &Bytes, floor: &Floor) -> bool {
     let known = cx.local.knowledge().of_key(key);
-    known.includes(&floor.context) && check_nothing_lost(cx, floor).is_ok()
+    let events = without_epochs(&floor.context, cx.members.epoch());
+    known.includes(events.as_ref().unwrap_or(&floor.context))
+        && check_nothing_lost(cx, floor).is_ok()
 }
 
 /// Returns the result of a read of `key` at the time `unix_ms`: the local state, or the reply to
@@ -77,6 +101,9 @@ pub(super) fn visible<P: Policy>(cell: &P::Cell, unix_ms: u64) -> P::Cell {
 /// Returns the dependencies that an operation on `key` adds to its session. No event of the key
 /// may be later than `time`.
 pub(super) fn observed<P: Policy>(cx: &Context<P>, key: &Bytes, time: Timestamp) -> Floor {
-    let context = cx.local.replica().events_of_key(key);
+    let mut context = cx.local.replica().events_of_key(key);
+    if let Some(assignment) = cx.members.assignment() {
+        crdt::Lattice::join(&mut context, &epochs(assignment.session_epoch.into()));
+    }
     Floor { context, time }
 }

@@ -38,7 +38,7 @@ impl<P: Policy> Coordinator<P> {
         from: NodeId,
         message: HintMessage<P::Cell>,
     ) {
-        let is_stand_in = (1..=cx.config.nodes).contains(&from.0) && !cx.members.is_replica(from);
+        let is_stand_in = cx.members.may_stand_in(&cx.config, from);
         if cx.config.clock != ClockKind::Caller || !is_stand_in {
             return;
         }

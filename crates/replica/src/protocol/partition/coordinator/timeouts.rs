@@ -1,5 +1,6 @@
 //! Requests that do not complete: retransmissions, timeouts and aborts.
 
+use bytes::Bytes;
 use crdt::Dot;
 
 use super::pending_reads::Purpose;
@@ -82,19 +83,23 @@ impl<P: Policy> Coordinator<P> {
     }
 
     fn expire_writes(&mut self, cx: &mut Context<P>) {
-        let now = cx.now;
-        let (expired, resend) = self.writes.run_timers(now);
+        let (expired, resend) = self.writes.run_timers(cx.now);
         for key in expired {
-            for (request, answered) in self.writes.remove(&key, |r| r.timer.has_expired(now)) {
-                let error = RequestError::Deadline {
-                    answered,
-                    needed: request.needed,
-                    may_take_effect: true,
-                };
-                cx.reply(request.id, Err(error));
-            }
+            self.fail_expired_writes(cx, &key);
         }
         cx.retransmit(|cx| resend.iter().for_each(|key| self.resend_writes(cx, key)));
+    }
+
+    pub(super) fn fail_expired_writes(&mut self, cx: &mut Context<P>, key: &Bytes) {
+        let now = cx.now;
+        for (request, answered) in self.writes.remove(key, |r| r.timer.has_expired(now)) {
+            let error = RequestError::Deadline {
+                answered,
+                needed: request.needed,
+                may_take_effect: true,
+            };
+            cx.reply(request.id, Err(error));
+        }
     }
 
     fn expire_reads(&mut self, cx: &mut Context<P>) {
@@ -149,7 +154,7 @@ impl<P: Policy> Coordinator<P> {
     /// Fails a read with the most specific error that applies.
     ///
     /// `too_few` builds the fallback error from the number of replies and the number required.
-    fn fail_read(
+    pub(super) fn fail_read(
         &mut self,
         cx: &mut Context<P>,
         read: u64,

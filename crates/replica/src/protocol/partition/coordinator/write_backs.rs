@@ -44,6 +44,12 @@ impl<P: Policy> WriteBack<P> {
         self.confirmed.len() + 1
     }
 
+    /// Discards all confirmations, and returns whether this node still confirms the result.
+    pub(super) fn start_again(&mut self, cx: &Context<P>) -> bool {
+        self.confirmed.clear();
+        confirms(cx, &self.listing)
+    }
+
     /// Discards the confirmations of fenced incarnations, and returns their number.
     pub(super) fn forget_fenced(&mut self, members: &Membership) -> u64 {
         let before = self.confirmed.len();

@@ -12,6 +12,7 @@ use super::sending::{broadcast, send_to_all};
 use super::write_backs::confirms_cell;
 use super::{Context, Coordinator, Timer, check_reachable, replicas_needed, sessions, sloppy};
 use crate::protocol::partition::local_state::{LocalWrite, Update};
+use crate::protocol::partition::membership::Role;
 use crate::{
     Config, Floor, Level, Met, Mode, Operation, OperationId, Outcome, Policy, RequestError,
     RequestId, Verdict,
@@ -335,7 +336,9 @@ impl<P: Policy> Coordinator<P> {
     }
 
     fn note_status(&mut self, cx: &mut Context<P>, from: ReplicaId, dot: Dot, status: EventStatus) {
-        let intersecting = cx.config.owners_that_meet_writes();
+        // A leaver counts itself, but is in no write quorum.
+        let is_leaver = cx.members.has_role(Role::Leaver);
+        let intersecting = cx.config.owners_that_meet_writes() + usize::from(is_leaver);
         let completed = self.writes.note_status((from, status), dot, intersecting);
         self.reply_completed(cx, completed);
     }

@@ -3,7 +3,7 @@
 use crdt::{CausalContext, Dot, Listing, OwnerView, ReplicaId, Timestamp};
 use std::sync::Arc;
 
-use super::{Partition, Query};
+use super::{Origin, Partition, Query, State};
 use crate::protocol::message::{Message, StoreListing};
 use crate::{NodeId, OperationId, Policy};
 
@@ -17,6 +17,7 @@ impl<P: Policy> Partition<P> {
         view: &Arc<OwnerView>,
     ) {
         let (cx, from) = (&mut self.cx, crate::node_of(sender));
+        let (state, mut origin) = (self.lifecycle.state(), Origin::new(sender, clock, view));
         let query = |read, key, held, with_knowledge, known| Query {
             read,
             key,
@@ -38,12 +39,32 @@ impl<P: Policy> Partition<P> {
                 fence,
             } => {
                 // A node that may have lost its promises takes over those of its sources.
-                if !self.lifecycle.is_ready() {
+                if matches!(state, State::Recovering | State::Returning) {
                     cx.fences.raise_all(fence.min(clock));
                 }
-                self.handle_sync_answer(sender, &answer, clock, view, unix_ms);
+                origin.unix_ms = unix_ms;
+                self.handle_sync_answer(&origin, &answer);
             }
-            _ if !self.lifecycle.is_ready() => {}
+            Message::Handover {
+                answer,
+                is_sealed,
+                fence,
+                fences,
+            } => {
+                if matches!(
+                    state,
+                    State::Recovering | State::Returning | State::Entering
+                ) {
+                    cx.fences.raise_all(fence.min(clock));
+                    let possible = fences.iter().filter(|(_, ballot, _)| *ballot <= clock);
+                    possible.for_each(|fence| cx.fences.take_over(fence));
+                }
+                origin.is_sealed = is_sealed;
+                self.handle_sync_answer(&origin, &answer);
+            }
+            // A leaver still finishes the requests that it coordinates.
+            Message::ReadSince { .. } | Message::Prepare { .. } if state != State::Up => {}
+            _ if !matches!(state, State::Up | State::Leaving) => {}
             Message::DeltaRefused { dot, key, known } => {
                 self.coordinator
                     .handle_delta_refused(cx, from, (dot, key), known);

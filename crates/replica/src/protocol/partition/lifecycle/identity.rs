@@ -3,6 +3,7 @@
 use crdt::ReplicaId;
 
 use crate::Policy;
+use crate::api::identity::{incarnation_at, since_at};
 use crate::protocol::partition::context::Context;
 
 /// Returns the ID of a replica of a new cluster, which has the incarnation number 0.
@@ -13,10 +14,20 @@ pub(super) fn first<P: Policy>(cx: &mut Context<P>) -> ReplicaId {
     crate::incarnation(cx.config.node, 0, cx.random_bits())
 }
 
-/// Returns an ID whose number is one above the highest in the view for this node.
+/// Returns the ID of a learner, which has the incarnation number 1.
+///
+/// A number above 0 makes every replica retire the previous incarnations again. The learner's copy
+/// may bring more of their events.
+pub(super) fn of_learner<P: Policy>(cx: &mut Context<P>) -> ReplicaId {
+    unused(cx, 1)
+}
+
+/// Returns an ID whose number is one above the highest that this node's seat may have had.
 pub(super) fn next<P: Policy>(cx: &mut Context<P>) -> ReplicaId {
-    let current = cx.members.view().current(cx.config.node.0);
-    let highest = current.map_or(0, crate::incarnation_number);
+    let position = cx.members.position(cx.config.node);
+    let current = cx.members.view().current(position);
+    let first = u16::from(since_at(position) > 0);
+    let highest = current.map_or(first, crate::incarnation_number);
     // After 65,535 losses of data, only the random bits distinguish incarnations.
     unused(cx, highest.saturating_add(1))
 }
@@ -32,13 +43,13 @@ pub(super) fn random<P: Policy>(cx: &mut Context<P>) -> ReplicaId {
 /// Only a faulty peer can report events of an ID that is not in use yet. It could have used up all
 /// counters of that ID, so such an ID is skipped.
 fn unused<P: Policy>(cx: &mut Context<P>, number: u16) -> ReplicaId {
-    let (node, random) = (cx.config.node, cx.random_bits());
+    let (position, random) = (cx.members.position(cx.config.node), cx.random_bits());
     let mut candidates = (number..=u16::MAX).flat_map(|number| {
         let bits = (0..=u16::MAX).map(move |step| random.wrapping_add(step));
-        bits.map(move |bits| crate::incarnation(node, number, bits))
+        bits.map(move |bits| incarnation_at(position, number, bits))
     });
     let unused = candidates.find(|id| cx.local.knowledge().last_counter(*id) == 0);
-    unused.unwrap_or(crate::incarnation(node, number, random))
+    unused.unwrap_or(incarnation_at(position, number, random))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 //! ID sends no entries until its sources have reported which incarnations they have retired. A node
 //! that holds a lost write discards all its data.
 
-use crdt::{Closed, Dot, DotStore as _, ReplicaId};
+use crdt::{CausalContext, Closed, Dot, DotStore as _, ReplicaId};
 use std::collections::BTreeSet;
 
 use crate::Policy;
@@ -27,6 +27,20 @@ pub(crate) fn possibly_closed<P: Policy>(cx: &Context<P>, answer: &SyncAnswer<P:
         closed.record(writer, answer.knowledge.base());
     }
     closed
+}
+
+/// Returns whether a learner's copy has an event of a fenced writer that is not in `reported`.
+///
+/// The replica that supplied the event may have lost its data since. The others may then have
+/// purged a tombstone above the event.
+pub(super) fn is_stale_copy<P: Policy>(cx: &Context<P>, reported: &CausalContext) -> bool {
+    let writers = cx.members.writers(cx.local.knowledge());
+    let fenced = writers.filter(|id| cx.members.is_fenced(*id));
+    let mut closed = Closed::default();
+    for writer in fenced.collect::<BTreeSet<_>>() {
+        closed.record(writer, reported);
+    }
+    holds_lost_events(cx, &closed)
 }
 
 /// Returns whether this node has seen an event that `closed` declares lost.

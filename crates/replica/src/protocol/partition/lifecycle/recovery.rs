@@ -5,10 +5,12 @@ use crdt::{Cut, Knowledge, ReplicaId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::entering::Entering;
+use super::old_disks;
 use crate::protocol::message::{Extent, Message, SyncAnswer};
 use crate::protocol::partition::backoff::Backoff;
 use crate::protocol::partition::context::Context;
-use crate::protocol::partition::membership::Membership;
+use crate::protocol::partition::membership::{Membership, Role};
 use crate::{NodeId, Now, Policy};
 
 /// The progress of a node that does not serve yet.
@@ -32,6 +34,7 @@ pub(crate) struct Recovery {
     /// Whether the node has data from a previous replica ID.
     has_old_data: bool,
     returning: Option<Returning>,
+    entering: Option<Entering>,
 }
 
 /// The additional state of a node that rejoins with its data.
@@ -69,6 +72,14 @@ impl Recovery {
         }
     }
 
+    /// Creates the recovery of a whole replica that has to enter a new epoch.
+    pub(super) fn into_epoch(is_newcomer: bool) -> Self {
+        Self {
+            entering: Some(Entering::new(is_newcomer)),
+            ..Self::default()
+        }
+    }
+
     /// Records that the node has the causal context `known` from a previous replica ID.
     pub(super) fn with_old_data(mut self, known: &Knowledge<Bytes>) -> Self {
         self.has_old_data = *known != Knowledge::default();
@@ -77,6 +88,10 @@ impl Recovery {
 
     pub(super) const fn is_returning(&self) -> bool {
         self.returning.is_some()
+    }
+
+    pub(super) const fn is_entering(&self) -> bool {
+        self.entering.is_some()
     }
 
     pub(crate) const fn is_transferring(&self) -> bool {
@@ -93,19 +108,47 @@ impl Recovery {
 
     /// Returns the number of sources that the node has caught up with, and the number required.
     pub(crate) fn progress<P: Policy>(&self, cx: &Context<P>) -> (usize, usize) {
-        let own = cx.local.knowledge();
-        let targets = self.targets.values();
-        let covered = targets.filter(|(_, target)| own.includes(target)).count();
-        (covered, self.sources_needed(cx))
+        let covered = self.covered(cx);
+        if let Some(entering) = &self.entering {
+            return entering.progress(cx, &covered);
+        }
+        let owners = covered.iter().filter(|node| cx.peers().contains(**node));
+        (owners.count(), self.sources_needed(cx))
     }
 
     pub(super) fn has_caught_up<P: Policy>(&self, cx: &Context<P>) -> bool {
-        // After an operator has accepted loss, the hellos determine how many sources are needed.
-        if self.is_loss_accepted && !self.is_returning() && !self.has_enough_hellos(cx) {
-            return false;
-        }
         let (covered, needed) = self.progress(cx);
-        covered >= needed
+        if let Some(entering) = &self.entering {
+            let gives_up = self.is_loss_accepted && entering.has_waited();
+            return covered >= needed || (gives_up && self.covered(cx).len() == self.targets.len());
+        }
+        if self.is_returning() {
+            return covered >= needed && self.is_confirmed_by_former(cx);
+        }
+        // After an operator has accepted loss, the hellos determine how many sources are needed.
+        let needs_hellos = self.is_loss_accepted || needed == 0;
+        covered >= needed && (!needs_hellos || self.has_enough_hellos(cx))
+    }
+
+    /// Returns whether a newcomer must discard its copy before it enters the epoch.
+    pub(super) fn has_stale_copy<P: Policy>(&self, cx: &Context<P>) -> bool {
+        let checked = self
+            .entering
+            .as_ref()
+            .filter(|entering| entering.is_newcomer);
+        let checked = checked.filter(|_| !self.is_loss_accepted && !self.targets.is_empty());
+        checked.is_some_and(|entering| old_disks::is_stale_copy(cx, &entering.reported))
+    }
+
+    /// Lets a newcomer take over the retirements of the sources whose events it has. A node with an
+    /// old disk may ask only newcomers whether its events are lost.
+    pub(super) fn inherit_retired<P: Policy>(&self, cx: &mut Context<P>) {
+        if let Some(entering) = self.entering.as_ref().filter(|e| e.is_newcomer) {
+            let covered = self.covered(cx).into_iter();
+            for retired in covered.filter_map(|source| entering.retired_by(source)) {
+                cx.members.inherit_retired(retired);
+            }
+        }
     }
 
     pub(super) fn has_timed_out(&self, now: Now) -> bool {
@@ -119,6 +162,7 @@ impl Recovery {
     pub(super) fn has_enough_hellos<P: Policy>(&self, cx: &Context<P>) -> bool {
         match self.is_loss_accepted {
             true => cx.peers().reachable().all(|n| self.hellos.contains_key(&n)),
+            false if cx.doubts_layout && self.sources_needed(cx) == 0 => false,
             false => self.reconciled_peers() >= self.sources_needed(cx),
         }
     }
@@ -163,6 +207,26 @@ impl Recovery {
     /// Two recoveries that rely on each other's previous incarnations could both miss a write.
     pub(crate) fn forget_fenced(&mut self, members: &Membership) {
         self.targets.retain(|_, (id, _)| !members.is_fenced(*id));
+        if let Some(entering) = &mut self.entering {
+            entering.retain(|source| self.targets.contains_key(source));
+        }
+    }
+
+    /// Drops all replies, because they count only within the epoch that has just ended.
+    pub(super) fn forget_replies(&mut self) {
+        self.targets.clear();
+        self.hellos.clear();
+        self.reset_backoff();
+        if let Some(returning) = &mut self.returning {
+            returning.without_data.clear();
+        }
+    }
+
+    /// Counts one tick of the anti-entropy timer.
+    pub(crate) const fn tick(&mut self) {
+        if let Some(entering) = &mut self.entering {
+            entering.tick();
+        }
     }
 
     /// Allows the next chunk to be requested at once, because the last request may have been lost.
@@ -209,8 +273,12 @@ impl Recovery {
         cx: &mut Context<P>,
         sender: ReplicaId,
         answer: &SyncAnswer<P::Cell>,
-        clock: Timestamp,
+        (clock, is_sealed): (Timestamp, bool),
     ) -> bool {
+        let from = crate::node_of(sender);
+        if self.is_entering() {
+            return self.note_source_of_epoch(cx, sender, answer, (clock, is_sealed));
+        }
         let is_source = answer.reconciled || (answer.returning && self.is_returning());
         if !is_source {
             return false;
@@ -223,7 +291,6 @@ impl Recovery {
         }
         // The node needs the idempotency keys of its sources as well as their events. Only a reply
         // without entries carries those keys.
-        let from = crate::node_of(sender);
         if self.targets.contains_key(&from) || answer.extent != Extent::KnowledgeOnly {
             return false;
         }
@@ -232,6 +299,42 @@ impl Recovery {
         let sources: Vec<NodeId> = self.targets.keys().copied().collect();
         self.request_chunk(cx, &sources);
         true
+    }
+
+    /// Records a reply to a node that enters an epoch. Returns whether the sender is a new source,
+    /// or has entered the epoch since its last reply.
+    fn note_source_of_epoch<P: Policy>(
+        &mut self,
+        cx: &mut Context<P>,
+        sender: ReplicaId,
+        answer: &SyncAnswer<P::Cell>,
+        (clock, is_sealed): (Timestamp, bool),
+    ) -> bool {
+        let (Some(entering), from) = (&mut self.entering, crate::node_of(sender)) else {
+            return false;
+        };
+        let is_known = self.targets.contains_key(&from);
+        let is_former = cx
+            .members
+            .former()
+            .is_some_and(|(set, _)| set.contains(from));
+        let is_new = answer.extent == Extent::KnowledgeOnly
+            && match answer.reconciled {
+                true => !entering.has_entered(from),
+                false => is_sealed && is_former && !is_known,
+            };
+        if is_new || is_known {
+            entering.note_events(answer.knowledge.base());
+        }
+        if is_new {
+            entering.note_source(from, answer);
+            if entering.is_newcomer {
+                cx.local.resume_clock(clock);
+            }
+            self.targets
+                .insert(from, (sender, Arc::clone(&answer.knowledge)));
+        }
+        is_new
     }
 
     /// Records a chunk of the full state transfer, and returns whether it is the requested one.
@@ -247,12 +350,19 @@ impl Recovery {
 
     /// Requests whatever is still missing: sources, the next chunk, or entries.
     pub(super) fn request_missing<P: Policy>(&mut self, cx: &mut Context<P>) {
-        let repeats_hello = !self.is_returning() && !self.has_enough_hellos(cx);
-        let is_source = |peer: &NodeId| self.targets.contains_key(peer);
-        let (sources, silent): (Vec<_>, Vec<_>) = cx.peers().all().partition(is_source);
-        for peer in silent {
-            cx.request_knowledge(peer);
-            if repeats_hello {
+        let is_whole = self.is_returning() || self.is_entering();
+        let repeats_hello = !is_whole && !self.has_enough_hellos(cx);
+        let leavers = cx.members.leavers().into_iter().filter(|_| is_whole);
+        let mut sources = Vec::new();
+        for peer in cx.peers().all().chain(leavers) {
+            let is_source = self.targets.contains_key(&peer);
+            sources.extend(is_source.then_some(peer));
+            // A sealed replica may have entered the epoch by now, and then suffices alone.
+            let may_enter = self.entering.as_ref().is_some_and(|e| !e.has_entered(peer));
+            if !is_source || (may_enter && cx.peers().contains(peer)) {
+                cx.request_knowledge(peer);
+            }
+            if !is_source && repeats_hello {
                 self.send_hello(cx, peer);
             }
         }
@@ -289,7 +399,7 @@ impl Recovery {
             (Extent::KnowledgeOnly, Some(_)) => return cx.request_entries(from),
             _ => false,
         };
-        if needs_transfer {
+        if needs_transfer && self.entering.as_ref().is_none_or(Entering::has_waited) {
             self.transfer = Some(Cut::BelowAll);
             self.reset_backoff();
             self.request_chunk(cx, &[from]);
@@ -329,7 +439,11 @@ impl Recovery {
     /// peers with data.
     fn sources_needed<P: Policy>(&self, cx: &Context<P>) -> usize {
         if let Some(returning) = &self.returning {
-            let with_data = cx.peers().ids().len() - returning.without_data.len();
+            if cx.members.has_role(Role::Leaver) {
+                return 0;
+            }
+            let has_data = |peer: &NodeId| !returning.without_data.contains(peer);
+            let with_data = cx.peers().all().filter(has_data).count();
             return cx.config.confirmations_needed().min(with_data);
         }
         let needed = cx.config.sources_needed();
@@ -337,6 +451,26 @@ impl Recovery {
             true => needed.min(self.reconciled_peers()),
             false => needed,
         }
+    }
+
+    /// Returns the sources whose reported events this node has.
+    fn covered<P: Policy>(&self, cx: &Context<P>) -> Vec<NodeId> {
+        let (own, targets) = (cx.local.knowledge(), self.targets.iter());
+        let covered = targets.filter(|(_, (_, target))| own.includes(target));
+        covered.map(|(node, _)| *node).collect()
+    }
+
+    /// Returns whether enough replicas of the previous epoch have confirmed the data of a rejoining
+    /// node, if it was one of them. The new replicas rely on it for what it acknowledged then.
+    fn is_confirmed_by_former<P: Policy>(&self, cx: &Context<P>) -> bool {
+        let (Some((former, _)), Some(returning)) = (cx.members.former(), &self.returning) else {
+            return true;
+        };
+        let own = cx.config.node;
+        let has_data = |node: &NodeId| *node != own && !returning.without_data.contains(node);
+        let with_data = former.nodes().filter(has_data).count();
+        let covered = self.covered(cx).into_iter().filter(|n| former.contains(*n));
+        !former.contains(own) || covered.count() >= former.quorums().meeting_writes().min(with_data)
     }
 
     fn reconciled_peers(&self) -> usize {

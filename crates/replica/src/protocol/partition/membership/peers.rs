@@ -6,9 +6,10 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::Retired;
+use crate::NodeId;
+use crate::api::identity::position_of;
 use crate::protocol::partition::backoff::Backoff;
 use crate::protocol::partition::clock_skew::PeerClock;
-use crate::{Config, NodeId};
 
 /// The other replicas, in the order of their IDs.
 #[derive(Debug)]
@@ -47,14 +48,15 @@ pub(crate) struct Copied {
 }
 
 impl Peers {
-    pub(super) fn new(config: &Config) -> Self {
+    pub(super) fn new(nodes: impl Iterator<Item = NodeId>) -> Self {
         let peer = Peer {
             is_reachable: true,
             ..Peer::default()
         };
+        let peers: BTreeMap<NodeId, Peer> = nodes.map(|node| (node, peer.clone())).collect();
         Self {
-            peers: config.peers().map(|node| (node, peer.clone())).collect(),
-            ids: config.peers().collect(),
+            ids: peers.keys().copied().collect(),
+            peers,
             last_chosen: None,
         }
     }
@@ -204,11 +206,12 @@ impl Peers {
 
     /// Forgets the reports of fenced incarnations, because their nodes may have lost that data.
     pub(super) fn forget_fenced(&mut self, view: &OwnerView) {
-        for (node, peer) in &mut self.peers {
-            peer.base.take_if(|(id, _)| view.is_fenced(node.0, *id));
-            peer.complete.take_if(|(id, _)| view.is_fenced(node.0, *id));
-            peer.copied.take_if(|(id, _)| view.is_fenced(node.0, *id));
-            peer.retired.take_if(|(id, _)| view.is_fenced(node.0, *id));
+        let is_fenced = |id: ReplicaId| view.is_fenced(position_of(id), id);
+        for peer in self.peers.values_mut() {
+            peer.base.take_if(|(id, _)| is_fenced(*id));
+            peer.complete.take_if(|(id, _)| is_fenced(*id));
+            peer.copied.take_if(|(id, _)| is_fenced(*id));
+            peer.retired.take_if(|(id, _)| is_fenced(*id));
         }
     }
 

@@ -9,12 +9,13 @@ use crdt::{CausalContext, Cell, Knowledge, Lattice as _, MapReplica, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Membership;
+use crate::api::identity::position_of;
 
-/// For each node, the first incarnation that is not retired. All earlier ones are.
+/// For each seat, the first incarnation that is not retired. All earlier ones are.
 pub(crate) type Retired = BTreeMap<u32, ReplicaId>;
 
 pub(crate) fn is_retired(retired: &Retired, writer: ReplicaId) -> bool {
-    let first = retired.get(&crate::node_of(writer).0);
+    let first = retired.get(&position_of(writer));
     first.is_some_and(|first| writer < *first)
 }
 
@@ -89,6 +90,17 @@ impl Membership {
         true
     }
 
+    /// Takes over the retirements of a replica whose events this node has.
+    pub(crate) fn inherit_retired(&mut self, retired: &Retired) {
+        for (position, first) in retired {
+            if self.view.current(*position) >= Some(*first) {
+                let own = self.retired.entry(*position).or_insert(*first);
+                *own = (*own).max(*first);
+            }
+        }
+        self.is_unsaved = true;
+    }
+
     /// Returns the current incarnations that have a predecessor, by position.
     fn successors(&self) -> impl Iterator<Item = (u32, ReplicaId)> + '_ {
         let currents = self.view.currents();
@@ -109,7 +121,7 @@ impl Membership {
     }
 
     fn is_retired_by_all(&self, writer: ReplicaId) -> bool {
-        let position = crate::node_of(writer).0;
+        let position = position_of(writer);
         let first = self.retired.get(&position);
         first.is_some_and(|first| writer < *first && self.have_all_retired(position, *first))
     }

@@ -1,0 +1,464 @@
+//! A node's part in agreeing on the layout, spreading it, and carrying a change through.
+//!
+//! The layout is one key in a partition of its own, [`PartitionId::LAYOUT`], and changes by
+//! compare-and-set. That partition recovers and moves like any other. Every node also stores the
+//! latest layout that it knows, and tells nodes that know an older one.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `store.rs` | the partition that holds the key, and the compare-and-set |
+//! | `plans.rs` | the plans that the driver has asked this node to apply |
+//! | `reports.rs` | the nodes' progress, and who takes the next step |
+
+mod plans;
+mod reports;
+mod store;
+
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::layout::Layout;
+use crate::policies::register::RegisterCell;
+use crate::protocol::Header;
+use crate::protocol::partition::Placing;
+use crate::storage::{Storage, StorageError, Table, WriteBatch};
+use crate::{Config, Envelope, MAX_NODES, NodeId, Now, PartitionId, Start};
+use plans::Plans;
+use reports::{Board, Report};
+use store::Store;
+
+/// The key in [`Table::Meta`] of the latest layout that the node knows.
+const KNOWN: &[u8] = b"layout";
+
+/// The content of a [`NodeMessage::Layout`](crate::NodeMessage::Layout). Drivers only carry it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LayoutMessage(Content);
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+enum Content {
+    /// The version of the sender's layout. A receiver with another version replies.
+    Version {
+        version: u32,
+        wants_reply: bool,
+    },
+    /// A layout that the nodes have agreed on.
+    Agreed(Arc<Layout>),
+    /// Asks a replica of the layout key to replace the previous version with this one.
+    Proposed(Arc<Layout>),
+    Report(Report),
+    /// A message between the replicas of the layout key.
+    Replication {
+        header: Header,
+        envelope: Envelope<RegisterCell>,
+    },
+}
+
+/// A layout as one node knows it, with all that the node's partitions need in order to follow it.
+#[derive(Debug, Clone)]
+pub(crate) struct Known {
+    pub(crate) layout: Arc<Layout>,
+    /// The members, or none while the layout is layout 0.
+    members: Arc<[NodeId]>,
+    pub(crate) is_changing: bool,
+    /// Whether the node has lost its layout, and has yet to hear from all members of this one.
+    pub(crate) is_doubted: bool,
+}
+
+/// The state machine that manages the layout on one node. It does not depend on the policy.
+///
+/// After each input, the owner checks whether [`known`](Self::known) has changed.
+#[derive(Debug)]
+pub(crate) struct LayoutAgent {
+    config: Config,
+    known: Known,
+    is_unsaved: bool,
+    is_upgraded: bool,
+    has_failed: bool,
+    store: Store,
+    plans: Plans,
+    board: Board,
+    /// The nodes that have reported no later version since this node started.
+    heard: BTreeSet<NodeId>,
+    /// When each node was last sent the current layout.
+    told: BTreeMap<NodeId, u64>,
+    unreachable: BTreeSet<NodeId>,
+    started_ms: u64,
+    next_tick_ms: u64,
+    /// The node that the latest tick sent the version to.
+    last_told: NodeId,
+    outputs: Vec<(NodeId, LayoutMessage)>,
+}
+
+impl Known {
+    fn new(layout: Arc<Layout>, is_doubted: bool) -> Self {
+        let members = layout.members().filter(|_| layout.version() > 0);
+        Self {
+            members: members.map(|(node, _)| node).collect(),
+            is_changing: layout.is_changing(),
+            is_doubted,
+            layout,
+        }
+    }
+
+    /// Returns whether partitions that follow `other` have nothing to learn from this.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.layout, &other.layout) && self.is_doubted == other.is_doubted
+    }
+
+    /// Returns what `partition` needs to know, or `None` if it does not exist.
+    pub(crate) fn placing<'k>(
+        &'k self,
+        partition: PartitionId,
+        unreachable: &'k BTreeSet<NodeId>,
+    ) -> Option<Placing<'k>> {
+        let assignment = self.layout.assignment(partition)?;
+        let is_first = assignment.epoch == 0 && assignment.is_settled();
+        Some(Placing {
+            version: self.layout.version(),
+            assignment,
+            is_configured: is_first && partition != PartitionId::LAYOUT,
+            members: &self.members,
+            unreachable,
+            is_doubted: self.is_doubted,
+        })
+    }
+}
+
+impl LayoutAgent {
+    /// Starts with the layout in `storage`, or with layout 0. The caller must have checked `config`.
+    pub(crate) fn open(
+        config: &Config,
+        start: Start,
+        storage: Option<&dyn Storage>,
+        random: u64,
+        now: Now,
+    ) -> Result<Self, StorageError> {
+        let storage = storage.filter(|_| start != Start::Bootstrap);
+        let stored = storage
+            .map(|s| read_layout(s, config))
+            .transpose()?
+            .flatten();
+        let is_upgraded = stored.is_some();
+        let is_doubted = match start {
+            Start::Bootstrap => false,
+            Start::Restore => stored.is_none(),
+            Start::Recover => true,
+        };
+        let layout = stored.unwrap_or_else(|| Layout::first(config));
+        let mut store = Store::new(config, random);
+        if let Some(storage) = storage {
+            store.load((start, storage), is_doubted, now)?;
+        }
+        let mut agent = Self {
+            config: config.clone(),
+            known: Known::new(Arc::new(layout), is_doubted),
+            is_unsaved: false,
+            is_upgraded: is_upgraded || store.is_running(),
+            has_failed: false,
+            store,
+            plans: Plans::default(),
+            board: Board::new(config, now),
+            heard: BTreeSet::new(),
+            told: BTreeMap::new(),
+            unreachable: BTreeSet::new(),
+            started_ms: now.elapsed_ms,
+            next_tick_ms: now.elapsed_ms,
+            last_told: config.node,
+            outputs: Vec::new(),
+        };
+        agent.follow(false, now);
+        Ok(agent)
+    }
+
+    pub(crate) const fn known(&self) -> &Known {
+        &self.known
+    }
+
+    /// Returns whether no node runs version 0.1.0. Until then the agent sends and stores nothing.
+    pub(crate) const fn is_upgraded(&self) -> bool {
+        self.is_upgraded
+    }
+
+    /// Returns when the owner must next call [`handle_timeout`](Self::handle_timeout).
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        let ticks = !self.has_failed && (self.is_upgraded || self.known.is_doubted);
+        let due = [
+            ticks.then_some(self.next_tick_ms),
+            self.store.deadline(),
+            self.plans.deadline(),
+            self.report_due_ms(),
+        ];
+        due.into_iter().flatten().min()
+    }
+
+    /// Starts to take part, because no node runs version 0.1.0.
+    ///
+    /// `has_data` says that the node has had its data since before the upgrade. No layout was
+    /// written until then, so the node's replica of the layout key starts empty and whole.
+    pub(crate) fn handle_upgraded(&mut self, has_data: bool, now: Now) {
+        if !std::mem::replace(&mut self.is_upgraded, true) {
+            self.is_unsaved = true;
+            self.known.is_doubted &= !has_data;
+            self.follow(has_data, now);
+        }
+    }
+
+    pub(crate) fn handle_message(&mut self, from: NodeId, message: LayoutMessage, now: Now) {
+        if self.has_failed || !self.is_upgraded || !(1..=MAX_NODES).contains(&from.0) {
+            return;
+        }
+        match message.0 {
+            Content::Version {
+                version,
+                wants_reply,
+            } => self.note_version(from, version, wants_reply, now),
+            Content::Agreed(layout) => {
+                let version = layout.version();
+                self.adopt(layout, now);
+                self.note_heard(from, version, now);
+            }
+            Content::Proposed(layout) => {
+                self.note_version(from, layout.version().saturating_sub(1), false, now);
+                self.propose(&layout, now);
+            }
+            Content::Report(report) => {
+                self.note_version(from, report.version, false, now);
+                self.note_report(from, report, now);
+            }
+            Content::Replication { header, envelope } => {
+                if !self.store.handle_message(from, header, envelope, now) {
+                    self.compare_with(from, now);
+                }
+            }
+        }
+        self.collect(now);
+    }
+
+    /// Exchanges versions with `node`, whose message shows that one of the two layouts is old.
+    pub(crate) fn compare_with(&mut self, node: NodeId, now: Now) {
+        let asked_ms = self.told.get(&node);
+        if asked_ms.is_none_or(|ms| now.elapsed_ms >= ms + self.config.resend_ms) {
+            self.send_version(node, false);
+        }
+    }
+
+    pub(crate) fn handle_timeout(&mut self, now: Now) {
+        self.store.handle_timeout(now);
+        if !self.has_failed && now.elapsed_ms >= self.next_tick_ms {
+            self.next_tick_ms = now.elapsed_ms + self.config.sync_interval_ms;
+            self.tick(now);
+        }
+        self.advance_plans(now);
+        self.collect(now);
+    }
+
+    pub(crate) fn handle_reachable(&mut self, node: NodeId, reachable: bool, now: Now) {
+        match reachable {
+            true => self.unreachable.remove(&node),
+            false => self.unreachable.insert(node),
+        };
+        if reachable {
+            self.told.remove(&node);
+            self.send_version(node, self.known.is_doubted);
+        }
+        self.store.handle_reachable(node, reachable, now);
+        self.collect(now);
+    }
+
+    /// Lets the replica of the layout key recover from fewer sources than normal.
+    pub(crate) fn handle_accept_loss(&mut self, now: Now) {
+        self.store.handle_accept_loss(now);
+        self.collect(now);
+    }
+
+    /// Stops the agent, because the driver could not commit its last batch.
+    pub(crate) fn handle_storage_failure(&mut self, error: &StorageError) {
+        (self.has_failed, self.is_unsaved) = (true, false);
+        self.outputs.clear();
+        self.store.handle_storage_failure(error);
+    }
+
+    /// Takes the changes to the storage of [`PartitionId::LAYOUT`].
+    pub(crate) fn take_batch(&mut self) -> Option<WriteBatch> {
+        let mut batch = self.store.take_batch();
+        if std::mem::take(&mut self.is_unsaved) && self.config.durable {
+            let row = (
+                Table::Meta,
+                KNOWN.to_vec(),
+                Some(encode(&self.known.layout)),
+            );
+            batch.get_or_insert_default().changes.push(row);
+        }
+        batch
+    }
+
+    /// Takes the messages to send once the changes are durable.
+    pub(crate) fn take_outputs(&mut self) -> Vec<(NodeId, LayoutMessage)> {
+        self.take_store_messages();
+        std::mem::take(&mut self.outputs)
+    }
+
+    fn tick(&mut self, now: Now) {
+        // Version 0.1.0 never replies, and a cluster of that version has at least three nodes.
+        let waited_ms = now.elapsed_ms.saturating_sub(self.started_ms);
+        let may_be_released = self.known.layout.version() == 0 && self.config.nodes >= 3;
+        if may_be_released && waited_ms >= self.config.restart_patience_ms {
+            self.stop_doubting(now);
+        }
+        if self.known.is_doubted {
+            for node in self.unheard() {
+                self.send_version(node, true);
+            }
+        }
+        let reachable = || self.others().filter(|n| !self.unreachable.contains(n));
+        let next = reachable().find(|node| *node > self.last_told);
+        if let Some(node) = next.or_else(|| reachable().next()) {
+            self.last_told = node;
+            self.send_version(node, false);
+        }
+        self.store.read_if_ahead(&self.known.layout, now);
+    }
+
+    fn note_version(&mut self, from: NodeId, version: u32, wants_reply: bool, now: Now) {
+        let own = self.known.layout.version();
+        if version < own {
+            self.tell(from, now);
+        } else if version > own || wants_reply {
+            self.send_version(from, false);
+        }
+        self.note_heard(from, version, now);
+    }
+
+    /// Ends the doubt about the layout once no member knows a later one.
+    fn note_heard(&mut self, from: NodeId, version: u32, now: Now) {
+        if self.known.is_doubted && version <= self.known.layout.version() {
+            self.heard.insert(from);
+            if self.unheard().is_empty() && self.others().any(|node| node == from) {
+                self.stop_doubting(now);
+            }
+        }
+    }
+
+    fn stop_doubting(&mut self, now: Now) {
+        if std::mem::take(&mut self.known.is_doubted) {
+            self.follow(false, now);
+        }
+    }
+
+    /// Adopts a layout that the nodes have agreed on, and returns whether it was new.
+    fn adopt(&mut self, layout: Arc<Layout>, now: Now) -> bool {
+        if layout.version() <= self.known.layout.version() || !is_valid(&layout, &self.config) {
+            return false;
+        }
+        self.take_store_messages();
+        self.board.note_layout(self.known.is_changing, now);
+        self.known = Known::new(layout, self.known.is_doubted);
+        self.is_unsaved = true;
+        self.told.clear();
+        self.follow(false, now);
+        self.advance_plans(now);
+        true
+    }
+
+    /// Makes the replica of the layout key follow the layout.
+    fn follow(&mut self, is_new: bool, now: Now) {
+        let placing = self.known.placing(PartitionId::LAYOUT, &self.unreachable);
+        if let Some(placing) = placing.filter(|_| self.is_upgraded) {
+            self.store.follow(placing, is_new, now);
+        }
+    }
+
+    /// Proposes the successor of the known layout, if this node is a replica of the layout key.
+    fn propose(&mut self, layout: &Layout, now: Now) {
+        let is_next = layout.version() == self.known.layout.version() + 1;
+        if is_next && is_valid(layout, &self.config) {
+            self.store.propose(layout, now);
+        }
+    }
+
+    /// Takes the outputs of the layout key's replica, and announces a layout that it has confirmed.
+    fn collect(&mut self, now: Now) {
+        self.take_store_messages();
+        while let Some(layout) = self.store.take_confirmed() {
+            let before: BTreeSet<NodeId> = self.others().collect();
+            if self.adopt(Arc::new(layout), now) {
+                for node in &before | &self.others().collect() {
+                    self.tell(node, now);
+                }
+            }
+            self.take_store_messages();
+        }
+    }
+
+    fn take_store_messages(&mut self) {
+        for (to, header, envelope) in self.store.take_messages() {
+            self.send(to, Content::Replication { header, envelope });
+        }
+    }
+
+    /// Sends the layout to `node`, unless a copy is probably in flight.
+    fn tell(&mut self, node: NodeId, now: Now) {
+        let told_ms = self.told.get(&node);
+        if told_ms.is_none_or(|ms| now.elapsed_ms >= ms + self.config.resend_ms) {
+            self.told.insert(node, now.elapsed_ms);
+            self.send(node, Content::Agreed(Arc::clone(&self.known.layout)));
+        }
+    }
+
+    fn send_version(&mut self, to: NodeId, wants_reply: bool) {
+        let version = self.known.layout.version();
+        let content = Content::Version {
+            version,
+            wants_reply,
+        };
+        self.send(to, content);
+    }
+
+    fn send(&mut self, to: NodeId, content: Content) {
+        if self.is_upgraded && !self.has_failed && to != self.config.node {
+            self.outputs.push((to, LayoutMessage(content)));
+        }
+    }
+
+    /// Iterates over the other members.
+    fn others(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let members = self.known.layout.members().map(|(node, _)| node);
+        members.filter(|node| *node != self.config.node)
+    }
+
+    /// Returns the live members that have not reported their version.
+    fn unheard(&self) -> Vec<NodeId> {
+        let live = self.others().filter(|n| !self.known.layout.is_dead(*n));
+        live.filter(|node| !self.heard.contains(node)).collect()
+    }
+}
+
+fn is_valid(layout: &Layout, config: &Config) -> bool {
+    layout.is_valid() && layout.partitions().count() == config.partitions as usize
+}
+
+fn encode(layout: &Layout) -> Vec<u8> {
+    postcard::to_stdvec(layout).expect("layouts serialise into memory")
+}
+
+fn read_layout(storage: &dyn Storage, config: &Config) -> Result<Option<Layout>, StorageError> {
+    let mut stored = None;
+    storage.scan(Table::Meta, &mut |name, bytes| {
+        if name == KNOWN {
+            let layout = postcard::from_bytes(bytes);
+            stored = Some(layout.map_err(|e| StorageError::new("decoding the layout", e))?);
+        }
+        Ok(())
+    })?;
+    match stored {
+        Some(layout) if !is_valid(&layout, config) => Err(StorageError::new(
+            "layout of the store",
+            format!(
+                "it is inconsistent, or does not have {} partitions",
+                config.partitions
+            ),
+        )),
+        stored => Ok(stored),
+    }
+}

@@ -1,0 +1,126 @@
+//! The messages between two nodes.
+
+use crdt::Cell;
+use serde::{Deserialize, Serialize};
+
+#[cfg(doc)]
+use super::Node;
+use crate::protocol::LayoutMessage;
+use crate::{Envelope, Outcome, Partition, PartitionId, Policy, Request, RequestError};
+
+/// A message between two [`Node`]s: either replication traffic for one partition, or part of
+/// request forwarding.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(bound(
+    serialize = "C: Cell + Serialize, W: Serialize",
+    deserialize = "C: Cell + serde::de::DeserializeOwned, W: serde::de::DeserializeOwned"
+))]
+#[non_exhaustive]
+pub enum NodeMessage<C, W> {
+    /// A replication message between two replicas of a partition.
+    Partition {
+        /// The partition that the message belongs to.
+        partition: PartitionId,
+        /// The replication message and its header.
+        envelope: Envelope<C>,
+    },
+    /// A forwarded client request. The receiver is a replica of the key, and the sender is not.
+    Forward {
+        /// The request number, assigned by the forwarding node.
+        number: u64,
+        /// The boot ID of the forwarding node. Request numbers are unique within one boot ID.
+        asker: u64,
+        /// The receiver's epoch, if the forwarding node knows it. The receiver executes a write
+        /// only in this epoch. See [`NodeMessage::Life`].
+        life: Option<u64>,
+        /// The client's request, with its timeout set to the time that remains.
+        request: Request<W>,
+    },
+    /// Rejects a forwarded write that did not carry the replica's current epoch.
+    ///
+    /// The epoch changes when the replica or the forwarding node restarts. The replica has not
+    /// executed the write in the current epoch, and cannot tell whether it did so in an earlier
+    /// one.
+    #[doc(alias = "epoch")]
+    Life {
+        /// The number that the forwarding node assigned to the rejected request.
+        number: u64,
+        /// The replica's current epoch.
+        life: u64,
+    },
+    /// The reply to a [`NodeMessage::Forward`].
+    Answer {
+        /// The number that the forwarding node assigned to the request.
+        number: u64,
+        /// The result of the forwarded request.
+        result: Result<Outcome<C>, RequestError>,
+    },
+    /// Announces that the sender is about to shut down. The receiver should forward new requests to
+    /// other replicas.
+    Leaving,
+    /// The reply to [`NodeMessage::Leaving`]: the sender is no longer waiting for any reply from
+    /// the node that is shutting down.
+    Farewell,
+    /// A replication message between nodes that manage a [layout](crate::layout).
+    ///
+    /// This variant and all later ones are sent only once
+    /// [all nodes are upgraded](Node::handle_upgraded).
+    Replication {
+        /// The partition that the message belongs to.
+        partition: PartitionId,
+        /// What the receiver must check before it reads the envelope.
+        header: Header,
+        /// The replication message.
+        envelope: Envelope<C>,
+    },
+    /// A message with which the nodes agree on the layout, spread it, and report their progress.
+    Layout(Box<LayoutMessage>),
+}
+
+/// The header of a [`NodeMessage::Replication`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Header {
+    /// The layout version in which the partition's replicas or quorums last changed. A replica
+    /// ignores the messages of other epochs.
+    pub epoch: u32,
+}
+
+impl Header {
+    /// Returns the header of the messages that `partition` has produced since its last switch.
+    pub(crate) fn of<P: Policy>(partition: &Partition<P>) -> Self {
+        Self {
+            epoch: partition.epoch(),
+        }
+    }
+}
+
+impl<C, W> NodeMessage<C, W> {
+    /// Returns the partition and the envelope, if this is a message between replicas of keys.
+    pub const fn envelope(&self) -> Option<(PartitionId, &Envelope<C>)> {
+        match self {
+            Self::Partition {
+                partition,
+                envelope,
+            }
+            | Self::Replication {
+                partition,
+                envelope,
+                ..
+            } => Some((*partition, envelope)),
+            _ => None,
+        }
+    }
+
+    /// Returns whether only an [upgraded](Node::handle_upgraded) cluster uses this message.
+    pub const fn needs_upgrade(&self) -> bool {
+        match self {
+            Self::Partition { envelope, .. } => envelope.message.needs_upgrade(),
+            Self::Replication { .. } | Self::Layout(_) => true,
+            _ => false,
+        }
+    }
+}
+
+/// The [`NodeMessage`] type of a store with the policy `P`.
+pub type MessageOf<P> = NodeMessage<<P as Policy>::Cell, <P as Policy>::Write>;

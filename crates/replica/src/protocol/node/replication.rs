@@ -1,0 +1,111 @@
+//! Passing replication messages between the network and the partitions or the stand-in.
+
+use super::{Header, MessageOf, Node, NodeMessage, NodeOutput};
+use crate::{Envelope, HintMessage, Message, NodeId, Now, Output, PartitionId, Policy, State};
+
+impl<P: Policy> Node<P> {
+    /// Passes a peer's envelope to its partition or to the stand-in.
+    pub(super) fn handle_replication(
+        &mut self,
+        from: NodeId,
+        id: PartitionId,
+        header: Header,
+        envelope: Envelope<P::Cell>,
+        now: Now,
+    ) {
+        let is_hint = matches!(envelope.message, Message::Hint(_));
+        let partition = self.partitions.get_mut(&id);
+        let Some(partition) = partition.filter(|p| !is_for_stand_in(&envelope, p.is_owner()))
+        else {
+            self.stand_in.handle_message(from, envelope, now);
+            if !is_hint {
+                self.with_agent(now, |agent| agent.compare_with(from, now));
+            }
+            return self.take_stand_in_outputs(now);
+        };
+        let agrees = is_hint || self.layouts.is_none() || partition.agrees_with(from, header.epoch);
+        let before = partition.state();
+        partition.handle_message_in(header.epoch, from, envelope, now);
+        let may_release = partition.state() != before || before == State::Leaving;
+        if let Some(bytes) = partition.take_copied_bytes() {
+            self.note_copied(bytes, now);
+        }
+        if may_release {
+            self.release_any(now);
+        }
+        if !agrees {
+            self.with_agent(now, |agent| agent.compare_with(from, now));
+        }
+    }
+
+    /// Moves the messages of all partitions to `outputs`, and passes their replies on.
+    pub(super) fn take_replication(&mut self, outputs: &mut Vec<NodeOutput<P>>) {
+        let mut taken = std::mem::take(&mut self.taken);
+        let mut answers = Vec::new();
+        let has_header = self.has_active_layout();
+        for (id, partition) in &mut self.partitions {
+            partition.take_outputs(&mut taken);
+            let header = has_header.then(|| Header::of(partition));
+            for output in taken.drain(..) {
+                match output {
+                    Output::Send { to, envelope } if to == self.config.node => {
+                        self.stand_in.handle_message(to, envelope, self.now);
+                    }
+                    Output::Send { to, envelope } => {
+                        let message = message_of::<P>(*id, header, envelope);
+                        outputs.push(NodeOutput::Send { to, message });
+                    }
+                    Output::Reply { request, result } => answers.push((request, result)),
+                }
+            }
+        }
+        self.taken = taken;
+        let hints = std::mem::take(&mut self.hints).into_iter();
+        outputs.extend(hints.map(|(to, id, envelope)| NodeOutput::Send {
+            to,
+            message: message_of::<P>(id, None, envelope),
+        }));
+        for (request, result) in answers {
+            self.answer(request, result);
+        }
+    }
+
+    /// Collects the messages of the stand-in. A node that has become a replica since it took a hint
+    /// hands the hint to its own partition.
+    pub(super) fn take_stand_in_outputs(&mut self, now: Now) {
+        for (to, id, envelope) in self.stand_in.take_outputs() {
+            if to != self.config.node {
+                self.hints.push((to, id, envelope));
+            } else if let Some(partition) = self.partitions.get_mut(&id) {
+                partition.handle_message(to, envelope, now);
+            }
+        }
+    }
+}
+
+/// Returns whether the stand-in handles `envelope` although the node runs its partition.
+const fn is_for_stand_in<C>(envelope: &Envelope<C>, is_owner: bool) -> bool {
+    match &envelope.message {
+        Message::Hint(HintMessage::HandedOff { .. } | HintMessage::Read { .. }) => true,
+        Message::Hint(_) => !is_owner,
+        _ => false,
+    }
+}
+
+fn message_of<P: Policy>(
+    partition: PartitionId,
+    header: Option<Header>,
+    envelope: Envelope<P::Cell>,
+) -> MessageOf<P> {
+    match header {
+        Some(header) => NodeMessage::Replication {
+            partition,
+            header,
+            envelope,
+        },
+        None => NodeMessage::Partition {
+            partition,
+            envelope,
+        },
+    }
+}

@@ -1,0 +1,201 @@
+//! Deciding where a request goes: to a local partition, to another node, or into a short wait.
+//!
+//! A request waits only during a layout change. Requests for one key keep their order even when the
+//! node's role changes between them, because clients pipeline their writes to a replica.
+
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::{Node, Origin};
+use crate::{Config, NodeId, Now, PartitionId, Policy, Request, RequestError, RequestId};
+
+/// A request that every replica has refused waits for this part of the retransmission timeout.
+const PAUSE_DIVISOR: u64 = 16;
+
+/// The requests that wait for a layout change, in the order of their arrival.
+pub(super) struct Waiting<P: Policy> {
+    queue: VecDeque<Waiter<P>>,
+    /// The keys of the waiting requests.
+    keys: BTreeSet<Bytes>,
+    /// Until when the driver may still assume the node's previous role in each partition.
+    new_roles: BTreeMap<PartitionId, u64>,
+    /// No waiting request times out or ends its pause before this time.
+    pub(super) due_ms: Option<u64>,
+}
+
+struct Waiter<P: Policy> {
+    origin: Origin,
+    partition: PartitionId,
+    request: Request<P::Write>,
+    deadline_ms: u64,
+    paused_until_ms: u64,
+    /// Whether the request must not start while a forwarded request for its key is in flight.
+    follows_forwards: bool,
+}
+
+enum Route {
+    Local,
+    Forward(RequestId, Vec<NodeId>),
+    /// The request was forwarded to this node, which is not a replica.
+    Refuse,
+    Wait,
+}
+
+impl<P: Policy> Default for Waiting<P> {
+    fn default() -> Self {
+        Self {
+            queue: VecDeque::new(),
+            keys: BTreeSet::new(),
+            new_roles: BTreeMap::new(),
+            due_ms: None,
+        }
+    }
+}
+
+impl<P: Policy> Waiting<P> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// Records that the node has become a replica of `partition`, or has stopped being one.
+    pub(super) fn note_new_role(&mut self, partition: PartitionId, config: &Config, now: Now) {
+        let until_ms = now.elapsed_ms + config.sync_interval_ms;
+        self.new_roles.retain(|_, ms| *ms > now.elapsed_ms);
+        self.new_roles.insert(partition, until_ms);
+        for waiter in self.queue.iter_mut().filter(|w| w.partition == partition) {
+            waiter.follows_forwards = true;
+        }
+    }
+
+    fn has_new_role(&self, partition: PartitionId, now: Now) -> bool {
+        let until_ms = self.new_roles.get(&partition);
+        until_ms.is_some_and(|ms| now.elapsed_ms < *ms)
+    }
+
+    fn note(&mut self, waiter: &Waiter<P>, now: Now) {
+        self.keys.insert(waiter.request.command.key().clone());
+        let due_ms = match waiter.paused_until_ms > now.elapsed_ms {
+            true => waiter.paused_until_ms.min(waiter.deadline_ms),
+            false => waiter.deadline_ms,
+        };
+        self.due_ms = Some(self.due_ms.map_or(due_ms, |held| held.min(due_ms)));
+    }
+}
+
+impl<P: Policy> Node<P> {
+    /// Starts a request, or lets it wait until it can start.
+    pub(super) fn start_request(&mut self, origin: Origin, request: Request<P::Write>, now: Now) {
+        let key = request.command.key();
+        let partition = self.placement.partition_of(key);
+        let follows_forwards = self.waiting.has_new_role(partition, now);
+        let route = self.route(origin, partition, key, follows_forwards);
+        if !matches!(route, Route::Wait) {
+            return self.send_along(route, origin, partition, request, now);
+        }
+        let (pending, limit) = (self.waiting.queue.len(), self.config.max_pending);
+        if pending >= limit {
+            return self.reply_to(origin, Err(RequestError::Overloaded { pending, limit }));
+        }
+        let waiter = self.waiter(origin, request, follows_forwards, now);
+        self.waiting.note(&waiter, now);
+        self.waiting.queue.push_back(waiter);
+    }
+
+    /// Starts a forwarded request again after a pause. The replicas that this node knew of have
+    /// refused it, and the new layout is on its way.
+    pub(super) fn start_again(&mut self, id: RequestId, request: Request<P::Write>, now: Now) {
+        let mut waiter = self.waiter(Origin::Client(id), request, false, now);
+        waiter.paused_until_ms = now.elapsed_ms + self.config.resend_ms.div_ceil(PAUSE_DIVISOR);
+        self.waiting.note(&waiter, now);
+        self.waiting.queue.push_front(waiter);
+    }
+
+    /// Starts the waiting requests that can start now, and fails those that have timed out.
+    pub(super) fn release_waiting(&mut self, now: Now) {
+        self.waiting.keys.clear();
+        self.waiting.due_ms = None;
+        for mut waiter in std::mem::take(&mut self.waiting.queue) {
+            let (origin, partition) = (waiter.origin, waiter.partition);
+            let Some(left_ms @ 1..) = waiter.deadline_ms.checked_sub(now.elapsed_ms) else {
+                self.reply_to(origin, Err(RequestError::Moving { partition }));
+                continue;
+            };
+            let key = waiter.request.command.key();
+            match self.route(origin, partition, key, waiter.follows_forwards) {
+                route
+                    if !matches!(route, Route::Wait)
+                        && waiter.paused_until_ms <= now.elapsed_ms =>
+                {
+                    waiter.request.timeout_ms = Some(left_ms);
+                    self.send_along(route, origin, partition, waiter.request, now);
+                }
+                _ => {
+                    self.waiting.note(&waiter, now);
+                    self.waiting.queue.push_back(waiter);
+                }
+            }
+        }
+    }
+
+    fn route(&self, origin: Origin, partition: PartitionId, key: &Bytes, follows: bool) -> Route {
+        let own = self.partitions.get(&partition);
+        let is_behind = self.waiting.keys.contains(key) || (follows && self.forwards.has_key(key));
+        match (own, origin) {
+            (Some(own), _) if own.is_owner() => match is_behind || own.awaits_entry() {
+                true => Route::Wait,
+                false => Route::Local,
+            },
+            (_, Origin::Peer(_)) => Route::Refuse,
+            _ if is_behind || own.is_some_and(|own| own.is_busy_with(key)) => Route::Wait,
+            (_, Origin::Client(id)) => {
+                let mut owners = self.owners(partition);
+                owners.retain(|owner| *owner != self.config.node);
+                match owners.is_empty() {
+                    true => Route::Wait,
+                    false => Route::Forward(id, owners),
+                }
+            }
+        }
+    }
+
+    fn send_along(
+        &mut self,
+        route: Route,
+        origin: Origin,
+        partition: PartitionId,
+        request: Request<P::Write>,
+        now: Now,
+    ) {
+        match route {
+            Route::Local => self.ask_partition(partition, origin, request, now),
+            Route::Forward(id, owners) => {
+                let sent = self
+                    .forwards
+                    .start(id, partition, owners, request, &self.config, now);
+                self.send_forward(sent, now);
+            }
+            Route::Refuse | Route::Wait => {
+                self.reply_to(origin, Err(RequestError::Moving { partition }));
+            }
+        }
+    }
+
+    fn waiter(
+        &self,
+        origin: Origin,
+        request: Request<P::Write>,
+        follows_forwards: bool,
+        now: Now,
+    ) -> Waiter<P> {
+        let limit_ms = self.config.request_timeout_ms;
+        let timeout_ms = request.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
+        Waiter {
+            origin,
+            partition: self.placement.partition_of(request.command.key()),
+            request,
+            deadline_ms: now.elapsed_ms + timeout_ms,
+            paused_until_ms: 0,
+            follows_forwards,
+        }
+    }
+}

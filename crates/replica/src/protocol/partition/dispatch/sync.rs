@@ -1,0 +1,313 @@
+//! Handling the requests and replies of anti-entropy and of full state transfers.
+
+use bytes::Bytes;
+use crdt::{Closed, Cut, Knowledge, Listing, OwnerView, ReplicaId, Timestamp};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::protocol::message::{Extent, Message, StoreListing, SyncAnswer};
+use crate::protocol::partition::lifecycle::old_disks;
+use crate::protocol::partition::membership::{Copied, Role};
+use crate::protocol::partition::{Partition, State, anti_entropy};
+use crate::{NodeId, Policy};
+
+/// What each copied key counts against a learner's rate limit besides its key and value, in bytes.
+/// Small keys cost more to store than their size suggests.
+const BYTES_PER_KEY: usize = 128;
+
+/// What a message says about the sender of an anti-entropy reply.
+pub(super) struct Origin<'m> {
+    sender: ReplicaId,
+    clock: Timestamp,
+    view: &'m Arc<OwnerView>,
+    /// The sender's wall-clock time, or zero if it is unknown.
+    pub(super) unix_ms: u64,
+    pub(super) is_sealed: bool,
+}
+
+impl<'m> Origin<'m> {
+    pub(super) const fn new(sender: ReplicaId, clock: Timestamp, view: &'m Arc<OwnerView>) -> Self {
+        Self {
+            sender,
+            clock,
+            view,
+            unix_ms: 0,
+            is_sealed: false,
+        }
+    }
+}
+
+impl<P: Policy> Partition<P> {
+    /// Sends a peer what it lacks, and asks in turn if the peer has events that are missing here.
+    pub(super) fn handle_sync_request(
+        &mut self,
+        sender: ReplicaId,
+        boot_id: u64,
+        remote: &Knowledge<Bytes>,
+        want_entries: bool,
+    ) {
+        if self.cx.local.lacks_own_events_of(remote) {
+            self.give_up_identity();
+        }
+        anti_entropy::note_base(&mut self.cx, sender, remote.base());
+        if self.incarnation().is_none() || (want_entries && self.lifecycle.is_quarantined(&self.cx))
+        {
+            return;
+        }
+        let (listings, extent) = if want_entries {
+            self.add_fenced_events_to_base();
+            anti_entropy::missing_entries(&mut self.cx, remote)
+        } else {
+            (Vec::new(), Extent::KnowledgeOnly)
+        };
+        let from = crate::node_of(sender);
+        if extent == Extent::Complete && listings.is_empty() && self.state() == State::Leaving {
+            self.switch
+                .note_handed_over(from, self.cx.local.replica().own_counter());
+        }
+        let (cx, is_ready) = (&mut self.cx, self.lifecycle.is_ready());
+        let promises = extent == Extent::Complete && is_ready && !cx.is_gossip();
+        let operations = self.coordinator.operations();
+        let answer = SyncAnswer {
+            to: sender,
+            life: boot_id,
+            reconciled: is_ready,
+            returning: self.lifecycle.has_data_without_serving(),
+            // A gossip peer has no use for the causal context.
+            knowledge: match cx.is_gossip() {
+                true => Arc::default(),
+                false => Arc::new(cx.local.knowledge().clone()),
+            },
+            listings,
+            extent,
+            promises: promises.then(|| self.gc.promise(cx)),
+            retired: cx.members.retired().clone(),
+            closed: Arc::clone(cx.local.replica().closed()),
+            operations: match want_entries {
+                true => Vec::new(),
+                false => operations.latest(cx.config.operation_memory),
+            },
+            unix_ms: cx.local.clock().unix_ms(cx.now).unwrap_or_default(),
+        };
+        let message = self.message_for(answer);
+        let cx = &mut self.cx;
+        cx.send(from, message);
+        let is_learner = cx.members.role_of(from) == Some(Role::Learner);
+        if is_ready && want_entries && !is_learner && !cx.local.knowledge().includes(remote) {
+            cx.request_entries_unless_pending(from);
+        }
+    }
+
+    /// Adds what the requester needs besides `answer`, as far as all nodes understand it.
+    fn message_for(&self, answer: SyncAnswer<P::Cell>) -> Message<P::Cell> {
+        let cx = &self.cx;
+        if cx.members.epoch() > 0 && answer.extent == Extent::KnowledgeOnly {
+            let (fence, fences) = cx.fences.hand_over();
+            return Message::Handover {
+                answer: Box::new(answer),
+                is_sealed: self.lifecycle.is_sealed(),
+                fence,
+                fences,
+            };
+        }
+        match cx.local.is_upgraded() && (P::EXPIRES || P::OFFERS_ATOMIC) {
+            true => Message::ExtendedSyncAnswer {
+                answer: Box::new(answer),
+                unix_ms: cx.now.unix_ms,
+                fence: cx.fences.highest(),
+            },
+            false => Message::SyncAnswer(answer),
+        }
+    }
+
+    /// Adds the live events of fenced incarnations to the base causal context.
+    ///
+    /// Complete replies then report these events to the replicas that close the incarnations. A
+    /// fenced incarnation sends nothing more, and any event of it that a peer still reports is in
+    /// that peer's base.
+    ///
+    /// This waits during a full state transfer. The base would be full of gaps, and the transfer
+    /// completes it anyway.
+    fn add_fenced_events_to_base(&mut self) {
+        let cx = &mut self.cx;
+        let is_transferring = match self.lifecycle.recovery() {
+            Some(recovery) => recovery.is_transferring(),
+            None => self.anti_entropy.is_transferring(cx),
+        };
+        if !is_transferring && cx.members.take_newly_fenced() {
+            let is_fenced = |writer| cx.members.is_fenced(writer);
+            cx.local.add_live_events_to_base(is_fenced);
+        }
+    }
+
+    /// Merges an anti-entropy reply.
+    pub(super) fn handle_sync_answer(&mut self, origin: &Origin<'_>, answer: &SyncAnswer<P::Cell>) {
+        let sender = origin.sender;
+        let (cx, from) = (&mut self.cx, crate::node_of(sender));
+        if answer.to != cx.local.id() || answer.life != cx.boot_id() {
+            return;
+        }
+        if let Some(clock) = cx.members.peers_mut().clock_mut(from) {
+            clock.note_reply(answer.unix_ms);
+        }
+        if cx.local.lacks_own_events_of(&answer.knowledge) {
+            return self.give_up_identity();
+        }
+        if answer.extent != Extent::KnowledgeOnly {
+            cx.members.peers_mut().reset_backoff(from);
+        }
+        anti_entropy::note_base(cx, sender, answer.knowledge.base());
+        self.merge_closed(&answer.closed);
+        if self.lifecycle.may_have_old_disk(&self.cx) {
+            self.discard_old_disk(&old_disks::possibly_closed(&self.cx, answer));
+        }
+        let peers = self.cx.members.peers_mut();
+        peers.note_retired(from, sender, &answer.retired);
+        let needs_transfer = self.anti_entropy.note_extent(&self.cx, from, answer.extent);
+        // The reply may contain deltas that build on data that this node has just discarded.
+        if answer.to != self.cx.local.id() {
+            return;
+        }
+        let mut grew = false;
+        for listing in &answer.listings {
+            grew |= self.join(listing);
+        }
+        // The reply may have revealed that this node has lost events of its own. A reply to the old
+        // replica ID proves nothing for the next one.
+        if answer.to == self.cx.local.id() {
+            self.note_merged(origin, answer);
+            self.ask_for_more(from, answer, grew, needs_transfer);
+        }
+    }
+
+    /// Records what a merged reply proves.
+    fn note_merged(&mut self, origin: &Origin<'_>, answer: &SyncAnswer<P::Cell>) {
+        if matches!(self.state(), State::Copying | State::Entering) {
+            self.close_writers_that_others_closed();
+        }
+        let (cx, sender) = (&mut self.cx, origin.sender);
+        let from = crate::node_of(sender);
+        if let Some(promises) = &answer.promises {
+            self.gc.merge(promises);
+        }
+        // A rejoining peer may know less than it did before its restart.
+        if answer.extent == Extent::Complete && !answer.returning {
+            cx.members
+                .peers_mut()
+                .note_complete(from, sender, origin.view);
+        }
+        if P::EXPIRES && answer.extent == Extent::Complete && answer.reconciled {
+            let (base, unix_ms) = (
+                answer.knowledge.base().clone(),
+                origin.unix_ms.min(cx.now.unix_ms),
+            );
+            cx.members
+                .peers_mut()
+                .note_copied(from, sender, Copied { base, unix_ms });
+        }
+        if let Some(recovery) = self.lifecycle.recovery_mut() {
+            recovery.note_peer_state(from, answer.reconciled || answer.returning);
+            if recovery.note_source(cx, sender, answer, (origin.clock, origin.is_sealed)) {
+                self.coordinator.import_operations(cx, &answer.operations);
+            }
+        }
+    }
+
+    /// Sends the request that follows a merged reply. `grew` says whether the reply had anything new.
+    fn ask_for_more(
+        &mut self,
+        from: NodeId,
+        answer: &SyncAnswer<P::Cell>,
+        grew: bool,
+        needs_transfer: bool,
+    ) {
+        let cx = &mut self.cx;
+        // A partial reply with nothing new is a duplicate, or was overtaken. If each copy caused
+        // another request, the copies would multiply with every part.
+        if answer.extent == Extent::Part && grew {
+            cx.request_entries(from);
+        } else if let Some(recovery) = self.lifecycle.recovery_mut() {
+            recovery.follow_up(cx, from, answer.extent);
+        } else if let Some(copying) = self.lifecycle.copying_mut() {
+            match answer.extent {
+                Extent::Complete if answer.reconciled => copying.note_complete(),
+                _ if needs_transfer => copying.note_truncated(),
+                _ => {}
+            }
+        } else if needs_transfer {
+            self.anti_entropy.start_transfer(cx, from);
+        }
+    }
+
+    /// Closes the writers that another replica has closed, if all their surviving events are here.
+    ///
+    /// Otherwise only a full state transfer would bring this node level with that replica.
+    fn close_writers_that_others_closed(&mut self) {
+        let replica = self.cx.local.replica();
+        let (base, closed) = (replica.knowledge().base(), replica.closed());
+        let missing = closed.left().difference(base);
+        let is_due =
+            |id: &ReplicaId| !base.includes_prefix(*id, u64::MAX) && missing.last_counter(*id) == 0;
+        let writers: BTreeSet<ReplicaId> = closed.writers().filter(is_due).collect();
+        if !writers.is_empty() {
+            self.cx.local.close(&writers);
+        }
+    }
+
+    /// Joins a chunk of a full state transfer, and requests the next one.
+    ///
+    /// A chunk is valid on its own, so one from an earlier transfer is joined too.
+    pub(super) fn handle_chunk(
+        &mut self,
+        from: NodeId,
+        cut: &Cut<Bytes>,
+        listings: &[StoreListing<P::Cell>],
+        next: Option<Cut<Bytes>>,
+        closed: &Closed,
+    ) {
+        self.merge_closed(closed);
+        for listing in listings {
+            self.cx.counters.transfer_chunks += 1;
+            self.join(listing);
+        }
+        if let Some(copying) = self.lifecycle.copying_mut() {
+            let bytes = listings.iter().map(copied_bytes::<P>).sum();
+            return copying.note_chunk(from, (cut, next), bytes);
+        }
+        let Some(recovery) = self.lifecycle.recovery_mut() else {
+            let cx = &mut self.cx;
+            return self.anti_entropy.continue_transfer(cx, from, cut, next);
+        };
+        if recovery.note_chunk(cut, next) {
+            self.advance_recovery();
+        }
+    }
+
+    /// Merges a peer's record of closed writers. A record with an unfenced writer is invalid.
+    fn merge_closed(&mut self, closed: &Closed) {
+        if !closed.writers().all(|id| self.cx.members.is_fenced(id)) {
+            return;
+        }
+        self.discard_old_disk(closed);
+        if self.cx.local.merge_closed(closed) {
+            self.coordinator.abort_lost_sessions(&mut self.cx);
+        }
+    }
+
+    /// Discards all local data if it contains an event that `closed` declares lost.
+    fn discard_old_disk(&mut self, closed: &Closed) {
+        if old_disks::holds_lost_events(&self.cx, closed) {
+            self.cx.counters.old_disks_given_up += 1;
+            self.give_up_everything();
+        }
+    }
+}
+
+/// Returns what a listing counts against a learner's rate limit.
+fn copied_bytes<P: Policy>(listing: &StoreListing<P::Cell>) -> usize {
+    let bytes = |key, cell| anti_entropy::weight::<P>(key, cell) + BYTES_PER_KEY;
+    match listing {
+        Listing::Key(listing) => bytes(listing.key(), listing.cell()),
+        Listing::Interval(listing) => listing.cells().iter().map(|(k, c)| bytes(k, c)).sum(),
+    }
+}

@@ -1,0 +1,85 @@
+//! What a replica must know before it serves a new epoch.
+//!
+//! A replica is *whole* if it has everything that its seat has ever acknowledged. It has *sealed* an
+//! epoch once it has adopted a later one. A whole replica enters the new epoch when it has the
+//! events, idempotency keys and fences of enough whole, sealed replicas of the previous epoch, or
+//! of one replica that has entered. A replica that is not whole recovers as after any loss of data.
+
+use crdt::{CausalContext, Lattice as _};
+use std::collections::BTreeMap;
+
+use crate::protocol::message::SyncAnswer;
+use crate::protocol::partition::context::Context;
+use crate::protocol::partition::membership::Retired;
+use crate::{NodeId, Policy};
+
+/// The number of ticks for which a node relies on event logs alone. One source's log often covers
+/// what another's does not, and a full state transfer would keep requests waiting.
+const LOG_TICKS: u32 = 4;
+
+/// The additional state of a whole replica that catches up with a new epoch.
+#[derive(Debug, Default)]
+pub(super) struct Entering {
+    /// Whether the data is a learner's copy. The node then was no replica of the previous epoch.
+    pub(super) is_newcomer: bool,
+    /// For each source, whether it has entered the epoch, and the incarnations that it has retired.
+    sources: BTreeMap<NodeId, (bool, Retired)>,
+    /// The events that any source has reported.
+    pub(super) reported: CausalContext,
+    ticks: u32,
+}
+
+impl Entering {
+    pub(super) fn new(is_newcomer: bool) -> Self {
+        Self {
+            is_newcomer,
+            ..Self::default()
+        }
+    }
+
+    pub(super) const fn has_waited(&self) -> bool {
+        self.ticks > LOG_TICKS
+    }
+
+    pub(super) fn has_entered(&self, source: NodeId) -> bool {
+        self.sources
+            .get(&source)
+            .is_some_and(|(entered, _)| *entered)
+    }
+
+    pub(super) fn retired_by(&self, source: NodeId) -> Option<&Retired> {
+        self.sources.get(&source).map(|(_, retired)| retired)
+    }
+
+    /// Returns how many sealed replicas count with the sources in `covered`, and how many must.
+    pub(super) fn progress<P: Policy>(
+        &self,
+        cx: &Context<P>,
+        covered: &[NodeId],
+    ) -> (usize, usize) {
+        let has_entered = covered.iter().any(|source| self.has_entered(*source));
+        let Some((former, seals)) = cx.members.former().filter(|_| !has_entered) else {
+            return (usize::from(has_entered), 1);
+        };
+        let own = (!self.is_newcomer).then_some(&cx.config.node);
+        let sealed = covered.iter().chain(own);
+        (sealed.filter(|node| former.contains(**node)).count(), seals)
+    }
+
+    pub(super) const fn tick(&mut self) {
+        self.ticks = self.ticks.saturating_add(1);
+    }
+
+    pub(super) fn note_source<C>(&mut self, from: NodeId, answer: &SyncAnswer<C>) {
+        let source = (answer.reconciled, answer.retired.clone());
+        self.sources.insert(from, source);
+    }
+
+    pub(super) fn note_events(&mut self, base: &CausalContext) {
+        self.reported.join(base);
+    }
+
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&NodeId) -> bool) {
+        self.sources.retain(|source, _| is_kept(source));
+    }
+}
