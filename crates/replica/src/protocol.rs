@@ -70,11 +70,13 @@ pub(crate) mod stand_in;
 
 pub use checksum::checksum;
 pub use clock::Now;
+pub(crate) use layout_agent::Known;
 pub use layout_agent::LayoutMessage;
 pub use message::{
     Envelope, Extent, HintMessage, Message, StoreListing, StoredCell, SyncAnswer, map_values,
     visit_values,
 };
+pub(crate) use node::is_for_stand_in;
 pub use node::{Header, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester, Start};
 pub use partition::{
     Counters, Explanation, Output, Partition, Ready, State, Status, TombstoneReport,

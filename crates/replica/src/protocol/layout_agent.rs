@@ -83,7 +83,8 @@ pub(crate) struct LayoutAgent {
     /// When each node was last sent the current layout.
     told: BTreeMap<NodeId, u64>,
     unreachable: BTreeSet<NodeId>,
-    started_ms: u64,
+    /// When the node stops doubting its layout even if members are silent.
+    doubt_ends_ms: Option<u64>,
     next_tick_ms: u64,
     /// The node that the latest tick sent the version to.
     last_told: NodeId,
@@ -91,7 +92,7 @@ pub(crate) struct LayoutAgent {
 }
 
 impl Known {
-    fn new(layout: Arc<Layout>, is_doubted: bool) -> Self {
+    pub(crate) fn new(layout: Arc<Layout>, is_doubted: bool) -> Self {
         let members = layout.members().filter(|_| layout.version() > 0);
         Self {
             members: members.map(|(node, _)| node).collect(),
@@ -146,6 +147,12 @@ impl LayoutAgent {
             Start::Recover => true,
         };
         let layout = stored.unwrap_or_else(|| Layout::first(config));
+        // Version 0.1.0 never replies, and needs three nodes. A sole member has no node to ask, and
+        // its stored layout is old only if the cluster grew just before the crash.
+        let may_be_released = layout.version() == 0 && config.nodes >= 3;
+        let is_alone = is_upgraded && layout.members().count() == 1;
+        let patience_ms = (may_be_released || is_alone).then_some(config.restart_patience_ms);
+        let doubt_ends_ms = patience_ms.map(|ms| now.elapsed_ms.saturating_add(ms));
         let mut store = Store::new(config, random);
         if let Some(storage) = storage {
             store.load((start, storage), is_doubted, now)?;
@@ -162,7 +169,7 @@ impl LayoutAgent {
             heard: BTreeSet::new(),
             told: BTreeMap::new(),
             unreachable: BTreeSet::new(),
-            started_ms: now.elapsed_ms,
+            doubt_ends_ms,
             next_tick_ms: now.elapsed_ms,
             last_told: config.node,
             outputs: Vec::new(),
@@ -300,10 +307,7 @@ impl LayoutAgent {
     }
 
     fn tick(&mut self, now: Now) {
-        // Version 0.1.0 never replies, and a cluster of that version has at least three nodes.
-        let waited_ms = now.elapsed_ms.saturating_sub(self.started_ms);
-        let may_be_released = self.known.layout.version() == 0 && self.config.nodes >= 3;
-        if may_be_released && waited_ms >= self.config.restart_patience_ms {
+        if self.doubt_ends_ms.is_some_and(|ms| now.elapsed_ms >= ms) {
             self.stop_doubting(now);
         }
         if self.known.is_doubted {
@@ -356,6 +360,7 @@ impl LayoutAgent {
         self.known = Known::new(layout, self.known.is_doubted);
         self.is_unsaved = true;
         self.told.clear();
+        self.doubt_ends_ms = None;
         self.follow(false, now);
         self.advance_plans(now);
         true

@@ -22,6 +22,7 @@ pub use behind::Requester;
 use forwarding::Forwards;
 use layouts::Layouts;
 pub use message::{Header, MessageOf, NodeMessage};
+pub(crate) use replication::is_for_stand_in;
 use routing::Waiting;
 use serving::{Asked, Serving};
 pub use starting::Start;

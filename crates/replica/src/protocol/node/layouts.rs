@@ -24,6 +24,8 @@ pub(super) struct Layouts {
     pub(super) failed: BTreeSet<PartitionId>,
     /// When the next chunk may be requested. `None` if no partition is copying.
     pub(super) copy_due_ms: Option<u64>,
+    /// The rate from which `copy_due_ms` was computed, in bytes per second.
+    copy_rate: u64,
     /// Whether a second keyspace has to be heard before this node reports.
     is_leading: bool,
     has_skipped_report: bool,
@@ -39,6 +41,7 @@ impl Layouts {
             removals: BTreeMap::new(),
             failed: BTreeSet::new(),
             copy_due_ms: None,
+            copy_rate: 0,
             is_leading: false,
             has_skipped_report: false,
             random,
@@ -236,7 +239,11 @@ impl<P: Policy> Node<P> {
             .values()
             .any(|p| p.state() == State::Copying);
         if let Some(layouts) = &mut self.layouts {
-            let due_ms = layouts.copy_due_ms.unwrap_or(now.elapsed_ms);
+            // A pause that an earlier rate has caused ends when the rate changes.
+            let rate = known.layout.copy_bytes_per_second();
+            let is_same_rate = std::mem::replace(&mut layouts.copy_rate, rate) == rate;
+            let due_ms = layouts.copy_due_ms.filter(|_| is_same_rate);
+            let due_ms = due_ms.unwrap_or(now.elapsed_ms);
             layouts.copy_due_ms = is_copying.then_some(due_ms);
         }
         if known.layout.version() > 0 {
