@@ -9,6 +9,7 @@
 use redb::{ReadTransaction, TableError, WriteTransaction};
 
 use super::entry::{Piece, TableName};
+use super::record::{LAYOUT, note_layout};
 use super::tables::ReadError;
 
 /// The smallest page that a head fills. Below this size, a second entry costs more than it saves.
@@ -40,6 +41,9 @@ impl<'t> TableWriter<'t> {
         transaction: &'t WriteTransaction,
         name: &'t TableName,
     ) -> Result<Self, redb::Error> {
+        if name.place() == Some(LAYOUT) {
+            note_layout(transaction)?;
+        }
         let table = transaction.open_table(name.definition())?;
         Ok(Self {
             transaction,

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::cluster::ConflictPolicy;
-use crate::disk::Standing;
+use crate::disk::{Standing, StoreError};
 
 const CLUSTER: ClusterId = ClusterId(7);
 

@@ -1,17 +1,25 @@
 //! The store's state record, which has a table of its own.
 
 use redb::{Database, ReadableDatabase as _, TableDefinition, TableError, WriteTransaction};
+use replica::PartitionId;
 use std::path::Path;
 
 use super::entry::TableName;
 use super::state::{FORMAT, Life, StoreState};
-use super::{StoreError, StoreOwner};
+use super::{Space, StoreError, StoreOwner};
 
 /// The table of the record.
 pub(super) const RECORD_TABLE: &str = "store";
 
 /// The key of the record.
 pub(super) const STATE_KEY: &[u8] = b"state";
+
+/// The key of an entry beside the record, which exists once any table has held the layout. A salvage
+/// needs it if the names of the tables are unreadable.
+pub(super) const HAS_LAYOUT_KEY: &[u8] = b"has layout";
+
+/// The partition that stores the layout.
+pub(super) const LAYOUT: (Space, PartitionId) = (Space::Strings, PartitionId::LAYOUT);
 
 const RECORD: TableDefinition<'static, &'static [u8], &'static [u8]> =
     TableDefinition::new(RECORD_TABLE);
@@ -43,6 +51,14 @@ pub(super) fn put_state(
     let name = TableName::of(RECORD_TABLE.to_owned());
     let mut table = transaction.open_table(RECORD)?;
     table.insert(STATE_KEY, name.seal(STATE_KEY, &bytes).as_slice())?;
+    Ok(())
+}
+
+/// Records that the store has a layout.
+pub(super) fn note_layout(transaction: &WriteTransaction) -> Result<(), redb::Error> {
+    let sealed = TableName::of(RECORD_TABLE.to_owned()).seal(HAS_LAYOUT_KEY, &[]);
+    let mut table = transaction.open_table(RECORD)?;
+    table.insert(HAS_LAYOUT_KEY, sealed.as_slice())?;
     Ok(())
 }
 

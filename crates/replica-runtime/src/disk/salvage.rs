@@ -10,7 +10,7 @@
 //! is corrupt. Without the record, it is unknown how the last run ended. The journal may hold later
 //! changes of any partition.
 //!
-//! If the layout may have been lost, the new store is marked as incomplete. A node with an intact
+//! If the layout is lost, the new store is marked as incomplete. A node with an intact
 //! store would take a missing layout for layout 0, and serve with replicas that have left.
 
 mod check;
@@ -28,7 +28,9 @@ use super::changes::Changes;
 use super::engine::guarded_open;
 use super::entry::TableName;
 use super::journal::{JOURNAL_TABLE, replay};
-use super::record::{RECORD_TABLE, STATE_KEY, put_state, read_life};
+use super::record::{
+    HAS_LAYOUT_KEY, LAYOUT, RECORD_TABLE, STATE_KEY, note_layout, put_state, read_life,
+};
 use super::state::Life;
 use super::tables::put_rows;
 use super::{Space, Standing, StoreError, StoreOwner};
@@ -42,15 +44,13 @@ const CACHE_BYTES: usize = 16 << 20;
 /// A partition of a keyspace.
 pub(super) type Place = (Space, PartitionId);
 
-/// The partition that stores the layout.
-const LAYOUT: Place = (Space::Strings, PartitionId::LAYOUT);
-
 /// A corrupt store whose state record is intact.
 pub(super) struct Salvage<'p, F> {
     pages: Pages<F>,
     path: &'p Path,
     owner: StoreOwner,
     life: Life,
+    has_layout: bool,
     tables: BTreeMap<Place, Vec<(TableName, Option<Tree>)>>,
     /// The journalled changes that have not reached the tables.
     later: Changes,
@@ -115,7 +115,7 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
                 _ => return Ok(None),
             }
         }
-        let Some(stored) = record
+        let Some((stored, is_marked)) = record
             .map(|tree| read_record(&mut pages, tree))
             .transpose()
             .map_err(io)?
@@ -145,6 +145,7 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
             path,
             owner,
             life,
+            has_layout: is_marked || tables.contains_key(&LAYOUT),
             tables,
             later,
             gaps,
@@ -168,14 +169,15 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
                 .create_with_backend(medium)
                 .map_err(|e| StoreError::opening(to, e))?;
             let transaction = database.begin_write().map_err(|e| written(e.into()))?;
-            let may_have_layout =
-                self.tables.contains_key(&LAYOUT) || self.may_have_more_tables(LAYOUT);
             let saved = self.save_all(&transaction).map_err(|stop| match stop {
                 Stop::Source(error) => StoreError::io(self.path, error),
                 Stop::Target(error) => written(error),
                 Stop::Damaged => unreachable!("damage makes a partition lost, and nothing else"),
             })?;
-            let is_layout_lost = may_have_layout && !saved.contains(&LAYOUT);
+            if saved.contains(&LAYOUT) {
+                note_layout(&transaction).map_err(written)?;
+            }
+            let is_layout_lost = self.has_layout && !saved.contains(&LAYOUT);
             let life = match self.life.standing() {
                 Standing::Intact if is_layout_lost => Life::RunningUnsynced,
                 _ => self.life,
@@ -268,15 +270,19 @@ impl Visit for TableList {
     }
 }
 
-/// Reads the only entry of the state record's table.
-fn read_record<F: Read + Seek>(pages: &mut Pages<F>, tree: Tree) -> io::Result<Option<Vec<u8>>> {
-    struct Record(Vec<u8>);
+/// Reads the state record, and whether the store has a layout.
+fn read_record<F: Read + Seek>(
+    pages: &mut Pages<F>,
+    tree: Tree,
+) -> io::Result<Option<(Vec<u8>, bool)>> {
+    struct Record(Vec<u8>, bool);
     impl Visit for Record {
         type Stop = io::Error;
         fn entry(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
             if key == STATE_KEY {
                 self.0 = value.to_vec();
             }
+            self.1 |= key == HAS_LAYOUT_KEY;
             Ok(())
         }
         // A missing record fails the checksum test later.
@@ -284,9 +290,9 @@ fn read_record<F: Read + Seek>(pages: &mut Pages<F>, tree: Tree) -> io::Result<O
             Ok(())
         }
     }
-    let mut record = Record(Vec::new());
+    let mut record = Record(Vec::new(), false);
     pages.visit(tree, &mut record)?;
-    Ok((!record.0.is_empty()).then_some(record.0))
+    Ok((!record.0.is_empty()).then_some((record.0, record.1)))
 }
 
 /// Reads the changes in the journal, or returns `None` if the journal is corrupt.

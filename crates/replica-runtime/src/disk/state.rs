@@ -23,7 +23,7 @@ pub enum Standing {
 /// The reason why a node cannot keep its incarnation although its store has data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HeadStart {
-    /// The last run had a weak sync policy and did not shut down cleanly, or corruption may have
+    /// The last run had a weak sync policy and did not shut down cleanly, or corruption has
     /// destroyed the layout.
     UncleanStop,
     /// The store was restored from a snapshot.

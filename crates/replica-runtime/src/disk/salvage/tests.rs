@@ -277,6 +277,46 @@ fn of_a_store_without_one_of_its_pages_each_partition_is_as_it_was_or_lost() {
     assert!(tally.nothing_saved > 0, "{tally:?}");
 }
 
+#[test]
+fn store_that_has_lost_its_layout_is_not_intact() {
+    let medium = Medium::default();
+    let mut store = open(medium.clone()).expect("it opens");
+    let batch = |id| {
+        let key = if id == LAYOUT.1 { "layout" } else { "key" };
+        let changes = vec![(Table::Meta, key.into(), Some(vec![1]))];
+        (Space::Strings, id, WriteBatch { changes })
+    };
+    // With these, the name of the layout's table is on another page than that of the state record.
+    let ids = (100..200).map(PartitionId).chain([LAYOUT.1]);
+    let batches: Vec<_> = ids.map(batch).collect();
+    store.start(&batches).expect("it starts");
+    store.close().expect("it closes");
+    let (bytes, mut kept, mut lost_alone, mut lost_with_others) = (medium.bytes(), 0, 0, 0);
+    for page in (0..bytes.len()).step_by(PAGE) {
+        let has = |text: &[u8]| {
+            bytes[page..page + PAGE]
+                .windows(text.len())
+                .any(|it| it == text)
+        };
+        if !has(b"strings/") && !has(b"layout") {
+            continue;
+        }
+        let mut altered = bytes.clone();
+        altered[page..page + PAGE].fill(0);
+        let Some((store, saved)) = saved(&altered) else {
+            continue;
+        };
+        let is_intact = store.standing() == Standing::Intact;
+        assert_eq!(is_intact, saved.contains(&LAYOUT), "page {}", page / PAGE);
+        match (is_intact, saved.len() == batches.len() - 1) {
+            (true, _) => kept += 1,
+            (false, true) => lost_alone += 1,
+            (false, false) => lost_with_others += 1,
+        }
+    }
+    assert!(kept > 0 && lost_alone > 0 && lost_with_others > 0);
+}
+
 /// A write that the disk has reported and not made leaves what was there before: a page that was right once.
 #[test]
 fn a_page_of_an_older_commit_in_the_place_of_a_newer_one_is_damage() {
