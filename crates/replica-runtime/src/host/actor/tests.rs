@@ -1,4 +1,6 @@
-use replica::{Command, Config, Level, Lww, MessageOf, Node, NodeMessage, Outcome, Request};
+use replica::{
+    Command, Config, Level, Lww, MessageOf, Node, NodeMessage, NodeOutput, Outcome, Request, Start,
+};
 use std::sync::{Mutex, OnceLock};
 use std::task::{Context, Waker};
 use tokio::sync::oneshot;
@@ -269,6 +271,36 @@ fn failed_commit_releases_nothing_and_the_node_stops_serving() {
     }
     assert_eq!(log.events(), ["commit"]);
     assert_eq!(log.mailbox().control().state(), NodeState::Failed);
+}
+
+#[test]
+fn layout_message_overtakes_a_full_inbox() {
+    let config = Config::new(NodeId(2), 3);
+    let opened = Node::<Lww>::open(config, Start::Bootstrap, |_| None, 1, Now::default());
+    let mut peer = opened.expect("valid");
+    peer.handle_upgraded();
+    peer.handle_reachable(NODE, true, Now::default());
+    let sent = peer.take_ready().outputs.into_iter();
+    let mut messages = sent.filter_map(|output| match output {
+        NodeOutput::Send { message, .. } => Some(message).filter(Single::<Lww>::is_urgent),
+        NodeOutput::Reply { .. } => None,
+    });
+    let limits = InboxLimits {
+        inputs: 1,
+        ..InboxLimits::default()
+    };
+    let (mut actor, log) = actor(limits, |_| ());
+    let _fills_the_inbox = log.ask(put("a"));
+    log.mailbox()
+        .deliver(NodeId(2), messages.next().expect("a layout message"), 0);
+    assert!(matches!(
+        actor.next_input(),
+        Some((Input::Message(_, NodeMessage::Layout(_)), _))
+    ));
+    assert!(matches!(
+        actor.next_input(),
+        Some((Input::Request { .. }, _))
+    ));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 mod certificates;
 mod dns;
 mod links;
+mod members;
 mod strangers;
 
 use super::*;
