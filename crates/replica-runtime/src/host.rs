@@ -191,8 +191,9 @@ impl Host {
 
     /// Returns the node's lifecycle state.
     pub fn state(&self) -> NodeState {
-        match self.control() {
-            Some(control) => control.state(),
+        match self.control().map(Control::state) {
+            Some(NodeState::Up | NodeState::Recovering) if self.is_joining() => NodeState::Starting,
+            Some(state) => state,
             None if *self.is_stopping.borrow() => NodeState::Stopped,
             None => NodeState::Starting,
         }

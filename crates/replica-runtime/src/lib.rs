@@ -39,6 +39,7 @@
 //! |---|---|
 //! | Choose peers, storage, TLS, sharding or gossip | [`Builder`] |
 //! | Set a request's level, timeout, session or idempotency key | [`Call`] |
+//! | Add, remove or replace nodes | [`Builder::join`], [`Node::plan`] |
 //! | Watch keys for changes | [`Node::subscribe`] |
 //! | Monitor a node | [`Node::status`], and [`tracing`] events |
 //! | Start a cluster in a test | [`testing::Cluster`] |
@@ -53,12 +54,15 @@ mod node;
 pub mod testing;
 mod value;
 
+#[doc(no_inline)]
+pub use replica::layout::{Change, Layout, LayoutStatus, Plan};
 pub use replica::policies::expiring::Ttl;
 #[doc(no_inline)]
 pub use replica::{Bytes, Level, NodeId, RequestError, Session, SubscriptionError};
 pub use {crdt, replica};
 
-pub use host::NodeState;
+pub use cluster::JoinError;
+pub use host::{LayoutError, NodeState};
 pub use node::{
     Builder, Call, Error, IdempotencyKey, Mismatch, Node, PeerStatus, StartError, Status,
     Subscription,

@@ -5,7 +5,9 @@ mod call;
 mod engine;
 mod error;
 mod identity;
+mod layouts;
 mod machine;
+mod place;
 mod service;
 mod status;
 mod steps;
@@ -14,11 +16,12 @@ mod subscription;
 
 use bytes::Bytes;
 use crdt::{Cut, Interval, Timestamp};
-use replica::{Guarantees, Lww, NodeId, Policy, Session};
+use replica::{Guarantees, Lww, NodeId, Policy, RequestError, Session};
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
+use tokio::time::{self, Instant};
 
 pub use builder::Builder;
 pub(crate) use call::Context;
@@ -102,7 +105,19 @@ impl<V: Value> Node<V> {
     /// # Errors
     /// Fails if the node is not serving.
     pub async fn local_keys(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<Bytes>, Error> {
-        let prefix = key(prefix);
+        let timeout = Duration::from_millis(self.engine.config.request_timeout_ms);
+        let (prefix, started) = (key(prefix), Instant::now());
+        loop {
+            match self.collect_keys(prefix.clone()).await {
+                Err(Error::Request(RequestError::Moving { .. })) if started.elapsed() < timeout => {
+                    time::sleep(engine::FIRST_PAUSE).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn collect_keys(&self, prefix: Bytes) -> Result<Vec<Bytes>, Error> {
         let keys = self.engine.mailbox()?.inspect(move |machine| {
             let (mut keys, unix_ms) = (Vec::new(), unix_ms());
             let rest = Interval::new(Cut::Before(prefix.clone()), Cut::AboveAll);

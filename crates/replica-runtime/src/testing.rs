@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
-use crate::{Builder, Node, Value};
+use crate::{Builder, Change, LayoutError, Node, Value};
 
 /// A cluster in this process whose nodes talk over TCP on loopback ports.
 ///
@@ -27,6 +27,8 @@ pub struct Cluster<V: Value> {
     /// The sockets stay open while a node is stopped, so that no other program takes its port.
     listeners: Vec<TcpListener>,
     nodes: Vec<Option<Node<V>>>,
+    /// The number of nodes that the cluster was started with.
+    founders: u32,
     configure: Box<dyn Fn(u32, Builder) -> Builder + Send + Sync>,
 }
 
@@ -42,10 +44,9 @@ impl<V: Value> Cluster<V> {
         nodes: u32,
         configure: impl Fn(u32, Builder) -> Builder + Send + Sync + 'static,
     ) -> Self {
-        let bind =
-            |_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a loopback port is free");
         let mut cluster = Self {
-            listeners: (0..nodes).map(bind).collect(),
+            listeners: (0..nodes).map(|_| bind()).collect(),
+            founders: nodes,
             nodes: (0..nodes).map(|_| None).collect(),
             configure: Box::new(configure),
         };
@@ -58,6 +59,34 @@ impl<V: Value> Cluster<V> {
                 .unwrap_or_else(|error| panic!("{} is not ready: {error}", node.id()));
         }
         cluster
+    }
+
+    /// Starts a node with the next ID, waits until it is ready, and returns the ID. The node forwards
+    /// all requests until a [plan](Node::plan) adds it.
+    pub async fn join(&mut self) -> u32 {
+        self.listeners.push(bind());
+        self.nodes.push(None);
+        let id = self.nodes.len() as u32;
+        self.restart(id).await;
+        let ready = self.node(id).ready().await;
+        ready.unwrap_or_else(|error| panic!("node {id} is not ready: {error}"));
+        id
+    }
+
+    /// Plans and applies `change` through the first running node, and waits until every running node
+    /// knows that it is complete.
+    ///
+    /// # Errors
+    /// Fails if the change is refused, or no node runs.
+    pub async fn change(&self, change: Change) -> Result<(), LayoutError> {
+        let first = self.nodes().next().ok_or(LayoutError::NotRunning)?;
+        first.apply_plan(first.plan(change).await?).await?;
+        let version = first.settled().await?.version();
+        for node in self.nodes() {
+            let control = node.layout_control().await?;
+            control.layout_when(|it| it.version() >= version).await?;
+        }
+        Ok(())
     }
 
     /// Returns a running node. Panics if it is stopped.
@@ -80,12 +109,21 @@ impl<V: Value> Cluster<V> {
     }
 
     /// Returns the builder of a node, for example to start a stopped node with another value type.
+    ///
+    /// Once the cluster has grown, the node joins through a running member.
     pub fn builder(&self, id: u32) -> Builder {
         let listener = self.listeners[self.index(id)]
             .try_clone()
             .expect("a socket can be shared");
-        let peers = (1..=self.nodes.len() as u32).map(|id| (id, self.address(id)));
-        (self.configure)(id, Node::builder(id).peers(peers).listener(listener))
+        let mut builder = Node::builder(id).listener(listener);
+        if id <= self.founders {
+            builder = builder.peers((1..=self.founders).map(|id| (id, self.address(id))));
+        }
+        let has_grown = self.nodes.len() as u32 > self.founders;
+        if let Some(seed) = self.seed_for(id).filter(|_| has_grown) {
+            builder = builder.join(self.address(seed));
+        }
+        (self.configure)(id, builder)
     }
 
     /// Shuts a node down, if it runs.
@@ -111,6 +149,16 @@ impl<V: Value> Cluster<V> {
         }
     }
 
+    /// Returns a running member other than the node `id`.
+    fn seed_for(&self, id: u32) -> Option<u32> {
+        let is_member = |node: &&Node<V>| {
+            let layout = node.layout();
+            layout.is_some_and(|layout| layout.member(node.id()).is_some())
+        };
+        let mut members = self.nodes().filter(is_member).map(|node| node.id().0);
+        members.find(|member| *member != id)
+    }
+
     fn index(&self, id: u32) -> usize {
         let nodes = self.nodes.len();
         assert!(
@@ -119,6 +167,10 @@ impl<V: Value> Cluster<V> {
         );
         id as usize - 1
     }
+}
+
+fn bind() -> TcpListener {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a loopback port is free")
 }
 
 impl<V: Value> fmt::Debug for Cluster<V> {

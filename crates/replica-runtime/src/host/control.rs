@@ -43,7 +43,8 @@ pub enum Signal {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum NodeState {
-    /// The node is loading its store, or waits for the other nodes of a new cluster.
+    /// The node is loading its store, waits for the other nodes of a new cluster, or has yet to
+    /// learn the layout of the cluster that it joins.
     Starting,
     /// The node is catching up with other replicas, and serves no requests for their keys yet.
     Recovering,

@@ -179,13 +179,17 @@ impl Host {
         })
     }
 
+    /// Returns whether the node has yet to learn the layout of its invitation.
+    pub(super) fn is_joining(&self) -> bool {
+        self.membership.invited_at > 0 && self.layout().is_none()
+    }
+
     /// Returns the layout, or the reason why the node has none.
     pub(crate) fn current_layout(&self) -> Result<Arc<Layout>, LayoutError> {
         let is_running = matches!(self.state(), NodeState::Up | NodeState::Recovering);
         let control = self.control().filter(|_| is_running);
         let control = control.ok_or(LayoutError::NotRunning)?;
-        control.layout().ok_or(ApplyError::Fixed)?;
-        self.layout().ok_or(LayoutError::NotRunning)
+        Ok(control.layout().ok_or(ApplyError::Fixed)?)
     }
 
     /// Passes the members of the current layout, and of each later one, to the transport.

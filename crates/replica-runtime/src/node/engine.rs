@@ -16,7 +16,7 @@ use crate::net::Transport;
 use crate::value::Writers;
 
 /// The first and the longest pause before a request that found too few nodes is tried again.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
+pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long a node that shuts down waits to reply to forwarded requests.
@@ -40,7 +40,8 @@ impl<P: Policy> Engine<P> {
         if let Some(cause) = self.start_error.get() {
             return Err(Error::Failed(cause.clone()));
         }
-        let peers = self.host.peers().iter().copied();
+        let peers = self.host.current_peers();
+        let peers = peers.iter().copied();
         let mismatch = |peer| {
             Some(Error::Mismatch {
                 peer,
@@ -70,13 +71,9 @@ impl<P: Policy> Engine<P> {
     }
 
     pub(super) async fn ready(&self) -> Result<(), Error> {
-        let config = &self.config;
-        let quorum = config.write_quorum.max(config.read_quorum) as usize;
         loop {
             match self.mailbox().map(|mailbox| mailbox.control().state()) {
-                Ok(NodeState::Up)
-                    if config.gossip.is_some() || self.host.reachable_count() + 1 >= quorum =>
-                {
+                Ok(NodeState::Up) if self.config.gossip.is_some() || self.host.reaches_quorum() => {
                     return Ok(());
                 }
                 Ok(NodeState::Failed) => {
@@ -139,6 +136,17 @@ impl<P: Policy> Engine<P> {
             }
             Err(_) => Err(Error::Stopped),
         }
+    }
+
+    /// Returns whether this node is a replica of `key` in its latest layout.
+    pub(crate) fn replicates(&self, key: &[u8]) -> bool {
+        let placement = self.config.placement();
+        let partition = placement.partition_of(key);
+        let owners = match self.host.layout() {
+            Some(layout) => layout.owners(partition),
+            None => placement.owners(partition),
+        };
+        owners.contains(&self.node())
     }
 
     const fn node(&self) -> NodeId {

@@ -4,6 +4,7 @@ use replica::{ConfigError, NodeId, RequestError, TokenTooLarge};
 use std::io;
 
 use super::Mismatch;
+use crate::cluster::JoinError;
 use crate::disk::NodeDirError;
 use crate::host::BeginError;
 use crate::net::tcp::TransportError;
@@ -75,11 +76,13 @@ impl Error {
 
     /// Returns whether the request changed nothing, and can succeed once more nodes are up.
     pub(super) const fn is_transient(&self) -> bool {
-        use RequestError::{NoMajority, Recovering, Unreachable};
+        use RequestError::{Moving, NoMajority, Recovering, Unreachable};
         let is_unavailable = matches!(
             self,
             Self::NoCluster { .. }
-                | Self::Request(Recovering { .. } | NoMajority { .. } | Unreachable { .. })
+                | Self::Request(
+                    Recovering { .. } | Moving { .. } | NoMajority { .. } | Unreachable { .. }
+                )
         );
         is_unavailable && !self.may_take_effect()
     }
@@ -92,8 +95,11 @@ pub enum StartError {
     /// The protocol settings are invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The node IDs of the cluster are not 1, 2, 3 and so on.
-    #[error("the nodes must be numbered from 1 without gaps or duplicates, but they are {ids:?}")]
+    /// The IDs of the founding nodes are not 1, 2, 3 and so on.
+    #[error(
+        "the nodes of a new cluster must be numbered from 1 without gaps or duplicates, but they \
+         are {ids:?}; to add a node to a running cluster, call `join`"
+    )]
     NodeIds {
         /// The IDs of this node and its peers.
         ids: Vec<u32>,
@@ -101,6 +107,9 @@ pub enum StartError {
     /// The builder was given no address for this node.
     #[error("{0} has no address to listen on: call `listen`, or include it in `peers`")]
     NoAddress(NodeId),
+    /// The node cannot join the cluster of the given member.
+    #[error(transparent)]
+    Join(#[from] JoinError),
     /// The TCP transport cannot start.
     #[error(transparent)]
     Tcp(#[from] TransportError),
@@ -110,8 +119,8 @@ pub enum StartError {
     /// A custom transport cannot start.
     #[error("the transport cannot start: {0}")]
     Transport(#[source] io::Error),
-    /// The stored data was written with another value type or other settings.
-    #[error("this node cannot use its stored data: {0}")]
+    /// The stored data, or the cluster to join, has another value type or other settings.
+    #[error("this node does not fit its stored data or its cluster: {0}")]
     Mismatch(#[from] Mismatch),
     /// The data directory or the storage cannot be used.
     #[error(transparent)]

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
-use crate::cluster::{ClusterId, StoreTerms, TermsDifference};
+use crate::cluster::{ClusterId, Invitation, StoreTerms, TermsDifference};
 
 /// A difference between this node and a peer, or between this node and its stored data.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -57,6 +57,14 @@ impl Identity {
             true => self.terms.check_peer(&stored.terms),
             false => self.terms.check_stored(&stored.terms),
         }?)
+    }
+
+    pub(super) fn check_invitation(&self, invitation: &Invitation) -> Result<(), Mismatch> {
+        let value_type = invitation.value_type.as_deref().unwrap_or("Redis data");
+        self.check_peer(&Self {
+            value_type: value_type.to_owned(),
+            terms: invitation.terms,
+        })
     }
 
     pub(super) fn stamp(&self, cluster: ClusterId) -> Stamp {

@@ -27,7 +27,7 @@ pub struct Status {
     pub is_disk_full: bool,
     /// Whether the node rejects writes because its clock is ahead of most other nodes.
     pub is_clock_ahead: bool,
-    /// The peers that the node was started with.
+    /// The other members of the current layout. In a gossip cluster, the configured peers.
     pub peers: Vec<PeerStatus>,
 }
 
@@ -86,7 +86,7 @@ impl Status {
             pending_requests: partitions.iter().map(|partition| partition.pending).sum(),
             is_disk_full: host.control().is_some_and(Control::is_disk_full),
             is_clock_ahead: host.control().is_some_and(Control::is_clock_ahead),
-            peers: host.peers().iter().map(peer).collect(),
+            peers: host.current_peers().iter().map(peer).collect(),
         }
     }
 }

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 
 use super::StartError;
 use super::identity::Identity;
-use crate::cluster::{ClusterId, Offer};
+use crate::cluster::{ClusterId, Invitation, Offer, StoreTerms};
 use crate::host::{Batches, BeginError, Build, Disk, Home, Origin, Source};
 
-/// The key of the record. No partition ID starts with these bytes.
+/// The key of the record. No partition has these bytes as its ID.
 const RECORD_KEY: &[u8] = b"node";
 
 /// The node's membership, and the identity under which its data was written.
@@ -25,6 +25,14 @@ struct Record {
     cluster: Option<ClusterId>,
     /// Whether the storage holds the node's state.
     started: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    invitation: Option<Invitation>,
+}
+
+/// A [`Storage`], and the record that it holds unless it is empty.
+pub(super) struct Stored {
+    storage: Option<Box<dyn Storage>>,
+    record: Option<Record>,
 }
 
 /// A [`Home`] in a [`Storage`].
@@ -34,20 +42,41 @@ pub(super) struct StorageHome {
     record: Record,
 }
 
-impl StorageHome {
-    pub(super) fn open(
+impl Stored {
+    /// Reads the record of `node`. Without a storage, the node keeps its data in memory.
+    pub(super) fn read(
         storage: Option<Box<dyn Storage>>,
         node: NodeId,
+    ) -> Result<Self, BeginError> {
+        let record = storage.as_deref().map(|it| read_record(it, node));
+        let record = record.transpose()?.flatten();
+        Ok(Self { storage, record })
+    }
+
+    pub(super) fn cluster(&self) -> Option<ClusterId> {
+        self.record.as_ref()?.cluster
+    }
+
+    pub(super) fn invitation(&self) -> Option<&Invitation> {
+        self.record.as_ref()?.invitation.as_ref()
+    }
+
+    /// Checks the stored identity, and records the invitation durably.
+    pub(super) fn into_home(
+        self,
+        node: NodeId,
         identity: Identity,
-    ) -> Result<Self, StartError> {
-        let stored = storage
-            .as_deref()
-            .map(|storage| read_record(storage, node))
-            .transpose();
-        let record = match stored.map_err(BeginError::from)?.flatten() {
+        invitation: Option<Invitation>,
+    ) -> Result<StorageHome, StartError> {
+        let invited_to = invitation.as_ref().map(|it| it.cluster);
+        let record = match self.record {
             Some(stored) if stored.cluster.is_some() => {
                 identity.check_stored(&stored.identity)?;
-                Record { identity, ..stored }
+                Record {
+                    identity,
+                    invitation,
+                    ..stored
+                }
             }
             stored => Record {
                 node,
@@ -55,11 +84,17 @@ impl StorageHome {
                 offer: stored.and_then(|stored| stored.offer),
                 cluster: None,
                 started: false,
+                invitation,
             },
         };
-        Ok(Self { storage, record })
+        let storage = self.storage;
+        let mut home = StorageHome { storage, record };
+        invited_to.map_or(Ok(()), |cluster| home.join(cluster))?;
+        Ok(home)
     }
+}
 
+impl StorageHome {
     /// Commits `batch` together with the record.
     fn commit(&mut self, mut batch: WriteBatch) -> Result<(), BeginError> {
         let record = serde_json::to_vec(&self.record).expect("plain data serialises");
@@ -80,6 +115,18 @@ impl Home for StorageHome {
 
     fn offer(&self) -> Option<Offer> {
         self.record.offer
+    }
+
+    fn terms(&self) -> Option<StoreTerms> {
+        Some(self.record.identity.terms)
+    }
+
+    fn value_type(&self) -> Option<&str> {
+        Some(&self.record.identity.value_type)
+    }
+
+    fn invitation(&self) -> Option<&Invitation> {
+        self.record.invitation.as_ref()
     }
 
     fn keep_offer(&mut self, offer: Offer) -> Result<(), BeginError> {

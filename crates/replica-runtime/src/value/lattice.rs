@@ -70,8 +70,9 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
     /// ```
     ///
     /// The value includes every change that was ever made under the given ID, and nobody else uses that
-    /// ID. A node keeps its ID for a key until the key is deleted or the node loses its data. A node
-    /// that is not a replica of the key also takes a new ID after a restart or a failed update.
+    /// ID. A node keeps its ID for a key until the key is deleted, the node loses its data, or a
+    /// layout change moves the key to or from the node. A node that is not a replica of the key also
+    /// takes a new ID after a restart or a failed update.
     pub fn update_as<'a, R: Send + 'a>(
         &self,
         key: impl AsRef<[u8]>,
@@ -145,7 +146,7 @@ async fn read_and_write<R>(
 ) -> Result<R, Error> {
     let (engine, deadline) = (Arc::clone(&call.engine), call.deadline);
     let lock = call.wait_for(engine.writers.lock(&key)).await?;
-    let remote = engine.writers.remote(engine.config.node, &key);
+    let remote = (!engine.replicates(&key)).then(|| engine.writers.remote(&key));
     let floor = remote
         .as_ref()
         .map(|(_, floor)| floor.clone())

@@ -1,7 +1,7 @@
 //! Orders a node's own updates of each key.
 
 use bytes::Bytes;
-use replica::{Floor, Guarantees, NodeId, Outcome, Placement, Session};
+use replica::{Floor, Guarantees, Outcome, Placement, Session};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::OwnedMutexGuard;
@@ -47,17 +47,10 @@ impl Writers {
         mutex.lock_owned().await
     }
 
-    /// Returns the current epoch and the writes that a read must observe, unless `node` replicates the key.
-    pub(super) fn remote(&self, node: NodeId, key: &[u8]) -> Option<(u64, Floor)> {
-        if self
-            .placement
-            .owners(self.placement.partition_of(key))
-            .contains(&node)
-        {
-            return None;
-        }
+    /// Returns the current epoch, and the forwarded writes that a read of `key` must observe.
+    pub(super) fn remote(&self, key: &[u8]) -> (u64, Floor) {
         let remote = lock(&self.remote);
-        Some((remote.epoch, remote.session.floor_of_reads(key)))
+        (remote.epoch, remote.session.floor_of_reads(key))
     }
 
     /// Records the result of a write that was forwarded in `epoch`.

@@ -3,7 +3,9 @@
 mod atomic;
 mod backends;
 mod expiry;
+mod joining;
 mod lattices;
+mod layouts;
 mod requests;
 mod starting;
 mod stores;
@@ -11,11 +13,13 @@ mod tables;
 
 use replica_runtime::disk::StoreSettings;
 use replica_runtime::testing::Cluster;
-use replica_runtime::{Builder, LastWriterWins, Node, Value};
+use replica_runtime::{Builder, JoinError, LastWriterWins, Node, StartError, Value};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 type Text = LastWriterWins<String>;
+
+type TestResult = Result<(), Box<dyn std::error::Error>>;
 
 /// No condition takes this long to come true unless it never does.
 const LIMIT: Duration = Duration::from_secs(90);
@@ -79,6 +83,13 @@ async fn until_reaches<V: Value>(node: &Node<V>, peers: usize) {
             == peers
     })
     .await;
+}
+
+fn join_error(started: Result<Node<Text>, StartError>) -> JoinError {
+    match started {
+        Err(StartError::Join(error)) => error,
+        other => panic!("expected an error from joining, but got {other:?}"),
+    }
 }
 
 fn text(text: &str) -> String {

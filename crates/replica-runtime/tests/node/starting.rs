@@ -28,7 +28,11 @@ async fn bad_settings_are_named() {
         start(&[2, 2]).await,
         Err(StartError::NodeIds { .. })
     ));
-    assert!(matches!(start(&[2]).await, Err(StartError::Config(_))));
+    let too_many_replicas = Node::builder(1).replication_factor(2).start::<Text>();
+    assert!(matches!(
+        too_many_replicas.await,
+        Err(StartError::Config(_))
+    ));
     assert!(matches!(
         start(&[2, 3]).await,
         Err(StartError::NoAddress(NodeId(1)))

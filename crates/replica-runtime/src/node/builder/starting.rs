@@ -1,0 +1,356 @@
+//! Starts a node from its settings.
+
+use replica::liveness::{PhiAccrual, PhiConfig};
+use replica::{ClockKind, Config, Gossip, MAX_NODES, NodeId, Policy};
+use std::io;
+use std::marker::PhantomData;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use twox_hash::XxHash3_128;
+
+use super::{Builder, Join};
+use crate::cluster::{ClusterId, ConflictPolicy, Invitation, JoinError, StoreTerms};
+use crate::host::{BeginError, Home, Host, NodeState};
+use crate::net::tcp::{self, TcpTransport, TransportError, TransportLimits, TransportOptions};
+use crate::net::{Handler, listen};
+use crate::node::identity::{Identity, without_paths};
+use crate::node::place::{Opened, Place};
+use crate::node::service::NodeService;
+use crate::node::{Engine, Node, StartError};
+use crate::value::{Value, Writers};
+
+/// How far a hybrid timestamp may be ahead of a node's clock, in milliseconds.
+const DRIFT_BOUND_MS: u64 = 60_000;
+
+/// The time between checksum comparisons of the replicas, in milliseconds.
+const AUDIT_INTERVAL_MS: u64 = 600_000;
+
+/// The number of partitions per node in a sharded cluster.
+const PARTITIONS_PER_NODE: u32 = 4;
+
+/// The number of partitions of a cluster that starts with one or two nodes, and is likely to grow.
+const SMALL_CLUSTER_PARTITIONS: u32 = 16;
+
+/// A node whose settings are complete, and whose home belongs to it.
+struct Prepared {
+    config: Config,
+    identity: Identity,
+    home: Box<dyn Home>,
+    peers: Vec<NodeId>,
+}
+
+impl Builder {
+    /// Starts the node on the current tokio runtime, with values of type `V`.
+    ///
+    /// This loads the node's data, but does not wait for its peers. See [`Node::ready`]. Only a node
+    /// that [joins](Self::join) for the first time waits for its seed, up to the request timeout.
+    ///
+    /// # Errors
+    /// Fails if the settings are invalid, the address or the storage cannot be used, the stored data
+    /// has another value type or other settings, or the node cannot join.
+    pub async fn start<V: Value>(mut self) -> Result<Node<V>, StartError> {
+        let Prepared {
+            config,
+            identity,
+            home,
+            peers,
+        } = self.prepare::<V>().await?;
+        let is_member = home.cluster().is_some();
+        let service = Arc::new(NodeService::new(config.clone(), identity));
+        // The detector relies on the heartbeats of the TCP transport.
+        let detector = PhiAccrual::new(PhiConfig::default())
+            .ok()
+            .filter(|_| self.transport.is_none());
+        let engine = Engine {
+            host: Host::new(self.node, peers, detector, home, service.clone()),
+            writers: Writers::new(config.placement()),
+            runtime: Handle::current(),
+            transport: OnceLock::new(),
+            start_error: Arc::default(),
+            service,
+            config,
+        };
+        let started = match self.connect(&engine).await {
+            Ok(()) => start_host(&engine.host, is_member, &engine.start_error).await,
+            error => error,
+        };
+        let node = Node {
+            engine: Arc::new(engine),
+            value: PhantomData,
+        };
+        if let Err(error) = started {
+            // Releases the directory and the port before the caller tries again.
+            node.shutdown().await;
+            return Err(error);
+        }
+        Ok(node)
+    }
+
+    /// Opens the node's home, and takes the cluster-wide settings from its invitation if it has one.
+    async fn prepare<V: Value>(&mut self) -> Result<Prepared, StartError> {
+        let (node, by_time) = (self.node, V::Policy::BY_TIME);
+        let mut config = self.config(by_time || V::Policy::EXPIRES);
+        // Only a place that exists can hold an invitation. Bad settings must not create one.
+        if self.join.is_none() && !self.place.may_have_data() {
+            self.check(&config, by_time, false)?;
+        }
+        let place = std::mem::replace(&mut self.place, Place::Memory);
+        let opened = blocking(move || place.open(node)).await?;
+        let invitation = self.find_invitation(&opened, &config).await?;
+        let mut peers: Vec<NodeId> = self.others().map(|(id, _)| id).collect();
+        if let Some(invitation) = &invitation {
+            invitation.configure(&mut config);
+            peers = invitation.members.iter().map(|(id, _)| *id).collect();
+            peers.retain(|id| *id != node);
+            self.peers.retain(|(id, _)| *id == node);
+            self.peers.extend(invitation.peers(node));
+        }
+        self.check(&config, by_time, invitation.is_some())?;
+        let name = self.value_name.take();
+        let name = name.unwrap_or_else(|| without_paths(V::name()));
+        let identity = Identity {
+            value_type: format!("{} {name}", V::KIND),
+            terms: StoreTerms::new(conflict_policy(by_time, config.clock), &config),
+        };
+        if let Some(invitation) = &invitation {
+            identity.check_invitation(invitation)?;
+        }
+        // Gossip promises nothing that depends on a node's earlier data, so it needs no bootstrap.
+        let named = ClusterId(XxHash3_128::oneshot(self.cluster_name.as_bytes()));
+        let cluster = config.gossip.as_ref().map(|_| named);
+        let (stored, own, settings) = (config.clone(), identity.clone(), self.store);
+        let home = blocking(move || {
+            let mut home = opened.into_home(stored, own, settings, invitation)?;
+            cluster.map_or(Ok(()), |cluster| home.join(cluster))?;
+            Ok(home)
+        });
+        Ok(Prepared {
+            home: home.await?,
+            config,
+            identity,
+            peers,
+        })
+    }
+
+    /// Returns a new or the stored invitation, or `None` for a founding node that never needed one.
+    fn find_invitation(
+        &mut self,
+        opened: &Opened,
+        config: &Config,
+    ) -> impl Future<Output = Result<Option<Invitation>, StartError>> + use<> {
+        let (join, stored) = (self.join.take(), opened.invitation().cloned());
+        let (is_gossip, is_tcp) = (config.gossip.is_some(), self.transport.is_none());
+        let timeout = Duration::from_millis(config.request_timeout_ms);
+        let options = TransportOptions {
+            cluster: opened.cluster(),
+            tls: self.tls.clone(),
+            ..TransportOptions::new(self.node, &self.cluster_name, "", Vec::new())
+        };
+        async move {
+            let invitation = match join {
+                None => return Ok(stored),
+                Some(_) if is_gossip => return Err(JoinError::Fixed.into()),
+                Some(Join::Given(invitation)) => invitation,
+                Some(Join::Ask(seed)) if is_tcp => {
+                    if let Some(tls) = &options.tls {
+                        tls.check(options.node, &options.cluster_name)?;
+                    }
+                    tcp::join(&seed, &options, stored, timeout).await?
+                }
+                Some(Join::Ask(_)) => {
+                    let cause =
+                        "`join` needs TCP; pass the result of `Node::invite` to `invitation`";
+                    return Err(StartError::Transport(io::Error::other(cause)));
+                }
+            };
+            match (options.cluster, invitation.cluster) {
+                (Some(ours), theirs) if ours != theirs => {
+                    Err(JoinError::OtherCluster { ours, theirs }.into())
+                }
+                _ => Ok(Some(invitation)),
+            }
+        }
+    }
+
+    fn others(&self) -> impl Iterator<Item = (NodeId, String)> {
+        self.peers
+            .iter()
+            .filter(|(id, _)| *id != self.node)
+            .cloned()
+    }
+
+    /// Returns the IDs of this node and its peers, in ascending order.
+    fn ids(&self) -> Vec<NodeId> {
+        let mut ids: Vec<NodeId> = self.others().map(|(id, _)| id).chain([self.node]).collect();
+        ids.sort();
+        ids
+    }
+
+    /// Returns the configuration of a founding node, which may be invalid.
+    fn config(&mut self, uses_time: bool) -> Config {
+        let ids = self.ids();
+        let nodes = self.fanout.map_or(ids.len() as u32, |_| MAX_NODES);
+        let mut config = Config::new(self.node, nodes);
+        // The list includes this node, because an empty list would mean all nodes.
+        config.gossip = self.fanout.map(|fanout| Gossip { fanout, peers: ids });
+        config.audit_interval_ms = AUDIT_INTERVAL_MS;
+        // A hybrid clock also makes a node reject writes while its clock is far ahead.
+        if uses_time {
+            config.clock = ClockKind::Hybrid {
+                drift_bound_ms: DRIFT_BOUND_MS,
+            };
+        }
+        if let Some(replicas) = self.replication_factor.filter(|it| *it != nodes) {
+            config = config.with_owners(replicas);
+            config.partitions = nodes * PARTITIONS_PER_NODE;
+        }
+        let small = (nodes < 3).then_some(SMALL_CLUSTER_PARTITIONS);
+        config.partitions = self.partitions.or(small).unwrap_or(config.partitions);
+        self.configure
+            .drain(..)
+            .for_each(|change| change(&mut config));
+        Config {
+            node: self.node,
+            nodes,
+            durable: !matches!(self.place, Place::Memory),
+            ..config
+        }
+    }
+
+    fn check(&self, config: &Config, by_time: bool, is_invited: bool) -> Result<(), StartError> {
+        let ids: Vec<u32> = self.ids().iter().map(|id| id.0).collect();
+        if !is_invited && self.fanout.is_none() && !ids.iter().copied().eq(1..=config.nodes) {
+            return Err(StartError::NodeIds { ids });
+        }
+        if is_invited && !(1..=MAX_NODES).contains(&self.node.0) {
+            return Err(JoinError::InvalidId(self.node).into());
+        }
+        // The ID of a node that joins may be above those of layout 0.
+        let node = if is_invited { NodeId(1) } else { self.node };
+        Config {
+            node,
+            ..config.clone()
+        }
+        .validate()?;
+        if config.clock == ClockKind::Caller && !by_time {
+            return Err(replica::ConfigError::TimestampsDecideNothing.into());
+        }
+        Ok(())
+    }
+
+    async fn connect<P: Policy>(mut self, engine: &Engine<P>) -> Result<(), StartError> {
+        let handler = engine.host.handler();
+        let transport = match self.transport.take() {
+            Some(start) => start(handler).map_err(StartError::Transport)?,
+            None => Arc::new(self.start_tcp(handler, &engine.config).await?),
+        };
+        let transport = engine.transport.get_or_init(|| transport);
+        engine.host.connect(Arc::clone(transport));
+        Ok(())
+    }
+
+    async fn start_tcp(
+        self,
+        handler: Arc<dyn Handler>,
+        config: &Config,
+    ) -> Result<TcpTransport, StartError> {
+        let listed = self
+            .peers
+            .iter()
+            .find(|(id, _)| *id == self.node)
+            .map(|(_, address)| address.clone());
+        let address = self.listen.clone().or_else(|| listed.clone());
+        let mut options = TransportOptions::new(
+            self.node,
+            &self.cluster_name,
+            address.clone().unwrap_or_default(),
+            self.others().collect(),
+        );
+        let cannot_bind = |cause| TransportError::Bind {
+            address: options.listen.clone(),
+            cause,
+        };
+        let listener = match self.listener {
+            Some(bound) => bound
+                .set_nonblocking(true)
+                .and_then(|()| TcpListener::from_std(bound)),
+            None => listen(address.ok_or(StartError::NoAddress(self.node))?).await,
+        };
+        let listener = listener.map_err(cannot_bind)?;
+        let local = listener.local_addr().map_err(cannot_bind)?;
+        match &self.tls {
+            Some(tls) => tls.check(self.node, &self.cluster_name)?,
+            None if local.ip().is_loopback() => {}
+            None => {
+                tracing::warn!(%local, "listening without TLS: anyone who can reach this port can change the data");
+            }
+        }
+        options.tls = self.tls;
+        // No release of this crate has an earlier version.
+        options.versions.min = tcp::LAYOUT_VERSION;
+        options.limits.max_frame_bytes = frame_bytes(config);
+        let own = self.advertise.or(listed);
+        let own = own.unwrap_or_else(|| local.to_string());
+        Ok(TcpTransport::start_open(listener, options, handler, own)?)
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
+) -> Result<T, StartError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| BeginError::Interrupted(error.to_string()))?
+}
+
+/// Loads a member of a cluster now. Any other node first waits for its peers, in the background.
+async fn start_host(
+    host: &Arc<Host>,
+    is_member: bool,
+    failure: &Arc<OnceLock<String>>,
+) -> Result<(), StartError> {
+    // A new cluster needs all nodes to be empty, so node 1 can always propose one.
+    let started = Arc::clone(host).start(host.node() == NodeId(1));
+    if is_member {
+        return Ok(started.await?);
+    }
+    let (host, failure) = (Arc::clone(host), Arc::clone(failure));
+    tokio::spawn(async move {
+        if let Err(error) = started.await
+            && host.state() != NodeState::Stopped
+        {
+            tracing::error!(node = host.node().0, %error, "the node cannot start");
+            failure.get_or_init(|| error.to_string());
+        }
+    });
+    Ok(())
+}
+
+const fn conflict_policy(by_time: bool, clock: ClockKind) -> ConflictPolicy {
+    match clock {
+        _ if !by_time => ConflictPolicy::Siblings,
+        ClockKind::Caller => ConflictPolicy::Caller,
+        ClockKind::Lamport => ConflictPolicy::Lamport,
+        _ => ConflictPolicy::Hybrid,
+    }
+}
+
+/// Returns a frame limit that fits a key which every replica has grown to its limit concurrently.
+fn frame_bytes(config: &Config) -> usize {
+    let cell = config.max_cell_bytes.max(config.max_value_bytes);
+    // A layout change can raise the replication factor.
+    let merged = cell.saturating_mul(config.replication_factor.max(5) as usize);
+    let parts = [
+        merged,
+        config.chunk_bytes,
+        config.max_exception_bytes,
+        config.max_key_bytes,
+        64 << 10,
+    ];
+    let needed = parts.into_iter().fold(0, usize::saturating_add);
+    needed.clamp(
+        TransportLimits::default().max_frame_bytes,
+        u32::MAX as usize,
+    )
+}
