@@ -4,6 +4,7 @@ pub mod explanation;
 #[cfg(test)]
 pub(crate) mod fake;
 mod impairment;
+mod membership;
 pub mod verification;
 
 use bytes::Bytes;
@@ -29,6 +30,7 @@ use replica_runtime::disk::SnapshotReport;
 
 pub use crate::model::BoxFuture;
 pub use impairment::Impairment;
+pub(crate) use membership::Membership;
 
 /// One node as its front end sees it. No method blocks the calling thread for longer than a lock of
 /// bounded duration.
@@ -81,13 +83,15 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
 
-    /// Where the keys of a space are.
+    /// Returns the placement of layout 0. It maps keys to partitions in every layout, but the
+    /// current replicas of a partition are in [`layout`](Self::layout).
     fn placement(&self, space: Space) -> Placement;
 
-    /// Whether the node owns every key, so that requests start in the order in which they are submitted.
+    /// Returns whether the node is a replica of every key, so that requests start in the order in
+    /// which they are submitted. A layout change can change the result.
     fn owns_everything(&self) -> bool;
 
-    /// Whether the node owns a key, and so can tell what that holds.
+    /// Returns whether the node is a replica of a key in the current layout.
     fn owns(&self, key: &Bytes) -> bool {
         let _ = key;
         self.owns_everything()
@@ -358,7 +362,8 @@ pub struct NodeStatus {
     pub tombstones: usize,
     /// Its causal context, as `<1:500, 2:20>`. If the node is rejecting writes, the text ends with
     /// the reasons; [`impairments`](Self::impairments) returns them. A
-    /// [pending upgrade](Self::is_upgrade_pending) is noted before them.
+    /// [pending upgrade](Self::is_upgrade_pending) and the [membership](Self::membership) are noted
+    /// before them.
     pub context: String,
     /// Exceptions in its knowledge.
     pub exceptions: usize,

@@ -4,6 +4,7 @@
 mod backend;
 mod data_dir;
 mod inbox;
+mod layouts;
 mod local;
 mod network;
 mod network_admin;

@@ -181,7 +181,14 @@ fn with_value<S: StringPolicy>(value: &Bytes) -> Vec<MessageOf<S>> {
 fn no_message_copies_a_large_value_at_either_end() {
     fn check<S: StringPolicy + PartialEq>() {
         let value = large();
-        for message in with_value::<S>(&value) {
+        let released = with_value::<S>(&value);
+        let upgraded = released.iter().filter_map(NodeMessage::envelope);
+        let upgraded = upgraded.map(|(partition, envelope)| NodeMessage::Replication {
+            partition,
+            header: replica::Header::default(),
+            envelope: envelope.clone(),
+        });
+        for message in released.iter().cloned().chain(upgraded) {
             let message = wire::<S>(message);
             let (frame, heap) = allocated(|| message.frame());
             assert!(heap < LITTLE, "{heap} bytes to write a message");

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use crdt::Timestamp;
+use replica::layout::{Change, Layout, LayoutStatus, Plan};
 use replica::{Config, NodeId, Placement, RequestError};
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::{SnapshotReport, StoreReader};
@@ -9,10 +10,12 @@ use replica_runtime::host::Signal;
 use std::future::ready;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
+use tokio::time;
 
 use super::inbox::{Inbox, rejected, rejected_steps};
+use super::layouts::{Owned, admin_error};
 use super::options::NetworkOptions;
 use super::snapshots::snapshot;
 use super::verifying::compare;
@@ -30,6 +33,9 @@ use crate::model::store::{
 };
 use crate::telemetry::metrics::RequestMetrics;
 
+/// How often a scan is repeated while a partition switches to other replicas.
+const SWITCH_INTERVAL: Duration = Duration::from_millis(2);
+
 /// The result of an administrative command.
 pub(super) type Admin<T> = BoxFuture<Result<T, AdminError>>;
 
@@ -46,6 +52,13 @@ pub(super) trait Cluster: Send + Sync + 'static {
 
     /// Returns the store of a node in this process while it runs.
     fn store(&self, node: NodeId) -> Option<StoreReader>;
+
+    /// Returns the layout of a node in this process, once the node knows it.
+    fn layout(&self, node: NodeId) -> Option<Arc<Layout>>;
+
+    fn plan(&self, change: &Change) -> Result<Plan, AdminError>;
+
+    fn apply(self: Arc<Self>, plan: Plan) -> Admin<u32>;
 
     /// Collects the status of every node.
     fn statuses(self: Arc<Self>) -> BoxFuture<Vec<NodeStatus>>;
@@ -66,6 +79,7 @@ pub(super) trait Cluster: Send + Sync + 'static {
 pub(super) struct NodeBackend {
     pub(super) cluster: Arc<dyn Cluster>,
     pub(super) options: Arc<NetworkOptions>,
+    pub(super) owned: Arc<Owned>,
     pub(super) started: Instant,
     pub(super) metrics: Arc<RequestMetrics>,
     /// Allows one snapshot at a time, because each reads the whole store.
@@ -77,6 +91,12 @@ pub(super) struct NodeBackend {
 impl NodeBackend {
     fn config(&self) -> &Config {
         &self.options.configs.strings
+    }
+
+    /// Returns the current layout, or layout 0 if the node does not know it.
+    fn layout_or_first(&self) -> Arc<Layout> {
+        let layout = self.cluster.layout(self.options.node());
+        layout.unwrap_or_else(|| Arc::new(Layout::first(self.config())))
     }
 
     fn inbox(&self) -> Result<Arc<dyn Inbox>, RequestError> {
@@ -115,13 +135,18 @@ impl NodeBackend {
     }
 
     fn not_serving(&self, state: NodeState) -> RequestError {
-        let (node, needed) = (self.options.node(), self.config().sources_needed());
+        let (node, quorums) = (self.options.node(), self.layout_or_first().quorums());
+        let current = Config {
+            replication_factor: quorums.replication_factor,
+            write_quorum: quorums.write,
+            ..self.config().clone()
+        };
         match state {
             NodeState::Failed => RequestError::NodeFailed(node),
             _ => RequestError::Recovering {
                 node,
                 reconciled: 0,
-                needed,
+                needed: current.sources_needed(),
             },
         }
     }
@@ -169,19 +194,11 @@ impl Backend for NodeBackend {
     }
 
     fn owns_everything(&self) -> bool {
-        let configs = Space::ALL.map(|space| self.options.configs.of(space));
-        configs
-            .iter()
-            .all(|config| config.replication_factor == config.nodes)
+        self.owned.is_all()
     }
 
     fn owns(&self, key: &Bytes) -> bool {
-        // Both keyspaces have the same placement.
-        let placement = self.placement(Space::Strings);
-        self.owns_everything()
-            || placement
-                .owners(placement.partition_of(key))
-                .contains(&self.options.node())
+        self.owned.contains(key)
     }
 
     fn has_cluster(&self) -> bool {
@@ -220,7 +237,8 @@ impl Backend for NodeBackend {
         after: Option<Bytes>,
         limit: usize,
     ) -> BoxFuture<Result<ScannedPage, RequestError>> {
-        self.inspect(move |view| view.scan(after.as_ref(), limit).map(ScannedPage::from))
+        let page = self.scan_kinds(after, limit);
+        Box::pin(async { page.await.map(ScannedPage::from) })
     }
 
     fn scan_kinds(
@@ -228,7 +246,21 @@ impl Backend for NodeBackend {
         after: Option<Bytes>,
         limit: usize,
     ) -> BoxFuture<Result<KeyPage, RequestError>> {
-        self.inspect(move |view| view.scan(after.as_ref(), limit))
+        let (inbox, stopped) = (self.inbox(), RequestError::NodeFailed(self.options.node()));
+        let timeout = Duration::from_millis(self.config().request_timeout_ms);
+        Box::pin(async move {
+            let (inbox, started) = (inbox?, Instant::now());
+            loop {
+                let after = after.clone();
+                let page = inbox.inspect(move |view| view.scan(after.as_ref(), limit));
+                match page.await {
+                    Some(Err(RequestError::Moving { .. })) if started.elapsed() < timeout => {
+                        time::sleep(SWITCH_INTERVAL).await;
+                    }
+                    page => return page.unwrap_or(Err(stopped)),
+                }
+            }
+        })
     }
 
     fn key_count(&self) -> Result<usize, RequestError> {
@@ -240,15 +272,15 @@ impl Backend for NodeBackend {
     }
 
     fn info(&self) -> NodeInfo {
-        let config = self.config();
+        let layout = self.layout_or_first();
         NodeInfo {
-            node: config.node,
+            node: self.options.node(),
             port: self.options.port,
             state: self.state(),
             keys: self.inbox().map_or(0, |inbox| inbox.control().key_count()),
-            nodes: config.nodes as usize,
-            write_quorum: config.write_quorum as usize,
-            read_quorum: config.read_quorum as usize,
+            nodes: layout.members().count(),
+            write_quorum: layout.quorums().write as usize,
+            read_quorum: layout.quorums().read as usize,
             uptime: self.started.elapsed(),
         }
     }
@@ -276,17 +308,17 @@ impl Backend for NodeBackend {
             Arc::clone(&self.cluster).statuses(),
             Arc::clone(&self.options),
         );
+        let quorums = self.layout_or_first().quorums();
         Box::pin(async move {
             let mut nodes = nodes.await;
             nodes.sort_by_key(|status| status.node);
-            let config = &options.configs.strings;
             Ok(ClusterStatus {
                 version: env!("CARGO_PKG_VERSION").into(),
                 data_dir: options.data_dir.display().to_string(),
-                write_quorum: config.write_quorum as usize,
-                read_quorum: config.read_quorum as usize,
-                replication_factor: config.replication_factor,
-                partitions: config.partitions,
+                write_quorum: quorums.write as usize,
+                read_quorum: quorums.read as usize,
+                replication_factor: quorums.replication_factor,
+                partitions: options.configs.strings.partitions,
                 nodes,
             })
         })
@@ -294,8 +326,8 @@ impl Backend for NodeBackend {
 
     fn verify(&self, stores: bool) -> Admin<ClusterVerification> {
         let nodes = Arc::clone(&self.cluster).verifications(stores);
-        let options = Arc::clone(&self.options);
-        Box::pin(async move { Ok(compare(nodes.await?, &options.configs)) })
+        let layout = self.layout_or_first();
+        Box::pin(async move { Ok(compare(nodes.await?, &layout)) })
     }
 
     fn snapshot(&self, to: PathBuf) -> Admin<SnapshotReport> {
@@ -328,6 +360,35 @@ impl Backend for NodeBackend {
             ConflictPolicy::Caller => Arc::clone(&self.cluster).raise_horizon(horizon),
             _ => refused(AdminError::NoHorizon),
         }
+    }
+
+    fn layout(&self) -> Result<Arc<Layout>, AdminError> {
+        let node = self.options.node();
+        self.cluster.layout(node).ok_or_else(|| {
+            let state = self.state().as_str();
+            AdminError::Other(format!(
+                "{node} does not know the layout (its state is {state}); retry, or ask another node"
+            ))
+        })
+    }
+
+    fn layout_status(&self) -> Admin<LayoutStatus> {
+        let inbox = self.layout().and_then(|_| {
+            self.inbox()
+                .map_err(|error| AdminError::Other(error.to_string()))
+        });
+        Box::pin(async move { inbox?.control().layout_status().await.map_err(admin_error) })
+    }
+
+    fn plan_layout(&self, change: Change) -> Result<Plan, AdminError> {
+        self.layout()?;
+        let plan = self.cluster.plan(&change)?;
+        self.options.check_value_size(plan.layout())?;
+        Ok(plan)
+    }
+
+    fn apply_layout(&self, plan: Plan) -> Admin<u32> {
+        Arc::clone(&self.cluster).apply(plan)
     }
 
     fn fail(&self, node: NodeId) -> Admin<()> {

@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 
 use super::backend::NodeBackend;
 use super::data_dir::{DataDir, DataDirError};
+use super::layouts::Owned;
 use super::options::{NetworkOptions, SpaceConfigs};
 use super::spaces::{Spaces, Traced};
 use super::upgrade::Upgraded;
@@ -156,6 +157,7 @@ impl LocalCluster {
         Arc::new(NodeBackend {
             cluster: Arc::<Shared>::clone(shared),
             options: Arc::new(shared.options(node)),
+            owned: Arc::new(Owned::new(&shared.config(node))),
             started: shared.started,
             metrics: Arc::default(),
             snapshotting: Arc::clone(&shared.snapshotting),

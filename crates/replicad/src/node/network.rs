@@ -16,6 +16,7 @@ use std::time::Instant;
 use tokio::sync::Semaphore;
 
 use super::inbox::Inbox;
+use super::layouts::Owned;
 use super::options::NetworkOptions;
 use super::questions::{Askers, Questions};
 use super::spaces::{Spaces, Traced};
@@ -35,6 +36,7 @@ pub(super) struct Network {
     /// Set when the actor starts.
     pub(super) inbox: OnceLock<Arc<dyn Inbox>>,
     pub(super) upgraded: Upgraded,
+    pub(super) owned: Arc<Owned>,
     pub(super) questions: Mutex<Questions>,
     pub(super) askers: Askers,
     pub(super) metrics: Arc<RequestMetrics>,
@@ -56,14 +58,11 @@ struct Server<S: StringPolicy> {
 impl Network {
     pub(super) fn new<S: StringPolicy>(
         options: NetworkOptions,
+        peers: Vec<NodeId>,
         home: Directory,
         frame_bytes: usize,
     ) -> Arc<Self> {
         let node = options.node();
-        let peers = (1..=options.configs.strings.nodes)
-            .map(NodeId)
-            .filter(|id| *id != node)
-            .collect();
         Arc::new_cyclic(|network| {
             let server = Arc::new(Server::<S> {
                 network: network.clone(),
@@ -79,6 +78,7 @@ impl Network {
                     Box::new(home),
                     server,
                 ),
+                owned: Arc::new(Owned::new(&options.configs.strings)),
                 options: Arc::new(options),
                 started: Instant::now(),
                 transport: OnceLock::new(),
@@ -94,8 +94,9 @@ impl Network {
         })
     }
 
-    pub(super) fn peers(&self) -> impl Iterator<Item = NodeId> {
-        self.host.peers().iter().copied()
+    /// Iterates over the other members of the current layout.
+    pub(super) fn peers(&self) -> impl Iterator<Item = NodeId> + use<> {
+        Vec::from(&*self.host.current_peers()).into_iter()
     }
 
     /// Returns the node's inbox, or its state if it has none yet.
@@ -139,6 +140,7 @@ impl<S: StringPolicy> Service for Server<S> {
             network.complete_upgrade();
         }
         spaces.max_forwarded_reply_bytes = self.max_reply_bytes;
+        spaces.track_layout(Arc::clone(&network.owned), configs.clone());
         let store = disk.reader();
         let (sender, mut last) = (Arc::clone(transport), LastFrame::default());
         let router = move |to, (mut message, name): Traced<S>| {

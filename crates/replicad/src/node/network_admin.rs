@@ -2,9 +2,10 @@
 
 use crdt::Timestamp;
 use replica::NodeId;
+use replica::layout::{Change, Layout, Plan};
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::StoreReader;
-use replica_runtime::host::Signal;
+use replica_runtime::host::{LayoutError, Signal};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -12,6 +13,7 @@ use tokio::time;
 
 use super::backend::{Admin, Cluster, refused};
 use super::inbox::Inbox;
+use super::layouts::admin_error;
 use super::network::Network;
 use super::status::without_data;
 use super::verifying::unsaid;
@@ -52,6 +54,22 @@ impl Cluster for Network {
 
     fn store(&self, _: NodeId) -> Option<StoreReader> {
         self.host.store()
+    }
+
+    fn layout(&self, _: NodeId) -> Option<Arc<Layout>> {
+        self.host.layout()
+    }
+
+    fn plan(&self, change: &Change) -> Result<Plan, AdminError> {
+        self.host.plan(change).map_err(admin_error)
+    }
+
+    fn apply(self: Arc<Self>, plan: Plan) -> Admin<u32> {
+        Box::pin(async move {
+            let control = self.host.control().ok_or(LayoutError::NotRunning);
+            let applied = control.map_err(admin_error)?.apply_plan(plan).await;
+            applied.map_err(admin_error)
+        })
     }
 
     fn verifications(self: Arc<Self>, stores: bool) -> Admin<Vec<NodeVerification>> {
@@ -157,11 +175,14 @@ impl Cluster for Network {
 
     fn recover(self: Arc<Self>, node: NodeId, accept_loss: bool) -> Admin<()> {
         Box::pin(async move {
+            let is_known = node == self.host.node() || self.peers().any(|peer| peer == node);
+            let has_changed = self.host.layout().is_some_and(|it| it.version() > 0);
             let nodes = self.options.configs.strings.nodes as usize;
             match self.own_inbox().ok() {
-                _ if node.0 == 0 || node.0 as usize > nodes => {
-                    Err(AdminError::UnknownNode { node, nodes })
-                }
+                _ if !is_known && has_changed => Err(AdminError::Other(format!(
+                    "{node} is not a member of the cluster; `replicad status` lists the members"
+                ))),
+                _ if !is_known => Err(AdminError::UnknownNode { node, nodes }),
                 _ if node != self.host.node() => Err(AdminError::Other(format!(
                     "{node} is a separate process: start that process; to accept data loss, send \
                      this command to that node instead of {}",

@@ -36,26 +36,33 @@ pub(super) struct Tally {
     key: Bytes,
     /// The number of other replicas that must have no record.
     needed: usize,
+    /// The layout version for which `needed` holds.
+    version: u32,
     peers: BTreeSet<NodeId>,
 }
 
 impl Tally {
     pub(super) fn new<W>(request: &Request<W>, records: &Node<Records>) -> Self {
+        let key = request.command.key();
+        let quorums = records.quorums(records.placement().partition_of(key));
         let replicas = match request.level {
             _ if request.command.is_write() => 1,
             Level::One => 1,
-            Level::Quorum | Level::Linearizable => records.config().read_quorum,
-            _ => records.config().replication_factor,
+            Level::Quorum | Level::Linearizable => quorums.read,
+            _ => quorums.replication_factor,
         };
         Self {
-            key: request.command.key().clone(),
+            key: key.clone(),
             needed: (replicas as usize).saturating_sub(1),
+            version: layout_version(records),
             peers: BTreeSet::new(),
         }
     }
 
     fn proves_absence(&self, records: &Node<Records>) -> bool {
-        self.peers.len() >= self.needed && is_absent(records, &self.key)
+        self.peers.len() >= self.needed
+            && self.version == layout_version(records)
+            && is_absent(records, &self.key)
     }
 }
 
@@ -102,6 +109,11 @@ impl Probes {
             NodeMessage::Partition {
                 partition,
                 envelope,
+            }
+            | NodeMessage::Replication {
+                partition,
+                envelope,
+                ..
             } => match &envelope.message {
                 Message::Read { read, key, .. } if is_absent(records, key) => {
                     self.absent.insert((from, *partition, *read));
@@ -139,6 +151,11 @@ impl Probes {
             NodeMessage::Partition {
                 partition,
                 envelope,
+            }
+            | NodeMessage::Replication {
+                partition,
+                envelope,
+                ..
             } => match &envelope.message {
                 Message::Read { .. } => {
                     let tally = self.tally(strings.requester_of_question(message));
@@ -176,6 +193,10 @@ impl Probes {
             Requester::Peer { node, number } => self.forwarded.get_mut(&(node, number)),
         }
     }
+}
+
+fn layout_version(records: &Node<Records>) -> u32 {
+    records.layout().map_or(0, |layout| layout.version())
 }
 
 /// Returns whether this node serves the record of `key`, and stores nothing under the key.

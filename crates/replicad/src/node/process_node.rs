@@ -5,6 +5,7 @@ use replica::{Lww, MultiValue, NodeId};
 use replica_runtime::cluster::StoreTerms;
 use replica_runtime::disk::{NodeDir, NodeDirError};
 use replica_runtime::host::{BeginError, Directory};
+use replica_runtime::net::listen;
 use replica_runtime::net::tcp::{TcpTransport, TransportError, TransportOptions};
 use std::any::TypeId;
 use std::marker::PhantomData;
@@ -13,10 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::backend::NodeBackend;
+use super::layouts::log_membership;
 use super::network::Network;
 use super::options::NetworkOptions;
 use super::scrape::scrape;
-use crate::backend::{Backend, BoxFuture, NodeState};
+use super::upgrade;
+use crate::backend::{Backend, BoxFuture, Membership, NodeState};
 use crate::model::policies::StringPolicy;
 use crate::telemetry::logs::shown;
 use crate::telemetry::metrics::Watched;
@@ -60,13 +63,16 @@ impl AnyProcessNode {
 }
 
 impl<S: StringPolicy> ProcessNode<S> {
-    /// Connects to the other nodes. The future beside it brings the node into its cluster and completes when
-    /// the node has begun; until then it refuses what clients ask. `bootstrap` is an operator's word that
-    /// the cluster is new.
+    /// Connects to the other nodes, and returns the node and a future that starts it. The node
+    /// rejects requests until that future completes. `bootstrap` proposes a new cluster.
+    ///
+    /// The node advertises its own entry in `transport.peers` to its peers, or else
+    /// `transport.listen`. If `dir` has [accepted an invitation](NodeDir::accept), the invitation
+    /// replaces the other entries, the number of nodes, the quorums and the number of partitions.
     ///
     /// # Errors
-    /// If the address for the other nodes cannot be listened on, the options contradict themselves, or the data was
-    /// written under others.
+    /// Fails if the peer address cannot be bound, or if the options contradict each other or the
+    /// stored data.
     pub async fn start(
         options: NetworkOptions,
         transport: TransportOptions,
@@ -88,23 +94,44 @@ impl<S: StringPolicy> ProcessNode<S> {
     }
 
     async fn start_with(
-        new_network: fn(NetworkOptions, Directory, usize) -> Arc<Network>,
-        options: NetworkOptions,
+        new_network: fn(NetworkOptions, Vec<NodeId>, Directory, usize) -> Arc<Network>,
+        mut options: NetworkOptions,
         mut transport: TransportOptions,
         mut dir: NodeDir,
         bootstrap: bool,
     ) -> Result<(Self, BoxFuture<Result<(), BeginError>>), ProcessStartError> {
+        let node = options.node();
+        let own = transport.peers.iter().position(|(id, _)| *id == node);
+        let advertised = own.map(|at| transport.peers.remove(at).1);
+        let mut peers: Vec<NodeId> = (1..=options.configs.strings.nodes).map(NodeId).collect();
+        if let Some(invitation) = dir.invitation() {
+            invitation.configure(&mut options.configs.strings);
+            invitation.configure(&mut options.configs.types);
+            transport.peers = invitation.peers(node);
+            transport.versions.min = transport.versions.min.max(upgrade::VERSION);
+            peers = transport.peers.iter().map(|(id, _)| *id).collect();
+        }
+        peers.retain(|peer| *peer != node);
+        let joined_at = dir.invitation().map(|it| it.layout_version);
         let terms = StoreTerms::new(options.conflict, &options.configs.strings);
         dir.keep_terms(terms)?;
         transport.terms = Some(terms);
         let frame_bytes = transport.limits.max_frame_bytes;
         let home = Directory::new(dir, options.store, options.configs.keyspaces());
-        let network = new_network(options, home, frame_bytes);
-        let transport = Arc::new(TcpTransport::start(transport, network.host.handler()).await?);
+        let network = new_network(options, peers, home, frame_bytes);
+        if joined_at.is_some() {
+            network.upgraded.set();
+        }
+        let transport = Arc::new(connect(&network, transport, advertised).await?);
         network.transport.get_or_init(|| Arc::clone(&transport));
         network.try_upgrade();
         network.host.connect(transport);
-        let begins = Box::pin(begin(Arc::clone(&network), bootstrap, frame_bytes));
+        let begins = Box::pin(begin(
+            Arc::clone(&network),
+            bootstrap,
+            joined_at,
+            frame_bytes,
+        ));
         Ok((
             Self {
                 network,
@@ -138,9 +165,7 @@ impl<S: StringPolicy> ProcessNode<S> {
 
     /// Whether as many nodes can be reached as a write or a read needs.
     pub fn reaches_quorum(&self) -> bool {
-        let config = &self.network.options.configs.strings;
-        let needed = config.write_quorum.max(config.read_quorum) as usize;
-        self.network.host.reachable_count() + 1 >= needed
+        self.network.host.reaches_quorum()
     }
 
     /// Whether another node is connected and has been silent for longer than is likely, so that requests go around
@@ -155,6 +180,7 @@ impl<S: StringPolicy> ProcessNode<S> {
         Arc::new(NodeBackend {
             cluster: Arc::<Network>::clone(network),
             options: Arc::clone(&network.options),
+            owned: Arc::clone(&network.owned),
             started: network.started,
             metrics: Arc::clone(&network.metrics),
             snapshotting: Arc::clone(&network.snapshotting),
@@ -184,12 +210,32 @@ impl<S: StringPolicy> ProcessNode<S> {
     }
 }
 
+async fn connect(
+    network: &Network,
+    options: TransportOptions,
+    advertised: Option<String>,
+) -> Result<TcpTransport, TransportError> {
+    let bound = listen(&options.listen).await;
+    let listener = bound.map_err(|cause| TransportError::Bind {
+        address: options.listen.clone(),
+        cause,
+    })?;
+    let advertised = advertised.unwrap_or_else(|| options.listen.clone());
+    TcpTransport::start_open(listener, options, network.host.handler(), advertised)
+}
+
+/// Starts the node. `joined_at` is the layout version in its invitation.
 async fn begin(
     network: Arc<Network>,
     bootstrap: bool,
+    joined_at: Option<u32>,
     frame_bytes: usize,
 ) -> Result<(), BeginError> {
     Arc::clone(&network.host).start(bootstrap).await?;
+    if let Some(control) = network.host.control().cloned() {
+        let since = joined_at.unwrap_or_default();
+        tokio::spawn(log_membership(network.host.node(), control, since));
+    }
     tokio::spawn(report_oversized_key(network, frame_bytes));
     Ok(())
 }
@@ -228,9 +274,13 @@ impl<S: StringPolicy> Watched for ProcessNode<S> {
     }
 
     fn readiness(&self) -> Result<(), String> {
-        let state = self.state();
+        let (state, layout) = (self.state(), self.network.host.layout());
+        let membership = layout.map(|layout| Membership::of(self.id(), &layout));
         match state {
             _ if self.network.is_draining.load(Relaxed) => Err("the node is stopping".into()),
+            _ if membership == Some(Membership::Removed) => {
+                Err(Membership::Removed.explanation().into())
+            }
             NodeState::Up if self.reaches_quorum() => match self.backend().impairments().first() {
                 Some(impairment) => Err(format!("the node is rejecting writes: {impairment}")),
                 None => Ok(()),

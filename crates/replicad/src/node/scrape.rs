@@ -2,6 +2,7 @@
 
 mod protocol;
 
+use replica::layout::LayoutStatus;
 use replica::{Counters, NodeId, Status};
 use replica_runtime::disk::StoreMetrics;
 use std::collections::BTreeMap;
@@ -98,6 +99,11 @@ pub(super) async fn scrape(network: &Network) -> String {
         let held = time::timeout(PATIENCE, inbox.inspect(held)).await;
         if let Ok(Some(held)) = held {
             show_held(&mut figures, &held);
+            let status = time::timeout(PATIENCE, inbox.control().layout_status()).await;
+            if let (Ok(Ok(status)), Some(layout)) = (status, network.host.layout()) {
+                let is_member = layout.member(network.host.node()).is_some();
+                show_layout(&mut figures, &status, is_member);
+            }
         }
     }
     if let Some(transport) = network.transport.get() {
@@ -206,6 +212,34 @@ fn show_held(figures: &mut Figures, held: &Held) {
         "protocol_forwards_sent_again",
         "Forwarded requests that were resent because no reply arrived in time",
         spaces.map(|(space, held)| (label("space", &space), held.forwards_sent_again)),
+    );
+}
+
+fn show_layout(figures: &mut Figures, status: &LayoutStatus, is_member: bool) {
+    figures.gauge(
+        "layout_version",
+        "Version of the latest layout that this node knows",
+        status.version.into(),
+    );
+    figures.gauge(
+        "layout_member",
+        "1 if this node is in the layout; 0 before it is added and after it is removed",
+        is_member.into(),
+    );
+    let stages = [
+        ("settled", status.settled),
+        ("copying", status.copying),
+        ("switched", status.switched),
+    ];
+    figures.gauges(
+        "layout_partitions",
+        "Partitions of the cluster at each stage of a layout change",
+        stages.map(|(stage, count)| (label("stage", &stage), count.into())),
+    );
+    figures.gauge(
+        "layout_progress_percent",
+        "Estimated progress of the running layout change; 100 if none is running",
+        status.percent.into(),
     );
 }
 

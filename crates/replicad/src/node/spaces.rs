@@ -1,13 +1,16 @@
 //! The two keyspaces of a node as one state machine.
 
 use replica::{
-    Command, MessageOf, Node, NodeId, NodeOutput, Request, RequestError, RequestId, StorageError,
+    Command, MessageOf, Node, NodeId, NodeMessage, NodeOutput, Now, Request, RequestError,
+    RequestId, StorageError,
 };
 use replica_runtime::host::{
     self, Admission, Batches, Flush, Keyspace, Machine, Output, Permit, Source,
 };
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use super::layouts::Owned;
 use super::options::SpaceConfigs;
 use super::probes::{Probes, Tally};
 use super::requests::{Client, Done, Job};
@@ -33,12 +36,23 @@ pub(super) struct Spaces<S: StringPolicy> {
     upgraded: Upgraded,
     /// Whether the keyspaces know of the upgrade.
     is_upgraded: bool,
+    /// `None` if the layout never changes.
+    following: Option<Following>,
     /// The slots in which the local writes to counters and sets report their effects.
     effects: BTreeMap<RequestId, Told>,
     probes: Probes,
     trails: Trails,
     /// Empty between calls. They are kept for their capacity.
     buffers: (Vec<NodeOutput<S>>, Vec<NodeOutput<Records>>),
+}
+
+/// The state that is derived from the layout.
+#[derive(Debug)]
+struct Following {
+    version: u32,
+    owned: Arc<Owned>,
+    /// The settings for layout 0.
+    configs: SpaceConfigs,
 }
 
 /// The capacity of an output buffer that is kept between calls.
@@ -52,6 +66,7 @@ impl<S: StringPolicy> Spaces<S> {
             max_forwarded_reply_bytes: usize::MAX,
             upgraded,
             is_upgraded: false,
+            following: None,
             effects: BTreeMap::new(),
             probes: Probes::default(),
             trails: Trails::default(),
@@ -68,8 +83,18 @@ impl<S: StringPolicy> Spaces<S> {
         upgraded: Upgraded,
     ) -> Result<Self, StorageError> {
         let strings = source.node(Space::Strings, &configs.strings)?;
-        let types = source.node(Space::Types, &configs.records())?;
+        let types = source.follower(&strings, Space::Types, &configs.records())?;
         Ok(Self::new(strings, types, upgraded))
+    }
+
+    /// Updates `owned` and the size limits in `configs` whenever the layout changes.
+    pub(super) fn track_layout(&mut self, owned: Arc<Owned>, configs: SpaceConfigs) {
+        self.following = Some(Following {
+            version: 0,
+            owned,
+            configs,
+        });
+        self.follow_layout();
     }
 
     pub(super) fn view(&self) -> View<'_> {
@@ -89,6 +114,20 @@ impl<S: StringPolicy> Spaces<S> {
             self.is_upgraded = true;
             self.strings.handle_upgraded();
             self.types.handle_upgraded();
+        }
+    }
+
+    fn follow_layout(&mut self) {
+        if let (Some(following), Some(layout)) = (&mut self.following, self.strings.layout())
+            && following.version != layout.version()
+        {
+            following.version = layout.version();
+            following.owned.update(layout);
+            let configs = following.configs.under(layout);
+            self.strings
+                .set_max_cell_bytes(configs.strings.max_cell_bytes);
+            self.types
+                .set_max_cell_bytes(configs.records().max_cell_bytes);
         }
     }
 
@@ -204,6 +243,15 @@ impl<S: StringPolicy> Machine for Spaces<S> {
 
     fn keyspaces_mut(&mut self) -> impl Iterator<Item = &mut dyn Keyspace> {
         [&mut self.strings as &mut dyn Keyspace, &mut self.types].into_iter()
+    }
+
+    fn lead(&mut self, now: Now) {
+        self.strings.lead(&mut self.types, now);
+        self.follow_layout();
+    }
+
+    fn is_urgent((message, _): &Traced<S>) -> bool {
+        matches!(message, KeyspaceMessage::Strings(NodeMessage::Layout(_)))
     }
 
     fn handle_request(

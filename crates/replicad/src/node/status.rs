@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::inbox::Inbox;
 use super::view::PartitionView;
 use crate::backend::verification::NodeVerification;
-use crate::backend::{Lack, NodeState, NodeStatus};
+use crate::backend::{Lack, Membership, NodeState, NodeStatus};
 use crate::model::store::Space;
 
 /// A question of one node to another, or the answer.
@@ -76,11 +76,14 @@ pub(super) async fn status(
         keys,
         ..failed.clone()
     };
+    let layout = inbox.control().layout();
+    let membership = layout.map_or(Membership::Member, |it| Membership::of(node, &it));
     match tokio::task::spawn_blocking(|| summarize(status, partitions)).await {
         Ok(status) => NodeStatus {
             state: inbox.state(),
             ..status
         }
+        .with_membership(membership)
         .with_upgrade(is_upgraded)
         .with_impairments(&inbox.impairments()),
         Err(_) => failed,

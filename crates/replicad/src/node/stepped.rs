@@ -1,7 +1,7 @@
 //! A cluster in memory without threads, clocks and losses: a request is answered before `submit` returns. For fuzzing.
 
 use bytes::Bytes;
-use replica::{Config, Node, NodeId, Now, Placement, RequestError, RequestId};
+use replica::{Config, Node, NodeId, Now, Placement, RequestError, RequestId, Start};
 use replica_runtime::host::{Admission, Machine as _, Output};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::ready;
@@ -17,7 +17,7 @@ use crate::backend::explanation::KeyExplanation;
 use crate::backend::verification::ClusterVerification;
 use crate::backend::{AdminError, Backend, BoxFuture, ClusterStatus, NodeInfo, NodeState};
 use crate::limits::Limits;
-use crate::model::policies::{Records, StringPolicy};
+use crate::model::policies::StringPolicy;
 use crate::model::store::{
     ConflictPolicy, Contents, KeyPage, Kinds, NotUpgraded, PendingAnswer, PendingSteps,
     RecordProbe, ScannedPage, Space, StepRequest, StoreAnswer, StoreRequest,
@@ -71,14 +71,10 @@ impl<S: StringPolicy> Stepped<S> {
                 ..strings.clone()
             };
             let (now, random) = (at(0), u64::from(id));
-            let strings = Node::<S>::bootstrap(strings, random, now);
-            let types = Node::<Records>::bootstrap(types, random, now);
-            let valid = "a valid configuration";
-            Spaces::new(
-                strings.expect(valid),
-                types.expect(valid),
-                Upgraded::always(),
-            )
+            let (start, valid) = (Start::Bootstrap, "a valid configuration");
+            let strings = Node::open(strings, start, |_| None, random, now).expect(valid);
+            let types = Node::open_following(&strings, types, start, |_| None, random, now);
+            Spaces::new(strings, types.expect(valid), Upgraded::always())
         });
         let world = World {
             nodes: nodes.collect(),
@@ -160,6 +156,7 @@ impl<S: StringPolicy> World<S> {
         loop {
             for (node, spaces) in (1..).map(NodeId).zip(&mut self.nodes) {
                 let mut outputs = Vec::new();
+                spaces.lead(at(self.elapsed_ms));
                 spaces.take_outputs(&mut outputs);
                 for output in outputs {
                     match output {

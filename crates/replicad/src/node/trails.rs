@@ -179,7 +179,7 @@ fn part<S: StringPolicy>(message: &KeyspaceMessage<S>) -> Option<(Space, Part<'_
                 number: *number,
                 succeeded: result.is_ok(),
             }),
-            NodeMessage::Partition { envelope, .. } => match &envelope.message {
+            _ => match &message.envelope()?.1.message {
                 Message::Write { .. } | Message::Delta { .. } => Some(Part::Question("write")),
                 Message::Read { .. } | Message::ReadSince { .. } => Some(Part::Question("read")),
                 Message::Prepare { .. } => Some(Part::Question("prepare")),
@@ -192,7 +192,6 @@ fn part<S: StringPolicy>(message: &KeyspaceMessage<S>) -> Option<(Space, Part<'_
                 Message::WrittenBack { .. } => Some(Part::Answer("written back")),
                 _ => None,
             },
-            _ => None,
         }
     }
     match message {

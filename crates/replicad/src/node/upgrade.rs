@@ -6,6 +6,7 @@
 //!   connected does not count, because it may have been downgraded since.
 //! - A peer no longer offers an earlier version in its handshake.
 //! - The node's own store says so.
+//! - The node has joined through a member, which admits nodes only after the upgrade.
 //!
 //! The node then stops offering earlier versions, which tells its peers and keeps old nodes out.
 
@@ -18,7 +19,7 @@ use super::network::Network;
 use crate::model::store::NotUpgraded;
 
 /// The first wire version that version 0.1.0 lacks.
-const VERSION: u16 = 6;
+pub(super) const VERSION: u16 = 6;
 
 /// Whether the upgrade is complete. Clones share the flag, which is never cleared.
 #[derive(Debug, Clone, Default)]
@@ -82,7 +83,7 @@ impl Network {
     fn holding_back(&self) -> NotUpgraded {
         let (transport, own) = (self.transport.get(), self.host.node());
         let mut reason = NotUpgraded::default();
-        for node in self.peers().chain([own]) {
+        for node in self.host.peers().iter().copied().chain([own]) {
             let offered = transport.and_then(|transport| match node == own {
                 true => Some(transport.versions()),
                 false => transport.offered_versions(node),

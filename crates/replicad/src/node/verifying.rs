@@ -2,12 +2,12 @@
 
 use crdt::CausalContext;
 use replica::NodeId;
+use replica::layout::Layout;
 use replica_runtime::disk::StoreReader;
 use std::sync::Arc;
 use twox_hash::XxHash3_128;
 
 use super::inbox::Inbox;
-use super::options::SpaceConfigs;
 use super::view::PartitionView;
 use crate::backend::NodeState;
 use crate::backend::verification::{
@@ -66,20 +66,12 @@ pub(super) const fn unsaid(
     }
 }
 
-/// Compares what all nodes of a cluster say.
-pub(super) fn compare(
-    mut nodes: Vec<NodeVerification>,
-    configs: &SpaceConfigs,
-) -> ClusterVerification {
+/// Compares the checksums of each partition's replicas.
+pub(super) fn compare(mut nodes: Vec<NodeVerification>, layout: &Layout) -> ClusterVerification {
     nodes.sort_by_key(|held| held.node);
-    let owners = [
-        (Space::Strings, configs.strings.placement()),
-        (Space::Types, configs.types.placement()),
-    ]
-    .into_iter()
-    .flat_map(|(space, placement)| {
-        let all = placement.partitions();
-        all.map(move |id| (space, id.0, placement.owners(id)))
+    let owners = Space::ALL.into_iter().flat_map(|space| {
+        let all = layout.partitions();
+        all.map(move |id| (space, id.0, layout.owners(id)))
     });
     ClusterVerification::compare(nodes, owners)
 }

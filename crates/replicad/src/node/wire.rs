@@ -6,8 +6,8 @@
 //! The handshake agrees on a version for each connection ([`VERSIONS`](replica_runtime::net::tcp::VERSIONS)). A
 //! later version adds kinds of messages and changes none. One decoder therefore reads all versions, and
 //! the sender leaves out what the receiver's version lacks. Version 5 adds the error `CellTooLarge`.
-//! Version 6 adds steps, hashes, deadlines, deltas and probes, which a node sends only once no node
-//! of an earlier version remains. The golden tests freeze the bytes.
+//! Version 6 adds steps, hashes, deadlines, deltas, probes and layouts, which a node sends only once
+//! no node of an earlier version remains. The golden tests freeze the bytes.
 
 mod released;
 #[cfg(test)]

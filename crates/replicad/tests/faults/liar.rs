@@ -5,7 +5,7 @@ use crdt::{CausalContext, Cut, DotRange, Interval, IntervalListing, Listing, Rep
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
 use redis::Value;
-use replica::{Envelope, Lww, Message, NodeId, NodeMessage, PartitionId, incarnation};
+use replica::{Envelope, Header, Lww, Message, NodeId, NodeMessage, PartitionId, incarnation};
 use replicad::node::wire::{SpaceMessage, WireMessage};
 use replicad::transport::{Handler, Transport, TransportOptions};
 use std::collections::{BTreeMap, BTreeSet};
@@ -102,10 +102,11 @@ impl Liar {
     }
 
     /// A question of node 1 in a synchronisation of strings: its partition, what travelled beside it, and what it knows.
-    fn question(&self) -> Option<(PartitionId, Envelope, CausalContext)> {
+    fn question(&self) -> Option<(PartitionId, Header, Envelope, CausalContext)> {
         self.said_by(1).iter().find_map(|frame| {
-            let Ok(WireMessage::<Lww>::Space(SpaceMessage::Strings(NodeMessage::Partition {
+            let Ok(WireMessage::<Lww>::Space(SpaceMessage::Strings(NodeMessage::Replication {
                 partition,
+                header,
                 envelope,
             }))) = WireMessage::decode(frame)
             else {
@@ -115,7 +116,7 @@ impl Liar {
                 return None;
             };
             let known = knowledge.base().clone();
-            Some((partition, envelope, known))
+            Some((partition, header, envelope, known))
         })
     }
 
@@ -123,7 +124,7 @@ impl Liar {
     /// a writer.
     fn claim(&self, keys: Interval<Bytes>, writer: impl Fn(&Envelope) -> ReplicaId) {
         until("node 1 asks the liar", || self.question().is_some());
-        let (partition, asked, mut known) = self.question().expect("it has asked");
+        let (partition, header, asked, mut known) = self.question().expect("it has asked");
         known.insert_range(DotRange {
             replica: writer(&asked),
             first: 1,
@@ -136,8 +137,9 @@ impl Liar {
             message: Message::Repair { listing },
             ..asked
         };
-        let message = SpaceMessage::Strings(NodeMessage::Partition {
+        let message = SpaceMessage::Strings(NodeMessage::Replication {
             partition,
+            header,
             envelope,
         });
         self.say(&WireMessage::<Lww>::Space(message).encode());

@@ -2,6 +2,7 @@
 
 use crdt::Timestamp;
 use replica::NodeId;
+use replica::layout::{Change, Layout, Plan};
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::StoreReader;
 use replica_runtime::host::{Origin, Signal};
@@ -15,6 +16,9 @@ use crate::node::backend::{Admin, Cluster, refused};
 use crate::node::inbox::Inbox;
 use crate::node::status::status;
 use crate::node::verifying::verification;
+
+const FIXED_LAYOUT: &str = "the layout of a cluster that runs in a single process cannot change; \
+    run each node with `replicad start` to add or remove nodes";
 
 impl Cluster for Shared {
     fn id(&self) -> Option<ClusterId> {
@@ -31,6 +35,18 @@ impl Cluster for Shared {
 
     fn store(&self, node: NodeId) -> Option<StoreReader> {
         lock(&self.readers).get(&node).cloned()
+    }
+
+    fn layout(&self, node: NodeId) -> Option<Arc<Layout>> {
+        self.inboxes.get(node)?.control().layout()
+    }
+
+    fn plan(&self, _: &Change) -> Result<Plan, AdminError> {
+        Err(other(FIXED_LAYOUT))
+    }
+
+    fn apply(self: Arc<Self>, _: Plan) -> Admin<u32> {
+        refused(other(FIXED_LAYOUT))
     }
 
     fn statuses(self: Arc<Self>) -> BoxFuture<Vec<NodeStatus>> {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use replica::policies::register::{DeadlineCondition, Expiry, Register, Step};
-use replica::{ClockKind, Config, Floor, Level, Lww, Now};
+use replica::{ClockKind, Config, Floor, Level, Lww, Start};
 
 use super::*;
 use crate::model::policies::{RecordReply, RecordStep, ScanRange};
@@ -30,9 +30,10 @@ impl Cluster {
                 ..Config::new(NodeId(id), nodes).with_owners(3)
             };
             let (random, now) = (u64::from(id), Self::at(0));
-            let strings = Node::bootstrap(config.clone(), random, now).expect("valid");
-            let types = Node::bootstrap(config, random, now).expect("valid");
-            Spaces::new(strings, types, upgraded.clone())
+            let start = Start::Bootstrap;
+            let strings = Node::open(config.clone(), start, |_| None, random, now).expect("valid");
+            let types = Node::open_following(&strings, config, start, |_| None, random, now);
+            Spaces::new(strings, types.expect("valid"), upgraded.clone())
         };
         let mut cluster = Self {
             nodes: (1..=nodes).map(node).collect(),
@@ -84,6 +85,7 @@ impl Cluster {
         let (mut reply, mut idle, mut from) = (None, 0, 0);
         while idle < self.nodes.len() {
             let (mut outputs, mut batches) = (Vec::new(), Vec::new());
+            self.nodes[from].lead(Self::at(self.elapsed_ms));
             self.nodes[from].take_outputs(&mut outputs);
             self.nodes[from].take_batches(Flush::All, &mut batches);
             let rows = batches.iter().flat_map(|(.., batch)| &batch.changes);
@@ -252,7 +254,7 @@ fn nodes_send_only_released_messages_until_the_upgrade() {
         let released = WireMessage::<Lww>::decode(&frame).expect("a released message");
         assert_eq!(released.encode(), frame);
         if let WireMessage::Space(crate::node::wire::SpaceMessage::Types(
-            replica::NodeMessage::Partition { envelope, .. },
+            NodeMessage::Partition { envelope, .. },
         )) = released
         {
             assert!(!envelope.message.needs_upgrade());

@@ -1,0 +1,72 @@
+//! Whether a node is part of the current layout.
+
+use replica::NodeId;
+use replica::layout::Layout;
+
+use super::NodeStatus;
+
+/// A node's place in a layout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Membership {
+    NotAdded,
+    Member,
+    Leaving,
+    Removed,
+}
+
+impl Membership {
+    pub(crate) fn of(node: NodeId, layout: &Layout) -> Self {
+        match layout.member(node) {
+            Some(_) if layout.is_leaving(node) => Self::Leaving,
+            Some(_) => Self::Member,
+            None if layout.removed().any(|removed| removed == node) => Self::Removed,
+            None => Self::NotAdded,
+        }
+    }
+
+    /// Returns a sentence for the node's log.
+    pub(crate) const fn explanation(self) -> &'static str {
+        match self {
+            Self::NotAdded => {
+                "this node forwards all requests until it is added with `replicad layout plan \
+                 --add` and `replicad layout apply`"
+            }
+            Self::Member => "this node is a member of the cluster",
+            Self::Leaving => {
+                "this node is leaving the cluster; keep it running until it is removed"
+            }
+            Self::Removed => "this node was removed from the cluster and can be switched off",
+        }
+    }
+
+    const fn note(self) -> Option<&'static str> {
+        match self {
+            Self::NotAdded => Some("not added yet"),
+            Self::Member => None,
+            Self::Leaving => Some("leaving"),
+            Self::Removed => Some("removed, can be switched off"),
+        }
+    }
+}
+
+impl NodeStatus {
+    /// Returns a note if the node is leaving the cluster, was removed, or has not been added yet.
+    pub fn membership(&self) -> Option<&'static str> {
+        let all = [
+            Membership::NotAdded,
+            Membership::Leaving,
+            Membership::Removed,
+        ];
+        let mut notes = all.into_iter().filter_map(Membership::note);
+        notes.find(|note| self.context.split("; ").any(|part| part == *note))
+    }
+
+    /// Notes the node's membership. Call this before [`with_upgrade`](Self::with_upgrade).
+    pub(crate) fn with_membership(mut self, membership: Membership) -> Self {
+        if let Some(note) = membership.note() {
+            self.context += "; ";
+            self.context += note;
+        }
+        self
+    }
+}
