@@ -28,4 +28,4 @@ pub use settings::{
     Auth, ClientTlsFiles, Cluster, Conflict, Listen, Log, LogFormat, LogLevel, Metrics, Node,
     NodeEntry, PeerTlsFiles, Settings, SizeLimits, Storage, Store, SyncMode, Timeouts, Tls,
 };
-pub(crate) use table::is_label;
+pub(crate) use table::{is_address, is_label};

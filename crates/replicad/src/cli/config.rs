@@ -15,6 +15,9 @@ pub(super) struct ConfigOptions {
     /// Override one setting for the check, as with `replicad start --set`. May be repeated.
     #[arg(long, value_name = "SECTION.KEY=VALUE", requires = "check")]
     set: Vec<String>,
+    /// Check the file for a node that is started with --join, and so needs no cluster.nodes.
+    #[arg(long, requires = "check")]
+    joining: bool,
 }
 
 pub(super) fn config(options: &ConfigOptions) -> Result<(), CliError> {
@@ -28,7 +31,10 @@ pub(super) fn config(options: &ConfigOptions) -> Result<(), CliError> {
     };
     let wrong = |errors: crate::config::SettingsErrors| CliError::Other(errors.to_string());
     let (settings, clients) = arguments.load_all().map_err(wrong)?;
-    settings.check().map_err(wrong)?;
+    match options.joining {
+        true => settings.check_joining().map_err(wrong)?,
+        false => settings.check().map_err(wrong)?,
+    }
     super::start::options(&settings, false)?;
     say(format_args!("{} is valid", path.display()))?;
     for sentence in settings.gives_up().into_iter().chain(clients.gives_up()) {
@@ -50,6 +56,7 @@ mod tests {
             config(&ConfigOptions {
                 check: Some(path.clone()),
                 set: set.iter().copied().map(str::to_owned).collect(),
+                joining: false,
             })
         };
         let error = check(&[]).expect_err("it names no nodes").to_string();

@@ -1,5 +1,7 @@
 //! `replicad start` and `replicad bootstrap`: a cluster whose nodes are processes.
 
+mod joining;
+
 use clap::Args;
 use replica::liveness::PhiAccrual;
 use replica::{Config, NodeId};
@@ -9,7 +11,7 @@ use tokio_rustls::TlsAcceptor;
 use super::{CliError, Target, print_json, say};
 use crate::client::Value;
 use crate::commands::password::Password;
-use crate::config::{ConfigArgs, Conflict, Settings, SyncMode};
+use crate::config::{ConfigArgs, Conflict, Settings, SyncMode, is_address};
 use crate::limits::MAX_STORED_KEY_BYTES;
 use crate::model::store::ConflictPolicy;
 use crate::node::{NetworkOptions, SpaceConfigs, StoreSettings};
@@ -23,9 +25,18 @@ pub(super) struct StartArgs {
     #[command(flatten)]
     settings: ConfigArgs,
     /// Create a new cluster as soon as all nodes have started. Use this only for a cluster that has
-    /// never held data. Ignored if the node already belongs to a cluster.
+    /// never held data. Ignored if the node already belongs to a cluster. Without cluster.nodes,
+    /// create a cluster of one node.
     #[arg(long)]
     bootstrap: bool,
+    /// Join the cluster of the node that has this peer address. The node forwards all requests until
+    /// `replicad layout` adds it. With the ID of a member that has lost its data, the node replaces
+    /// that member. May be repeated.
+    #[arg(long, value_name = "HOST:PORT", value_parser = address, conflicts_with = "bootstrap")]
+    join: Vec<String>,
+    /// Address at which other nodes reach this node, if that is not the one in listen.peers.
+    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    advertise: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -39,23 +50,39 @@ pub(super) struct BootstrapArgs {
 
 /// Runs a node until it is told to stop.
 pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
-    let other = |error: &dyn std::fmt::Display| CliError::Other(error.to_string());
-    let (settings, clients) = arguments.settings.load_all().map_err(|e| other(&e))?;
-    settings.check().map_err(|e| other(&e))?;
+    let (mut settings, clients) = arguments.settings.load_all().map_err(other)?;
+    let _logging = logs::install(&settings.log).map_err(other)?;
+    let has_joined = joining::find_cluster(&mut settings, arguments)?;
     let mut options = options(&settings, arguments.bootstrap)?;
+    if has_joined {
+        // These notes describe layout 0, which may be long gone.
+        let is_local = |note: &String| !note.starts_with("store:");
+        options.notes.retain(is_local);
+    }
     options.notes.extend(clients.gives_up());
-    let _logging = logs::install(&settings.log).map_err(|e| other(&e))?;
-    start::start_with(options, clients).map_err(|e| other(&e))
+    let advertised = arguments.advertise.as_deref();
+    let advertised = advertised.unwrap_or_else(|| settings.advertised_address());
+    let own = (settings.node_id(), advertised.to_owned());
+    options.transport.peers.push(own);
+    start::start_with(options, clients).map_err(other)
+}
+
+fn other(error: impl std::fmt::Display) -> CliError {
+    CliError::Other(error.to_string())
+}
+
+fn address(text: &str) -> Result<String, &'static str> {
+    let address = is_address(text).then(|| text.to_owned());
+    address.ok_or("expected a host and a port, as in 10.0.0.1:7101")
 }
 
 pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptions, CliError> {
     let transport = settings.transport();
     let transport = transport.map_err(|error| CliError::Other(error.to_string()))?;
-    let addresses = settings.cluster.nodes.iter().map(|node| {
-        let own = (node.id == transport.node.0).then(|| settings.listen.clients.clone());
-        let address = node.client.clone().or(own);
-        (NodeId(node.id), address.unwrap_or_default())
-    });
+    let listed = settings.cluster.nodes.iter();
+    let listed = listed.filter_map(|node| Some((NodeId(node.id), node.client.clone()?)));
+    let addresses = [(transport.node, settings.listen.clients.clone())];
+    let addresses = addresses.into_iter().chain(listed);
     let liveness = settings.liveness().map(PhiAccrual::new).transpose();
     let for_stored_keys = |config| Config {
         max_key_bytes: MAX_STORED_KEY_BYTES,

@@ -391,7 +391,7 @@ fn the_command_line_is_consistent() {
         parse(line).unwrap_or_else(|error| panic!("{line}: {error}"));
     }
     for line in [
-        "replicad --nodes 2",
+        "replicad --nodes 0",
         "replicad --port 0",
         "replicad --max-value-bytes 99999999999",
         "replicad --port 1 status",

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
 use super::error::{SettingsError, SettingsErrors};
-use super::settings::{Conflict, Settings, SyncMode};
+use super::settings::{Conflict, NodeEntry, Settings, SyncMode};
 use super::table;
 use crate::model::policies::MAX_SET_BYTES;
 use replica_runtime::net::tls::expiry;
@@ -42,6 +42,43 @@ impl Settings {
             true => Ok(()),
             false => Err(SettingsErrors(errors)),
         }
+    }
+
+    /// Checks the settings of a node that learns the nodes and the quorums from a member.
+    pub(crate) fn check_joining(&self) -> Result<(), SettingsErrors> {
+        let mut errors = Vec::new();
+        self.check_nodes(&mut errors);
+        let is_missing_list =
+            |error: &_| matches!(error, SettingsError::Missing { key, .. } if *key != "node.id");
+        errors.retain(|error| !is_missing_list(error));
+        self.check_certificates(&mut errors);
+        self.check_ports(&mut errors);
+        self.check_sizes(&mut errors);
+        match errors.is_empty() {
+            true => Ok(()),
+            false => Err(SettingsErrors(errors)),
+        }
+    }
+
+    /// Returns this node's entry in `cluster.nodes`.
+    pub(crate) fn own_entry(&self) -> Option<&NodeEntry> {
+        let mut nodes = self.cluster.nodes.iter();
+        nodes.find(|node| Some(node.id) == self.node.id)
+    }
+
+    /// Returns the address that this node asks its peers to connect to.
+    ///
+    /// That is `listen.peers`, unless the node's entry in `cluster.nodes` describes the same port
+    /// better: with a host name, or with an IP address in place of a wildcard.
+    pub(crate) fn advertised_address(&self) -> &str {
+        let listen = &self.listen.peers;
+        let ip = |address| host(address).parse::<IpAddr>();
+        let is_wildcard = ip(listen).is_ok_and(|ip| ip.is_unspecified());
+        let entry = self.own_entry().map(|own| &own.address);
+        let is_better = |entry: &&String| {
+            port(entry) == port(listen) && (is_wildcard || host(entry).parse::<IpAddr>().is_err())
+        };
+        entry.filter(is_better).unwrap_or(listen)
     }
 
     fn check_nodes(&self, errors: &mut Vec<SettingsError>) {
@@ -316,8 +353,7 @@ impl Settings {
                  password"
             ));
         }
-        let mut nodes = self.cluster.nodes.iter();
-        if let Some(own) = nodes.find(|node| Some(node.id) == self.node.id)
+        if let Some(own) = self.own_entry()
             && port(&own.address) != port(&self.listen.peers)
         {
             said.push(format!(

@@ -8,6 +8,7 @@ use tokio_rustls::rustls::ServerConfig;
 
 use super::settings::{Conflict, Settings};
 use crate::limits::Limits;
+use replica_runtime::cluster::{ConflictPolicy, StoreTerms};
 use replica_runtime::host::InboxLimits;
 use replica_runtime::net::tcp::{TransportLimits, TransportOptions, TransportTimeouts, VERSIONS};
 use replica_runtime::net::tls::{PeerTls, TlsError, Trust, client_facing};
@@ -16,6 +17,22 @@ impl Settings {
     /// This node; node 1 if that is not set, which [`check`](Self::check) refuses.
     pub fn node_id(&self) -> NodeId {
         NodeId(self.node.id.unwrap_or(1))
+    }
+
+    /// Replaces the settings of the store with those of the cluster that this node has joined.
+    pub(crate) const fn adopt(&mut self, terms: &StoreTerms) {
+        let store = &mut self.store;
+        store.conflict = match terms.conflict {
+            ConflictPolicy::Hybrid => Conflict::Hybrid,
+            ConflictPolicy::Lamport => Conflict::Lamport,
+            ConflictPolicy::Caller => Conflict::Caller,
+            ConflictPolicy::Siblings => Conflict::Siblings,
+        };
+        store.replication_factor = Some(terms.replication_factor);
+        store.write_quorum = Some(terms.write_quorum);
+        store.read_quorum = Some(terms.read_quorum);
+        store.read_optimised = false;
+        store.partitions = terms.partitions;
     }
 
     /// The configuration of the space of strings.

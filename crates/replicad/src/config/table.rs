@@ -78,11 +78,11 @@ pub(super) const SECTIONS: [(&str, &str); 11] = [
     ("node", "Identity and resources of this node."),
     (
         "cluster",
-        "Cluster membership. Use the same values on every node.",
+        "The name and the first nodes of the cluster. Use the same values on every node.",
     ),
     (
         "store",
-        "Replication and consistency. Use the same values on every node, and choose them before the first start.",
+        "Replication and consistency. Use the same values on every node, and choose them before the first start.\n# Afterwards, change the replication factor and the quorums with `replicad layout`, and leave these values as they are.",
     ),
     ("listen", "Addresses that this node listens on."),
     (
@@ -103,12 +103,12 @@ pub(super) const SECTIONS: [(&str, &str); 11] = [
 /// All settings, section by section.
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    unset("node.id", Integer(1, MAX_NODES, ""), "1", "ID of this node. Must match an entry of cluster.nodes. Required."),
+    unset("node.id", Integer(1, MAX_NODES, ""), "1", "ID of this node. Must match an entry of cluster.nodes, unless the node is started with --join. Required."),
     setting("node.data_dir", Path, "\"./replicad-node\"", "Directory for this node's data. Created if missing."),
     setting("node.threads", Integer(0, 1024, "threads"), "0", "Number of worker threads for client connections, peer connections and data operations. Data operations run on one\nthread at a time, so more threads help only with many connections or with TLS. 0 means half the number of CPUs, but\nat least one."),
 
     setting("cluster.name", Name, "\"replicad\"", "Name of the cluster. A node rejects peers that have a different cluster name. The name also appears in each node's\ncertificate, as in node-1.NAME.replicad."),
-    unset("cluster.nodes", Nodes, "[\n  { id = 1, address = \"10.0.0.1:7101\", client = \"10.0.0.1:7001\" },\n  { id = 2, address = \"10.0.0.2:7101\", client = \"10.0.0.2:7001\" },\n  { id = 3, address = \"10.0.0.3:7101\", client = \"10.0.0.3:7001\" },\n]", "All nodes of the cluster, including this one. Each entry has the node's ID, the address that peers connect to, and\noptionally the address to advertise to clients. Required."),
+    unset("cluster.nodes", Nodes, "[\n  { id = 1, address = \"10.0.0.1:7101\", client = \"10.0.0.1:7001\" },\n  { id = 2, address = \"10.0.0.2:7101\", client = \"10.0.0.2:7001\" },\n  { id = 3, address = \"10.0.0.3:7101\", client = \"10.0.0.3:7001\" },\n]", "The nodes with which the cluster is created, including this one. Each entry has the node's ID, the address that peers\nconnect to, and optionally the address to advertise to clients. Leave the list as it is when `replicad layout` adds or\nremoves nodes. Not needed with `replicad start --join`, or with `--bootstrap` for a cluster of one node."),
 
     setting("store.conflict", Choice(&["hybrid", "lamport", "caller", "siblings"]), "\"hybrid\"", "How concurrent writes to a string key are resolved.\n  hybrid:   last writer wins, by hybrid logical clocks that follow physical time\n  lamport:  last writer wins, by Lamport clocks\n  caller:   last writer wins, by timestamps that clients supply\n  siblings: all concurrent values are kept"),
     unset("store.replication_factor", MAX_QUORUM, "3", "K, the number of replicas of each key. If unset, every node replicates every key."),
@@ -219,7 +219,7 @@ impl Kind {
             Path => "the path of a file or directory".into(),
             Hash => "a password hash in PHC format, which starts with $".into(),
             Nodes => format!(
-                "a list of 3 to {MAX_NODES} entries {{ id = 1, address = \"host:port\", client = \"host:port\" }}, where client is optional"
+                "a list of 1 to {MAX_NODES} entries {{ id = 1, address = \"host:port\", client = \"host:port\" }}, where client is optional"
             ),
         }
     }
@@ -238,7 +238,7 @@ impl Kind {
                     && text.len() <= 512
                     && text.bytes().all(|b| b.is_ascii_graphic())
             }
-            (Nodes, Value::Array(entries)) => (3..=MAX_NODES as usize).contains(&entries.len()),
+            (Nodes, Value::Array(entries)) => (1..=MAX_NODES as usize).contains(&entries.len()),
             _ => false,
         }
     }
@@ -272,7 +272,7 @@ pub(super) fn nearest<'a>(key: &str, keys: impl Iterator<Item = &'a str>) -> Opt
 }
 
 /// Whether a text is a host and a port.
-pub(super) fn is_address(text: &str) -> bool {
+pub(crate) fn is_address(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {
         let host = host
             .strip_prefix('[')

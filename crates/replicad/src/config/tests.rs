@@ -305,7 +305,7 @@ fn entries_of_the_list_of_nodes_are_checked_one_by_one() {
         with("{ id = 5000, address = \"a:1\" }")
             .contains("cluster.nodes[0].id is 5000: it must be a whole number from 1 to 1023")
     );
-    assert!(with("7").contains("cluster.nodes[0] is 7: it must be a list of 3 to"));
+    assert!(with("7").contains("cluster.nodes[0] is 7: it must be a list of 1 to"));
 }
 
 #[test]
@@ -475,4 +475,20 @@ fn a_message_has_to_hold_a_sibling_of_each_owner() {
     );
     let error = wrong_with(&format!("{long}[store]\nconflict = \"siblings\""));
     assert!(error.contains("limits.peer_frame_bytes"), "{error}");
+}
+
+#[test]
+fn node_advertises_its_listening_address_unless_its_entry_describes_it_better() {
+    for (entry, listen, expected) in [
+        ("10.0.0.1:1", "0.0.0.0:1", "10.0.0.1:1"),
+        ("db1:1", "10.0.0.1:1", "db1:1"),
+        ("10.0.0.1:1", "10.0.0.2:1", "10.0.0.2:1"),
+        ("db1:1", "0.0.0.0:2", "0.0.0.0:2"),
+    ] {
+        let text = format!(
+            "node.id = 1\ncluster.nodes = [{{ id = 1, address = '{entry}' }}]\n\
+             listen.peers = '{listen}'"
+        );
+        assert_eq!(read(&text).expect("valid").advertised_address(), expected);
+    }
 }

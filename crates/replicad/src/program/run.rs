@@ -148,9 +148,11 @@ fn announce(cluster: &LocalCluster, data_dir: &str, first: u16, last: u16) {
     tell(format_args!(
         "look at the nodes:               replicad status{port}"
     ));
-    tell(format_args!(
-        "take one down and bring it back: replicad node fail 3{port}; replicad node recover 3{port}"
-    ));
+    if last - first >= 2 {
+        tell(format_args!(
+            "take one down and bring it back: replicad node fail 3{port}; replicad node recover 3{port}"
+        ));
+    }
     tell("stop with Ctrl-C");
 }
 

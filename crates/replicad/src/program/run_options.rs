@@ -18,7 +18,7 @@ pub struct RunOptions {
     #[arg(long, default_value_t = DEFAULT_PORT, value_parser = value_parser!(u16).range(1..))]
     pub port: u16,
     /// Number of nodes.
-    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(3..=100))]
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
     pub nodes: u32,
     /// Maximum size of a value, in bytes.
     #[arg(

@@ -27,6 +27,9 @@ const QUORUM_PATIENCE: Duration = Duration::from_secs(2);
 /// How often that is looked at.
 const QUORUM_INTERVAL: Duration = Duration::from_millis(10);
 
+/// The number of peers for which file descriptors are reserved beyond the configured ones.
+const LATER_PEERS: usize = 8;
+
 /// What a node is told at its start.
 #[derive(Debug, Clone)]
 pub struct StartOptions {
@@ -121,7 +124,7 @@ async fn run(options: StartOptions, client_options: ClientOptions) -> Result<(),
     } = options;
     outlive_hangups()?;
     // Two connections each way with each peer, as many that are being replaced, and strangers.
-    let of_peers = 8 * transport.peers.len() + transport.limits.max_handshakes;
+    let of_peers = 8 * (transport.peers.len() + LATER_PEERS) + transport.limits.max_handshakes;
     let clients = network.limits.max_connections;
     let room = descriptors::room_for(clients, of_peers);
     if room < clients {
@@ -145,8 +148,15 @@ async fn run(options: StartOptions, client_options: ClientOptions) -> Result<(),
     };
     network.port = clients.local_addr()?.port();
     let peers = transport.listen.clone();
+    let is_alone = network.configs.strings.nodes == 1;
+    let delay = (bootstrap && is_alone && !is_member)
+        .then(|| transport.timeouts.reconnect_max + transport.timeouts.heartbeat);
+    let proposes = bootstrap && delay.is_none();
     let (node, begins) =
-        AnyProcessNode::start_configured(network, transport, dir, bootstrap).await?;
+        AnyProcessNode::start_configured(network, transport, dir, proposes).await?;
+    if let Some(delay) = delay {
+        tokio::spawn(bootstrap_alone(node.backend(), delay));
+    }
     announce(&node, &listen, &peers, is_member || bootstrap);
     for note in notes {
         tracing::info!("configuration note: {note}");
@@ -161,7 +171,7 @@ async fn run(options: StartOptions, client_options: ClientOptions) -> Result<(),
     let served = serve(
         (clients, access, client_options),
         &node,
-        is_member,
+        delay.or(is_member.then_some(Duration::ZERO)),
         shutdown,
     );
     let result = tokio::select! {
@@ -184,6 +194,17 @@ async fn run(options: StartOptions, client_options: ClientOptions) -> Result<(),
     result
 }
 
+/// Creates a cluster of one node, unless a node of an existing cluster connects within `delay`.
+///
+/// The cluster may have grown, and its first node may have lost its disk and been restarted with its
+/// first command. That node must recover instead of serving an empty store.
+async fn bootstrap_alone(backend: Arc<dyn Backend>, delay: Duration) {
+    time::sleep(delay).await;
+    if let Err(error) = backend.bootstrap().await {
+        tracing::warn!(%error, "ignoring --bootstrap");
+    }
+}
+
 /// Tools send SIGHUP to have logs opened or settings read again. There is nothing to do for it, least of all to end uncleanly.
 fn outlive_hangups() -> std::io::Result<()> {
     // The handler stays for the life of the process.
@@ -201,24 +222,26 @@ async fn bind(what: &'static str, address: &str) -> Result<TcpListener, StartNod
     })
 }
 
-/// Serves clients: at once if they are to be told that there is no cluster yet, otherwise as soon as what
-/// they ask can be answered.
+/// Serves clients. If the node will have a cluster within `start_delay`, clients wait until it can
+/// serve them. Otherwise they are told at once that there is no cluster yet.
 fn serve(
     (clients, access, options): (TcpListener, Access, ClientOptions),
     node: &AnyProcessNode,
-    waits: bool,
+    start_delay: Option<Duration>,
     shutdown: watch::Receiver<bool>,
 ) -> JoinHandle<()> {
     let node = node.clone();
     let mut stopping = shutdown.clone();
     tokio::spawn(async move {
         let ready = async {
-            while waits && !(node.state() == NodeState::Up && node.reaches_quorum()) {
+            while start_delay.is_some() && !(node.state() == NodeState::Up && node.reaches_quorum())
+            {
                 time::sleep(QUORUM_INTERVAL).await;
             }
         };
+        let timeout = start_delay.unwrap_or_default() + QUORUM_PATIENCE;
         tokio::select! {
-            _in_time = time::timeout(QUORUM_PATIENCE, ready) => {}
+            _in_time = time::timeout(timeout, ready) => {}
             () = server::stopped(&mut stopping) => {}
         }
         let backend: Arc<dyn Backend> = node.backend();

@@ -292,6 +292,10 @@ impl Cluster {
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a file"))
             .stderr(log);
+        if let Some(relay) = self.relays.get(&node) {
+            // Otherwise the peers would fall back to the node's listening address.
+            command.args(["--advertise", &relay.address.to_string()]);
+        }
         if let Some(library) = &self.faketime {
             command
                 .env("LD_PRELOAD", library)

@@ -1,0 +1,167 @@
+//! Finds a node's cluster: in its settings, in its data directory, or through a member.
+
+use replica_runtime::cluster::{Invitation, JoinError};
+use replica_runtime::disk::NodeDir;
+use replica_runtime::net::tcp::{self, TransportOptions};
+use std::time::Duration;
+
+use super::{StartArgs, other};
+use crate::cli::CliError;
+use crate::config::{NodeEntry, Settings};
+
+/// How long a new node waits for a member to reply.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Follows the error for a node that its settings do not list.
+const ADVICE: &str = "to join a running cluster, add --join HOST:PORT with the peer address of a \
+    member; to create a cluster of one node, add --node-id 1 --bootstrap";
+
+/// Completes and checks the settings that describe the cluster.
+///
+/// Returns whether the node has joined through a member, now or earlier. Its data directory then
+/// holds the invitation.
+pub(super) fn find_cluster(
+    settings: &mut Settings,
+    arguments: &StartArgs,
+) -> Result<bool, CliError> {
+    let seeds = &arguments.join;
+    if seeds.is_empty() && settings.own_entry().is_some() {
+        return settings.check().map(|()| false).map_err(other);
+    }
+    let mut has_cluster = false;
+    if !seeds.is_empty() || settings.node.data_dir.exists() {
+        settings.check_joining().map_err(other)?;
+        let mut dir = NodeDir::open(&settings.node.data_dir, settings.node_id()).map_err(other)?;
+        join(&mut dir, settings, seeds)?;
+        if let Some(invitation) = dir.invitation() {
+            settings.adopt(&invitation.terms);
+            return settings.check_joining().map(|()| true).map_err(other);
+        }
+        has_cluster = dir.cluster().is_some();
+    }
+    let is_first = settings.node.id == Some(1) && (has_cluster || arguments.bootstrap);
+    if is_first && settings.cluster.nodes.is_empty() {
+        settings.cluster.nodes.push(NodeEntry {
+            id: 1,
+            address: settings.listen.peers.clone(),
+            client: None,
+        });
+    }
+    match settings.check() {
+        Ok(()) if settings.own_entry().is_some() => Ok(false),
+        Ok(()) => Err(other(format!(
+            "{} is not in cluster.nodes\n{ADVICE}",
+            settings.node_id()
+        ))),
+        Err(errors) if settings.own_entry().is_none() => Err(other(format!("{errors}\n{ADVICE}"))),
+        Err(errors) => Err(other(errors)),
+    }
+}
+
+/// Asks the seeds for an invitation, and stores it. A node that already has a cluster starts without
+/// one, unless a seed reports that it must not.
+fn join(dir: &mut NodeDir, settings: &Settings, seeds: &[String]) -> Result<(), CliError> {
+    if seeds.is_empty() {
+        return Ok(());
+    }
+    let mut options = settings.transport().map_err(other)?;
+    options.cluster = dir.cluster();
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().build().map_err(other)?;
+    let asked = runtime.block_on(ask(seeds, &options));
+    // A DNS lookup may still block a thread.
+    runtime.shutdown_background();
+    match asked {
+        Ok(invitation) => dir.accept(&invitation).map_err(other),
+        Err(error) if dir.cluster().is_none() || is_final(&error) => Err(other(error)),
+        Err(error) => {
+            tracing::warn!(%error, "--join failed; the node starts from its data directory");
+            Ok(())
+        }
+    }
+}
+
+/// Returns the first invitation from any seed. A node that has a cluster asks each seed once.
+async fn ask(seeds: &[String], options: &TransportOptions) -> Result<Invitation, JoinError> {
+    let timeout = match options.cluster {
+        Some(_) => Duration::ZERO,
+        None => JOIN_TIMEOUT / seeds.len() as u32,
+    };
+    let mut result = tcp::join(&seeds[0], options, None, timeout).await;
+    for seed in &seeds[1..] {
+        if result.as_ref().is_err_and(|error| !is_final(error)) {
+            result = tcp::join(seed, options, None, timeout).await;
+        }
+    }
+    result
+}
+
+const fn is_final(error: &JoinError) -> bool {
+    matches!(
+        error,
+        JoinError::Removed(_) | JoinError::OtherCluster { .. }
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+    use std::path::Path;
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        start: StartArgs,
+    }
+
+    fn find(directory: &Path, flags: &str) -> Result<Settings, String> {
+        let directory = directory.to_str().expect("UTF-8");
+        let words = ["start", "--data-dir", directory].into_iter();
+        let command = Command::try_parse_from(words.chain(flags.split(' ')));
+        let arguments = command.map_err(|error| error.to_string())?.start;
+        let loaded = arguments.settings.load_with(std::iter::empty());
+        let mut settings = loaded.map_err(|error| error.to_string())?;
+        find_cluster(&mut settings, &arguments).map_err(|error| error.to_string())?;
+        Ok(settings)
+    }
+
+    #[test]
+    fn bootstrap_without_a_list_of_nodes_creates_a_cluster_of_one() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let settings = find(directory.path(), "--node-id 1 --bootstrap");
+        let config = settings.expect("it is valid").strings();
+        let quorums = (config.write_quorum, config.read_quorum);
+        assert_eq!(
+            (config.nodes, config.replication_factor, quorums),
+            (1, 1, (1, 1))
+        );
+    }
+
+    #[test]
+    fn wrong_flags_are_refused_with_advice_and_create_no_directory() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let directory = directory.path().join("data");
+        let listed = r#"--node-id 2 --set cluster.nodes=[{id=1,address="127.0.0.1:1"}]"#;
+        for (flags, expected) in [
+            ("--node-id 1", ADVICE),
+            ("--node-id 2 --bootstrap", ADVICE),
+            (listed, ADVICE),
+            ("--join 127.0.0.1:1", "node.id is not set"),
+            ("--node-id 2 --join nowhere", "expected a host and a port"),
+            ("--node-id 2 --advertise 7101", "expected a host and a port"),
+            (
+                "--node-id 2 --join 127.0.0.1:1 --bootstrap",
+                "cannot be used with",
+            ),
+            (
+                "--node-id 2 --join 127.0.0.1:1 --listen-peers 0.0.0.0:2",
+                "without TLS",
+            ),
+        ] {
+            let error = find(&directory, flags).expect_err(flags);
+            assert!(error.contains(expected), "{flags}: {error}");
+            assert!(!directory.exists(), "{flags}");
+        }
+    }
+}
