@@ -2,6 +2,10 @@
 
 use bytes::Bytes;
 use replica::{ClockKind, Config, Level, Lww, MultiValue, NodeId, RequestError};
+use replica_runtime::cluster::JoinError;
+use replica_runtime::net::certificates::{Authority, make_authority};
+use replica_runtime::net::tcp;
+use replica_runtime::net::tls::{PeerTls, Trust};
 use replicad::backend::{Backend, NodeState};
 use replicad::limits::Limits;
 use replicad::metrics::Watched as _;
@@ -60,6 +64,13 @@ impl Running {
         }
     }
 
+    pub(crate) fn is_ready(&self) -> bool {
+        match self {
+            Self::Lww(node) => node.readiness().is_ok(),
+            Self::Siblings(node) => node.readiness().is_ok(),
+        }
+    }
+
     pub(crate) fn id(&self) -> NodeId {
         match self {
             Self::Lww(node) => node.id(),
@@ -101,7 +112,13 @@ type Configure = Box<dyn Fn(&mut NetworkOptions) + Send + Sync>;
 
 pub(crate) struct Cluster {
     directory: tempfile::TempDir,
+    /// The number of nodes in layout 0.
+    pub(crate) founders: u32,
+    /// The addresses with which the cluster was created.
     peers: BTreeMap<NodeId, String>,
+    /// The addresses of the nodes that have joined or moved. No other node is told them.
+    later: BTreeMap<u32, String>,
+    tls: BTreeMap<u32, PeerTls>,
     configure: Configure,
     nodes: BTreeMap<u32, Running>,
     /// Where a node finds another, if not at its own address.
@@ -126,10 +143,21 @@ pub(crate) async fn until(deadline: Instant, mut holds: impl FnMut() -> bool) {
 impl Cluster {
     /// A cluster none of whose nodes runs.
     pub(crate) fn new(configure: impl Fn(&mut NetworkOptions) + Send + Sync + 'static) -> Self {
+        Self::of(3, configure)
+    }
+
+    /// Creates a cluster of up to three nodes, none of which runs.
+    pub(crate) fn of(
+        founders: u32,
+        configure: impl Fn(&mut NetworkOptions) + Send + Sync + 'static,
+    ) -> Self {
         let addresses = (free_ports()..).map(|port| format!("127.0.0.1:{port}"));
         Self {
             directory: tempfile::tempdir().expect("a temporary directory"),
-            peers: (1..=3).map(NodeId).zip(addresses).collect(),
+            founders,
+            peers: (1..=founders).map(NodeId).zip(addresses).collect(),
+            later: BTreeMap::new(),
+            tls: BTreeMap::new(),
             configure: Box::new(configure),
             nodes: BTreeMap::new(),
             routes: BTreeMap::new(),
@@ -142,6 +170,51 @@ impl Cluster {
     pub(crate) fn address(&self, node: u32) -> SocketAddr {
         let address = &self.peers[&NodeId(node)];
         address.parse().expect("an address")
+    }
+
+    /// Gives a node a new address from its next start on.
+    pub(crate) fn renumber(&mut self, node: u32) {
+        self.later
+            .insert(node, format!("127.0.0.1:{}", free_ports()));
+    }
+
+    /// Gives `node` the certificate of `subject`, signed by the named authority. The node trusts
+    /// the authority "cluster".
+    pub(crate) fn certify(&mut self, node: u32, authority: &str, subject: u32) {
+        let directory = self.directory.path().join(authority);
+        if !directory.exists() {
+            make_authority(&directory, "test", 1).expect("an authority");
+        }
+        let authority = Authority::load(&directory).expect("an authority");
+        let files = authority.make_node(&directory, "test", NodeId(subject), &[], 1);
+        let files = files.expect("a certificate");
+        let trust = Trust {
+            authority: &self.directory.path().join("cluster/ca.pem"),
+            revoked: None,
+        };
+        let tls = PeerTls::load(trust, &files.certificate, &files.key);
+        self.tls.insert(node, tls.expect("readable files"));
+    }
+
+    /// Starts a node with an empty directory, which learns the cluster from `seed`.
+    pub(crate) async fn join(&mut self, node: u32, seed: u32) -> Result<(), JoinError> {
+        self.renumber(node);
+        let (seed, options) = (self.transport(seed).listen, self.transport(node));
+        // A seed refuses an ID until it has noticed that the node's previous process has ended.
+        let deadline = Instant::now() + PATIENCE;
+        let invitation = loop {
+            match tcp::join(&seed, &options, None, Duration::ZERO).await {
+                Err(JoinError::InUse(_)) if Instant::now() < deadline => {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+                result => break result?,
+            }
+        };
+        let mut dir = NodeDir::open(&self.data_dir(node), NodeId(node)).expect("a directory");
+        dir.accept(&invitation).expect("it is stored");
+        drop(dir);
+        self.start(node).await;
+        Ok(())
     }
 
     /// Has a node find another at this address.
@@ -239,7 +312,7 @@ impl Cluster {
             },
             durable: true,
             sync_interval_ms: 100,
-            ..Config::new(NodeId(node), 3)
+            ..Config::new(NodeId(node), self.founders)
         };
         let types = Config {
             clock: ClockKind::Lamport,
@@ -274,9 +347,11 @@ impl Cluster {
         let others = self.peers.iter().filter(|(id, _)| id.0 != node);
         let route = |id: &NodeId| self.routes.get(&(node, id.0));
         let others = others.map(|(id, address)| (*id, route(id).unwrap_or(address).clone()));
-        let listen = self.peers[&NodeId(node)].clone();
+        let listen = self.later.get(&node).or(self.peers.get(&NodeId(node)));
+        let listen = listen.expect("an address").clone();
         let mut options = TransportOptions::new(NodeId(node), "test", listen, others.collect());
         options.timeouts.dead = self.dead;
+        options.tls = self.tls.get(&node).cloned();
         if self.old.contains(&node) {
             options.versions.max = OLD_VERSION;
         }
@@ -291,16 +366,18 @@ impl Cluster {
         &self.nodes[&node]
     }
 
+    pub(crate) fn running(&self) -> impl Iterator<Item = &Running> {
+        self.nodes.values()
+    }
+
     pub(crate) async fn stop(&mut self, node: u32) {
         let running = self.nodes.remove(&node).expect("it runs");
         running.stop().await;
     }
 
-    pub(crate) async fn stop_all(mut self) {
-        for node in 1..=3 {
-            if let Some(running) = self.nodes.remove(&node) {
-                running.stop().await;
-            }
+    pub(crate) async fn stop_all(self) {
+        for running in self.nodes.values() {
+            running.stop().await;
         }
     }
 

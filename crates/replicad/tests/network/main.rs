@@ -1,7 +1,8 @@
-//! Three nodes, each with a store and a transport of its own, connected over TCP.
+//! Nodes in one process, each with a store and a transport of its own, connected over TCP.
 
 mod cluster;
 mod damage;
+mod layouts;
 #[path = "../common/ports.rs"]
 mod ports;
 mod proxy;

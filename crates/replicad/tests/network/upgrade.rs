@@ -28,7 +28,12 @@ async fn steps(
     Ok(answer.await?.results)
 }
 
-async fn record(cluster: &Cluster, node: u32, name: &str, step: RecordStep) -> RecordReply {
+pub(crate) async fn record(
+    cluster: &Cluster,
+    node: u32,
+    name: &str,
+    step: RecordStep,
+) -> RecordReply {
     match steps(cluster, node, name, Steps::Record(vec![step])).await {
         Ok(StepResults::Record(mut results)) => results.remove(0).expect("the step succeeds"),
         other => panic!("not executed: {other:?}"),
@@ -54,7 +59,7 @@ async fn restart(cluster: &mut Cluster, node: u32, is_old: bool) {
 }
 
 /// Starts a cluster in which nodes 2 and 3 offer only the wire versions of 0.1.0.
-async fn mixed() -> Cluster {
+pub(crate) async fn mixed() -> Cluster {
     let mut cluster = Cluster::new(|_| ());
     for node in 1..=3 {
         cluster.set_old(node, node > 1);
