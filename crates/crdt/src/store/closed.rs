@@ -119,6 +119,20 @@ impl Closed {
         real.join(&tails.intersection(&self.left));
         real
     }
+
+    /// Computes [`without_tails`](Self::without_tails) in one pass and one copy, for the usual case
+    /// that `context` contains all possible events of every closed writer. Returns `None` otherwise.
+    pub(crate) fn without_whole_tails(&self, context: &CausalContext) -> Option<CausalContext> {
+        let mut writers = self.writers().peekable();
+        let mut real = self.left.clone();
+        for range in context.ranges() {
+            let is_whole = range.first == 1 && is_tail(&range);
+            if !is_whole || writers.next_if_eq(&range.replica).is_none() {
+                real.insert_range(range);
+            }
+        }
+        writers.peek().is_none().then_some(real)
+    }
 }
 
 /// Whether a run of events has no end: only closing makes one.
@@ -229,6 +243,21 @@ mod tests {
                 .without_tails(context(&[range(7, 4, u64::MAX)]))
                 .is_empty()
         );
+    }
+
+    #[test]
+    fn shortcut_for_whole_tails_agrees_with_the_general_case_or_declines() {
+        let mut closed = Closed::default();
+        closed.record(ReplicaId(2), &context(&[range(2, 1, 3), range(2, 5, 5)]));
+        closed.record(ReplicaId(3), &CausalContext::default());
+        let shapes = [(1, 0), (1, 4), (3, u64::MAX), (1, u64::MAX)];
+        for choice in 0..256_usize {
+            let shape = |replica: u64| shapes[choice >> (2 * (replica - 1)) & 3];
+            let all = context(&[1, 2, 3, 4].map(|r| range(r, shape(r).0, shape(r).1)));
+            let applies = shape(2) == shapes[3] && shape(3) == shapes[3];
+            let expected = applies.then(|| closed.without_tails(all.clone()));
+            assert_eq!(closed.without_whole_tails(&all), expected);
+        }
     }
 
     #[test]

@@ -312,6 +312,12 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     }
 
     fn events_of(&self, known: Known<'_>) -> CausalContext {
+        if !self.closed.is_empty()
+            && known.beyond().is_none()
+            && let Some(events) = self.closed.without_whole_tails(self.knowledge().base())
+        {
+            return events;
+        }
         self.closed.without_tails(known.to_context())
     }
 
