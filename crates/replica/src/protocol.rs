@@ -77,7 +77,9 @@ pub use message::{
     visit_values,
 };
 pub(crate) use node::is_for_stand_in;
-pub use node::{Header, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester, Start};
+pub use node::{
+    Header, HistoryMessage, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Requester, Start,
+};
 pub use partition::{
     Counters, Explanation, Output, Partition, Ready, State, Status, TombstoneReport,
 };

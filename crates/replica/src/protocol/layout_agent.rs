@@ -21,6 +21,7 @@ use std::sync::Arc;
 use crate::layout::Layout;
 use crate::policies::register::RegisterCell;
 use crate::protocol::Header;
+use crate::protocol::node::Source;
 use crate::protocol::partition::Placing;
 use crate::storage::{Storage, StorageError, Table, WriteBatch};
 use crate::{Config, Envelope, MAX_NODES, NodeId, Now, PartitionId, Start};
@@ -89,6 +90,18 @@ pub(crate) struct LayoutAgent {
     /// The node that the latest tick sent the version to.
     last_told: NodeId,
     outputs: Vec<(NodeId, LayoutMessage)>,
+}
+
+impl LayoutMessage {
+    /// Returns the parts of a message between the replicas of the layout key.
+    pub(crate) const fn replication_mut(
+        &mut self,
+    ) -> Option<(&mut Header, &mut Envelope<RegisterCell>)> {
+        match &mut self.0 {
+            Content::Replication { header, envelope } => Some((header, envelope)),
+            _ => None,
+        }
+    }
 }
 
 impl Known {
@@ -180,6 +193,11 @@ impl LayoutAgent {
 
     pub(crate) const fn known(&self) -> &Known {
         &self.known
+    }
+
+    /// Returns the history of the layout key's partition, if this node has a seat in it.
+    pub(crate) fn history(&self) -> Option<Source<'_>> {
+        Some(self.store.partition()?.history())
     }
 
     /// Returns whether no node runs version 0.1.0. Until then the agent sends and stores nothing.

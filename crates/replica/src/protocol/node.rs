@@ -2,6 +2,7 @@
 
 mod behind;
 mod forwarding;
+mod history;
 mod layouts;
 mod leaving;
 mod message;
@@ -20,6 +21,9 @@ use crate::{
 };
 pub use behind::Requester;
 use forwarding::Forwards;
+use history::Histories;
+pub use history::HistoryMessage;
+pub(crate) use history::Source;
 use layouts::Layouts;
 pub use message::{Header, MessageOf, NodeMessage};
 pub(crate) use replication::is_for_stand_in;
@@ -59,6 +63,7 @@ pub struct Node<P: Policy = Lww> {
     forwards: Forwards<P>,
     serving: Serving<P>,
     stand_in: StandIn<P>,
+    histories: Histories,
     /// The stand-in's messages to other nodes.
     hints: Vec<(NodeId, PartitionId, Envelope<P::Cell>)>,
     /// Whose request each request at a partition is.
@@ -206,6 +211,12 @@ impl<P: Policy> Node<P> {
     /// The driver may send the outputs once the changes from [`take_batches`](Self::take_batches)
     /// are durable.
     pub fn take_outputs(&mut self, outputs: &mut Vec<NodeOutput<P>>) {
+        let first = outputs.len();
+        self.take_full_outputs(outputs);
+        self.abbreviate(&mut outputs[first..]);
+    }
+
+    fn take_full_outputs(&mut self, outputs: &mut Vec<NodeOutput<P>>) {
         outputs.append(&mut self.outputs);
         self.take_replication(outputs);
         outputs.append(&mut self.outputs);
@@ -257,13 +268,16 @@ impl<P: Policy> Node<P> {
     pub fn handle_message_refusing(
         &mut self,
         from: NodeId,
-        message: MessageOf<P>,
+        mut message: MessageOf<P>,
         refusal: Option<RequestError>,
         now: Now,
     ) {
         self.now = now;
         if self.layouts.is_some() && !self.has_active_layout() && message.needs_upgrade() {
             self.handle_upgraded();
+        }
+        if !self.expand(from, &mut message) {
+            return;
         }
         match message {
             NodeMessage::Partition {
@@ -296,6 +310,7 @@ impl<P: Policy> Node<P> {
             NodeMessage::Layout(message) => {
                 self.with_agent(now, |agent| agent.handle_message(from, *message, now));
             }
+            NodeMessage::History(message) => self.handle_history(from, *message),
         }
     }
 
@@ -328,6 +343,7 @@ impl<P: Policy> Node<P> {
         self.forwards.set_reachable(node, reachable);
         if !reachable {
             self.note_farewell(node);
+            self.histories.forget(node);
         }
         for partition in self.partitions.values_mut() {
             partition.handle_reachable(node, reachable, now);

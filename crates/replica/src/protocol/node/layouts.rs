@@ -222,7 +222,7 @@ impl<P: Policy> Node<P> {
     pub(super) fn follow_layout(&mut self, is_new: bool, now: Now) {
         // The pending messages belong to the epochs in which they were produced.
         let mut outputs = Vec::new();
-        self.take_outputs(&mut outputs);
+        self.take_full_outputs(&mut outputs);
         self.outputs = outputs;
         let Some(known) = self.layouts.as_ref().map(|layouts| layouts.known.clone()) else {
             return;

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 #[cfg(doc)]
 use super::Node;
+use super::history::{HistoryMessage, Tag};
 use crate::protocol::LayoutMessage;
 use crate::{Envelope, Outcome, Partition, PartitionId, Policy, Request, RequestError};
 
@@ -70,11 +71,14 @@ pub enum NodeMessage<C, W> {
         partition: PartitionId,
         /// What the receiver must check before it reads the envelope.
         header: Header,
-        /// The replication message.
+        /// The replication message. It may lack parts that the receiving [`Node`](crate::Node)
+        /// restores, such as the membership view.
         envelope: Envelope<C>,
     },
     /// A message with which the nodes agree on the layout, spread it, and report their progress.
     Layout(Box<LayoutMessage>),
+    /// A message with which two nodes agree on what they can leave out of their other messages.
+    History(Box<HistoryMessage>),
 }
 
 /// The header of a [`NodeMessage::Replication`].
@@ -84,6 +88,8 @@ pub struct Header {
     /// The layout version in which the partition's replicas or quorums last changed. A replica
     /// ignores the messages of other epochs.
     pub epoch: u32,
+    /// The sender's history, or `None` if the partition has none.
+    pub(super) history: Option<Tag>,
 }
 
 impl Header {
@@ -91,6 +97,7 @@ impl Header {
     pub(crate) fn of<P: Policy>(partition: &Partition<P>) -> Self {
         Self {
             epoch: partition.epoch(),
+            history: None,
         }
     }
 }
@@ -116,7 +123,7 @@ impl<C, W> NodeMessage<C, W> {
     pub const fn needs_upgrade(&self) -> bool {
         match self {
             Self::Partition { envelope, .. } => envelope.message.needs_upgrade(),
-            Self::Replication { .. } | Self::Layout(_) => true,
+            Self::Replication { .. } | Self::Layout(_) | Self::History(_) => true,
             _ => false,
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Forwards, Layouts, Node, Serving, Waiting};
+use super::{Forwards, Histories, Layouts, Node, Serving, Waiting};
 use crate::protocol::layout_agent::LayoutAgent;
 use crate::storage::{Storage, StorageError};
 use crate::{Config, ConfigError, MAX_NODES, NodeId, Now, Partition, PartitionId, Policy, StandIn};
@@ -241,6 +241,7 @@ impl<P: Policy> Node<P> {
             serving: Serving::new(forwards.life(), config.max_kept_answers),
             forwards,
             stand_in: StandIn::new(&config, random),
+            histories: Histories::new(config.placement()),
             origins: BTreeMap::new(),
             next_request: 0,
             awaited_by: None,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::coordinator::sessions;
 use super::{Counters, Explanation, Partition, State, Status, clock_skew};
+use crate::protocol::node::Source;
 use crate::{Config, Floor, Level, Message, Met, NodeId, Outcome, Policy, RequestError, RequestId};
 
 impl Partition {
@@ -37,6 +38,11 @@ impl<P: Policy> Partition<P> {
     #[doc(alias = "membership view")]
     pub fn view(&self) -> &OwnerView {
         self.cx.members.view()
+    }
+
+    /// Returns the state that a node leaves out of its messages to peers that have it too.
+    pub(crate) const fn history(&self) -> Source<'_> {
+        (self.cx.members.view(), self.replica().closed())
     }
 
     /// Returns the counters of protocol events, such as read repairs and retransmissions.
