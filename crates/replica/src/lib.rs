@@ -125,10 +125,10 @@ pub use stores::siblings;
 // These are documented in their modules, which keeps the front page short.
 #[doc(no_inline)]
 pub use protocol::{
-    Counters, Envelope, Explanation, Extent, HintMessage, Message, MessageOf, Node, NodeMessage,
-    NodeOutput, NodeReady, Now, Output, Partition, PartitionId, Placement, Ready, Requester,
-    StandIn, Start, State, Status, StoreListing, StoredCell, SyncAnswer, TombstoneReport, checksum,
-    map_values, visit_values,
+    Counters, Envelope, Explanation, Extent, Header, HintMessage, HistoryMessage, LayoutMessage,
+    Message, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Now, Output, Partition,
+    PartitionId, Placement, Ready, Requester, StandIn, Start, State, Status, StoreListing,
+    StoredCell, SyncAnswer, TombstoneReport, checksum, map_values, visit_values,
 };
 #[doc(no_inline)]
 pub use storage::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
