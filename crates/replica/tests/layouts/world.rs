@@ -189,6 +189,7 @@ impl World {
         let disk = |p| self.disks.get(&(name, p)).map(|d| d as &dyn Storage);
         let node = Node::open(config, start, disk, random, self.now);
         self.nodes.insert(name, node.expect("the node starts"));
+        self.collect(name);
     }
 
     pub(crate) fn kill(&mut self, name: char) {
