@@ -40,7 +40,7 @@ fn message_tables_have_exactly_one_row_per_variant() {
             "Message",
         ),
         (
-            include_str!("../../crates/replica/src/protocol/node.rs"),
+            include_str!("../../crates/replica/src/protocol/node/message.rs"),
             "NodeMessage",
         ),
     ] {

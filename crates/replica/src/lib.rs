@@ -64,6 +64,7 @@
 //! | Build a request and read its result | [`Command`], [`Level`], [`Outcome`], [`RequestError`] |
 //! | Get session guarantees such as read-your-writes | [`Session`], [`Token`] |
 //! | Retry a write without executing it twice | [`Request::named`], [`Request::retry_of`] |
+//! | Add or remove nodes, or change the quorums | [`layout`] |
 //! | Watch keys for changes | [`NodeHandle::subscribe`] |
 //! | Drive a node with your own network and clock | [`protocol`] |
 //! | Implement and test a storage backend | [`storage`] |

@@ -55,6 +55,7 @@
 //! | Send large values without copying them | [`visit_values`] |
 //! | Keep state across restarts | [`storage`](crate::storage), [`Partition::restore`] |
 //! | Recover a node that lost its data | [`Partition::recover`] |
+//! | Add or remove nodes while the cluster serves | [`Node::open`], [`layout`](crate::layout) |
 //! | Watch keys for changes | [`Partition::watch_changes`] |
 //! | Inspect a node, or compare two nodes | [`Status`], [`Counters`], [`checksum()`] |
 //! | Detect failed peers | [`liveness`](crate::liveness) |

@@ -69,7 +69,8 @@ fn replica_that_has_switched_acknowledges_no_write_of_the_old_epoch() {
     let mut world = World::new(3);
     world.prepare(EVERYONE, &to_abd());
     world.switch("AB");
-    world.sync("ABD");
+    world.sync("AB");
+    world.sync("AD");
     let write = world.put('C', "late", Level::Quorum);
     world.talk("BC");
     assert_eq!(world.answer(write), None);
