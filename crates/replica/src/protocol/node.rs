@@ -1,6 +1,7 @@
 //! A node: its partitions, and requests for keys that others own.
 
 mod behind;
+mod copy_pace;
 mod forwarding;
 mod history;
 mod layouts;
@@ -177,7 +178,7 @@ impl<P: Policy> Node<P> {
             self.agent().and_then(|agent| agent.deadline()),
             self.layouts
                 .as_ref()
-                .and_then(|layouts| layouts.copy_due_ms),
+                .and_then(|layouts| layouts.pace.due_ms()),
         ];
         partitions.chain(others.into_iter().flatten()).min()
     }

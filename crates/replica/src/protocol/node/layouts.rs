@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::copy_pace::CopyPace;
 use super::starting::of_partition;
 use super::{Node, NodeMessage, NodeOutput};
 use crate::layout::steps::{SeatReport, SeatReports};
@@ -22,10 +23,7 @@ pub(super) struct Layouts {
     pub(super) removals: BTreeMap<PartitionId, WriteBatch>,
     /// The partitions whose storage has failed. The node takes no new seat in them.
     pub(super) failed: BTreeSet<PartitionId>,
-    /// When the next chunk may be requested. `None` if no partition is copying.
-    pub(super) copy_due_ms: Option<u64>,
-    /// The rate from which `copy_due_ms` was computed, in bytes per second.
-    copy_rate: u64,
+    pub(super) pace: CopyPace,
     /// Whether a second keyspace has to be heard before this node reports.
     is_leading: bool,
     has_skipped_report: bool,
@@ -33,15 +31,14 @@ pub(super) struct Layouts {
 }
 
 impl Layouts {
-    pub(super) const fn new(known: Known, agent: Option<LayoutAgent>, random: u64) -> Self {
+    pub(super) fn new(known: Known, agent: Option<LayoutAgent>, random: u64) -> Self {
         Self {
             known,
             agent,
             is_upgraded: false,
             removals: BTreeMap::new(),
             failed: BTreeSet::new(),
-            copy_due_ms: None,
-            copy_rate: 0,
+            pace: CopyPace::default(),
             is_leading: false,
             has_skipped_report: false,
             random,
@@ -53,15 +50,6 @@ impl<P: Policy> Node<P> {
     /// Passes this node's layout to a [second keyspace](Self::open_following), and includes the
     /// progress of that keyspace in this node's reports. Takes constant time if no change runs.
     pub fn lead<Q: Policy>(&mut self, follower: &mut Node<Q>, now: Now) {
-        let (Some(own), Some(theirs)) = (&mut self.layouts, &mut follower.layouts) else {
-            return;
-        };
-        own.is_leading = true;
-        // One rate limit covers both keyspaces.
-        if let (Some(ours), Some(theirs)) = (&mut own.copy_due_ms, &mut theirs.copy_due_ms) {
-            *ours = (*ours).max(*theirs);
-            *theirs = *ours;
-        }
         if self.is_report_due(now) {
             let (mut seats, theirs) = (self.seat_reports(), follower.seat_reports());
             for (partition, seat) in &mut seats {
@@ -69,10 +57,13 @@ impl<P: Policy> Node<P> {
             }
             self.with_agent(now, |agent| agent.report(seats, now));
         }
-        let (Some(own), Some(theirs)) = (&self.layouts, &mut follower.layouts) else {
+        let (Some(own), Some(theirs)) = (&mut self.layouts, &mut follower.layouts) else {
             return;
         };
-        if !theirs.known.is_same(&own.known) {
+        own.is_leading = true;
+        if theirs.known.is_same(&own.known) {
+            own.pace.share(&mut theirs.pace);
+        } else {
             theirs.known = own.known.clone();
             follower.follow_layout(false, now);
         }
@@ -200,21 +191,14 @@ impl<P: Policy> Node<P> {
         let reports = is_report_due
             && std::mem::replace(&mut layouts.has_skipped_report, true)
             && !layouts.is_leading;
-        if is_due(layouts.copy_due_ms) {
-            self.request_chunk(now);
+        if is_due(layouts.pace.due_ms()) {
+            // Partitions are copied one after the other, so that each can switch early.
+            let is_requested = self.partitions.values_mut().any(|p| p.request_chunk(now));
+            layouts.pace.note_check(is_requested, &self.config, now);
         }
         if reports {
             let seats = self.seat_reports();
             self.with_agent(now, |agent| agent.report(seats, now));
-        }
-    }
-
-    /// Delays the next chunk by the time that a received one takes at the layout's rate.
-    pub(super) fn note_copied(&mut self, bytes: usize, now: Now) {
-        if let Some(layouts) = &mut self.layouts {
-            let rate = layouts.known.layout.copy_bytes_per_second();
-            let pause_ms = (bytes as u64).saturating_mul(1_000) / rate;
-            layouts.copy_due_ms = Some(now.elapsed_ms.saturating_add(pause_ms));
         }
     }
 
@@ -239,12 +223,8 @@ impl<P: Policy> Node<P> {
             .values()
             .any(|p| p.state() == State::Copying);
         if let Some(layouts) = &mut self.layouts {
-            // A pause that an earlier rate has caused ends when the rate changes.
             let rate = known.layout.copy_bytes_per_second();
-            let is_same_rate = std::mem::replace(&mut layouts.copy_rate, rate) == rate;
-            let due_ms = layouts.copy_due_ms.filter(|_| is_same_rate);
-            let due_ms = due_ms.unwrap_or(now.elapsed_ms);
-            layouts.copy_due_ms = is_copying.then_some(due_ms);
+            layouts.pace.follow(is_copying, rate, now);
         }
         if known.layout.version() > 0 {
             self.stand_in.follow(&known.layout);
@@ -288,19 +268,6 @@ impl<P: Policy> Node<P> {
             if let Output::Reply { request, result } = reply {
                 self.answer(request, result);
             }
-        }
-    }
-
-    /// Requests one chunk for the first partition that lacks any. Partitions are copied one after
-    /// the other, so that each can switch early.
-    fn request_chunk(&mut self, now: Now) {
-        let is_requested = self.partitions.values_mut().any(|p| p.request_chunk(now));
-        let pause_ms = match is_requested {
-            true => 2 * self.config.sync_interval_ms,
-            false => self.config.resend_ms.div_ceil(4),
-        };
-        if let Some(layouts) = &mut self.layouts {
-            layouts.copy_due_ms = Some(now.elapsed_ms + pause_ms);
         }
     }
 

@@ -27,8 +27,10 @@ impl<P: Policy> Node<P> {
         let before = partition.state();
         partition.handle_message_in(header.epoch, from, envelope, now);
         let may_release = partition.state() != before || before == State::Leaving;
-        if let Some(bytes) = partition.take_copied_bytes() {
-            self.note_copied(bytes, now);
+        if let Some(bytes) = partition.take_copied_bytes()
+            && let Some(layouts) = &mut self.layouts
+        {
+            layouts.pace.note_chunk(bytes, now);
         }
         if may_release {
             self.release_any(now);

@@ -272,7 +272,10 @@ impl<P: Policy> Partition<P> {
         }
         if let Some(copying) = self.lifecycle.copying_mut() {
             let bytes = listings.iter().map(copied_bytes::<P>).sum();
-            return copying.note_chunk(from, (cut, next), bytes);
+            if copying.note_chunk(from, (cut, next), bytes) {
+                self.cx.request_entries(from);
+            }
+            return;
         }
         let Some(recovery) = self.lifecycle.recovery_mut() else {
             let cx = &mut self.cx;

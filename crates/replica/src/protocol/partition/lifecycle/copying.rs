@@ -69,18 +69,21 @@ impl Copying {
         true
     }
 
-    /// Records a chunk of about `bytes` bytes. A duplicate has no effect.
+    /// Records a chunk of about `bytes` bytes. A duplicate has no effect. Returns whether the
+    /// transfer has just ended.
     pub(crate) fn note_chunk(
         &mut self,
         source: NodeId,
         (from, next): (&Cut<Bytes>, Option<Cut<Bytes>>),
         bytes: usize,
-    ) {
-        if self.transfer.as_ref() == Some(from) {
+    ) -> bool {
+        let is_requested = self.transfer.as_ref() == Some(from);
+        if is_requested {
             (self.transfer, self.source) = (next, Some(source));
             self.requests = Backoff::default();
             *self.received_bytes.get_or_insert(0) += bytes;
         }
+        is_requested && self.transfer.is_none()
     }
 
     pub(crate) const fn take_received_bytes(&mut self) -> Option<usize> {
