@@ -87,6 +87,7 @@ fn run(nodes: &mut [Node]) -> (BTreeMap<u64, Reply>, Vec<&'static str>) {
                         NodeMessage::Answer { .. } => "answer",
                         NodeMessage::Leaving => "leaving",
                         NodeMessage::Farewell => "farewell",
+                        other => panic!("a node with a fixed layout sent {other:?}"),
                     });
                     nodes[to.0 as usize - 1].handle_message(NodeId(from), message, at(0));
                 }
