@@ -43,5 +43,6 @@ fn the_examples_of_crdt_hold() {
 fn the_examples_of_replica_hold() {
     let systems = ["majority", "timestamped", "causal", "siblings", "gossip"];
     run("replica", &systems);
+    run("replica", &["grow"]);
     run("replica", &["documents", "lease", "table", "own_transport"]);
 }

@@ -10,7 +10,10 @@ mod builder;
 mod cell;
 mod engine;
 mod latency;
+mod layouts;
 mod links;
+mod machine;
+mod requests;
 mod stand_ins;
 mod subscription;
 mod topology;
@@ -57,6 +60,11 @@ use latency::Latency;
 /// let cluster = Cluster::builder(3).configure(|config| config.partitions = 32).build()?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+///
+/// # Changing the cluster
+///
+/// [`plan`](Cluster::plan) and [`apply`](Cluster::apply) add, remove and replace nodes, and change
+/// the replication factor and the quorums, while the cluster serves.
 ///
 /// # Fault injection
 ///
@@ -140,7 +148,7 @@ impl Cluster {
     /// Starts a new cluster of `nodes` nodes with the default configuration.
     ///
     /// # Errors
-    /// Fails if `nodes` is below 3 or above [`MAX_NODES`](crate::MAX_NODES), or if the background
+    /// Fails if `nodes` is 0 or above [`MAX_NODES`](crate::MAX_NODES), or if the background
     /// thread cannot be started.
     pub fn new(nodes: u32) -> Result<Self, ClusterError> {
         Self::builder(nodes).build()
@@ -169,29 +177,31 @@ impl<P: Policy> Cluster<P> {
         })
     }
 
-    /// The configuration, as the first node has it.
+    /// Returns the configuration that the nodes share. It describes layout 0.
     pub(crate) fn config(&self) -> &Config {
-        // Each partition has an owner.
-        &self.inner.engine.cells()[0].config
+        &self.inner.engine.config
     }
 
-    /// Returns the number of nodes, including failed ones.
+    /// Returns the number of nodes, including failed ones, and excluding removed ones.
     pub fn node_count(&self) -> usize {
-        self.inner.engine.nodes().len()
+        self.layout().members().count()
     }
 
-    /// Returns a handle to each node, including failed ones.
+    /// Returns a handle to each node, including failed ones, and excluding removed ones.
     pub fn nodes(&self) -> impl Iterator<Item = NodeHandle<P>> + '_ {
-        self.inner.engine.nodes().map(|node| self.node(node))
+        let nodes: Vec<NodeId> = self.layout().members().map(|(node, _)| node).collect();
+        nodes.into_iter().map(|node| self.node(node))
     }
 
     /// Returns a client handle to the given node. Nodes are numbered from 1.
+    ///
+    /// A node that a [plan](Self::apply) has removed keeps running, and forwards all requests.
     ///
     /// # Panics
     /// Panics if the cluster has no such node.
     pub fn node(&self, node: NodeId) -> NodeHandle<P> {
         let inner = Arc::clone(&self.inner);
-        let node = inner.engine.known(node);
+        let node = inner.engine.machine(node).id;
         NodeHandle { inner, node }
     }
 
@@ -256,14 +266,13 @@ impl<P: Policy> Cluster<P> {
     /// Panics if the cluster has no such node.
     pub fn wait_until_up(&self, node: NodeId, timeout: Duration) -> Result<(), WaitTimeout> {
         self.wait_until("up", timeout, |engine| {
-            let cells = engine.cells_of(node).iter();
-            let mut states = cells.map(|cell| engine.look(cell, Partition::state));
-            states.all(|state| state == Some(State::Up)) && engine.is_up(node)
+            let states = engine.look_at_owners(node, Partition::state);
+            states.is_ok_and(|states| states.iter().all(|state| *state == State::Up))
         })
     }
 
-    /// Blocks until the cluster has converged: every node that has not failed is serving, and the
-    /// replicas of each key on those nodes have seen the same writes.
+    /// Blocks until the cluster has converged: no layout change is running, every node that has not
+    /// failed is serving, and the replicas of each key on those nodes have seen the same writes.
     ///
     /// # Errors
     /// Fails if the cluster does not converge within `timeout`, for example because writes continue
@@ -316,11 +325,7 @@ impl<P: Policy> Cluster<P> {
     /// Panics if the cluster has no such node.
     pub fn statuses(&self, node: NodeId) -> Option<Vec<Status>> {
         let engine = &self.inner.engine;
-        engine.check_up(node).ok()?;
-        let cells = engine.cells_of(node).iter();
-        cells
-            .map(|cell| engine.look(cell, Partition::status))
-            .collect()
+        engine.look_at_owners(node, Partition::status).ok()
     }
 
     /// Raises the tombstone garbage-collection watermark (the *horizon*) on every node.
@@ -332,7 +337,8 @@ impl<P: Policy> Cluster<P> {
         self.inner.engine.raise_horizon(horizon);
     }
 
-    /// Returns the mapping of keys to partitions and of partitions to nodes.
+    /// Returns the mapping of keys to partitions, and of partitions to the nodes that the cluster
+    /// started with. After a change, [`layout`](Self::layout) has the current replicas.
     pub fn placement(&self) -> Placement {
         self.inner.engine.placement()
     }
@@ -347,8 +353,8 @@ impl<P: Policy> Cluster<P> {
     /// Panics if the cluster has no such node.
     pub fn checksum(&self, node: NodeId) -> u128 {
         let engine = &self.inner.engine;
-        let cells = engine.cells_of(node).iter();
-        let maps = cells.filter_map(|cell| engine.look(cell, |p| p.replica().snapshot()));
+        let maps = engine.look_at_owners(node, |p| p.replica().snapshot());
+        let maps = maps.into_iter().flatten();
         maps.fold(0, |sum, map| sum.wrapping_add(crate::checksum(&map)))
     }
 
@@ -428,19 +434,25 @@ impl<P: Policy> NodeHandle<P> {
         Ok(keys)
     }
 
+    /// Returns whether the quorums may differ from those of the configuration.
+    pub(crate) fn has_layout_changed(&self) -> bool {
+        self.inner.engine.has_changed()
+    }
+
     /// Looks at the partition of a key at this node; nothing is there if the node does not own it.
     fn see_local<T>(
         &self,
         key: &[u8],
-        see: impl FnOnce(&Partition<P>) -> Result<Option<T>, RequestError>,
+        see: impl Fn(&Partition<P>) -> Result<Option<T>, RequestError>,
     ) -> Result<Option<T>, RequestError> {
         let engine = &self.inner.engine;
         let partition = engine.placement().partition_of(key);
         let Some(cell) = engine.cell(self.node, partition) else {
             return engine.check_up(self.node).map(|()| None);
         };
-        let seen = engine.look(cell, see);
-        seen.unwrap_or(Err(RequestError::NodeFailed(self.node)))
+        engine.across_switch(None, |_| {
+            engine.look_at_owner(cell, &see)?.unwrap_or(Ok(None))
+        })
     }
 
     /// Subscribes to changes on this node to keys that start with `prefix`. An empty prefix matches
@@ -467,7 +479,7 @@ impl<P: Policy> NodeHandle<P> {
     pub fn explain(&self, key: &Bytes) -> Option<Explanation<P::Cell>> {
         let engine = &self.inner.engine;
         let cell = engine.cell(self.node, engine.placement().partition_of(key))?;
-        engine.look(cell, |p| p.explain(key))
+        engine.look_at_owner(cell, |p| p.explain(key)).ok()?
     }
 
     /// Shrinks a session token by removing the writes that all replicas already have.
@@ -477,10 +489,10 @@ impl<P: Policy> NodeHandle<P> {
     /// that partition. This method also covers partitions that the session has not used recently.
     pub fn prune(&self, token: &mut Token) {
         let engine = &self.inner.engine;
-        let placement = engine.placement();
+        let layout = engine.layout();
         let named: BTreeSet<PartitionId> = token.partitions().collect();
-        for partition in placement.partitions().filter(|p| named.contains(p)) {
-            for owner in placement.owners(partition) {
+        for partition in layout.partitions().filter(|p| named.contains(p)) {
+            for owner in layout.owners(partition) {
                 let cell = engine.cell(owner, partition);
                 let stable = cell.and_then(|cell| engine.look(cell, |p| Arc::clone(p.stable())));
                 if let Some(stable) = stable {
@@ -502,14 +514,11 @@ impl<P: Policy> NodeHandle<P> {
     /// Fails if the node is down or recovering.
     pub fn snapshot(&self) -> Result<Vec<CausalMap<Bytes, P::Cell>>, RequestError> {
         let engine = &self.inner.engine;
-        engine.check_up(self.node)?;
-        let cells = engine.cells_of(self.node).iter();
-        cells
-            .map(|cell| {
-                let map = engine.look(cell, |p| p.cell_local(b"").map(|_| p.replica().snapshot()));
-                map.unwrap_or(Err(RequestError::NodeFailed(self.node)))
-            })
-            .collect()
+        let snapshot = |p: &Partition<P>| p.cell_local(b"").map(|_| p.replica().snapshot());
+        engine.across_switch(None, |_| {
+            let maps = engine.look_at_owners(self.node, snapshot)?;
+            maps.into_iter().collect()
+        })
     }
 }
 

@@ -72,7 +72,7 @@ impl CausalStore {
     /// may be up to 1 MiB.
     ///
     /// # Errors
-    /// Fails if `nodes` is out of range (the minimum is 3), or if `replication_factor` is 0 or
+    /// Fails if `nodes` is out of range, or if `replication_factor` is 0 or
     /// greater than `nodes`.
     pub fn new(nodes: u32, replication_factor: u32) -> Result<Self, ClusterError> {
         let builder = Cluster::builder(nodes).configure(|config| {

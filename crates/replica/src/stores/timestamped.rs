@@ -74,7 +74,7 @@ impl TimestampedStore {
     /// factor of 3 or more prevents that.
     ///
     /// # Errors
-    /// Fails if `nodes` is out of range (the minimum is 3), or if `owners` is 0 or greater than
+    /// Fails if `nodes` is out of range, or if `owners` is 0 or greater than
     /// `nodes`.
     pub fn new(nodes: u32, owners: Option<u32>) -> Result<Self, ClusterError> {
         Self::with_mode(nodes, owners, ReadMode::Quorum)
@@ -85,7 +85,7 @@ impl TimestampedStore {
     /// `owners` is the replication factor. See [`new`](Self::new) for its default.
     ///
     /// # Errors
-    /// Fails if `nodes` is out of range (the minimum is 3), or if `owners` is 0 or greater than
+    /// Fails if `nodes` is out of range, or if `owners` is 0 or greater than
     /// `nodes`.
     pub fn with_mode(
         nodes: u32,
@@ -228,6 +228,8 @@ impl TimestampedNode {
     pub fn try_get(&self, key: &str) -> Result<Option<String>, RequestError> {
         let level = match self.mode {
             ReadMode::Quorum => Level::Sloppy,
+            // A plan may have lowered the write quorum, so that one replica is not enough.
+            ReadMode::ReadOptimised if self.node.has_layout_changed() => Level::Quorum,
             ReadMode::ReadOptimised => Level::One,
         };
         let request = Request::new(Command::get(bytes_of(key)), level);

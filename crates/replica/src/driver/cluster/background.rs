@@ -19,6 +19,9 @@ const TICK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_mil
 /// A timer that is due within this many milliseconds may be due before the next tick.
 pub(super) const SHORT_TIMER_MS: u64 = TICK.1.as_millis() as u64;
 
+/// The time between two ticks while a layout change runs. A node requests one chunk per tick.
+const CHANGING_TICK: Duration = Duration::from_millis(4);
+
 /// How long a thread that waits for progress sleeps at most before it looks again: not all progress is
 /// made by the background thread.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
@@ -190,6 +193,11 @@ fn work<P: Policy>(engine: &Engine<P>) {
                 }
                 guard(|| engine.tick_stand_ins());
                 guard(|| engine.announce_failures());
+                guard(|| {
+                    if engine.advance_layout() {
+                        tick_at = Moment::now().plus(every.min(CHANGING_TICK));
+                    }
+                });
             }
         }
     }
@@ -202,12 +210,9 @@ fn guard(work: impl FnOnce()) {
 
 /// Several times within the shortest interval that anyone waits for.
 fn tick_length<P: Policy>(engine: &Engine<P>) -> Duration {
-    let intervals = engine.cells().iter().map(|cell| {
-        let config = &cell.config;
-        let interval = config.resend_ms.min(config.sync_interval_ms);
-        interval.min(config.request_timeout_ms)
-    });
-    let shortest = intervals.min().unwrap_or(u64::MAX);
+    let config = &engine.config;
+    let interval = config.resend_ms.min(config.sync_interval_ms);
+    let shortest = interval.min(config.request_timeout_ms);
     Duration::from_millis(shortest / 4).clamp(TICK.0, TICK.1)
 }
 

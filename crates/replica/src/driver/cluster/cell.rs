@@ -1,4 +1,4 @@
-//! One node of the cluster with the locks around it.
+//! One partition of one node, with the locks around it.
 
 use std::sync::{PoisonError, TryLockError, TryLockResult};
 
@@ -22,12 +22,14 @@ pub(super) struct Delivery<C> {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
     pub(super) partition: PartitionId,
+    /// The sender's epoch. Hints belong to no epoch, and carry 0.
+    pub(super) epoch: u32,
     pub(super) envelope: Envelope<C>,
     /// Whether it has taken its time on the way.
     pub(super) has_travelled: bool,
 }
 
-/// A node.
+/// One partition of one node.
 ///
 /// Whoever leaves a message in the inbox afterwards tries the lock, and whoever gives up the lock
 /// afterwards looks into the inbox: so a message left in front of a busy node is always seen by one of
@@ -36,7 +38,7 @@ pub(super) struct Delivery<C> {
 pub(super) struct NodeCell<P: Policy> {
     pub(super) node: NodeId,
     pub(super) config: Config,
-    /// The other owners of its partition.
+    /// The other replicas of the partition in layout 0.
     pub(super) peers: Vec<NodeId>,
     /// Held for the time of some inputs, never while another node's is waited for.
     state: RwLock<NodeState<P>>,
@@ -47,8 +49,9 @@ pub(super) struct NodeCell<P: Policy> {
 /// What a node's lock guards.
 #[derive(Debug)]
 pub(super) struct NodeState<P: Policy> {
-    /// `None` while the node has failed.
+    /// `None` while the node has failed, or has no seat in the partition.
     pub(super) partition: Option<Partition<P>>,
+    pub(super) has_failed: bool,
     pub(super) last_request: u64,
     /// How often the state machine has been dropped. Requests of an earlier life are never answered.
     pub(super) ends: u64,
@@ -56,6 +59,26 @@ pub(super) struct NodeState<P: Policy> {
 }
 
 impl<P: Policy> NodeState<P> {
+    /// Installs a new state machine.
+    pub(super) fn start(&mut self, mut partition: Partition<P>) {
+        partition.handle_upgraded();
+        partition.watch_changes(!self.subscribers.is_empty());
+        (self.partition, self.has_failed) = (Some(partition), false);
+    }
+
+    /// Returns the state machine if the node counts in the partition's quorums.
+    pub(super) fn owner(&self) -> Option<&Partition<P>> {
+        self.partition.as_ref().filter(|p| p.is_owner())
+    }
+
+    /// Returns whether a layout change keeps the node from starting requests in this partition.
+    pub(super) fn is_moving(&self) -> bool {
+        match &self.partition {
+            Some(p) => p.state() != State::Up && (!p.is_owner() || p.awaits_entry()),
+            None => !self.has_failed,
+        }
+    }
+
     /// Tells the subscribers what has changed, once the node serves: before that they could not read it.
     /// The lock is still held, so whoever reads because of it sees the change.
     pub(super) fn tell_subscribers(&mut self) {
@@ -97,16 +120,18 @@ pub(super) enum Entered<'a, P: Policy> {
 }
 
 impl<P: Policy> NodeCell<P> {
-    pub(super) fn new(config: Config, partition: Partition<P>) -> Self {
+    /// Creates a cell without a state machine.
+    pub(super) fn new(config: Config, subscribers: Subscribers) -> Self {
         Self {
             node: config.node,
             peers: config.peers().collect(),
             config,
             state: RwLock::new(NodeState {
-                partition: Some(partition),
+                partition: None,
+                has_failed: false,
                 last_request: 0,
                 ends: 0,
-                subscribers: Subscribers::default(),
+                subscribers,
             }),
             inbox: Mutex::default(),
             waiting: Waiting::default(),
@@ -205,13 +230,13 @@ impl<P: Policy> NodeCell<P> {
     ) -> RwLockWriteGuard<'a, NodeState<P>> {
         let mut guard = poisoned.into_inner();
         self.state.clear_poison();
-        guard.partition = None;
         self.end(&mut guard);
         guard
     }
 
-    /// Tells all that still wait for something of a state machine that it is gone.
+    /// Drops the state machine, and reports the failure to waiting requests and to subscribers.
     pub(super) fn end(&self, state: &mut NodeState<P>) {
+        (state.partition, state.has_failed) = (None, true);
         state.ends += 1;
         state.subscribers.tell_of_failure();
         self.waiting.answer_all(&self.failed());

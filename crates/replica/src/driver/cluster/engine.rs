@@ -1,19 +1,25 @@
 //! Runs requests and messages to completion on the thread that brings them.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::background::{Background, SHORT_TIMER_MS};
 use super::builder::ClusterError;
-use super::cell::{Delivery, Entered, NodeCell, NodeState, lock};
+use super::cell::{Delivery, Entered, NodeCell, NodeState};
 use super::latency::Latency;
 use super::links::Links;
-use super::subscription::Subscribers;
-use super::waiting::{Answer, Place};
-use crate::driver::threading::{AtomicU64, Moment, Mutex, Ordering, RwLockWriteGuard, unix_ms};
+use super::machine::Machine;
+use super::topology::Topology;
+use super::waiting::Answer;
+use crate::driver::threading::{
+    AtomicBool, AtomicU64, Moment, Mutex, Ordering, RwLock, RwLockWriteGuard, unix_ms,
+};
+use crate::layout::Layout;
+use crate::protocol::is_for_stand_in;
 use crate::{
-    ClockKind, Command, Config, Level, Message, NodeId, Now, Output, Partition, PartitionId,
-    Placement, Policy, Request, RequestError, RequestId, StandIn,
+    Config, MAX_NODES, Message, NodeId, Now, Output, Partition, PartitionId, Placement, Policy,
+    RequestError, RequestId,
 };
 
 /// Messages that a thread still delivers for others once its own request is answered.
@@ -22,22 +28,19 @@ const MAX_HELP: usize = 256;
 /// The nodes, the links between them, and how they are driven.
 #[derive(Debug)]
 pub(super) struct Engine<P: Policy> {
-    nodes: u32,
-    placement: Placement,
-    /// The cells, by node and then by partition.
-    cells: Vec<NodeCell<P>>,
-    /// Where the cell of a node and a partition is among them, by partition and then by node.
-    index: Vec<Option<u32>>,
+    /// The configuration that the nodes share. It describes layout 0.
+    pub(super) config: Config,
+    /// The nodes that have been started, by ID minus 1.
+    machines: Box<[OnceLock<Box<Machine<P>>>]>,
+    /// Replaced while the topology is locked, after all nodes have followed the new layout.
+    pub(super) layout: RwLock<Arc<Layout>>,
+    pub(super) has_changed: AtomicBool,
     pub(super) links: Links,
     /// `None` if messages are direct calls.
     latency: Option<Latency>,
     background: Background<P::Cell>,
-    /// Which nodes are up, as the others have been told. Held over a change of who can reach whom.
-    pub(super) announced: Mutex<Vec<bool>>,
-    /// The subscribers of nodes that own nothing.
-    pub(super) bystanders: Mutex<BTreeMap<NodeId, Subscribers>>,
-    /// One for each node, `None` while the node is down. Empty if the store has no sloppy quorums.
-    pub(super) stand_ins: Vec<Mutex<Option<StandIn<P>>>>,
+    /// Locked during every change of the layout, of the nodes that are up, or of their reachability.
+    pub(super) topology: Mutex<Topology>,
     start: Moment,
     /// Milliseconds since 1970 when the cluster started, as the system clock now says.
     start_unix_ms: AtomicU64,
@@ -49,8 +52,8 @@ pub(super) struct Engine<P: Policy> {
 pub(super) struct Work<C> {
     pub(super) queue: VecDeque<Delivery<C>>,
     replies: Vec<(RequestId, Answer<C>)>,
-    awaited: Option<(NodeId, PartitionId, RequestId)>,
-    answer: Option<Answer<C>>,
+    pub(super) awaited: Option<(NodeId, PartitionId, RequestId)>,
+    pub(super) answer: Option<Answer<C>>,
 }
 
 impl<C> Default for Work<C> {
@@ -72,95 +75,81 @@ impl<P: Policy> Engine<P> {
         seed: u64,
         latency: Option<Latency>,
     ) -> Result<Self, ClusterError> {
-        let (nodes, placement) = (config.nodes, config.placement());
-        let links = Links::new(nodes as usize, seed);
-        let mut engine = Self {
-            nodes,
-            placement,
-            cells: Vec::new(),
-            index: vec![None; nodes as usize * config.partitions as usize],
-            links,
+        let layout = Arc::new(Layout::first(config));
+        let engine = Self {
+            config: config.clone(),
+            machines: (0..MAX_NODES).map(|_| OnceLock::new()).collect(),
+            layout: RwLock::new(Arc::clone(&layout)),
+            has_changed: AtomicBool::new(false),
+            links: Links::new(seed),
             latency,
             background: Background::default(),
-            announced: Mutex::new(vec![true; nodes as usize]),
-            bystanders: Mutex::default(),
-            stand_ins: Vec::new(),
+            topology: Mutex::default(),
             start: Moment::now(),
             start_unix_ms: AtomicU64::new(0),
             seed: AtomicU64::new(seed),
         };
         engine.read_clock();
-        let mut owned: Vec<(NodeId, PartitionId)> = Vec::new();
-        for partition in placement.partitions() {
-            let owners = placement.owners(partition);
-            owned.extend(owners.into_iter().map(|node| (node, partition)));
+        for (node, _) in layout.members() {
+            engine.start_machine(node, peers);
         }
-        owned.sort();
-        for (node, partition) in owned {
-            let config = Config {
-                partition,
-                ..config.of_node(node, peers)
-            };
+        for partition in layout.partitions() {
+            for node in layout.owners(partition) {
+                engine.machine(node).ensure_cell(partition);
+            }
+        }
+        for cell in engine.cells() {
             let (random, now) = (engine.random(), engine.now());
-            let mut state = Partition::bootstrap(config.clone(), random, now)?;
-            state.handle_upgraded();
-            let place = engine.place(node, partition);
-            engine.index[place] = u32::try_from(engine.cells.len()).ok();
-            engine.cells.push(NodeCell::new(config, state));
-        }
-        if config.clock == ClockKind::Caller {
-            engine.stand_ins.resize_with(nodes as usize, Mutex::default);
-            engine.nodes().for_each(|n| engine.reset_stand_in(n, true));
+            let partition = Partition::bootstrap(cell.config.clone(), random, now)?;
+            cell.enter().start(partition);
         }
         Ok(engine)
     }
 
-    pub(super) fn cells(&self) -> &[NodeCell<P>] {
-        &self.cells
+    /// Starts `node` without any partition, unless it has been started.
+    pub(super) fn start_machine(&self, node: NodeId, peers: &BTreeMap<NodeId, Vec<NodeId>>) {
+        let slot = &self.machines[node.0 as usize - 1];
+        if slot.get().is_none() {
+            let machine = Machine::new(self.config.of_node(node, peers));
+            self.reset_stand_in(&machine, true);
+            slot.get_or_init(|| Box::new(machine));
+        }
     }
 
+    /// Returns the mapping of keys to partitions. Its replicas are those of layout 0.
     pub(super) const fn placement(&self) -> Placement {
-        self.placement
+        self.config.placement()
     }
 
-    /// All nodes.
-    pub(super) fn nodes(&self) -> impl ExactSizeIterator<Item = NodeId> + use<P> {
-        (1..self.nodes + 1).map(NodeId)
+    /// Iterates over all nodes that were ever members, in ascending order of ID.
+    pub(super) fn machines(&self) -> impl Iterator<Item = &Machine<P>> {
+        self.machines.iter().filter_map(|slot| Some(&**slot.get()?))
     }
 
-    /// The node, if there is one; panics otherwise, as an index does.
-    pub(super) fn known(&self, node: NodeId) -> NodeId {
-        let nodes = self.nodes;
-        assert!(
-            (1..=nodes).contains(&node.0),
-            "there is no {node}: the nodes are 1 to {nodes}"
-        );
-        node
+    /// Returns a node. Panics if it was never a member.
+    pub(super) fn machine(&self, node: NodeId) -> &Machine<P> {
+        let slot = self.machines.get((node.0 as usize).wrapping_sub(1));
+        slot.and_then(OnceLock::get).unwrap_or_else(|| {
+            let nodes: Vec<u32> = self.machines().map(|machine| machine.id.0).collect();
+            panic!("there is no {node}: the nodes are {nodes:?}")
+        })
     }
 
-    /// The cells of a node, one for each partition that it owns.
-    pub(super) fn cells_of(&self, node: NodeId) -> &[NodeCell<P>] {
-        let node = self.known(node);
-        let start = self.cells.partition_point(|cell| cell.node < node);
-        let count = self.cells[start..].partition_point(|cell| cell.node == node);
-        &self.cells[start..start + count]
+    /// Iterates over all cells, by node and then by partition.
+    pub(super) fn cells(&self) -> impl Iterator<Item = &NodeCell<P>> {
+        self.machines().flat_map(Machine::cells)
     }
 
-    /// The cell of a node for a partition, if the node owns it.
+    /// Returns the cell of a node for a partition, if the node has ever had a seat in it.
     pub(super) fn cell(&self, node: NodeId, partition: PartitionId) -> Option<&NodeCell<P>> {
-        let at = self.index[self.place(self.known(node), partition)]?;
-        self.cells.get(at as usize)
-    }
-
-    const fn place(&self, node: NodeId, partition: PartitionId) -> usize {
-        partition.0 as usize * self.nodes as usize + node.0 as usize - 1
+        self.machine(node).cell(partition)
     }
 
     pub(super) const fn background(&self) -> &Background<P::Cell> {
         &self.background
     }
 
-    /// Looks at a state machine; `None` if its node has failed.
+    /// Looks at a state machine. Returns `None` if its node has failed or has no seat.
     pub(super) fn look<T>(
         &self,
         cell: &NodeCell<P>,
@@ -169,96 +158,35 @@ impl<P: Policy> Engine<P> {
         cell.look().partition.as_ref().map(see)
     }
 
-    /// Whether a node is up, serving or not.
-    pub(super) fn is_up(&self, node: NodeId) -> bool {
-        let cells = self.cells_of(node);
-        // A node that owns nothing is up as long as it has not been failed.
-        cells.first().map_or_else(
-            || lock(&self.announced)[node.0 as usize - 1],
-            |cell| cell.look().partition.is_some(),
-        )
-    }
-
-    /// The same, with the error of a node that is not.
-    pub(super) fn check_up(&self, node: NodeId) -> Result<(), RequestError> {
-        self.is_up(node)
-            .then_some(())
-            .ok_or(RequestError::NodeFailed(node))
-    }
-
-    /// Runs a request at the node asked, or, if it does not own the key, at an owner, and waits for the
-    /// answer.
-    pub(super) fn execute(&self, node: NodeId, request: Request<P::Write>) -> Answer<P::Cell> {
-        let partition = self.placement.partition_of(request.command.key());
-        match self.cell(node, partition) {
-            Some(cell) => self.execute_at(cell, request),
-            None => self.forward(node, partition, &request),
+    /// Looks at a state machine. Returns `None` if its node does not count in quorums.
+    pub(super) fn look_at_owner<T>(
+        &self,
+        cell: &NodeCell<P>,
+        see: impl FnOnce(&Partition<P>) -> T,
+    ) -> Result<Option<T>, RequestError> {
+        let state = cell.look();
+        match state.has_failed {
+            true => Err(RequestError::NodeFailed(cell.node)),
+            false => Ok(state.owner().map(see)),
         }
     }
 
-    /// Asks the owners of a partition in their order of preference, the next one where nothing was
-    /// changed and another may do better.
-    fn forward(
+    /// Looks at each partition in which a node counts, in ascending order.
+    pub(super) fn look_at_owners<T>(
         &self,
         node: NodeId,
-        partition: PartitionId,
-        request: &Request<P::Write>,
-    ) -> Answer<P::Cell> {
+        see: impl Fn(&Partition<P>) -> T,
+    ) -> Result<Vec<T>, RequestError> {
         self.check_up(node)?;
-        let may_take_effect = false;
-        let mut refused = RequestError::Unreachable {
-            partition,
-            may_take_effect,
-        };
-        let owners = self.placement.owners(partition);
-        let is_cut = |owner| self.links.is_cut(node, owner) || self.links.is_cut(owner, node);
-        let reached = owners.iter().filter(|owner| !is_cut(**owner));
-        let cells = reached.filter_map(|owner| self.cell(*owner, partition));
-        // Before one of them waits for what a session has seen: another may have it.
-        if let (Level::One, Command::Get { key }) = (request.level, &request.command) {
-            let read = |cell| self.look(cell, |p| p.read_one(key, &request.floor))?.ok()?;
-            if let Some(outcome) = cells.clone().find_map(read) {
-                return Ok(outcome);
-            }
-        }
-        for cell in cells {
-            match self.execute_at(cell, request.clone()) {
-                // It is not the node asked that has failed.
-                Err(RequestError::NodeFailed(_)) => {}
-                Err(error) if error.is_of_one_owner() => refused = error,
-                answer => return answer,
-            }
-        }
-        Err(refused)
+        let cells = self.machine(node).cells().into_iter();
+        let seen = cells.filter_map(|cell| self.look_at_owner(cell, &see).transpose());
+        seen.collect()
     }
 
-    fn execute_at(&self, cell: &NodeCell<P>, request: Request<P::Write>) -> Answer<P::Cell> {
-        let node = cell.node;
-        if let (Level::One, Command::Get { key }) = (request.level, &request.command) {
-            let read = self.look(cell, |partition| partition.read_one(key, &request.floor));
-            match read.unwrap_or(Err(RequestError::NodeFailed(node))) {
-                Ok(Some(outcome)) => return Ok(outcome),
-                Ok(None) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        let is_write = request.command.is_write();
-        let mut work = Work::default();
-        let mut state = cell.enter();
-        state.last_request += 1;
-        let (id, ends) = (RequestId(state.last_request), state.ends);
-        work.awaited = Some((node, cell.config.partition, id));
-        let now = self.now();
-        match &mut state.partition {
-            Some(partition) => partition.handle_request(id, request, now),
-            None => work.answer = Some(Err(RequestError::NodeFailed(node))),
-        }
-        self.release(cell, state, &mut work);
-        self.run(&mut work);
-        match work.answer {
-            Some(answer) => answer,
-            None => self.wait(cell, id, ends, is_write),
-        }
+    /// Fails if a node is down.
+    pub(super) fn check_up(&self, node: NodeId) -> Result<(), RequestError> {
+        let is_up = self.machine(node).is_up();
+        is_up.then_some(()).ok_or(RequestError::NodeFailed(node))
     }
 
     /// Delivers messages until none is left on this call, or this call's request is answered and it has
@@ -295,11 +223,16 @@ impl<P: Policy> Engine<P> {
             return;
         };
         let now = self.now();
-        if let Some(partition) = &mut state.partition {
-            partition.handle_message(delivery.from, delivery.envelope, now);
-            while let Some(next) = self.next_for(cell, &mut work.queue) {
-                partition.handle_message(next.from, next.envelope, now);
+        let mut next = Some(delivery);
+        while let Some(delivery) = next {
+            let envelope = &delivery.envelope;
+            match &mut state.partition {
+                Some(p) if !is_for_stand_in(envelope, p.is_owner()) => {
+                    p.handle_message_in(delivery.epoch, delivery.from, delivery.envelope, now);
+                }
+                _ => self.deliver_to_stand_in(delivery, work),
             }
+            next = self.next_for(cell, &mut work.queue);
         }
         self.release(cell, state, work);
     }
@@ -350,21 +283,7 @@ impl<P: Policy> Engine<P> {
         if let Some(partition) = &mut state.partition {
             let ready = partition.take_ready();
             debug_assert!(ready.persist.is_none(), "a cluster without storage");
-            for output in ready.outputs {
-                match output {
-                    Output::Send { .. } if self.links.draw_loss() => {}
-                    Output::Send { to, envelope } => work.queue.push_back(Delivery {
-                        from: cell.node,
-                        to,
-                        partition: cell.config.partition,
-                        envelope,
-                        has_travelled: false,
-                    }),
-                    Output::Reply { request, result } => {
-                        work.replies.push((request, result));
-                    }
-                }
-            }
+            self.queue_outputs(cell, partition.epoch(), ready.outputs, work);
             if P::OFFERS_ATOMIC || P::EXPIRES {
                 self.watch_short_timer(cell, partition);
             }
@@ -380,6 +299,30 @@ impl<P: Policy> Engine<P> {
         }
     }
 
+    /// Adds the messages and the replies of a state machine to `work`.
+    pub(super) fn queue_outputs(
+        &self,
+        cell: &NodeCell<P>,
+        epoch: u32,
+        outputs: Vec<Output<P::Cell>>,
+        work: &mut Work<P::Cell>,
+    ) {
+        for output in outputs {
+            match output {
+                Output::Send { .. } if self.links.draw_loss() => {}
+                Output::Send { to, envelope } => work.queue.push_back(Delivery {
+                    from: cell.node,
+                    to,
+                    partition: cell.config.partition,
+                    epoch,
+                    envelope,
+                    has_travelled: false,
+                }),
+                Output::Reply { request, result } => work.replies.push((request, result)),
+            }
+        }
+    }
+
     /// Sets an alarm for a timer that may be due before the next tick. A contended atomic operation
     /// pauses for a few milliseconds between its rounds.
     fn watch_short_timer(&self, cell: &NodeCell<P>, partition: &Partition<P>) {
@@ -390,36 +333,6 @@ impl<P: Policy> Engine<P> {
             let after = Duration::from_millis(due_ms.max(now_ms + 1));
             let (at, partition) = (self.start.plus(after), cell.config.partition);
             self.background.set_alarm(at, cell.node, partition);
-        }
-    }
-
-    /// Waits for an answer that another thread will bring.
-    fn wait(
-        &self,
-        cell: &NodeCell<P>,
-        request: RequestId,
-        ends: u64,
-        is_write: bool,
-    ) -> Answer<P::Cell> {
-        let place = match cell.waiting.register(request) {
-            Place::Answered(answer) => return answer,
-            Place::Waits(place) => place,
-        };
-        if cell.look().ends != ends {
-            cell.waiting.answer_if_asked(request, cell.failed());
-        }
-        // The node itself answers by the deadline; the rest is for a node that is very late.
-        let limit_ms = 2 * cell.config.request_timeout_ms + 1_000;
-        match cell.waiting.wait(&place, Duration::from_millis(limit_ms)) {
-            Some(Err(RequestError::NodeFailedUnderWrite(node))) if !is_write => {
-                Err(RequestError::NodeFailed(node))
-            }
-            Some(answer) => answer,
-            None => Err(RequestError::Deadline {
-                answered: 0,
-                needed: cell.config.write_quorum as usize,
-                may_take_effect: is_write,
-            }),
         }
     }
 

@@ -2,10 +2,12 @@
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
+use std::collections::BTreeMap;
+use std::sync::PoisonError;
 
 use super::cell::lock;
 use super::{Cluster, ClusterError};
-use crate::driver::threading::{AtomicU8, AtomicU64, Mutex, Ordering};
+use crate::driver::threading::{AtomicBool, AtomicU64, Mutex, Ordering, RwLock};
 use crate::{NodeId, Policy};
 
 impl<P: Policy> Cluster<P> {
@@ -28,22 +30,25 @@ const SILENT: u8 = 1;
 /// A cut that the nodes at both ends are notified of.
 const ANNOUNCED: u8 = 2;
 
-/// For each pair of nodes and direction, what keeps messages from getting through.
+/// The kinds of cut, by sender and receiver.
+type Cuts = BTreeMap<(NodeId, NodeId), u8>;
+
+/// The faults that keep messages from getting through.
 #[derive(Debug)]
 pub(super) struct Links {
-    nodes: usize,
-    cuts: Vec<AtomicU8>,
+    cuts: RwLock<Cuts>,
+    /// Spares the messages of a healthy network the lock of `cuts`.
+    has_cuts: AtomicBool,
     /// The probability that a message is lost, as the bits of an `f64`.
     loss: AtomicU64,
     rng: Mutex<ChaCha8Rng>,
 }
 
 impl Links {
-    pub(super) fn new(nodes: usize, seed: u64) -> Self {
-        let cuts = (0..nodes * nodes).map(|_| AtomicU8::new(0)).collect();
+    pub(super) fn new(seed: u64) -> Self {
         Self {
-            nodes,
-            cuts,
+            cuts: RwLock::new(Cuts::new()),
+            has_cuts: AtomicBool::new(false),
             loss: AtomicU64::new(0_f64.to_bits()),
             rng: Mutex::new(ChaCha8Rng::seed_from_u64(seed)),
         }
@@ -66,31 +71,40 @@ impl Links {
 
     /// Whether nothing gets through from one node to another.
     pub(super) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
-        self.link(from, to).load(Ordering::Acquire) != 0
+        self.link(from, to) != 0
     }
 
     /// Whether the nodes are known to be parted.
     pub(super) fn is_partitioned(&self, a: NodeId, b: NodeId) -> bool {
-        self.link(a, b).load(Ordering::Acquire) & ANNOUNCED != 0
+        self.link(a, b) & ANNOUNCED != 0
     }
 
     pub(super) fn cut(&self, from: NodeId, to: NodeId) {
-        self.link(from, to).fetch_or(SILENT, Ordering::AcqRel);
+        self.edit(|cuts| *cuts.entry((from, to)).or_default() |= SILENT);
     }
 
     pub(super) fn partition(&self, a: NodeId, b: NodeId) {
-        self.link(a, b).fetch_or(ANNOUNCED, Ordering::AcqRel);
-        self.link(b, a).fetch_or(ANNOUNCED, Ordering::AcqRel);
-    }
-
-    pub(super) fn heal(&self) {
-        for cut in &self.cuts {
-            cut.store(0, Ordering::Release);
+        for link in [(a, b), (b, a)] {
+            self.edit(|cuts| *cuts.entry(link).or_default() |= ANNOUNCED);
         }
     }
 
-    fn link(&self, from: NodeId, to: NodeId) -> &AtomicU8 {
-        &self.cuts[(from.0 as usize - 1) * self.nodes + to.0 as usize - 1]
+    pub(super) fn heal(&self) {
+        self.edit(Cuts::clear);
+    }
+
+    fn edit(&self, edit: impl FnOnce(&mut Cuts)) {
+        let mut cuts = self.cuts.write().unwrap_or_else(PoisonError::into_inner);
+        edit(&mut cuts);
+        self.has_cuts.store(!cuts.is_empty(), Ordering::Release);
+    }
+
+    fn link(&self, from: NodeId, to: NodeId) -> u8 {
+        if !self.has_cuts.load(Ordering::Acquire) {
+            return 0;
+        }
+        let cuts = self.cuts.read().unwrap_or_else(PoisonError::into_inner);
+        cuts.get(&(from, to)).copied().unwrap_or(0)
     }
 }
 
@@ -100,7 +114,7 @@ mod tests {
 
     #[test]
     fn share_of_lost_messages_matches_the_loss_rate() {
-        let links = Links::new(3, 7);
+        let links = Links::new(7);
         let lost = || (0..10_000).filter(|_| links.draw_loss()).count();
         assert_eq!(lost(), 0);
         for (rate, expected) in [(0.1, 900..=1_100), (1.0, 10_000..=10_000), (0.0, 0..=0)] {

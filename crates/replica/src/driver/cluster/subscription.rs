@@ -21,6 +21,8 @@ use crate::driver::threading::{Condvar, Moment, Mutex};
 /// - Notifications can be spurious: a key may be reported although its value is unchanged.
 /// - A recovering node sends no notifications. Once it serves again, it reports all keys that it
 ///   received during recovery.
+/// - A node reports only the keys of which it is a replica. When a [layout change](crate::layout)
+///   gives it a partition, it reports all keys of that partition.
 ///
 /// Writers never wait for a subscriber. A subscriber that falls too far behind gets
 /// [`SubscriptionError::Lagged`] and must rescan all keys.
@@ -223,7 +225,13 @@ impl Subscribers {
         self.0.is_empty()
     }
 
+    /// Returns a list of the same subscribers. Dropping either list closes their subscriptions.
+    pub(super) fn copy(&self) -> Self {
+        Self(self.0.clone())
+    }
+
     pub(super) fn add(&mut self, queue: &Arc<Queue>) {
+        self.0.retain(|queue| queue.strong_count() > 0);
         self.0.push(Arc::downgrade(queue));
     }
 

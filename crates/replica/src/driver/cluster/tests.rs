@@ -176,6 +176,7 @@ fn a_message_left_while_somebody_reads_is_taken_back_by_who_left_it() {
         from: from.node,
         to: to.node,
         partition: PartitionId(0),
+        epoch: 0,
         envelope: sent.next().expect("others are asked"),
         has_travelled: false,
     };
@@ -228,7 +229,7 @@ fn the_answer_to_a_waiter_that_has_given_up_is_dropped() {
 
 #[test]
 fn what_cannot_be_started_is_an_error() {
-    let few = Cluster::new(2).map(|_| ());
+    let few = Cluster::new(0).map(|_| ());
     assert!(matches!(few, Err(ClusterError::Config(_))));
     let many = Cluster::new(u32::MAX).map(|_| ());
     assert!(matches!(many, Err(ClusterError::Config(_))));

@@ -1,45 +1,57 @@
-//! Nodes that fail and come back, and a network that is parted.
+//! Node failures, recovery and network partitions.
 
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::RecoverError;
 use super::cell::{NodeCell, lock};
 use super::engine::{Engine, Work};
+use super::layouts::Chunk;
+use super::machine::Machine;
 use super::subscription::Queue;
-use crate::{NodeId, Partition, Policy, State};
+use crate::protocol::Known;
+use crate::{Config, NodeId, Now, Partition, Policy, State};
+
+/// The state that changes with the layout and with the nodes that are up.
+#[derive(Debug, Default)]
+pub(super) struct Topology {
+    /// When each node that is down has failed.
+    pub(super) failed_at_ms: BTreeMap<NodeId, u64>,
+    /// The latest chunk of each node that copies.
+    pub(super) chunks: BTreeMap<NodeId, Chunk>,
+}
 
 impl<P: Policy> Engine<P> {
     pub(super) fn fail(&self, node: NodeId) {
-        let cells = self.cells_of(node);
-        let mut announced = lock(&self.announced);
-        announced[node.0 as usize - 1] = false;
-        self.reset_stand_in(node, false);
-        for cell in cells {
+        let machine = self.machine(node);
+        let mut topology = lock(&self.topology);
+        machine.set_up(false);
+        self.reset_stand_in(machine, false);
+        for cell in machine.cells() {
             self.take_down(cell);
         }
-        if let Some(subscribers) = lock(&self.bystanders).get_mut(&node) {
-            subscribers.tell_of_failure();
+        if machine.cells().is_empty() {
+            lock(&machine.subscribers).tell_of_failure();
         }
-        self.announce(&mut announced);
+        self.announce(&mut topology);
     }
 
     /// Drops a node's state machine. Nobody waits for it any longer.
     fn take_down(&self, cell: &NodeCell<P>) {
         let mut state = cell.enter();
         let mut work = Work::default();
-        state.partition = None;
         cell.end(&mut state);
         self.release(cell, state, &mut work);
         self.run(&mut work);
     }
 
     pub(super) fn recover(&self, node: NodeId, accepts_loss: bool) -> Result<(), RecoverError> {
-        let cells = self.cells_of(node);
-        let mut announced = lock(&self.announced);
-        let is_known_up = announced[node.0 as usize - 1];
+        let machine = self.machine(node);
+        let mut topology = lock(&self.topology);
+        let cells = machine.cells();
+        let has_failed = !machine.is_up() || cells.iter().any(|cell| cell.look().has_failed);
         let mut states = cells.iter().map(|cell| self.look(cell, Partition::state));
-        let has_failed = !is_known_up || states.clone().any(|state| state.is_none());
         let is_recovering =
             !has_failed && states.any(|s| matches!(s, Some(State::Recovering | State::Returning)));
         match (has_failed, is_recovering) {
@@ -47,55 +59,70 @@ impl<P: Policy> Engine<P> {
             (false, true) if !accepts_loss => return Err(RecoverError::Recovering(node)),
             _ => {}
         }
-        let is_gone = |cell: &&NodeCell<P>| self.look(cell, Partition::state).is_none();
-        for cell in cells.iter().filter(is_gone) {
-            self.check_sources(cell, accepts_loss)?;
-        }
-        for cell in cells {
-            if is_gone(&cell) {
-                self.bring_back(cell);
-            } else if has_failed {
-                self.tell_of_all(cell);
-            }
+        if !accepts_loss && self.config.gossip.is_none() {
+            self.check_sources(machine)?;
         }
         if has_failed {
-            self.reset_stand_in(node, true);
+            self.restart(machine);
         }
-        announced[node.0 as usize - 1] = true;
-        self.announce(&mut announced);
+        self.announce(&mut topology);
         if accepts_loss {
-            for cell in cells {
-                self.input(cell, |partition, now| partition.handle_accept_loss(now));
+            for cell in machine.cells() {
+                self.input(cell, Partition::handle_accept_loss);
             }
         }
         Ok(())
     }
 
-    /// Refuses a recovery that could not end now, because too few owners are left that count.
-    fn check_sources(&self, cell: &NodeCell<P>, accepts_loss: bool) -> Result<(), RecoverError> {
-        let owners = cell.peers.iter();
-        let owners = owners.filter_map(|peer| self.cell(*peer, cell.config.partition));
-        let reconciled = owners
-            .filter(|other| self.look(other, Partition::state) == Some(State::Up))
-            .count();
-        let needed = cell.config.sources_needed();
-        if reconciled < needed && !accepts_loss && cell.config.gossip.is_none() {
-            return Err(RecoverError::TooFewSources {
-                node: cell.node,
-                reconciled,
-                needed,
-            });
+    /// Refuses a recovery that could not finish now, because too few replicas serve.
+    fn check_sources(&self, machine: &Machine<P>) -> Result<(), RecoverError> {
+        let (layout, node) = (self.layout(), machine.id);
+        for (id, (_, assignment)) in layout.partitions().zip(layout.assignments()) {
+            let state = |node| self.look(self.cell(node, id)?, Partition::state);
+            let set = &assignment.set;
+            if !set.contains(node) || state(node).is_some() {
+                continue;
+            }
+            let reconciled = set.nodes().filter(|n| state(*n) == Some(State::Up)).count();
+            let config = Config {
+                write_quorum: set.write_quorum,
+                ..Config::new(node, set.quorums().replication_factor)
+            };
+            let needed = config.sources_needed();
+            if reconciled < needed {
+                return Err(RecoverError::TooFewSources {
+                    node,
+                    reconciled,
+                    needed,
+                });
+            }
         }
         Ok(())
+    }
+
+    /// Gives each failed cell of a node an empty state machine, if the node has a seat there.
+    fn restart(&self, machine: &Machine<P>) {
+        for cell in machine.cells() {
+            let has_failed = cell.look().has_failed;
+            match has_failed {
+                true => self.bring_back(cell),
+                false => self.tell_of_all(cell),
+            }
+        }
+        self.reset_stand_in(machine, true);
+        if self.has_changed() {
+            self.follow(machine, &Known::new(self.layout(), false));
+        }
+        machine.set_up(true);
     }
 
     fn bring_back(&self, cell: &NodeCell<P>) {
         let mut state = cell.enter();
-        let recovered = Partition::recover(cell.config.clone(), self.random(), self.now());
-        let mut recovered = recovered.expect("the configuration was valid at the start");
-        recovered.handle_upgraded();
-        recovered.watch_changes(!state.subscribers.is_empty());
-        state.partition = Some(recovered);
+        state.has_failed = false;
+        if !self.has_changed() {
+            let recovered = Partition::recover(cell.config.clone(), self.random(), self.now());
+            state.start(recovered.expect("the configuration was valid at the start"));
+        }
         let mut work = Work::default();
         self.release(cell, state, &mut work);
         self.run(&mut work);
@@ -114,18 +141,21 @@ impl<P: Policy> Engine<P> {
     /// A queue of the keys with a prefix that change at a node.
     pub(super) fn subscribe(&self, node: NodeId, prefix: Bytes, limit: usize) -> Arc<Queue> {
         let queue = Arc::new(Queue::new(node, prefix, limit));
-        let cells = self.cells_of(node);
-        if cells.is_empty() {
-            self.subscribe_to_bystander(&queue, node);
+        let machine = self.machine(node);
+        let _topology = lock(&self.topology);
+        lock(&machine.subscribers).add(&queue);
+        if !machine.is_up() {
+            queue.fail();
         }
-        for cell in cells {
+        for cell in machine.cells() {
             let mut state = cell.enter();
             let is_first = state.subscribers.is_empty();
             state.subscribers.add(&queue);
-            match &mut state.partition {
-                Some(partition) if is_first => partition.watch_changes(true),
-                Some(_) => {}
-                None => queue.fail(),
+            if state.has_failed {
+                queue.fail();
+            }
+            if let Some(partition) = state.partition.as_mut().filter(|_| is_first) {
+                partition.watch_changes(true);
             }
             // Messages may have been left in front of the node meanwhile.
             let mut work = Work::default();
@@ -135,64 +165,65 @@ impl<P: Policy> Engine<P> {
         queue
     }
 
-    /// Nothing changes at a node that owns nothing, but it may fail, and the cluster may go.
-    fn subscribe_to_bystander(&self, queue: &Arc<Queue>, node: NodeId) {
-        let announced = lock(&self.announced);
-        if !announced[node.0 as usize - 1] {
-            queue.fail();
-        }
-        let mut bystanders = lock(&self.bystanders);
-        bystanders.entry(node).or_default().add(queue);
-    }
-
     pub(super) fn partition(&self, one: &[NodeId], other: &[NodeId]) {
-        let mut announced = lock(&self.announced);
+        let mut topology = lock(&self.topology);
         for a in one {
             for b in other.iter().filter(|b| *b != a) {
-                self.links.partition(self.known(*a), self.known(*b));
+                self.links
+                    .partition(self.machine(*a).id, self.machine(*b).id);
             }
         }
-        self.announce(&mut announced);
+        self.announce(&mut topology);
     }
 
     pub(super) fn cut(&self, from: NodeId, to: NodeId) {
-        self.links.cut(self.known(from), self.known(to));
+        self.links.cut(self.machine(from).id, self.machine(to).id);
     }
 
     pub(super) fn heal(&self) {
-        let mut announced = lock(&self.announced);
+        let mut topology = lock(&self.topology);
         self.links.heal();
-        self.announce(&mut announced);
+        self.announce(&mut topology);
     }
 
-    /// Tells of nodes that have failed by themselves. Waits for nobody: what is busy is up.
+    /// Announces the nodes that have failed by a panic. Waits for no lock: a busy node is up.
     pub(super) fn announce_failures(&self) {
-        let Ok(mut announced) = self.announced.try_lock() else {
+        let Ok(mut topology) = self.topology.try_lock() else {
             return;
         };
-        // A node that has failed by request is known to be down.
-        let is_news = self.cells().iter().any(|cell| {
-            let was_up = announced[cell.node.0 as usize - 1];
-            was_up && cell.peek().is_some_and(|state| state.partition.is_none())
-        });
-        if is_news {
-            self.announce(&mut announced);
+        let up = self.machines().filter(|machine| machine.is_up());
+        let mut cells = up.flat_map(Machine::cells);
+        if cells.any(|cell| cell.peek().is_some_and(|state| state.has_failed)) {
+            self.announce(&mut topology);
         }
     }
 
-    /// Tells every node whom it can reach.
-    fn announce(&self, announced: &mut [bool]) {
-        for node in self.nodes() {
-            let mut cells = self.cells_of(node).iter();
-            announced[node.0 as usize - 1] &= cells.all(|cell| cell.look().partition.is_some());
+    /// Returns whether `node` may count on `peer`, as far as the nodes are notified of faults.
+    pub(super) fn reaches(&self, node: NodeId, peer: NodeId) -> bool {
+        self.machine(peer).is_up() && !self.links.is_partitioned(node, peer)
+    }
+
+    /// Tells every node which other nodes it can reach.
+    fn announce(&self, topology: &mut Topology) {
+        let now_ms = self.now().elapsed_ms;
+        for machine in self.machines() {
+            if machine.is_up() && machine.cells().iter().all(|cell| !cell.look().has_failed) {
+                topology.failed_at_ms.remove(&machine.id);
+            } else {
+                machine.set_up(false);
+                topology.failed_at_ms.entry(machine.id).or_insert(now_ms);
+            }
         }
+        // Any node may stand in for a replica, and any node may be one after a layout change.
+        let any: Vec<NodeId> = match self.has_changed() {
+            true => self.machines().map(|machine| machine.id).collect(),
+            false => self.stand_ins().map(|machine| machine.id).collect(),
+        };
         for cell in self.cells() {
-            // Sloppy quorums also need to know which of the other nodes can stand in.
-            let others = self.nodes().take(self.stand_ins.len());
-            let others = others.filter(|node| *node != cell.node && !cell.peers.contains(node));
-            for peer in others.chain(cell.peers.iter().copied()) {
-                let is_up = announced[peer.0 as usize - 1];
-                let reachable = is_up && !self.links.is_partitioned(cell.node, peer);
+            let others = any.iter();
+            let others = others.filter(|node| **node != cell.node && !cell.peers.contains(node));
+            for peer in others.chain(&cell.peers).copied() {
+                let reachable = self.reaches(cell.node, peer);
                 self.input(cell, |partition, now| {
                     partition.handle_reachable(peer, reachable, now);
                 });
@@ -204,9 +235,11 @@ impl<P: Policy> Engine<P> {
     /// remain: of an event that only a lost incarnation held, others may know that it is obsolete for
     /// some keys, and nobody can tell them of the rest.
     pub(super) fn is_settled(&self) -> bool {
-        !self.is_handing_off()
-            && self.placement().partitions().all(|partition| {
-                let owners = self.placement().owners(partition).into_iter();
+        let layout = self.layout();
+        !layout.is_changing()
+            && !self.is_handing_off()
+            && layout.partitions().all(|partition| {
+                let owners = layout.owners(partition).into_iter();
                 let mut all = owners.filter_map(|owner| {
                     self.look(self.cell(owner, partition)?, |partition| {
                         let knowledge = partition.replica().knowledge().clone();
@@ -228,14 +261,19 @@ impl<P: Policy> Engine<P> {
         }
     }
 
-    fn input(&self, cell: &NodeCell<P>, feed: impl FnOnce(&mut Partition<P>, crate::Now)) {
+    /// Passes an input to a state machine, and delivers the resulting messages. Returns `None` if
+    /// the cell has no state machine.
+    pub(super) fn input<T>(
+        &self,
+        cell: &NodeCell<P>,
+        feed: impl FnOnce(&mut Partition<P>, Now) -> T,
+    ) -> Option<T> {
         let mut state = cell.enter();
         let now = self.now();
-        if let Some(partition) = &mut state.partition {
-            feed(partition, now);
-        }
+        let result = state.partition.as_mut().map(|p| feed(p, now));
         let mut work = Work::default();
         self.release(cell, state, &mut work);
         self.run(&mut work);
+        result
     }
 }

@@ -1,0 +1,270 @@
+//! Changing the nodes, the replication factor and the quorums of the cluster.
+//!
+//! The cluster keeps one layout for all its nodes, so they need not agree on it. The background
+//! thread collects their progress and takes the steps of a change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use super::cell::{NodeCell, lock};
+use super::engine::{Engine, Work};
+use super::machine::Machine;
+use super::topology::Topology;
+use super::{Cluster, WaitTimeout};
+use crate::driver::threading::Ordering;
+use crate::layout::steps::{Reports, SeatReport, SeatReports, SeatState};
+use crate::layout::{
+    ApplyError, Assignment, Change, Layout, LayoutStatus, Plan, PlanError, Seat, Stage,
+};
+use crate::protocol::Known;
+use crate::{NodeId, Partition, PartitionId, Policy};
+
+impl<P: Policy> Cluster<P> {
+    /// Returns the current nodes, and the replicas and quorums of each partition.
+    pub fn layout(&self) -> Arc<Layout> {
+        self.inner.engine.layout()
+    }
+
+    /// Checks `change` against the current layout, and returns its costs and risks. Changes
+    /// nothing. See [`Layout::plan`].
+    ///
+    /// # Errors
+    /// Fails if the change is impossible or unsafe.
+    pub fn plan(&self, change: &Change) -> Result<Plan, PlanError> {
+        self.layout().plan(change)
+    }
+
+    /// Starts the change that `plan` describes, and returns the version of the new layout.
+    ///
+    /// The nodes that the plan adds start at once, and forward requests until they have their data.
+    /// The change continues in the background while the cluster serves.
+    ///
+    /// ```
+    /// use replica::layout::Change;
+    /// use replica::{Cluster, Command, Level, NodeId, Request};
+    /// use std::time::Duration;
+    ///
+    /// let cluster = Cluster::new(1)?;
+    /// let put = Command::put("k".into(), "v".into());
+    /// cluster.node(NodeId(1)).execute(Request::new(put, Level::Quorum))?;
+    ///
+    /// let plan = cluster.plan(&Change::new().add(2).add(3).replication_factor(3))?;
+    /// cluster.apply(&plan)?;
+    /// cluster.wait_for_layout(Duration::from_secs(30))?;
+    ///
+    /// cluster.fail(NodeId(1));
+    /// let get = Request::new(Command::get("k".into()), Level::Quorum);
+    /// assert_eq!(cluster.node(NodeId(3)).execute(get)?.value(), Some(&"v".into()));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// All nodes learn a new layout at once, whatever the network faults. Those faults do delay the
+    /// copies and the switch to the new replicas.
+    ///
+    /// # Errors
+    /// Fails if the layout has changed since the plan was made, if the plan was made for another
+    /// cluster, or if the cluster is in gossip mode. Nothing is changed then.
+    #[doc(alias = "add node", alias = "remove node", alias = "resize")]
+    pub fn apply(&self, plan: &Plan) -> Result<u32, ApplyError> {
+        self.inner.engine.apply(plan)
+    }
+
+    /// Returns the progress of the running change, and the nodes that it waits for.
+    pub fn layout_status(&self) -> LayoutStatus {
+        let engine = &self.inner.engine;
+        let (topology, layout) = (lock(&engine.topology), engine.layout());
+        layout.status(&engine.reports(&topology, &layout))
+    }
+
+    /// Blocks until no layout change is running. Unlike
+    /// [`wait_until_settled`](Self::wait_until_settled), this does not wait for writes to stop.
+    ///
+    /// # Errors
+    /// Fails if a change is still running after `timeout`. The change continues, and
+    /// [`layout_status`](Self::layout_status) names the nodes that it waits for.
+    pub fn wait_for_layout(&self, timeout: Duration) -> Result<(), WaitTimeout> {
+        self.wait_until("settled", timeout, |engine| !engine.layout().is_changing())
+    }
+}
+
+/// The latest chunk that a node has requested or received. It determines when the next one is due.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Chunk {
+    Requested { at_ms: u64 },
+    Received { at_ms: u64, bytes: u64 },
+}
+
+/// The reports of each node that is up, and for how many milliseconds each other node has been down.
+struct Collected(BTreeMap<NodeId, Result<SeatReports, u64>>);
+
+impl Reports for Collected {
+    fn of(&self, node: NodeId) -> Result<&SeatReports, u64> {
+        let reports = self.0.get(&node).ok_or(0_u64)?;
+        reports.as_ref().map_err(|down_ms| *down_ms)
+    }
+}
+
+impl<P: Policy> Engine<P> {
+    /// Returns the latest layout that all nodes follow.
+    pub(super) fn layout(&self) -> Arc<Layout> {
+        let layout = self.layout.read();
+        Arc::clone(&layout.unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns whether a plan was ever applied.
+    pub(super) fn has_changed(&self) -> bool {
+        self.has_changed.load(Ordering::Acquire)
+    }
+
+    fn apply(&self, plan: &Plan) -> Result<u32, ApplyError> {
+        if self.config.gossip.is_some() {
+            return Err(ApplyError::Fixed);
+        }
+        let (mut topology, layout) = (lock(&self.topology), self.layout());
+        let (planned_from, current) = (plan.planned_from(), layout.version());
+        let is_current = planned_from == current;
+        if !is_current && !plan.change().is_amendment() {
+            return Err(ApplyError::Stale {
+                planned_from,
+                current,
+            });
+        }
+        let checked = layout.plan(plan.change())?;
+        if is_current && checked != *plan {
+            return Err(ApplyError::Mismatch);
+        }
+        self.has_changed.store(true, Ordering::Release);
+        self.adopt(&mut topology, checked.layout().clone());
+        Ok(checked.layout().version())
+    }
+
+    /// Lets the nodes copy, and takes the steps that their progress allows. Returns whether a
+    /// change is running.
+    pub(super) fn advance_layout(&self) -> bool {
+        if !self.has_changed() || !self.layout().is_changing() {
+            return false;
+        }
+        let (mut topology, layout) = (lock(&self.topology), self.layout());
+        for machine in self.machines() {
+            self.copy(&mut topology, machine, &layout);
+        }
+        if let Some(next) = layout.step(&self.reports(&topology, &layout)) {
+            self.adopt(&mut topology, next);
+        }
+        true
+    }
+
+    /// Starts the new members, and makes all nodes follow `layout`.
+    fn adopt(&self, topology: &mut Topology, layout: Layout) {
+        let known = Known::new(Arc::new(layout), false);
+        for (node, _) in known.layout.members() {
+            self.start_machine(node, &BTreeMap::new());
+        }
+        topology.chunks.retain(|_, _| known.is_changing);
+        for machine in self.machines().filter(|machine| machine.is_up()) {
+            self.follow(machine, &known);
+        }
+        *self.layout.write().unwrap_or_else(PoisonError::into_inner) = known.layout;
+    }
+
+    /// Starts, changes and drops the partitions of a node. The caller must have locked the topology.
+    pub(super) fn follow(&self, machine: &Machine<P>, known: &Known) {
+        let others = self.machines().map(|other| other.id);
+        let unreachable = others.filter(|other| !self.reaches(machine.id, *other));
+        let unreachable = unreachable.collect();
+        for (id, assignment) in known.layout.assignments() {
+            if id != PartitionId::LAYOUT && assignment.seat_of(machine.id).is_some() {
+                machine.ensure_cell(id);
+            }
+        }
+        for cell in machine.cells() {
+            self.follow_in(cell, known, &unreachable);
+        }
+        if let Some(stand_in) = &mut *lock(&machine.stand_in) {
+            stand_in.follow(&known.layout);
+        }
+    }
+
+    fn follow_in(&self, cell: &NodeCell<P>, known: &Known, unreachable: &BTreeSet<NodeId>) {
+        let Some(placing) = known.placing(cell.config.partition, unreachable) else {
+            return;
+        };
+        let (mut state, mut work) = (cell.enter(), Work::default());
+        let now = self.now();
+        if let Some(former) = state.partition.take_if(|p| !p.follow(placing, now)) {
+            self.queue_outputs(cell, 0, former.give_up_seat().outputs, &mut work);
+        }
+        if state.partition.is_none() && !state.has_failed {
+            let (config, random) = (cell.config.clone(), self.random());
+            if let Some(partition) = Partition::take_seat(config, placing, false, random, now) {
+                state.start(partition);
+            }
+        }
+        self.release(cell, state, &mut work);
+        self.run(&mut work);
+    }
+
+    /// Requests the next chunk for a node's new partitions, if the rate limit allows it.
+    fn copy(&self, topology: &mut Topology, machine: &Machine<P>, layout: &Layout) {
+        let mut cells = machine.cells();
+        cells.retain(|cell| self.look(cell, Partition::state) == Some(crate::State::Copying));
+        let at_ms = self.now().elapsed_ms;
+        let take = |cell: &&NodeCell<P>| self.input(cell, |p, _| p.take_copied_bytes())?;
+        if let Some(bytes) = cells.iter().filter_map(take).reduce(usize::saturating_add) {
+            let bytes = bytes as u64;
+            let chunk = Chunk::Received { at_ms, bytes };
+            topology.chunks.insert(machine.id, chunk);
+        }
+        let due_ms = match topology.chunks.get(&machine.id) {
+            None => 0,
+            Some(Chunk::Requested { at_ms }) => at_ms + 2 * self.config.sync_interval_ms,
+            Some(Chunk::Received { at_ms, bytes }) => {
+                at_ms + bytes * 1_000 / layout.copy_bytes_per_second()
+            }
+        };
+        let request =
+            |cell: &&NodeCell<P>| self.input(cell, Partition::request_chunk) == Some(true);
+        if due_ms <= at_ms && cells.iter().any(request) {
+            topology
+                .chunks
+                .insert(machine.id, Chunk::Requested { at_ms });
+        }
+    }
+
+    fn reports(&self, topology: &Topology, layout: &Layout) -> Collected {
+        let now_ms = self.now().elapsed_ms;
+        let start = |machine: &Machine<P>| match topology.failed_at_ms.get(&machine.id) {
+            Some(at_ms) => (machine.id, Err(now_ms.saturating_sub(*at_ms))),
+            None => (machine.id, Ok(SeatReports::new())),
+        };
+        let mut nodes: BTreeMap<_, _> = self.machines().map(start).collect();
+        for (id, assignment) in layout.assignments().filter(|(_, a)| !a.is_settled()) {
+            for seat in assignment.seats() {
+                if let Some(Ok(reports)) = nodes.get_mut(&seat.node) {
+                    reports.insert(id, self.report(id, assignment, seat));
+                }
+            }
+        }
+        Collected(nodes)
+    }
+
+    fn report(&self, id: PartitionId, assignment: &Assignment, seat: &Seat) -> SeatReport {
+        let mut report = SeatReport::without_replica(assignment, seat);
+        if id != PartitionId::LAYOUT {
+            let cell = self.cell(seat.node, id);
+            let running = cell.and_then(|cell| self.look(cell, Partition::seat_report));
+            return running.unwrap_or(report);
+        }
+        // No node stores the layout, so its partition has nothing to copy or to hand over.
+        if assignment.set.contains(seat.node) {
+            report.state = SeatState::Serving;
+        } else if assignment.stage() == Stage::Copying {
+            report.state = SeatState::Copying {
+                copies: Vec::new(),
+                is_complete: true,
+            };
+        }
+        report
+    }
+}

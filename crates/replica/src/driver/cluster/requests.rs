@@ -1,0 +1,167 @@
+//! Runs a client's request at a replica of its key.
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use super::cell::NodeCell;
+use super::engine::{Engine, Work};
+use super::waiting::{Answer, Place};
+use crate::driver::threading::Moment;
+use crate::{Command, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
+
+impl<P: Policy> Engine<P> {
+    /// Runs a request at `node`, or at a replica of the key if `node` is none, and waits for the
+    /// reply.
+    pub(super) fn execute(&self, node: NodeId, mut request: Request<P::Write>) -> Answer<P::Cell> {
+        let partition = self.placement().partition_of(request.command.key());
+        if let Some(cell) = self.cell(node, partition) {
+            match self.execute_at(cell, request) {
+                ControlFlow::Break(answer) => return answer,
+                ControlFlow::Continue(unstarted) => request = unstarted,
+            }
+        }
+        self.across_switch(request.timeout_ms, |left_ms| {
+            request.timeout_ms = left_ms;
+            self.forward(node, partition, &request)
+        })
+    }
+
+    /// Repeats `attempt` while a partition switches to new replicas, until the request timeout.
+    /// Each attempt gets the timeout that remains.
+    pub(super) fn across_switch<T>(
+        &self,
+        timeout_ms: Option<u64>,
+        mut attempt: impl FnMut(Option<u64>) -> Result<T, RequestError>,
+    ) -> Result<T, RequestError> {
+        let (mut result, mut start) = (attempt(timeout_ms), None);
+        while matches!(result, Err(RequestError::Moving { .. })) {
+            let limit_ms = self.config.request_timeout_ms;
+            let limit = Duration::from_millis(limit_ms.min(timeout_ms.unwrap_or(limit_ms)));
+            let left = limit.saturating_sub(start.get_or_insert_with(Moment::now).elapsed());
+            if left.is_zero() {
+                break;
+            }
+            self.background().wait_for_progress(left);
+            result = attempt(Some(left.as_millis().max(1) as u64));
+        }
+        result
+    }
+
+    /// Tries the replicas of a partition in order of preference. Moves on to the next one if the
+    /// request has changed nothing and another replica may succeed.
+    fn forward(
+        &self,
+        node: NodeId,
+        partition: PartitionId,
+        request: &Request<P::Write>,
+    ) -> Answer<P::Cell> {
+        self.check_up(node)?;
+        let may_take_effect = false;
+        let mut refused = RequestError::Unreachable {
+            partition,
+            may_take_effect,
+        };
+        let owners = self.layout().owners(partition);
+        let is_cut = |owner| self.links.is_cut(node, owner) || self.links.is_cut(owner, node);
+        let reached = owners.iter().filter(|owner| !is_cut(**owner));
+        let cells = reached.filter_map(|owner| self.cell(*owner, partition));
+        // A replica would wait for the session's writes, which another replica may already have.
+        if let (Level::One, Command::Get { key }) = (request.level, &request.command) {
+            let read = |cell| self.look(cell, |p| p.read_one(key, &request.floor))?.ok()?;
+            if let Some(outcome) = cells.clone().find_map(read) {
+                return Ok(outcome);
+            }
+        }
+        let mut is_moving = false;
+        for cell in cells {
+            match self.execute_at(cell, request.clone()).break_value() {
+                None | Some(Err(RequestError::Moving { .. })) => is_moving = true,
+                // The node that the client asked has not failed.
+                Some(Err(RequestError::NodeFailed(_))) => {}
+                Some(Err(error)) if error.is_of_one_owner() => refused = error,
+                Some(answer) => return answer,
+            }
+        }
+        Err(match is_moving {
+            true => RequestError::Moving { partition },
+            false => refused,
+        })
+    }
+
+    /// Runs a request at one cell. Returns the request if a layout change keeps it from starting.
+    fn execute_at(
+        &self,
+        cell: &NodeCell<P>,
+        request: Request<P::Write>,
+    ) -> ControlFlow<Answer<P::Cell>, Request<P::Write>> {
+        let node = cell.node;
+        if let (Level::One, Command::Get { key }) = (request.level, &request.command) {
+            let state = cell.look();
+            if state.is_moving() {
+                return ControlFlow::Continue(request);
+            }
+            let read = state
+                .partition
+                .as_ref()
+                .ok_or(RequestError::NodeFailed(node));
+            if let Some(answer) = read
+                .and_then(|p| p.read_one(key, &request.floor))
+                .transpose()
+            {
+                return ControlFlow::Break(answer);
+            }
+        }
+        let is_write = request.command.is_write();
+        let mut work = Work::default();
+        let mut state = cell.enter();
+        if state.is_moving() {
+            self.release(cell, state, &mut work);
+            self.run(&mut work);
+            return ControlFlow::Continue(request);
+        }
+        state.last_request += 1;
+        let (id, ends) = (RequestId(state.last_request), state.ends);
+        work.awaited = Some((node, cell.config.partition, id));
+        let now = self.now();
+        match &mut state.partition {
+            Some(partition) => partition.handle_request(id, request, now),
+            None => work.answer = Some(Err(RequestError::NodeFailed(node))),
+        }
+        self.release(cell, state, &mut work);
+        self.run(&mut work);
+        ControlFlow::Break(match work.answer {
+            Some(answer) => answer,
+            None => self.wait(cell, id, ends, is_write),
+        })
+    }
+
+    /// Waits for an answer that another thread will bring.
+    fn wait(
+        &self,
+        cell: &NodeCell<P>,
+        request: RequestId,
+        ends: u64,
+        is_write: bool,
+    ) -> Answer<P::Cell> {
+        let place = match cell.waiting.register(request) {
+            Place::Answered(answer) => return answer,
+            Place::Waits(place) => place,
+        };
+        if cell.look().ends != ends {
+            cell.waiting.answer_if_asked(request, cell.failed());
+        }
+        // The node itself answers by the deadline; the rest is for a node that is very late.
+        let limit_ms = 2 * cell.config.request_timeout_ms + 1_000;
+        match cell.waiting.wait(&place, Duration::from_millis(limit_ms)) {
+            Some(Err(RequestError::NodeFailedUnderWrite(node))) if !is_write => {
+                Err(RequestError::NodeFailed(node))
+            }
+            Some(answer) => answer,
+            None => Err(RequestError::Deadline {
+                answered: 0,
+                needed: self.layout().quorums().write as usize,
+                may_take_effect: is_write,
+            }),
+        }
+    }
+}
