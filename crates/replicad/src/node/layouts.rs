@@ -48,15 +48,31 @@ impl Owned {
     }
 }
 
-/// Logs each change of this node's membership from layout `since` on, until the node stops.
-pub(super) async fn log_membership(node: NodeId, control: Control, since: u32) {
-    let mut logged = Membership::Member;
+/// Logs each change of this node's membership and of the quorums from layout `since` on, until the
+/// node stops.
+pub(super) async fn log_changes(config: Config, control: Control, since: u32) {
+    let node = config.node;
+    let summary = |layout: &Layout| (Membership::of(node, layout), layout.quorums());
+    let mut logged = (Membership::Member, Layout::first(&config).quorums());
     while let Ok(layout) = control
-        .layout_when(|it| it.version() >= since && Membership::of(node, it) != logged)
+        .layout_when(|it| it.version() >= since && summary(it) != logged)
         .await
     {
-        logged = Membership::of(node, &layout);
-        tracing::info!(%node, version = layout.version(), "{}", logged.explanation());
+        let (version, (membership, quorums)) = (layout.version(), summary(&layout));
+        if membership != logged.0 {
+            tracing::info!(node = node.0, version, "{}", membership.explanation());
+        }
+        if quorums != logged.1 {
+            tracing::info!(
+                node = node.0,
+                version,
+                replication_factor = quorums.replication_factor,
+                write_quorum = quorums.write,
+                read_quorum = quorums.read,
+                "the layout overrides the configured replication factor and quorums"
+            );
+        }
+        logged = (membership, quorums);
     }
 }
 

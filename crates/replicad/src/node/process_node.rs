@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::backend::NodeBackend;
-use super::layouts::log_membership;
+use super::layouts::log_changes;
 use super::network::Network;
 use super::options::NetworkOptions;
 use super::scrape::scrape;
@@ -108,18 +108,21 @@ impl<S: StringPolicy> ProcessNode<S> {
             invitation.configure(&mut options.configs.strings);
             invitation.configure(&mut options.configs.types);
             transport.peers = invitation.peers(node);
-            transport.versions.min = transport.versions.min.max(upgrade::VERSION);
             peers = transport.peers.iter().map(|(id, _)| *id).collect();
         }
         peers.retain(|peer| *peer != node);
         let joined_at = dir.invitation().map(|it| it.layout_version);
+        let is_upgraded = joined_at.is_some() || options.configs.strings.nodes == 1;
+        if is_upgraded {
+            transport.versions.min = transport.versions.min.max(upgrade::VERSION);
+        }
         let terms = StoreTerms::new(options.conflict, &options.configs.strings);
         dir.keep_terms(terms)?;
         transport.terms = Some(terms);
         let frame_bytes = transport.limits.max_frame_bytes;
         let home = Directory::new(dir, options.store, options.configs.keyspaces());
         let network = new_network(options, peers, home, frame_bytes);
-        if joined_at.is_some() {
+        if is_upgraded {
             network.upgraded.set();
         }
         let transport = Arc::new(connect(&network, transport, advertised).await?);
@@ -234,7 +237,11 @@ async fn begin(
     Arc::clone(&network.host).start(bootstrap).await?;
     if let Some(control) = network.host.control().cloned() {
         let since = joined_at.unwrap_or_default();
-        tokio::spawn(log_membership(network.host.node(), control, since));
+        tokio::spawn(log_changes(
+            network.options.configs.strings.clone(),
+            control,
+            since,
+        ));
     }
     tokio::spawn(report_oversized_key(network, frame_bytes));
     Ok(())

@@ -7,6 +7,7 @@
 //! - A peer no longer offers an earlier version in its handshake.
 //! - The node's own store says so.
 //! - The node has joined through a member, which admits nodes only after the upgrade.
+//! - The cluster was created with one node, which version 0.1.0 cannot do.
 //!
 //! The node then stops offering earlier versions, which tells its peers and keeps old nodes out.
 

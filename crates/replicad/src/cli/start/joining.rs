@@ -68,6 +68,10 @@ fn join(dir: &mut NodeDir, settings: &Settings, seeds: &[String]) -> Result<(), 
     options.cluster = dir.cluster();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().map_err(other)?;
+    tracing::info!(
+        ?seeds,
+        "asking a member for the cluster's settings and nodes"
+    );
     let asked = runtime.block_on(ask(seeds, &options));
     // A DNS lookup may still block a thread.
     runtime.shutdown_background();
