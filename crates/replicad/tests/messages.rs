@@ -1,5 +1,7 @@
 //! What nodes say to each other as bytes of somebody who lies: an error, or a message that harms nobody.
 
+#[path = "messages/layouts.rs"]
+mod layouts;
 #[path = "messages/upgraded.rs"]
 mod upgraded;
 

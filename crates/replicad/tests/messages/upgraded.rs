@@ -18,7 +18,7 @@ use std::sync::{Arc, LazyLock};
 
 use super::{at, change, nodes};
 
-fn hex(value: &impl serde::Serialize) -> String {
+pub(crate) fn hex(value: &impl serde::Serialize) -> String {
     let bytes = postcard::to_stdvec(value).expect("it serialises");
     bytes.iter().fold(String::new(), |mut text, byte| {
         write!(text, "{byte:02x}").expect("a string grows");
@@ -234,7 +234,10 @@ fn new_kinds_of_message_outcome_and_error_keep_their_bytes() {
         RequestError::Preempted,
     ];
     let mut found: Vec<_> = new_kinds().iter().map(hex).collect();
-    found.extend([hex(&executed), hex(&errors)]);
+    let moving = RequestError::Moving {
+        partition: replica::PartitionId(2),
+    };
+    found.extend([hex(&executed), hex(&errors), hex(&moving)]);
     assert_eq!(found, frozen()[4..]);
 }
 
