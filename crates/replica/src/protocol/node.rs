@@ -81,7 +81,7 @@ pub struct Node<P: Policy = Lww> {
     unmanaged_plans: Vec<RequestId>,
     waiting: Waiting<P>,
     is_watched: bool,
-    /// The time of the latest message or timeout.
+    /// The time of the latest request, message or timeout.
     now: Now,
 }
 
@@ -249,6 +249,7 @@ impl<P: Policy> Node<P> {
     /// Starts a client request, and forwards it if this node is not a replica of the key. The
     /// result arrives as a [`NodeOutput::Reply`] with the same `id`.
     pub fn handle_request(&mut self, id: RequestId, request: Request<P::Write>, now: Now) {
+        self.now = now;
         self.start_request(Origin::Client(id), request, now);
     }
 
@@ -451,6 +452,7 @@ impl<P: Policy> Node<P> {
                 NodeOutput::Send { .. } => {}
             }
         }
+        self.release_any(self.now);
     }
 
     fn ask_partition(
