@@ -133,8 +133,9 @@ pub(crate) fn check_all_kinds<T: Serialize + DeserializeOwned>(values: &[T]) {
     check_all_kinds_but_last(values, 0);
 }
 
-/// Fails unless there is a value of every kind, except for the last `unsent` kinds. `replica` has
-/// those for sloppy quorums, which the server does not offer and wire version 5 does not have.
+/// Fails unless there is a value of every kind, except for the last `unsent` kinds. Wire version 5
+/// does not have those: `tests/messages` freezes them, or they are for sloppy quorums, which the
+/// server does not offer.
 pub(crate) fn check_all_kinds_but_last<T: Serialize + DeserializeOwned>(
     values: &[T],
     unsent: usize,

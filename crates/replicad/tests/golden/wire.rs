@@ -365,7 +365,7 @@ fn node_messages<P: Frozen>() -> Vec<MessageOf<P>> {
     let later = all.pop();
     all.extend([NodeMessage::Leaving, NodeMessage::Farewell]);
     all.extend(later);
-    check_all_kinds(&all);
+    check_all_kinds_but_last(&all, 3);
     all
 }
 
