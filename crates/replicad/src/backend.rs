@@ -449,8 +449,8 @@ pub enum AdminError {
     Apply(#[from] ApplyError),
     /// A plan adds a node whose address is unknown.
     #[error(
-        "the address of {node} is unknown: start that node with --join and plan again, or give its \
-         peer address as in {}=HOST:PORT",
+        "the address of {node} is unknown: start that node with --join and plan through a member, \
+         or give its peer address as in {}=HOST:PORT",
         .node.0
     )]
     NoAddress {
