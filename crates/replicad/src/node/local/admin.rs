@@ -133,7 +133,8 @@ impl Shared {
             .ids()
             .filter(|other| self.state(*other) == NodeState::Up)
             .count();
-        let needed = self.config(node).sources_needed();
+        // The only node of a cluster has no source, so it needs `accept_loss`.
+        let needed = self.config(node).sources_needed().max(1);
         if reconciled < needed && !accept_loss {
             return Err(AdminError::TooFewReconciled {
                 node,
