@@ -1,12 +1,13 @@
 //! Runs the deterministic simulator on one store for a range of seeds, and prints each violation
 //! with the command that reproduces it.
 //!
-//! The commands below test the majority store, test atomic operations, test a gossip store of 1,000
-//! nodes, and minimise the run of seed 17 if it fails.
+//! The commands below test the majority store, test atomic operations, test layout changes, test a
+//! gossip store of 1,000 nodes, and minimise the run of seed 17 if it fails.
 //!
 //! ```text
 //! cargo run --release -p replica --example simulate -- --system A --seeds 0..1000
 //! cargo run --release -p replica --example simulate -- --feature atomic --seeds 0..2000
+//! cargo run --release -p replica --example simulate -- --layouts --seeds 0..5000
 //! cargo run --release -p replica --example simulate -- --system E --nodes 1000 --fanout 5 --loss 0.1
 //! cargo run --release -p replica --example simulate -- --system A --seeds 17..18 --shrink
 //! ```
@@ -19,7 +20,9 @@
 
 use clap::Parser;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use replica::sim::{Campaign, Feature, Report, Schedule, System, record_seed, shrink};
+use replica::sim::{
+    Campaign, Feature, Report, Schedule, System, record_layout_seed, record_seed, shrink,
+};
 use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -34,12 +37,16 @@ mod plot;
 #[derive(Debug, Parser)]
 struct Options {
     /// The store to simulate: A (majority), B (timestamped), C (causal), D (sibling), E (gossip),
-    /// or L (clients use the linearizable level).
-    #[arg(long, default_value = "A", value_parser = parse_system)]
-    system: System,
+    /// or L (clients use the linearizable level). The default is A.
+    #[arg(long, value_parser = parse_system)]
+    system: Option<System>,
     /// The feature to simulate instead of a store: atomic, expiry, deltas, tables or siblings.
     #[arg(long, conflicts_with = "system", value_parser = parse_feature)]
     feature: Option<Feature>,
+    /// Change the layout during each run. Without --system and --feature, the seed selects one of
+    /// them.
+    #[arg(long)]
+    layouts: bool,
     /// The range of seeds to run, as FROM..TO. TO is excluded.
     #[arg(long, default_value = "0..100", value_parser = parse_range)]
     seeds: std::ops::Range<u64>,
@@ -81,10 +88,14 @@ const SPREAD_ABOVE: u32 = 100;
 
 fn main() {
     let options = Options::parse();
+    if options.layouts && options.system == Some(System::Gossip) {
+        eprintln!("a gossip store has no layout; use --layouts with another system");
+        std::process::exit(2);
+    }
     let campaign = Campaign {
-        system: options.system,
+        system: options.system.unwrap_or_default(),
         spread: options.actions.is_none()
-            && options.system == System::Gossip
+            && options.system == Some(System::Gossip)
             && options.nodes > Some(SPREAD_ABOVE),
         actions: options.actions.unwrap_or(Campaign::default().actions),
         nodes: options.nodes,
@@ -134,27 +145,55 @@ fn main() {
 }
 
 fn summarise(campaign: &Campaign, options: &Options, reports: &[Report], violations: usize) {
-    let missing = figures::missing(campaign, options.feature, reports);
+    let missing = figures::missing(campaign, options, reports);
     if options.json {
         return say(&figures::summary(reports, &missing, violations));
     }
     say(&figures::table(reports, &missing).trim_end());
     let workload = match options.feature {
         Some(feature) => format!("feature {feature}"),
-        None => format!("system {}", options.system.letter()),
+        None if options.layouts && options.system.is_none() => "all workloads".into(),
+        None => format!("system {}", campaign.system.letter()),
+    };
+    let layouts = if options.layouts {
+        " with layout changes"
+    } else {
+        ""
     };
     let seeds = &options.seeds;
     say(&format_args!(
-        "{workload}, seeds {seeds:?}: {violations} violations"
+        "{workload}{layouts}, seeds {seeds:?}: {violations} violations"
     ));
 }
 
 fn record(seed: u64, campaign: &Campaign, options: &Options) -> (Report, Option<Schedule>) {
+    if options.layouts {
+        let (system, feature) = match (options.system, options.feature) {
+            (None, None) => workload_of(seed),
+            (_, feature) => (campaign.system, feature),
+        };
+        let campaign = Campaign {
+            system,
+            ..campaign.clone()
+        };
+        let (report, schedule) = record_layout_seed(seed, &campaign, feature);
+        return (report, Some(schedule));
+    }
     let Some(feature) = options.feature else {
         return record_seed(seed, campaign);
     };
     let (report, schedule) = feature.record_seed(seed, campaign);
     (report, Some(schedule))
+}
+
+/// Selects a workload that has a layout. Workloads take their own variants from the remainders of
+/// the seed, so the order shifts with each round.
+fn workload_of(seed: u64) -> (System, Option<Feature>) {
+    let systems = System::ALL.into_iter().filter(|s| *s != System::Gossip);
+    let features = Feature::ALL.iter().map(|f| (System::default(), Some(*f)));
+    let all: Vec<_> = systems.map(|s| (s, None)).chain(features).collect();
+    let count = all.len() as u64;
+    all[((seed % count + seed / count + seed / count / count) % count) as usize]
 }
 
 /// Prints a line. If nobody reads on (`simulate | head`), there is nothing left to do.

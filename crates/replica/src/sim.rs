@@ -14,7 +14,7 @@
 //!
 //! [`run_seed`] simulates a [`System`] on nodes that are not
 //! [upgraded](crate::Node::handle_upgraded). [`Feature`] simulates atomic operations, expiry, deltas
-//! and tables under the same faults.
+//! and tables under the same faults. [`record_layout_seed`] adds layout changes to either.
 //!
 //! ```
 //! use replica::sim::{Campaign, run_seed};
@@ -28,6 +28,7 @@
 mod campaign;
 mod feature;
 mod history;
+mod layouts;
 mod mints;
 mod network;
 mod oracle;
@@ -44,11 +45,12 @@ mod workload;
 pub use campaign::{Campaign, record_seed, run_seed};
 pub use feature::Feature;
 pub use history::{Action, History, Operation};
+pub use layouts::record_layout_seed;
 pub use network::Network;
 pub use oracle::{CausalOracle, LwwOracle, Oracle, RegisterOracle, Simulated};
 pub use probes::Probes;
-pub use report::{Course, DiskFaults, NamedWrites, Report};
-pub use schedule::{Schedule, Step};
+pub use report::{Course, DiskFaults, LayoutChanges, NamedWrites, Report};
+pub use schedule::{Edit, Schedule, Step};
 pub use shrink::shrink;
 pub use simulation::{Disk, Lag, Round, SimConfig, Simulation, Ticket};
 pub use system::System;

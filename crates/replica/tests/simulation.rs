@@ -11,6 +11,8 @@ use std::io::Write as _;
 mod features;
 #[path = "simulation/found.rs"]
 mod found;
+#[path = "simulation/layouts.rs"]
+mod layouts;
 #[path = "simulation/printing.rs"]
 mod printing;
 #[path = "simulation/sloppy.rs"]

@@ -1,8 +1,10 @@
 //! What a campaign has measured, as JSON and as a table.
 
-use replica::sim::{Campaign, Feature, Lag, Probes, Report};
+use replica::sim::{Campaign, Lag, Probes, Report};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
+
+use super::Options;
 
 /// One seed.
 pub(crate) fn of_seed(report: &Report) -> Value {
@@ -138,10 +140,11 @@ fn probes_of(reports: &[Report]) -> Probes {
 /// The paths that the runs could have taken and have not. Where one write spreads there is nothing to be taken.
 pub(crate) fn missing(
     campaign: &Campaign,
-    feature: Option<Feature>,
+    options: &Options,
     reports: &[Report],
 ) -> Vec<&'static str> {
-    match feature {
+    match options.feature {
+        _ if options.layouts => probes_of(reports).missing_of_layouts(),
         Some(feature) => probes_of(reports).missing_of(feature),
         None if campaign.spread => Vec::new(),
         None => probes_of(reports).missing(campaign.system),

@@ -200,6 +200,11 @@ impl LayoutAgent {
         Some(self.store.partition()?.history())
     }
 
+    #[cfg(feature = "sim")]
+    pub(crate) const fn partition(&self) -> Option<&crate::Partition<impl crate::Policy>> {
+        self.store.partition()
+    }
+
     /// Returns whether no node runs version 0.1.0. Until then the agent sends and stores nothing.
     pub(crate) const fn is_upgraded(&self) -> bool {
         self.is_upgraded

@@ -4,6 +4,7 @@ use rand::RngExt as _;
 use std::fmt;
 
 use super::campaign::Campaign;
+use super::layouts;
 use super::network::Network;
 use super::oracle::Simulated;
 use super::player::{Player, replay_with};
@@ -96,8 +97,13 @@ impl Feature {
     /// [`Siblings`](Self::Siblings) uses `retries`.
     #[inline]
     pub fn record_seed(self, seed: u64, campaign: &Campaign) -> (Report, Schedule) {
-        let drawn = self.draw(seed, campaign);
-        with_clients!(self, seed, |clients| run(drawn, campaign.actions, clients))
+        self.run(self.draw(seed, campaign), campaign.actions)
+    }
+
+    #[inline]
+    pub(super) fn run(self, drawn: (Schedule, Faults), actions: usize) -> (Report, Schedule) {
+        let seed = drawn.0.seed;
+        with_clients!(self, seed, |clients| run(drawn, actions, clients))
     }
 
     #[inline]
@@ -107,7 +113,7 @@ impl Feature {
         ))
     }
 
-    fn draw(self, seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
+    pub(super) fn draw(self, seed: u64, campaign: &Campaign) -> (Schedule, Faults) {
         // The system decides whether commits can tear.
         let system = match self {
             Self::Atomic => System::Linearizable,
@@ -156,7 +162,8 @@ const fn has_registers(seed: u64) -> bool {
     seed.is_multiple_of(2)
 }
 
-fn run<P: Simulated>(
+/// Runs random actions on nodes that are upgraded at the start or during the run.
+pub(super) fn run<P: Simulated>(
     (schedule, faults): (Schedule, Faults),
     actions: usize,
     workload: impl Workload<P>,
@@ -164,6 +171,7 @@ fn run<P: Simulated>(
     let setting = format!("{}, {faults:?}", schedule.setting());
     let (nodes, interval_ms) = (schedule.node.nodes, schedule.node.sync_interval_ms);
     let has_leases = schedule.feature == Some(Feature::Expiry) && faults.has_partitions();
+    let has_layouts = schedule.layouts;
     Player::new(schedule, workload).play(&setting, |player| {
         let rng = player.simulation.rng();
         let is_gradual = rng.random_ratio(1, 3);
@@ -172,7 +180,14 @@ fn run<P: Simulated>(
         if !is_gradual {
             player.take(Step::UpgradeAll);
         }
+        if has_layouts {
+            layouts::fill(player);
+        }
         for action in 0..actions {
+            if has_layouts && is_gradual && action == actions / 5 {
+                player.take(Step::UpgradeAll);
+            }
+            layouts::operate(player, &faults);
             let rng = player.simulation.rng();
             let (node, ms) = (
                 rng.random_range(1..=nodes),
@@ -201,6 +216,9 @@ fn run<P: Simulated>(
 /// Single random steps almost never add up to this.
 fn isolate_lease<P: Simulated>(player: &mut Player<P, impl Workload<P>>, action: usize) {
     let mut other: Vec<NodeId> = player.simulation.node_ids().collect();
+    if other.len() < 2 {
+        return;
+    }
     let ms = LEASE_MS + 4 * player.simulation.config().sync_interval_ms;
     let rng = player.simulation.rng();
     let one = vec![other.remove(rng.random_range(0..other.len()))];

@@ -1,11 +1,11 @@
 //! The events that were minted for writes with a name, and the times of deletes.
 
 use bytes::Bytes;
-use crdt::{Dot, ReplicaId, Timestamp};
+use crdt::{Dot, Listing, ReplicaId, Timestamp};
 use std::collections::BTreeMap;
 
 use super::oracle::Simulated;
-use crate::{Node, PartitionId, State};
+use crate::{Node, NodeOutput, PartitionId, State};
 
 /// An event that was minted for a named write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,9 +47,21 @@ impl Mints {
         self.deletes.get(&event).copied()
     }
 
+    /// Iterates over all events so far, each with its partition.
+    pub(super) fn all(&self) -> impl Iterator<Item = (PartitionId, Dot)> + '_ {
+        self.seen.iter().flat_map(|(&(partition, id), last)| {
+            (1..=*last).map(move |counter| (partition, Dot::new(id, counter)))
+        })
+    }
+
     /// Takes note of what a node has minted since it was looked at last.
-    pub(super) fn note<P: Simulated>(&mut self, node: &Node<P>, at_ms: u64) {
-        for (partition, state) in node.partitions() {
+    pub(super) fn note<P: Simulated>(
+        &mut self,
+        node: &Node<P>,
+        outputs: &[NodeOutput<P>],
+        at_ms: u64,
+    ) {
+        for (partition, state) in node.all_partitions() {
             // What could not be made durable was never minted.
             let Some(id) = state.incarnation() else {
                 continue;
@@ -66,6 +78,7 @@ impl Mints {
                     continue;
                 };
                 let written = replica.map().get(key).and_then(|c| P::written(c, dot));
+                let written = written.or_else(|| sent(outputs, key, dot));
                 let Some((timestamp, value)) = written else {
                     continue;
                 };
@@ -87,4 +100,21 @@ impl Mints {
             *seen = last.max(*seen);
         }
     }
+}
+
+/// Finds a write in the outgoing messages. A later write of the same input may have replaced it.
+fn sent<P: Simulated>(
+    outputs: &[NodeOutput<P>],
+    key: &Bytes,
+    dot: Dot,
+) -> Option<(Timestamp, Option<Bytes>)> {
+    outputs.iter().find_map(|output| {
+        let NodeOutput::Send { message, .. } = output else {
+            return None;
+        };
+        match message.envelope()?.1.message.listings() {
+            [Listing::Key(listing)] if listing.key() == key => P::written(listing.cell(), dot),
+            _ => None,
+        }
+    })
 }

@@ -120,24 +120,37 @@ impl Simulated for Lww {
 #[derive(Debug, Default)]
 pub struct LwwOracle {
     by_key: BTreeMap<Bytes, Vec<LwwEntry<Bytes>>>,
+    /// The writes that their writer replaced in the same step, until a replica holds them. An
+    /// upgraded node executes the requests that waited for a layout change in one step.
+    unseen: BTreeMap<Dot, Bytes>,
     minted: Minted,
 }
 
 impl Oracle<Lww> for LwwOracle {
     fn note_minted(&mut self, partition: &Partition) -> Result<(), String> {
-        for (dot, key) in self.minted.news(partition)? {
-            let live = partition.replica().map().get(&key);
-            let live = live.and_then(|cell| cell.live());
-            let entry = live
-                .filter(|entry| entry.dot == dot)
-                .ok_or(format!(
+        let live = |key: &Bytes| partition.replica().map().get(key)?.live();
+        let news = self.minted.news(partition)?;
+        for (dot, key) in &news {
+            let is_enough = |live: Dot| {
+                let is_later = live > *dot && news.iter().any(|(new, _)| *new == live);
+                live == *dot || (is_later && partition.is_upgraded())
+            };
+            if !live(key).is_some_and(|entry| is_enough(entry.dot)) {
+                return Err(format!(
                     "{dot} is not live at its writer after it was minted"
-                ))?
-                .clone();
-            let events = self.by_key.entry(key).or_default();
-            let at = events.partition_point(|held| held.wins_over(&entry));
-            events.insert(at, entry);
+                ));
+            }
         }
+        self.unseen.extend(news);
+        self.unseen.retain(|dot, key| {
+            let Some(entry) = live(key).filter(|entry| entry.dot == *dot) else {
+                return true;
+            };
+            let events = self.by_key.entry(key.clone()).or_default();
+            let at = events.partition_point(|held| held.wins_over(entry));
+            events.insert(at, entry.clone());
+            false
+        });
         Ok(())
     }
 

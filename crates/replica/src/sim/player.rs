@@ -1,6 +1,7 @@
 //! Plays the steps of a run, and judges it when they are done.
 
 mod damages;
+mod layouts;
 mod liveness;
 mod rest;
 mod rollbacks;
@@ -11,6 +12,7 @@ use bytes::Bytes;
 use crdt::ReplicaId;
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::layouts::Operators;
 use super::network::Network;
 use super::oracle::Simulated;
 use super::report::{Course, DiskFaults, Report};
@@ -79,6 +81,9 @@ pub(super) struct Player<P: Simulated, W> {
     frozen: BTreeSet<NodeId>,
     /// The highest horizon of a node.
     horizon: u64,
+    /// The nodes whose next failed commit may be torn.
+    tearing: BTreeSet<NodeId>,
+    operators: Operators,
     violations: Vec<String>,
 }
 
@@ -104,7 +109,7 @@ pub(super) fn replay_with<P: Simulated>(schedule: &Schedule, workload: impl Work
     let played = player.play(&schedule.setting(), |player| {
         for (random, step) in &schedule.steps {
             player.simulation.rng().set_word_pos((*random).into());
-            player.apply(step);
+            player.take(step.clone());
         }
     });
     played.0
@@ -116,7 +121,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         workload.set_up(&schedule);
         let mut config = SimConfig::new(schedule.node.clone(), schedule.seed);
         config.checks_every_step = schedule.node.replication_factor <= CHECKED_OWNERS;
-        let mut simulation = Simulation::new(config);
+        let mut simulation = Simulation::create(config, schedule.layouts);
         simulation.network = schedule.network.clone();
         Self {
             simulation,
@@ -133,6 +138,8 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             returning: BTreeSet::new(),
             frozen: BTreeSet::new(),
             horizon: 0,
+            tearing: BTreeSet::new(),
+            operators: Operators::default(),
             violations: Vec::new(),
         }
     }
@@ -180,6 +187,10 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         self.frozen.iter().copied().collect()
     }
 
+    pub(super) const fn system(&self) -> System {
+        self.schedule.system
+    }
+
     /// Whether horizons are raised in this run.
     pub(super) const fn raises_horizons(&self) -> bool {
         self.schedule.mixes && matches!(self.schedule.system, System::Timestamped)
@@ -210,6 +221,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
     fn apply(&mut self, step: &Step) {
         self.carry_out(step);
         self.stop_failed();
+        self.follow_layout();
         self.note_returns();
         self.check_rolled_back();
         self.workload.poll(&mut self.simulation);
@@ -292,6 +304,12 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             Step::Run { ms } => simulation.run_for(*ms),
             Step::Upgrade(node) => simulation.upgrade(*node),
             Step::UpgradeAll => simulation.upgrade_all(),
+            Step::Boot(_)
+            | Step::Destroy(_)
+            | Step::Plan { .. }
+            | Step::Apply { .. }
+            | Step::FailAdoption { .. }
+            | Step::AwaitLayout { .. } => self.operate(step),
         }
     }
 
@@ -331,10 +349,13 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
 
     /// Whether a node serves, in every partition that it owns.
     fn is_up(&self, node: NodeId) -> bool {
-        self.simulation.node(node).is_some_and(|node| {
-            let mut partitions = node.partitions();
-            partitions.all(|(_, p): (_, &Partition<P>)| p.state() == State::Up)
-        })
+        let of_layout = self.simulation.state_of(node, PartitionId::LAYOUT);
+        self.simulation.is_current(node)
+            && of_layout.is_none_or(|state| state == State::Up)
+            && self.simulation.node(node).is_some_and(|node| {
+                let mut partitions = node.partitions();
+                partitions.all(|(_, p): (_, &Partition<P>)| p.state() == State::Up)
+            })
     }
 
     /// Whether a node has all its data, in every partition that it owns: it serves, or waits for others to confirm
@@ -359,6 +380,9 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         if config.gossip.is_some() {
             return true;
         }
+        if self.schedule.layouts {
+            return self.tolerates_loss(node);
+        }
         let nodes = self.simulation.node_ids();
         let without_data: BTreeSet<NodeId> = nodes
             .filter(|node| match self.down.iter().find(|d| d.node == *node) {
@@ -382,7 +406,8 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
     /// theirs.
     pub(super) fn may_fail(&self, node: NodeId) -> bool {
         let is_there = self.simulation.node(node).is_some();
-        let keeps_data = self.simulation.config().durable || !self.has_data(node);
+        let has_data = self.schedule.layouts || self.has_data(node);
+        let keeps_data = self.simulation.config().durable || !has_data;
         is_there && (keeps_data || self.may_lose_data(node))
     }
 
@@ -396,7 +421,11 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         if !self.may_fail(node) {
             return;
         }
-        let was_up = self.has_data(node);
+        // In a run with layouts, `tolerates_loss` knows which partitions lack data.
+        let was_up = self.schedule.layouts || self.has_data(node);
+        if !self.simulation.config().durable {
+            self.note_loss(node);
+        }
         self.simulation.fail(node);
         self.down.push(Down {
             node,
@@ -413,9 +442,13 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         let with_disk = is_durable && (with_disk || !self.may_come_back_empty(node));
         self.down.remove(at);
         if !with_disk {
+            self.note_loss(node);
             self.simulation.recover(node);
         } else if self.simulation.try_restart(node).is_err() {
             // The commit that failed was torn. Its data counted as lost since then.
+            if self.schedule.layouts && !self.has_lost_data(node) {
+                self.violation(&format!("{node} refuses a disk without a torn commit"));
+            }
             self.disk_faults.torn_stores_refused += 1;
             self.simulation.recover(node);
         }
@@ -427,6 +460,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             return self.bring_back(node, false);
         };
         self.down.retain(|down| down.node != node);
+        self.note_loss(node);
         self.simulation.set_disk(node, image);
         let started = self.simulation.recover_with(node);
         if let Err(error) = started {
@@ -450,17 +484,19 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             CommitFault::Prefix(_) if !shows || !self.may_lose_data(node) => CommitFault::Gone,
             fault => fault,
         };
+        if matches!(fault, CommitFault::Prefix(_)) {
+            self.tearing.insert(node);
+        }
         self.simulation.fail_next_commit(node, fault);
     }
 
     /// Stops the nodes whose storage has failed, as a program does.
     fn stop_failed(&mut self) {
         for node in self.simulation.node_ids() {
-            let has_failed = self.simulation.node(node).is_some_and(|node| {
-                let mut partitions = node.partitions();
-                partitions.any(|(_, p)| p.state() == State::StorageFailed)
-            });
-            if has_failed {
+            if self.simulation.has_failed(node) {
+                if self.tearing.remove(&node) {
+                    self.note_loss(node);
+                }
                 self.disk_faults.failed_commits += 1;
                 self.simulation.fail(node);
                 self.down.push(Down {

@@ -1,7 +1,7 @@
 //! The rare paths of runs: which there are, and which a system can take.
 
 use super::feature::Feature;
-use super::report::{Course, DiskFaults, NamedWrites, Report};
+use super::report::{Course, DiskFaults, LayoutChanges, NamedWrites, Report};
 use super::system::System;
 use crate::Counters;
 
@@ -32,6 +32,7 @@ impl Probes {
         all.extend(of_disks(self.disks));
         all.extend(of_names(self.named));
         all.extend(of_course(self.course));
+        all.extend(of_layouts(self.course.layouts));
         all
     }
 
@@ -50,6 +51,14 @@ impl Probes {
             .iter()
             .filter(|(path, times)| *times == 0 && matters(path));
         missing.map(|(path, _)| *path).collect()
+    }
+
+    /// Returns the names of the paths that matter to layout changes but that no run took.
+    pub fn missing_of_layouts(&self) -> Vec<&'static str> {
+        let matters = |path| FAULT_PATHS.contains(&path) || is_of_layouts(path);
+        let missing = self.all().into_iter();
+        let missing = missing.filter(|(path, times)| *times == 0 && matters(*path));
+        missing.map(|(path, _)| path).collect()
     }
 }
 
@@ -179,6 +188,7 @@ fn of_course(course: Course) -> Vec<(&'static str, u64)> {
         horizons_raised,
         live_requests,
         live_retries,
+        layouts: _,
     } = course;
     vec![
         ("pauses", pauses),
@@ -189,6 +199,49 @@ fn of_course(course: Course) -> Vec<(&'static str, u64)> {
         ("requests that had to succeed", live_requests),
         ("the same, made again", live_retries),
     ]
+}
+
+fn of_layouts(changes: LayoutChanges) -> Vec<(&'static str, u64)> {
+    let LayoutChanges {
+        plans_agreed,
+        plans_refused,
+        plans_unknown,
+        switches,
+        layout_partition_switches,
+        switches_with_requests,
+        switches_with_faults,
+        quorum_changes,
+        copies_cancelled,
+        settled_without_dead,
+        nodes_removed,
+        members_destroyed,
+        losses_during_changes,
+        versions_skipped,
+    } = changes;
+    vec![
+        ("plans agreed", plans_agreed),
+        ("plans refused", plans_refused),
+        ("plans of unknown outcome", plans_unknown),
+        ("switches", switches),
+        (
+            "switches of the layout partition",
+            layout_partition_switches,
+        ),
+        ("switches with requests in flight", switches_with_requests),
+        ("switches during faults", switches_with_faults),
+        ("switches to other quorums", quorum_changes),
+        ("copies cancelled", copies_cancelled),
+        ("settled without a dead replica", settled_without_dead),
+        ("nodes removed", nodes_removed),
+        ("members destroyed", members_destroyed),
+        ("losses of data during changes", losses_during_changes),
+        ("layout versions skipped", versions_skipped),
+    ]
+}
+
+fn is_of_layouts(path: &str) -> bool {
+    let paths = of_layouts(LayoutChanges::default());
+    paths.iter().any(|(other, _)| *other == path)
 }
 
 /// The paths that show that the runs of a feature had faults.
@@ -214,6 +267,7 @@ fn applies(system: System, path: &str) -> bool {
     match path {
         // The nodes of a system are not upgraded.
         _ if Feature::ALL.iter().any(|f| paths_of(*f).contains(&path)) => false,
+        _ if is_of_layouts(path) => false,
         // Only clients of C have sessions; those of D write above what they have read.
         "session waits" => matches!(system, System::Causal | System::Siblings),
         // Only level `Linearizable` writes back, which the callers' timestamps, sessions, siblings and gossip

@@ -170,6 +170,8 @@ pub struct Course {
     pub live_requests: u64,
     /// Number of times that a request in the final liveness check was retried.
     pub live_retries: u64,
+    /// Counts of the events of layout changes.
+    pub layouts: LayoutChanges,
 }
 
 impl Course {
@@ -184,6 +186,65 @@ impl Course {
             horizons_raised: self.horizons_raised + other.horizons_raised,
             live_requests: self.live_requests + other.live_requests,
             live_retries: self.live_retries + other.live_retries,
+            layouts: self.layouts.plus(other.layouts),
+        }
+    }
+}
+
+/// Counts of the plans and of the steps of layout changes in a simulation run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct LayoutChanges {
+    /// Number of plans that the nodes agreed on.
+    pub plans_agreed: u64,
+    /// Number of plans that were refused, for example because they were stale.
+    pub plans_refused: u64,
+    /// Number of plans whose outcome the operator did not learn.
+    pub plans_unknown: u64,
+    /// Number of times that a partition of keys got new replicas or quorums.
+    pub switches: u64,
+    /// Number of times that the partition that stores the layout got new replicas.
+    pub layout_partition_switches: u64,
+    /// Number of switches while a request for the partition was in flight.
+    pub switches_with_requests: u64,
+    /// Number of switches while a node was down or a link was blocked.
+    pub switches_with_faults: u64,
+    /// Number of switches that changed the replication factor or a quorum.
+    pub quorum_changes: u64,
+    /// Number of partitions whose change was cancelled before the switch.
+    pub copies_cancelled: u64,
+    /// Number of partitions that settled without the confirmation of a dead replica.
+    pub settled_without_dead: u64,
+    /// Number of nodes that were removed from the layout.
+    pub nodes_removed: u64,
+    /// Number of members that stopped for good.
+    pub members_destroyed: u64,
+    /// Number of times that a node lost data while a change was running.
+    pub losses_during_changes: u64,
+    /// Number of times that a running node adopted a layout without the one before it.
+    pub versions_skipped: u64,
+}
+
+impl LayoutChanges {
+    /// Returns the field-by-field sum of `self` and `other`.
+    #[must_use]
+    pub const fn plus(self, other: Self) -> Self {
+        Self {
+            plans_agreed: self.plans_agreed + other.plans_agreed,
+            plans_refused: self.plans_refused + other.plans_refused,
+            plans_unknown: self.plans_unknown + other.plans_unknown,
+            switches: self.switches + other.switches,
+            layout_partition_switches: self.layout_partition_switches
+                + other.layout_partition_switches,
+            switches_with_requests: self.switches_with_requests + other.switches_with_requests,
+            switches_with_faults: self.switches_with_faults + other.switches_with_faults,
+            quorum_changes: self.quorum_changes + other.quorum_changes,
+            copies_cancelled: self.copies_cancelled + other.copies_cancelled,
+            settled_without_dead: self.settled_without_dead + other.settled_without_dead,
+            nodes_removed: self.nodes_removed + other.nodes_removed,
+            members_destroyed: self.members_destroyed + other.members_destroyed,
+            losses_during_changes: self.losses_during_changes + other.losses_during_changes,
+            versions_skipped: self.versions_skipped + other.versions_skipped,
         }
     }
 }
@@ -204,9 +265,11 @@ impl fmt::Display for Report {
             Some(feature) => format!("--feature {feature}"),
             None => format!("--system {}", self.system.letter()),
         };
+        let has_layouts = self.setting.split(", ").any(|part| part == "layouts");
+        let layouts = if has_layouts { " --layouts" } else { "" };
         write!(
             f,
-            "  replay with: cargo run --release -p replica --example simulate -- {workload} \
+            "  replay with: cargo run --release -p replica --example simulate -- {workload}{layouts} \
              --seeds {}..{} (--shrink prints it as a small test)",
             self.seed,
             self.seed + 1

@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 
+mod edit;
 mod printing;
+
+pub use edit::Edit;
 
 use super::feature::Feature;
 use super::network::Network;
@@ -202,6 +205,42 @@ pub enum Step {
     Upgrade(NodeId),
     /// Every node learns that all nodes are upgraded, now and whenever it starts.
     UpgradeAll,
+    /// A new machine starts without data, and forwards requests until a plan gives it partitions.
+    ///
+    /// This step and all later ones are skipped unless [`Schedule::layouts`] is set.
+    Boot(NodeId),
+    /// A current or former member stops for good. Skipped if the cluster could not remove it
+    /// afterwards.
+    Destroy(NodeId),
+    /// An operator plans a change. Skipped if the node is down or the planner refuses the change.
+    Plan {
+        /// The node whose layout the operator reads.
+        node: NodeId,
+        /// The parts of the change.
+        edits: Vec<Edit>,
+        /// The number by which [`Apply`](Self::Apply) refers to the plan.
+        name: u32,
+    },
+    /// An operator applies a plan, which may be stale by now. Skipped if the node is down or
+    /// paused, or if a replica set would have too few replicas with data.
+    Apply {
+        /// The node that receives the plan.
+        node: NodeId,
+        /// The number of the plan.
+        name: u32,
+    },
+    /// A node commits only some of its batches when it next adopts a layout, and then crashes.
+    FailAdoption {
+        /// The node whose commits fail.
+        node: NodeId,
+        /// A bit for each batch, from the lowest, that is set if the batch reaches the disk.
+        committed: u8,
+    },
+    /// Virtual time advances until the first node has adopted a new layout.
+    AwaitLayout {
+        /// The longest wait, in virtual milliseconds.
+        ms: u64,
+    },
 }
 
 /// A simulation run written as a list of steps, which can be replayed and
@@ -247,6 +286,8 @@ pub struct Schedule {
     /// If set, clients of the causal store may also request only one session guarantee, or none,
     /// depending on the seed. In the sibling store, the results of reads are also checked.
     pub mixes: bool,
+    /// Whether the nodes manage a [layout](crate::layout). `node` then describes layout 0.
+    pub layouts: bool,
     /// The steps, each paired with the position in the random number stream at which the step
     /// starts.
     ///
@@ -266,6 +307,7 @@ impl Schedule {
             network: Network::default(),
             settle_ms: 120_000,
             mixes: false,
+            layouts: false,
             steps: Vec::new(),
         }
     }
@@ -282,20 +324,17 @@ impl Schedule {
         }
     }
 
-    /// Returns whether the network is reliable, and only clients act on upgraded nodes.
+    /// Returns whether the network is reliable, and only clients and operators act on upgraded nodes.
     pub(super) fn is_free_of_faults(&self) -> bool {
         let mut steps = self.steps.iter().map(|(_, step)| step);
         self.network == Network::default()
             && steps.next() == Some(&Step::UpgradeAll)
-            && steps.all(|step| {
-                matches!(
-                    step,
-                    Step::Write { .. }
-                        | Step::WriteOne { .. }
-                        | Step::Read { .. }
-                        | Step::Run { .. }
-                        | Step::Calm
-                )
+            && steps.all(|step| match step {
+                Step::Plan { edits, .. } => edits.iter().all(|edit| edit.dead().is_none()),
+                Step::Write { .. } | Step::WriteOne { .. } | Step::Read { .. } => true,
+                Step::Boot(_) | Step::Apply { .. } | Step::RaiseHorizon { .. } => true,
+                Step::Run { .. } | Step::AwaitLayout { .. } | Step::Calm => true,
+                _ => false,
             })
     }
 
@@ -304,8 +343,9 @@ impl Schedule {
         let (config, network) = (&self.node, &self.network);
         let feature = self.feature.map(|feature| format!("{feature}, "));
         format!(
-            "{}{} nodes, K {}, W {}, R {}, P {}, {:?}, loss {}, duplication {}, latency {} ms, stragglers {}",
+            "{}{}{} nodes, K {}, W {}, R {}, P {}, {:?}, loss {}, duplication {}, latency {} ms, stragglers {}",
             feature.unwrap_or_default(),
+            if self.layouts { "layouts, " } else { "" },
             config.nodes,
             config.replication_factor,
             config.write_quorum,

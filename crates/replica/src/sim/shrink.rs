@@ -74,7 +74,7 @@ impl<F: FnMut(&Report) -> bool> Shrinker<F> {
 
     /// Tries everything once; whether anything helped.
     fn pass(&mut self) -> bool {
-        let steps = self.drop_steps();
+        let steps = self.drop_steps() | self.drop_edits();
         let nodes = self.drop_nodes();
         let network = self.calm_network();
         let config = self.plain_config();
@@ -102,11 +102,30 @@ impl<F: FnMut(&Report) -> bool> Shrinker<F> {
         self.best.steps.len() < before
     }
 
+    /// Leaves out single edits of plans.
+    fn drop_edits(&mut self) -> bool {
+        let mut has_helped = false;
+        for at in 0..self.best.steps.len() {
+            let Step::Plan { edits, .. } = &self.best.steps[at].1 else {
+                continue;
+            };
+            for edit in (0..edits.len()).rev() {
+                has_helped |= self.try_change(|schedule| {
+                    if let Step::Plan { edits, .. } = &mut schedule.steps[at].1 {
+                        edits.remove(edit);
+                    }
+                });
+            }
+        }
+        has_helped
+    }
+
     /// Takes the cluster down to fewer nodes: without what happens at the others, or with that at those
     /// that are left.
     fn drop_nodes(&mut self) -> bool {
         [3, 5, 7, 15].into_iter().any(|nodes| {
-            if nodes >= self.best.node.nodes {
+            // Plans name the nodes of layout 0.
+            if nodes >= self.best.node.nodes || self.best.layouts {
                 return false;
             }
             self.try_change(|schedule| {
@@ -223,6 +242,11 @@ fn keep_nodes(step: &mut Step, is_kept: impl Fn(NodeId) -> bool) -> bool {
         | Step::StandIn { node, .. }
         | Step::Skew { node, .. }
         | Step::RaiseHorizon { node, .. }
+        | Step::Plan { node, .. }
+        | Step::Apply { node, .. }
+        | Step::FailAdoption { node, .. }
+        | Step::Boot(node)
+        | Step::Destroy(node)
         | Step::Fail(node)
         | Step::Restart(node)
         | Step::Recover(node)
@@ -234,7 +258,11 @@ fn keep_nodes(step: &mut Step, is_kept: impl Fn(NodeId) -> bool) -> bool {
         | Step::FreezeClock(node)
         | Step::ThawClock(node)
         | Step::RollBack(node) => is_kept(*node),
-        Step::Heal | Step::Calm | Step::UpgradeAll | Step::Run { .. } => true,
+        Step::Heal
+        | Step::Calm
+        | Step::UpgradeAll
+        | Step::Run { .. }
+        | Step::AwaitLayout { .. } => true,
     }
 }
 
@@ -268,6 +296,11 @@ fn map_nodes(step: &mut Step, to: impl Fn(NodeId) -> NodeId) {
         | Step::StandIn { node, .. }
         | Step::Skew { node, .. }
         | Step::RaiseHorizon { node, .. }
+        | Step::Plan { node, .. }
+        | Step::Apply { node, .. }
+        | Step::FailAdoption { node, .. }
+        | Step::Boot(node)
+        | Step::Destroy(node)
         | Step::Fail(node)
         | Step::Restart(node)
         | Step::Recover(node)
@@ -279,6 +312,10 @@ fn map_nodes(step: &mut Step, to: impl Fn(NodeId) -> NodeId) {
         | Step::FreezeClock(node)
         | Step::ThawClock(node)
         | Step::RollBack(node) => *node = to(*node),
-        Step::Heal | Step::Calm | Step::UpgradeAll | Step::Run { .. } => {}
+        Step::Heal
+        | Step::Calm
+        | Step::UpgradeAll
+        | Step::Run { .. }
+        | Step::AwaitLayout { .. } => {}
     }
 }

@@ -2,6 +2,7 @@
 
 mod checks;
 mod lags;
+mod layouts;
 mod machine;
 mod stalls;
 
@@ -12,9 +13,11 @@ use std::collections::{BTreeMap, BinaryHeap};
 use twox_hash::XxHash3_128;
 
 use lags::{Asked, Lags};
+use layouts::Layouts;
 use machine::SimNode;
 
 pub use lags::Lag;
+pub(super) use layouts::open;
 
 use super::history::{Action, History, Operation};
 use super::mints::Mints;
@@ -22,8 +25,7 @@ use super::network::Network;
 use super::oracle::Simulated;
 use crate::{
     Command, Config, Counters, Level, Lww, MemoryStorage, Message, MessageOf, Node, NodeId,
-    NodeMessage, NodeOutput, Now, Outcome, Partition, PartitionId, Request, RequestError,
-    RequestId,
+    NodeOutput, Now, Outcome, Partition, PartitionId, Request, RequestError, RequestId, Start,
 };
 
 /// Where virtual time starts, as nodes see it: some moment in 2024.
@@ -88,7 +90,10 @@ pub struct Simulation<P: Simulated = Lww> {
     /// The simulated network. You may change its settings at any time.
     pub network: Network,
     nodes: BTreeMap<NodeId, SimNode<P>>,
+    /// The replicas of each partition, in the latest layout.
     owners: BTreeMap<PartitionId, Vec<NodeId>>,
+    /// `None` if the layout is fixed.
+    layouts: Option<Layouts>,
     queue: BinaryHeap<Reverse<(u64, QueuedId)>>,
     queued: BTreeMap<u64, Queued<P>>,
     next_event: u64,
@@ -143,10 +148,16 @@ impl<P: Simulated> Simulation<P> {
     /// # Panics
     /// Panics if the configuration is invalid.
     pub fn new(config: SimConfig) -> Self {
+        Self::create(config, false)
+    }
+
+    /// Creates a cluster whose nodes have a fixed layout, or manage one.
+    pub(super) fn create(config: SimConfig, has_layouts: bool) -> Self {
         let (nodes, placement) = (config.node.nodes, config.node.placement());
         let owners = placement.partitions().map(|p| (p, placement.owners(p)));
         let mut simulation = Self {
             owners: owners.collect(),
+            layouts: has_layouts.then(|| Layouts::new(&config.node)),
             network: Network::default(),
             nodes: BTreeMap::new(),
             queue: BinaryHeap::new(),
@@ -179,29 +190,26 @@ impl<P: Simulated> Simulation<P> {
         };
         for node in (1..=nodes).map(NodeId) {
             let (config, random) = (simulation.node_config(node), simulation.rng.random());
-            let started = Node::bootstrap(config, random, simulation.now_at(0));
-            simulation.nodes.insert(
-                node,
-                SimNode {
-                    node: Some(started.expect("a valid configuration")),
-                    storage: BTreeMap::new(),
-                    skew_ms: 0,
-                    wakes_at: None,
-                    next_fault: None,
-                    pause: None,
-                    frozen_unix_ms: None,
-                    checked: Vec::new(),
-                    is_damaged: false,
-                },
-            );
+            let now = simulation.now_at(0);
+            let started = match has_layouts {
+                true => open((config, Start::Bootstrap), &Disk::new(), random, now),
+                false => Node::bootstrap(config, random, now).map_err(Into::into),
+            };
+            let mut machine = SimNode::new();
+            machine.node = Some(started.expect("a valid configuration"));
+            simulation.nodes.insert(node, machine);
             simulation.after_input(node);
+        }
+        for node in simulation.node_ids() {
+            simulation.connect(node);
         }
         simulation
     }
 
     /// Iterates over the IDs of all nodes, including nodes that are down.
     pub fn node_ids(&self) -> impl Iterator<Item = NodeId> + use<P> {
-        (1..=self.config.node.nodes).map(NodeId)
+        let existing = self.nodes.iter().filter(|(_, n)| !n.is_destroyed);
+        existing.map(|(id, _)| *id).collect::<Vec<_>>().into_iter()
     }
 
     /// Returns the state machine of `node`, or `None` while the node is down.
@@ -276,8 +284,8 @@ impl<P: Simulated> Simulation<P> {
         let nodes = self.nodes.values().filter_map(|n| n.node.as_ref());
         let all = self.past.iter().copied().chain(nodes.flat_map(counters_of));
         let mut all = all.fold(Counters::default(), Counters::plus);
-        let first: usize = self.owners.values().map(Vec::len).sum();
-        all.incarnations = all.incarnations.saturating_sub(first as u64);
+        let first = self.config.node.partitions * self.config.node.replication_factor;
+        all.incarnations = all.incarnations.saturating_sub(first.into());
         all
     }
 
@@ -389,8 +397,8 @@ impl<P: Simulated> Simulation<P> {
     }
 
     fn deliver(&mut self, from: NodeId, to: NodeId, message: MessageOf<P>) {
-        self.mints.is_applying_hint = matches!(&message,
-            NodeMessage::Partition { envelope, .. } if matches!(envelope.message, Message::Hint(_)));
+        let replicated = message.envelope().map(|(_, envelope)| &envelope.message);
+        self.mints.is_applying_hint = matches!(replicated, Some(Message::Hint(_)));
         self.input(to, |node, now| node.handle_message(from, message, now));
         self.mints.is_applying_hint = false;
     }
@@ -415,17 +423,12 @@ impl<P: Simulated> Simulation<P> {
             sim_node.is_damaged = counters_of(node).all(|of| of.damages_given_up == 0);
         }
         let mut ready = node.take_ready();
-        for (partition, batch) in &ready.persist {
-            let committed = sim_node.commit(*partition, batch);
-            if let (Err(error), Some(node)) = (committed, sim_node.node.as_mut()) {
-                let dropped = std::mem::take(&mut ready.outputs);
-                node.handle_storage_failure(*partition, &error, dropped);
-                ready.outputs.extend(node.take_ready().outputs);
-            }
+        let is_durable = sim_node.commit_all(&mut ready);
+        sim_node.note_dropped(&mut self.past);
+        if let Some(node) = &sim_node.node {
+            self.mints.note(node, &ready.outputs, self.now_ms);
         }
-        if let Some(node) = self.nodes.get(&id).and_then(|n| n.node.as_ref()) {
-            self.mints.note(node, self.now_ms);
-        }
+        self.note_layout(id, is_durable);
         if self.is_ever_upgraded {
             self.note_sent(&ready.outputs);
         }
@@ -491,6 +494,9 @@ impl<P: Simulated> Simulation<P> {
             let result = result.as_ref().map(drop).map_err(Clone::clone);
             watched.push((asked.node, result));
         }
+        if let (Some(layouts), Err(error)) = (&mut self.layouts, &result) {
+            layouts.errors.push((asked.node, error.clone()));
+        }
         if let Ok(outcome) = &result {
             self.lags.note::<P>(asked, outcome, self.now_ms);
         }
@@ -528,7 +534,7 @@ impl<P: Simulated> Simulation<P> {
         self.config.node.of_node(node, &self.config.peers)
     }
 
-    fn now_of(&self, node: NodeId) -> Now {
+    pub(super) fn now_of(&self, node: NodeId) -> Now {
         let sim_node = self.nodes.get(&node);
         let mut now = self.now_at(sim_node.map_or(0, |n| n.skew_ms));
         now.unix_ms = sim_node
@@ -601,12 +607,18 @@ fn action_of(command: &Command) -> Action {
     })
 }
 
+/// Returns a partition of `node`, even if the node only copies it or is leaving it.
+fn held_by<P: Simulated>(node: &Node<P>, partition: PartitionId) -> Option<&Partition<P>> {
+    let mut all = node.all_partitions();
+    all.find_map(|(id, held)| (id == partition).then_some(held))
+}
+
 fn counters_of<P: Simulated>(node: &Node<P>) -> impl Iterator<Item = Counters> + '_ {
     let forwards = Counters {
         messages_sent_again: node.forwards_sent_again(),
         ..Counters::default()
     };
-    let partitions = node.partitions();
+    let partitions = node.all_partitions();
     let partitions = partitions.map(|(_, partition)| partition.counters());
     partitions.chain([forwards])
 }

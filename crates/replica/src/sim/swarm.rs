@@ -42,6 +42,14 @@ impl Faults {
         self.partitions
     }
 
+    pub(super) const fn has_crashes(&self) -> bool {
+        self.crashes
+    }
+
+    pub(super) const fn has_disk_faults(&self) -> bool {
+        self.disks
+    }
+
     /// Returns no faults, with all operations on one key.
     pub(super) fn only_contention() -> Self {
         Self {
@@ -266,6 +274,27 @@ fn draw_step<P: Simulated>(
         }
     };
     Some(step)
+}
+
+/// Makes a client request through one of `nodes`.
+pub(super) fn request<P: Simulated>(
+    player: &mut Player<P, impl Workload<P>>,
+    faults: &Faults,
+    nodes: &[NodeId],
+    action: usize,
+) {
+    let keys = player::keys(nodes.len() as u32);
+    let rng = player.simulation.rng();
+    let node = *nodes.choose(rng).unwrap_or(&NodeId(1));
+    let keys = if faults.hot_spot { &keys[..1] } else { &keys };
+    let key = keys.choose(rng).cloned().unwrap_or_default();
+    let value = rng.random_bool(0.75).then(|| value(rng, action));
+    let step = match rng.random_range(0..10) {
+        0..4 => Step::Read { node, key },
+        4 => Step::WriteOne { node, key, value },
+        _ => write(node, key, value),
+    };
+    take(player, faults, step);
 }
 
 /// All nodes, or many, write the same key before any message arrives; some of them delete it.

@@ -136,6 +136,18 @@ impl<P: Policy> Node<P> {
         results
     }
 
+    /// Iterates over the partitions of keys, including those that the node copies or leaves.
+    #[cfg(feature = "sim")]
+    pub(crate) fn all_partitions(&self) -> impl Iterator<Item = (PartitionId, &Partition<P>)> {
+        self.partitions.iter().map(|(id, held)| (*id, held))
+    }
+
+    /// Returns this node's replica of the layout key.
+    #[cfg(feature = "sim")]
+    pub(crate) fn layout_partition(&self) -> Option<&Partition<impl Policy>> {
+        self.agent()?.partition()
+    }
+
     pub(super) fn agent(&self) -> Option<&LayoutAgent> {
         self.layouts.as_ref()?.agent.as_ref()
     }

@@ -12,10 +12,15 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
     /// Takes an entry from the disk of a node, and waits until the node has found out. It recovers under whatever faults follow.
     pub(super) fn damage(&mut self, node: NodeId, key: &Bytes) {
         let config = self.simulation.config();
-        let is_outvoted = config.audit_interval_ms > 0 && config.replication_factor > 2;
-        if config.durable && is_outvoted {
+        if config.durable && config.audit_interval_ms > 0 && self.is_outvoted(key) {
             self.at_rest(node, |player| player.damage_at_rest(node, key));
         }
+    }
+
+    /// Returns whether the other replicas of `key` are a majority against a damaged one.
+    fn is_outvoted(&self, key: &Bytes) -> bool {
+        let partition = self.simulation.config().placement().partition_of(key);
+        self.simulation.owners()[&partition].len() > 2
     }
 
     fn damage_at_rest(&mut self, node: NodeId, key: &Bytes) {
@@ -30,9 +35,15 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         // Expiry would remove the entry everywhere before an audit finds the damage.
         let stays = |cell: &P::Cell| P::deadline(cell).is_none() && !P::has_remains(cell);
         let shows = held.any(|(owner, cell)| owner == node && cell.is_visible() && stays(&cell));
-        if !has_ended || !is_settled || !shows || !self.may_lose_data(node) {
+        if !has_ended
+            || !is_settled
+            || !shows
+            || !self.is_outvoted(key)
+            || !self.may_lose_data(node)
+        {
             return;
         }
+        self.simulation.note_loss();
         let before = self.simulation.counters();
         self.simulation.restart_without(node, key);
         if !self.run_until(limit_ms, |player| !player.simulation.is_damaged(node)) {

@@ -4,8 +4,10 @@ use crdt::{Dot, Knows as _};
 
 use super::Player;
 use crate::NodeId;
+use crate::layout::Layout;
 use crate::sim::oracle::Simulated;
 use crate::sim::workload::Workload;
+use std::sync::Arc;
 
 impl<P: Simulated, W: Workload<P>> Player<P, W> {
     /// Mends network and disks, lets `fault` befall a node when all have come to rest, and breaks them again as they were.
@@ -15,6 +17,12 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         if gossips || !self.down.is_empty() || !self.paused().is_empty() {
             return;
         }
+        // A change does not end before an operator has dealt with a member without a machine.
+        let machines: Vec<NodeId> = self.simulation.node_ids().collect();
+        let lacks_machine = |l: &Arc<Layout>| l.members().any(|(n, _)| !machines.contains(&n));
+        if !machines.contains(&node) || self.simulation.layout().is_some_and(lacks_machine) {
+            return;
+        }
         let network = std::mem::take(&mut self.simulation.network);
         let limit_ms = self.schedule.settle_ms;
         let faults = self.simulation.heal_disks();
@@ -22,13 +30,16 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         // forwarded to it; and those that nobody else knows are lost with its disk.
         let is_quiet = |player: &Self| {
             let mut nodes = player.simulation.node_ids();
-            player.simulation.is_idle() && nodes.all(|node| player.is_up(node))
+            player.simulation.is_layout_settled()
+                && player.simulation.is_idle()
+                && nodes.all(|node| player.is_up(node))
         };
         let is_safe = |player: &Self| is_quiet(player) && player.is_known_by_others(node);
         let mut may_go_on = self.run_until(limit_ms, is_quiet);
         self.simulation.run_for(network.longest_ms());
         may_go_on &= self.run_until(limit_ms, is_safe);
-        if may_go_on {
+        self.follow_layout();
+        if may_go_on && (!self.schedule.layouts || self.tolerates_loss(node)) {
             fault(self);
         }
         self.simulation.network = network;
@@ -46,6 +57,9 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             let Some(id) = own.incarnation() else {
                 return true;
             };
+            if self.schedule.layouts && state.owners(partition).len() == 1 {
+                return true;
+            }
             let others = || self.others(node).filter(|(p, _)| *p == partition);
             (1..=own.replica().own_counter()).all(|counter| {
                 let event = Dot::new(id, counter);

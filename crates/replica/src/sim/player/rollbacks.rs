@@ -3,10 +3,11 @@
 use crdt::{CausalContext, Dot, Knows as _, ReplicaId};
 
 use super::Player;
+use crate::api::identity::position_of;
 use crate::sim::oracle::Simulated;
-use crate::sim::simulation::Disk;
+use crate::sim::simulation::{Disk, open};
 use crate::sim::workload::Workload;
-use crate::{NodeId, Partition, PartitionId, State};
+use crate::{NodeId, Partition, PartitionId, Start, State};
 
 impl<P: Simulated, W: Workload<P>> Player<P, W> {
     /// Starts a node with an older image of its disk. Where it has written since what a write quorum knows, that may
@@ -28,6 +29,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
 
     fn roll_back_at_rest(&mut self, node: NodeId, image: Disk) {
         let before = self.knowledge_of_others(node);
+        self.simulation.note_loss();
         self.simulation.fail(node);
         self.simulation.set_disk(node, image);
         self.simulation.restart(node);
@@ -49,6 +51,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
     }
 
     fn roll_back_under_way(&mut self, node: NodeId, image: Disk) {
+        self.note_loss(node);
         self.simulation.fail(node);
         self.simulation.set_disk(node, image);
         self.simulation.restart(node);
@@ -68,15 +71,19 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             ..self.simulation.config().clone()
         };
         let stored = |partition| Some(image.get(&partition)? as &dyn crate::Storage);
-        let restored = crate::Node::<P>::restore(config, stored, 0, crate::Now::default());
+        let restored = match self.schedule.layouts {
+            true if !self.is_layout_at_rest() => return false,
+            true => open((config, Start::Restore), image, 0, crate::Now::default()),
+            false => crate::Node::<P>::restore(config, stored, 0, crate::Now::default()),
+        };
         let (Ok(older), Some(state)) = (restored, self.simulation.node(node)) else {
             return false;
         };
-        let others_needed = self.simulation.config().write_quorum as usize - 1;
         // Whose patience ends serves with what it has.
         let waits = self.simulation.config().restart_patience_ms == u64::MAX;
         let everybody_has_data = self.simulation.node_ids().all(|node| self.has_data(node));
         waits
+            && older.layout() == state.layout()
             && everybody_has_data
             && state.partitions().all(|(partition, own)| {
                 let Some(older) = older.partition(partition) else {
@@ -86,6 +93,12 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
                 else {
                     return false;
                 };
+                let quorums = self
+                    .simulation
+                    .layout()
+                    .and_then(|l| l.quorums_of(partition));
+                let write_quorum = quorums.map_or(state.config().write_quorum, |q| q.write);
+                let others_needed = write_quorum as usize - 1;
                 let is_shown = |counter| {
                     let event = Dot::new(id, counter);
                     let others = self.others(node).filter(|(p, _)| *p == partition);
@@ -149,7 +162,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             let mut others = self.others(node).filter(|(p, _)| p == partition);
             others.any(|(_, other)| {
                 let shown = other.replica().knowledge().base().last_counter(*id);
-                shown > *counter || other.view().is_fenced(node.0, *id)
+                shown > *counter || other.view().is_fenced(position_of(*id), *id)
             })
         })
         .map(|(partition, id, _)| (partition, id))

@@ -3,7 +3,7 @@
 use super::Player;
 use crate::sim::oracle::Simulated;
 use crate::sim::workload::Workload;
-use crate::{Node, NodeId};
+use crate::{Node, NodeId, Partition};
 
 impl<P: Simulated, W: Workload<P>> Player<P, W> {
     /// Lets another machine serve in the place of a node for `ms`, and waits until the node has found out. It takes a new name under
@@ -21,6 +21,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         let Some(original) = self.simulation.set_aside(node) else {
             return;
         };
+        self.simulation.note_loss();
         self.simulation.recover(node);
         if !self.run_until(limit_ms, |player| player.is_up(node)) {
             self.violation(&format!("who stands in for {node} does not recover"));
@@ -29,8 +30,10 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         self.simulation.put_back(node, original);
         let names = |player: &Self| -> Vec<_> {
             let state = player.simulation.node(node).into_iter();
-            let partitions = state.flat_map(Node::partitions);
-            partitions.map(|(_, own)| own.incarnation()).collect()
+            let partitions = state.clone().flat_map(Node::partitions);
+            let of_layout = state.filter_map(Node::layout_partition);
+            let names = partitions.map(|(_, own)| own.incarnation());
+            names.chain(of_layout.map(Partition::incarnation)).collect()
         };
         let old = names(self);
         let has_noticed =

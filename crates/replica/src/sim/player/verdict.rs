@@ -13,10 +13,10 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
     /// Asks once more for all writes with a name that were not answered well, each through another node. What fails is
     /// asked for again: a retry gives way to another of the same write, whose questions may come long after its end.
     fn ask_for_what_is_open(&mut self) {
-        let nodes = self.schedule.node.nodes;
+        let nodes: Vec<NodeId> = self.simulation.node_ids().collect();
         for attempt in 0..MAX_ATTEMPTS as u32 {
             for name in self.open_names() {
-                let node = NodeId(1 + (name + attempt) % nodes);
+                let node = nodes[(name + attempt) as usize % nodes.len()];
                 if let Some(names) = self.workload.names() {
                     names.retry(&mut self.simulation, node, name);
                 }
@@ -28,7 +28,8 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
     /// What is wrong with the writes that have a name. Each of them is known to have happened or not by now,
     /// unless a node has lost its data, is too far behind another's clock to write, or forgets tombstones of that time.
     fn judge_names(&mut self, tally: &mut NamedWrites) -> Vec<String> {
-        let has_lost_data = self.simulation.counters().incarnations > 0;
+        let has_lost_data = self.simulation.has_lost_data();
+        let has_switched = self.simulation.layout_changes().switches > 0;
         let Some(names) = self.workload.names() else {
             return Vec::new();
         };
@@ -43,6 +44,13 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
                 | RequestError::ClockAhead { .. }
                 | RequestError::ClockExhausted { .. }
                 | RequestError::TimestampBelowHorizon { .. } => true,
+                // A replica that has entered an epoch cannot say what earlier replicas have executed.
+                // It says so at the deadline, which is too late for a node that has forwarded the retry.
+                RequestError::OutcomeUnknown { .. }
+                | RequestError::Deadline {
+                    may_take_effect: true,
+                    ..
+                } if has_switched => true,
                 // A node that has asked more than one owner does not say for what the last of them has refused it.
                 RequestError::OutcomeUnknown { denied: 0, .. } => self.horizon > 0,
                 _ => false,
@@ -61,7 +69,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         self.simulation.network = Network::default();
         self.simulation.heal_disks();
         self.simulation.heal_clocks();
-        if self.schedule.feature.is_some() {
+        if self.schedule.feature.is_some() || self.schedule.layouts {
             self.simulation.upgrade_all();
         }
         while let Some(down) = self.down.first() {
@@ -69,6 +77,9 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         }
         for (node, other) in std::mem::take(&mut self.misled) {
             self.simulation.hint(node, other, true);
+        }
+        for node in self.simulation.node_ids() {
+            self.simulation.connect(node);
         }
     }
 
@@ -88,7 +99,10 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
     /// Ends all faults, lets the cluster settle and go on, and judges the run.
     pub(super) fn finish(&mut self, setting: &str) -> Report {
         self.end_faults();
-        let settle_ms = self.schedule.settle_ms;
+        let settle_ms = match self.finish_changes() {
+            true => self.schedule.settle_ms,
+            false => 0,
+        };
         let (rounds, mut converged) = self.simulation.run_rounds(settle_ms);
         self.check_rolled_back();
         self.workload.poll(&mut self.simulation);
@@ -99,12 +113,14 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         }
         let (mut named, mut live_rounds) = (NamedWrites::default(), 0);
         if converged {
+            self.check_changes();
             self.workload.note_converged(&mut self.simulation);
             live_rounds = self.check_liveness();
             found.extend(self.judge_names(&mut named));
             self.simulation.check_all();
             self.simulation.check_final();
-            let keys = keys(self.schedule.node.nodes);
+            let mut keys = keys(self.schedule.node.nodes);
+            keys.extend(self.filler_keys());
             found.extend(self.workload.check(&mut self.simulation, &keys));
             if self.schedule.is_free_of_faults() {
                 found.extend(self.workload.failures());
@@ -132,6 +148,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         let violations = [simulation.violations(), &self.violations, &found].concat();
         let (succeeded, asked) = self.workload.tally(simulation);
         let mut course = self.course;
+        course.layouts = course.layouts.plus(simulation.layout_changes());
         course.held = simulation.held_inputs();
         Report {
             seed: self.schedule.seed,

@@ -99,6 +99,21 @@ fn network_lines(network: &Network) -> Vec<String> {
     lines
 }
 
+/// Returns a statement for each option of the schedule that differs from the default.
+fn option_lines(schedule: &Schedule) -> Vec<String> {
+    let mut lines = Vec::new();
+    if schedule.settle_ms != 120_000 {
+        lines.push(format!("schedule.settle_ms = {};", schedule.settle_ms));
+    }
+    if let Some(feature) = schedule.feature {
+        let path = "replica::sim::Feature";
+        lines.push(format!("schedule.feature = Some({path}::{feature:?});"));
+    }
+    lines.extend(schedule.layouts.then(|| "schedule.layouts = true;".into()));
+    lines.extend(schedule.mixes.then(|| "schedule.mixes = true;".into()));
+    lines
+}
+
 impl fmt::Display for Schedule {
     /// A test, as Rust text that needs nothing but this crate.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -109,12 +124,16 @@ impl fmt::Display for Schedule {
             match name {
                 "ClockKind" | "Gossip" => config.iter().any(|line| line.contains(name)),
                 "CommitFault" => steps().any(|s| matches!(s, Step::FailCommit { .. })),
+                "Edit" => {
+                    steps().any(|s| matches!(s, Step::Plan { edits, .. } if !edits.is_empty()))
+                }
                 _ => true,
             }
         };
         let used = ["ClockKind", "Config", "Gossip", "NodeId"];
         let used: Vec<&str> = used.into_iter().filter(|name| is_used(name)).collect();
-        writeln!(f, "use replica::sim::{{Schedule, Step, System}};")?;
+        let edit = if is_used("Edit") { "Edit, " } else { "" };
+        writeln!(f, "use replica::sim::{{{edit}Schedule, Step, System}};")?;
         if is_used("CommitFault") {
             writeln!(f, "use replica::storage::CommitFault;")?;
         }
@@ -134,18 +153,11 @@ impl fmt::Display for Schedule {
             f,
             "    let mut schedule = Schedule::new(System::{system:?}, {seed}, node);"
         )?;
-        for line in network_lines(&self.network) {
+        for line in network_lines(&self.network)
+            .into_iter()
+            .chain(option_lines(self))
+        {
             writeln!(f, "    {line}")?;
-        }
-        if self.settle_ms != 120_000 {
-            writeln!(f, "    schedule.settle_ms = {};", self.settle_ms)?;
-        }
-        if let Some(feature) = self.feature {
-            let path = "replica::sim::Feature";
-            writeln!(f, "    schedule.feature = Some({path}::{feature:?});")?;
-        }
-        if self.mixes {
-            writeln!(f, "    schedule.mixes = true;")?;
         }
         writeln!(f, "    schedule.steps = vec![")?;
         for (random, step) in &self.steps {
@@ -200,6 +212,14 @@ impl fmt::Display for Printed<'_> {
                 write!(
                     f,
                     "FailCommit {{ node: {node:?}, fault: CommitFault::{fault:?} }}"
+                )
+            }
+            Step::Plan { node, edits, name } => {
+                let edits: Vec<_> = edits.iter().map(|edit| format!("Edit::{edit:?}")).collect();
+                let edits = edits.join(", ");
+                write!(
+                    f,
+                    "Plan {{ node: {node:?}, edits: vec![{edits}], name: {name} }}"
                 )
             }
             other => write!(f, "{other:?}"),

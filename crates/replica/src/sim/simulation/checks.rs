@@ -4,10 +4,10 @@ use bytes::Bytes;
 use crdt::{CausalContext, Closed, Knowledge, Lattice as _, Listing};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Round, Simulation};
+use super::{Round, Simulation, held_by};
 use crate::sim::network::Network;
 use crate::sim::oracle::{Oracle as _, Simulated, check_pair};
-use crate::{Node, NodeId, NodeMessage, NodeOutput, Partition, PartitionId, State};
+use crate::{Node, NodeId, NodeOutput, Partition, PartitionId, State};
 
 /// All of a partition that is compared with the oracle and with other owners. No snapshot of its map: that would keep it from
 /// ever being changed in place.
@@ -117,7 +117,8 @@ impl<P: Simulated> Simulation<P> {
         };
         let mut nodes = self.nodes.values().filter_map(|n| n.node.as_ref());
         let has_hints = nodes.any(|node| node.stand_in().hint_count() > 0);
-        self.asked.is_empty() && !has_hints && self.owners.iter().all(is_equal)
+        let is_idle = self.asked.is_empty() && !has_hints && self.is_layout_settled();
+        is_idle && self.owners.iter().all(is_equal)
     }
 
     /// Checks the invariants at every node and between the replicas of each partition. Failures are
@@ -189,13 +190,10 @@ impl<P: Simulated> Simulation<P> {
     pub(super) fn note_sent(&mut self, outputs: &[NodeOutput<P>]) {
         for output in outputs {
             if let NodeOutput::Send { message, .. } = output
-                && let NodeMessage::Partition {
-                    partition,
-                    envelope,
-                } = message
+                && let Some((partition, envelope)) = message.envelope()
                 && let [Listing::Key(listing)] = envelope.message.listings()
             {
-                let oracle = self.oracles.entry(*partition).or_default();
+                let oracle = self.oracles.entry(partition).or_default();
                 for dot in listing.covered() {
                     oracle.note_sent(*dot, listing.key());
                 }
@@ -206,7 +204,7 @@ impl<P: Simulated> Simulation<P> {
     /// The oracle has to see every event before logs are trimmed.
     pub(super) fn note_minted(&mut self, id: NodeId) {
         let node = self.nodes.get(&id).and_then(|n| n.node.as_ref());
-        for (partition, state) in node.into_iter().flat_map(Node::partitions) {
+        for (partition, state) in node.into_iter().flat_map(Node::all_partitions) {
             // Nobody has seen, or ever will see, what could not be made durable.
             if state.state() == State::StorageFailed {
                 continue;
@@ -225,7 +223,7 @@ impl<P: Simulated> Simulation<P> {
         let Some(machine) = self.nodes.get_mut(&id) else {
             return;
         };
-        let partitions = || machine.node.iter().flat_map(Node::partitions);
+        let partitions = || machine.node.iter().flat_map(Node::all_partitions);
         let mut checked = machine.checked.iter();
         if !partitions().all(|(_, now)| checked.next().is_some_and(|then| then.holds_for(now))) {
             machine.checked = partitions().map(|(_, now)| Checked::of(now)).collect();
@@ -241,14 +239,17 @@ impl<P: Simulated> Simulation<P> {
         let Some(node) = sound(id) else {
             return;
         };
+        // While the layout changes, any machine may hold a partition.
+        let machines = self.layout().map(|_| self.node_ids().collect::<Vec<_>>());
         let mut found = Vec::new();
-        for (partition, state) in node.partitions() {
+        for (partition, state) in node.all_partitions() {
             if state.state() == State::StorageFailed {
                 continue;
             }
             let oracle = self.oracles.entry(partition).or_default();
             let own = oracle.check_node(state);
             let owners = self.owners.get(&partition).map_or(&[][..], Vec::as_slice);
+            let owners = machines.as_deref().unwrap_or(owners);
             let others = owners.len().saturating_sub(1);
             let others = match self.config.checks_every_step {
                 true => others,
@@ -257,7 +258,7 @@ impl<P: Simulated> Simulation<P> {
             let after = owners.iter().position(|owner| *owner == id);
             let after = after.map_or(0, |at| at + 1);
             let others = owners.iter().cycle().skip(after).take(others);
-            let others = others.filter_map(|other| sound(*other)?.partition(partition));
+            let others = others.filter_map(|other| held_by(sound(*other)?, partition));
             let pairs = others.map(|other| check_pair(state, other));
             found.extend(pairs.chain([own]).filter_map(Result::err));
         }

@@ -28,7 +28,7 @@ pub struct Lag {
 #[derive(Debug)]
 pub(super) struct Asked {
     pub(super) node: NodeId,
-    key: Bytes,
+    pub(super) key: Bytes,
     at_ms: u64,
     /// How many writes of the key were acknowledged before; of a read at level `One` only.
     acknowledged: Option<usize>,

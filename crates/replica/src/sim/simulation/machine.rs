@@ -3,15 +3,17 @@
 use bytes::Bytes;
 use rand::RngExt as _;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::checks::Checked;
 use super::stalls::Pause;
-use super::{Disk, Simulation, counters_of};
+use super::{Disk, Simulation, counters_of, open};
+use crate::layout::Layout;
 use crate::sim::oracle::Simulated;
 use crate::storage::CommitFault;
 use crate::{
-    Config, MemoryStorage, Node, NodeId, Now, PartitionId, RequestError, RequestId, Storage as _,
-    StorageError, Table, WriteBatch,
+    Counters, MemoryStorage, Node, NodeId, NodeReady, PartitionId, RequestError, RequestId, Start,
+    Storage as _, StorageError, Table, WriteBatch,
 };
 
 #[derive(Debug)]
@@ -32,9 +34,81 @@ pub(super) struct SimNode<P: Simulated> {
     pub(super) checked: Vec<Checked<P>>,
     /// Whether it lacks an entry and has not found out yet: so long no invariant holds of it.
     pub(super) is_damaged: bool,
+    /// Whether the machine has stopped for good.
+    pub(super) is_destroyed: bool,
+    /// Whether a commit has failed since the node started.
+    has_failed: bool,
+    /// Which batches reach the disk when the node next adopts a layout.
+    pub(super) next_adoption: Option<u8>,
+    /// The node's layout after its last input.
+    pub(super) layout: Option<Arc<Layout>>,
+    /// The counters after the last input, by partition and by the version that created the seat.
+    counters: BTreeMap<(PartitionId, Option<u32>), Counters>,
 }
 
 impl<P: Simulated> SimNode<P> {
+    /// Creates a machine with an empty disk, on which no node runs yet.
+    pub(super) const fn new() -> Self {
+        Self {
+            node: None,
+            storage: BTreeMap::new(),
+            skew_ms: 0,
+            wakes_at: None,
+            next_fault: None,
+            pause: None,
+            frozen_unix_ms: None,
+            checked: Vec::new(),
+            is_damaged: false,
+            is_destroyed: false,
+            has_failed: false,
+            next_adoption: None,
+            layout: None,
+            counters: BTreeMap::new(),
+        }
+    }
+
+    /// Returns whether the node has replaced its layout during the last input.
+    pub(super) fn has_new_layout(&self) -> bool {
+        let now = self.node.as_ref().and_then(Node::layout);
+        now.map(Arc::as_ptr) != self.layout.as_ref().map(Arc::as_ptr)
+    }
+
+    /// Commits the batches of one input, and returns whether all are durable. After a failure,
+    /// replaces the outputs with the node's errors.
+    pub(super) fn commit_all(&mut self, ready: &mut NodeReady<P>) -> bool {
+        let adopts = self.has_new_layout();
+        let committed = self.next_adoption.take_if(|_| adopts).unwrap_or(u8::MAX);
+        let mut is_durable = true;
+        for (at, (partition, batch)) in ready.persist.iter().enumerate() {
+            if committed >> (at % 8) & 1 == 0 {
+                self.next_fault = Some(CommitFault::Gone);
+            }
+            if let (Err(error), Some(node)) = (self.commit(*partition, batch), &mut self.node) {
+                let dropped = std::mem::take(&mut ready.outputs);
+                node.handle_storage_failure(*partition, &error, dropped);
+                ready.outputs.extend(node.take_ready().outputs);
+                is_durable = false;
+            }
+        }
+        self.has_failed |= !is_durable;
+        is_durable
+    }
+
+    /// Moves the counters of the partitions that the node has dropped to `past`.
+    pub(super) fn note_dropped(&mut self, past: &mut Vec<Counters>) {
+        let Some((node, layout)) = self.node.as_ref().and_then(|n| Some((n, n.layout()?))) else {
+            return;
+        };
+        let seat = |partition| layout.assignment(partition)?.seat_of(node.config().node);
+        let all = node.all_partitions();
+        let now = all.map(|(id, held)| ((id, seat(id).map(|seat| seat.since)), held.counters()));
+        let before = std::mem::replace(&mut self.counters, now.collect());
+        let dropped = before
+            .into_iter()
+            .filter(|(seat, _)| !self.counters.contains_key(seat));
+        past.extend(dropped.map(|(_, counters)| counters));
+    }
+
     /// Makes a batch durable, or a part of it if the commit is to fail.
     pub(super) fn commit(
         &mut self,
@@ -64,9 +138,12 @@ impl<P: Simulated> Simulation<P> {
         // What has waited for it is lost with it.
         drop(self.end_pause(node));
         let failed = self.nodes.get_mut(&node).and_then(|n| {
-            n.next_fault = None;
+            (n.next_fault, n.next_adoption, n.has_failed) = (None, None, false);
             n.node.take()
         });
+        if let Some(layouts) = &mut self.layouts {
+            layouts.note_crash(node);
+        }
         self.past.extend(failed.iter().flat_map(counters_of));
         let lost = self.asked.iter().filter(|(_, asked)| asked.node == node);
         let lost: Vec<RequestId> = lost.map(|(id, _)| *id).collect();
@@ -79,9 +156,12 @@ impl<P: Simulated> Simulation<P> {
     /// Restarts `node` with an empty disk, so that it must recover its data from other replicas.
     pub fn recover(&mut self, node: NodeId) {
         let (config, random, now) = (self.node_config(node), self.rng.random(), self.now_of(node));
-        let recovered = Node::recover(config, random, now).expect("a valid configuration");
+        let recovered = match self.layouts {
+            Some(_) => open((config, Start::Recover), &Disk::new(), random, now),
+            None => Node::recover(config, random, now).map_err(Into::into),
+        };
         self.set_disk(node, Disk::new());
-        self.run_on(node, recovered);
+        self.run_on(node, recovered.expect("a valid configuration"));
     }
 
     /// Restarts `node` from its disk. If the disk is empty, the node recovers its data from other
@@ -100,10 +180,7 @@ impl<P: Simulated> Simulation<P> {
     /// # Errors
     /// Returns the reason why the node rejected the disk.
     pub fn try_restart(&mut self, node: NodeId) -> Result<(), StorageError> {
-        self.start_with(node, |config, disk, random, now| {
-            let storage = |partition| Some(disk.get(&partition)? as &dyn crate::Storage);
-            Node::restore(config, storage, random, now)
-        })
+        self.start_with(node, Start::Restore)
     }
 
     /// Restarts `node` from a disk that may be incomplete or out of date, using
@@ -112,24 +189,21 @@ impl<P: Simulated> Simulation<P> {
     /// # Errors
     /// Returns the reason why the node rejected the disk.
     pub fn recover_with(&mut self, node: NodeId) -> Result<(), StorageError> {
-        self.start_with(node, |config, disk, random, now| {
-            let storage = |partition| Some(disk.get(&partition)? as &dyn crate::Storage);
-            Node::recover_with(config, storage, random, now)
-        })
+        self.start_with(node, Start::Recover)
     }
 
-    fn start_with(
-        &mut self,
-        node: NodeId,
-        start: impl FnOnce(Config, &Disk, u64, Now) -> Result<Node<P>, StorageError>,
-    ) -> Result<(), StorageError> {
+    fn start_with(&mut self, node: NodeId, start: Start) -> Result<(), StorageError> {
         let (config, random, now) = (self.node_config(node), self.rng.random(), self.now_of(node));
         let Some(sim_node) = self.nodes.get_mut(&node) else {
             return Ok(());
         };
-        let started = match config.durable {
-            true => start(config, &sim_node.storage, random, now)?,
-            false => Node::recover(config, random, now)?,
+        let disk = &sim_node.storage;
+        let storage = |partition| Some(disk.get(&partition)? as &dyn crate::Storage);
+        let started = match start {
+            _ if self.layouts.is_some() => open((config, start), disk, random, now)?,
+            _ if !config.durable => Node::recover(config, random, now)?,
+            Start::Restore => Node::restore(config, storage, random, now)?,
+            _ => Node::recover_with(config, storage, random, now)?,
         };
         self.run_on(node, started);
         Ok(())
@@ -169,16 +243,18 @@ impl<P: Simulated> Simulation<P> {
         self.run_on(node, state);
     }
 
-    fn run_on(&mut self, node: NodeId, mut state: Node<P>) {
+    pub(super) fn run_on(&mut self, node: NodeId, mut state: Node<P>) {
         if self.starts_upgraded {
             state.handle_upgraded();
         }
         if let Some(sim_node) = self.nodes.get_mut(&node) {
             sim_node.node = Some(state);
             sim_node.checked.clear();
-            sim_node.wakes_at = None;
+            sim_node.counters.clear();
+            (sim_node.wakes_at, sim_node.layout) = (None, None);
         }
         self.after_input(node);
+        self.connect(node);
     }
 
     /// Makes the next commit of `node` fail with `fault`. A crash of the node before that commit
@@ -195,6 +271,7 @@ impl<P: Simulated> Simulation<P> {
 
     /// Cancels all scheduled commit failures, and returns each cancelled fault with its node.
     pub fn heal_disks(&mut self) -> Vec<(NodeId, CommitFault)> {
+        self.nodes.values_mut().for_each(|n| n.next_adoption = None);
         let nodes = self.nodes.iter_mut();
         let faults = nodes.filter_map(|(id, node)| Some((*id, node.next_fault.take()?)));
         faults.collect()
@@ -204,6 +281,15 @@ impl<P: Simulated> Simulation<P> {
     pub(in crate::sim) fn is_about_to_tear(&self, node: NodeId) -> bool {
         let fault = self.nodes.get(&node).and_then(|n| n.next_fault);
         matches!(fault, Some(CommitFault::Prefix(_)))
+    }
+
+    /// Returns whether a commit of `node` has failed since it started.
+    pub(in crate::sim) fn has_failed(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|n| n.has_failed)
+    }
+
+    pub(in crate::sim) fn storage(&self, node: NodeId, id: PartitionId) -> Option<&MemoryStorage> {
+        self.nodes.get(&node)?.storage.get(&id)
     }
 
     /// Returns a snapshot of the disk of `node`. Use [`set_disk`](Self::set_disk) to restore it

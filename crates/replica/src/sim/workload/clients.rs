@@ -260,7 +260,7 @@ impl<M: Model> Clients<M> {
             // A clock that was ahead can make a removal fail for a while.
             present.retain(|key| {
                 let request = Request::new(M::removal(key.clone()), Level::All);
-                let ticket = simulation.ask(NodeId(1), request);
+                let ticket = simulation.ask(first_node(simulation), request);
                 simulation.wait(ticket).is_err()
             });
             simulation.run_for(simulation.config().sync_interval_ms);
@@ -356,8 +356,8 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
         let has_replies = !replies.is_empty();
         for (index, result) in replies {
             if let Some(next) = self.note(index, result) {
-                let nodes = simulation.config().nodes;
-                let node = NodeId(simulation.rng().random_range(1..=nodes));
+                let nodes: Vec<NodeId> = simulation.node_ids().collect();
+                let node = nodes[simulation.rng().random_range(0..nodes.len() as u32) as usize];
                 self.send(simulation, node, index, next);
             }
         }
@@ -376,7 +376,7 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
         for key in self.keys() {
             let trial = Trial {
                 client: 0,
-                node: NodeId(1),
+                node: first_node(simulation),
                 key,
                 operation: Operation::Get,
                 level: Level::All,
@@ -413,6 +413,10 @@ impl<M: Model> Workload<M::Policy> for Clients<M> {
     fn unjudged(&self) -> usize {
         self.unjudged
     }
+}
+
+fn first_node<P: Simulated>(simulation: &Simulation<P>) -> NodeId {
+    simulation.node_ids().next().expect("a cluster has a node")
 }
 
 impl<A: Debug> fmt::Display for Record<A> {

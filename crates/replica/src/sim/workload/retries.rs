@@ -188,7 +188,7 @@ impl<P: Simulated, T: Clone> Retries<P, T> {
                         None
                     }
                 };
-                let owners = simulation.config().placement().owners(named.partition);
+                let owners = &simulation.owners()[&named.partition];
                 let is_elsewhere = writer.is_some_and(|writer| writer != node);
                 if attempt > 1 && is_elsewhere && owners.contains(&node) {
                     self.tally.answered_elsewhere += 1;

@@ -325,12 +325,9 @@ impl Workload<MultiValue> for Siblings {
     fn check(&mut self, simulation: &mut Simulation<MultiValue>, keys: &[Bytes]) -> Vec<String> {
         let mut violations = Vec::new();
         for node in simulation.node_ids() {
-            let Some(partition) = simulation.partition(node) else {
-                continue;
-            };
-            let knowledge = partition.replica().knowledge();
             for (key, dot) in &self.acknowledged {
-                if !knowledge.of_key(key).knows(*dot) {
+                let partition = simulation.node(node).and_then(|n| n.partition_for(key));
+                if partition.is_some_and(|p| !p.replica().knowledge().of_key(key).knows(*dot)) {
                     violations.push(format!(
                         "{node} does not know {dot} of {key:?}, a quorum did"
                     ));

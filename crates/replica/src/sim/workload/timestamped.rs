@@ -190,7 +190,7 @@ impl Workload<Lww> for Timestamped {
 
     fn check(&mut self, simulation: &mut Simulation, keys: &[Bytes]) -> Vec<String> {
         // A stand-in forgets its hints when it restarts, so the loss of one disk can lose a sloppy write.
-        if simulation.counters().incarnations == 0 {
+        if !simulation.has_lost_data() {
             for (key, written) in std::mem::take(&mut self.sloppy) {
                 self.note_acknowledged(key, written);
             }

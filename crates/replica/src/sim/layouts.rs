@@ -1,0 +1,360 @@
+//! Random runs in which operators change the layout.
+
+use rand::rngs::ChaCha8Rng;
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+
+use super::campaign::Campaign;
+use super::feature::{Feature, run};
+use super::network::Network;
+use super::oracle::Simulated;
+use super::player::Player;
+use super::report::Report;
+use super::schedule::{Edit, Schedule, Step};
+use super::swarm::{Faults, draw, request};
+use super::system::System;
+use super::workload::{Linearizable, Majority, Sessions, Siblings, Timestamped, Workload};
+use crate::NodeId;
+use crate::layout::{Layout, Quorums};
+
+/// The most machines that run at once, and the highest node ID. Each machine costs time.
+const MAX_MACHINES: usize = 7;
+const MAX_ID: u32 = 12;
+
+/// How many changes an operator considers until one is possible.
+const ATTEMPTS: usize = 6;
+
+/// The most requests that clients make while they wait for the next layout.
+const BURST: usize = 12;
+
+/// Runs the simulation that `seed` determines while operators change the
+/// [layout](crate::layout), and returns its report and its schedule.
+///
+/// The clients and their guarantees are those of `feature`, or of [`Campaign::system`] without
+/// one. The cluster starts with one to five nodes. Operators add, remove and replace nodes, change
+/// quorums, zones and weights, cancel changes, and declare nodes dead. All other faults apply too.
+///
+/// After the faults, every change must end, all nodes must have the same layout, and only replicas
+/// may hold data. In a run without faults, no request may fail and no write may be lost.
+///
+/// ```
+/// use replica::sim::{Campaign, record_layout_seed};
+///
+/// let (report, _schedule) = record_layout_seed(7, &Campaign::default(), None);
+/// assert!(report.violations.is_empty(), "{report}");
+/// ```
+///
+/// # Panics
+/// Panics for [`System::Gossip`] without a feature, because a gossip store has no layout.
+#[inline]
+pub fn record_layout_seed(
+    seed: u64,
+    campaign: &Campaign,
+    feature: Option<Feature>,
+) -> (Report, Schedule) {
+    let actions = campaign.actions;
+    if let Some(feature) = feature {
+        let drawn = with_layouts(feature.draw(seed, campaign), campaign);
+        return feature.run(drawn, actions);
+    }
+    let drawn = with_layouts(draw(seed, campaign), campaign);
+    match campaign.system {
+        System::Majority => run(drawn, actions, Majority::default()),
+        System::Timestamped => run(drawn, actions, Timestamped::default()),
+        System::Causal => run(drawn, actions, Sessions::default()),
+        System::Siblings => run(drawn, actions, Siblings::default()),
+        System::Linearizable => run(drawn, actions, Linearizable::default()),
+        System::Gossip => panic!("a gossip store has no layout"),
+    }
+}
+
+/// Replaces the cluster that was drawn with layout 0 of a cluster that changes.
+fn with_layouts(
+    (mut schedule, mut faults): (Schedule, Faults),
+    campaign: &Campaign,
+) -> (Schedule, Faults) {
+    let rng = &mut ChaCha8Rng::seed_from_u64(!schedule.seed);
+    let config = &mut schedule.node;
+    config.nodes = campaign
+        .nodes
+        .unwrap_or(pick(rng, &[1, 2, 3, 3, 3, 4, 4, 5, 5]));
+    let replicas = pick(rng, &[1, 2, 3, 3, 3, 3, 3, 4, 5]).min(config.nodes);
+    *config = config.clone().with_owners(replicas);
+    if rng.random_bool(0.25) {
+        (config.write_quorum, config.read_quorum) = quorums(rng, replicas, schedule.system);
+    }
+    config.partitions = pick(rng, &[1, 2, 2, 3, 4]);
+    config.chunk_keys = pick(rng, &[1, 1, 2, 100]);
+    // A change needs several sync intervals, and several changes must fit into a run.
+    config.sync_interval_ms = config.sync_interval_ms.min(300);
+    if schedule.seed.is_multiple_of(11) && campaign.loss.is_none() {
+        config.request_timeout_ms = 2_000;
+        (schedule.network, faults) = (Network::default(), Faults::default());
+    }
+    schedule.layouts = true;
+    (schedule, faults)
+}
+
+fn pick<T: Copy>(rng: &mut ChaCha8Rng, choices: &[T]) -> T {
+    choices[rng.random_range(0..choices.len())]
+}
+
+/// Draws quorums that intersect. Only the callers' timestamps allow writes to a minority.
+fn quorums(rng: &mut ChaCha8Rng, replicas: u32, system: System) -> (u32, u32) {
+    let least = match system {
+        System::Timestamped => 1,
+        _ => Quorums::majority(replicas).write,
+    };
+    let write = rng.random_range(least..=replicas);
+    (write, rng.random_range(replicas - write + 1..=replicas))
+}
+
+/// Writes and deletes keys that no other client uses, so that a copy takes several messages.
+pub(super) fn fill<P: Simulated>(player: &mut Player<P, impl Workload<P>>) {
+    for number in 0..pick(player.simulation.rng(), &[0, 4, 12]) {
+        let nodes = player.simulation.config().nodes;
+        let node = NodeId(player.simulation.rng().random_range(1..=nodes));
+        let value = (number % 4 != 3).then(|| "filler".into());
+        let key = format!("f{}", number - usize::from(value.is_none())).into();
+        player.take(Step::Write { node, key, value });
+        player.take(Step::Run { ms: 10 });
+    }
+}
+
+/// Sometimes takes the steps of an operator, or a fault that only a changing cluster has.
+pub(super) fn operate<P: Simulated>(player: &mut Player<P, impl Workload<P>>, faults: &Faults) {
+    let Some(layout) = player.simulation.layout().cloned() else {
+        return;
+    };
+    let (machines, plans): (Vec<_>, _) = (player.simulation.node_ids().collect(), player.plans());
+    let interval_ms = player.simulation.config().sync_interval_ms;
+    let rng = player.simulation.rng();
+    let (node, is_changing) = (pick(rng, &machines), layout.is_changing());
+    let is_member = layout.member(node).is_some();
+    match rng.random_range(0..400) {
+        0..32 if !is_changing => change(player, faults, node),
+        32..35 if !is_changing => race(player, faults, &machines),
+        0..40 if is_changing => player.take(Step::AwaitLayout {
+            ms: 2 * interval_ms,
+        }),
+        40..64 if is_changing => ambush(player, faults, &layout, &machines),
+        80..84 if is_changing => apply(player, node, vec![Edit::Cancel]),
+        84..86 => {
+            let rate = pick(rng, &[300, 1 << 20]);
+            apply(player, node, vec![Edit::CopyRate(rate)]);
+        }
+        86..90 if plans > 0 => {
+            let name = rng.random_range(1..=plans);
+            player.take(Step::Apply { node, name });
+        }
+        90..98 if faults.has_disk_faults() => {
+            let committed = rng.random();
+            player.take(Step::FailAdoption { node, committed });
+        }
+        98..101 if faults.has_partitions() && is_member => exile(player, node, machines),
+        101..104 if faults.has_crashes() && is_member => player.take(Step::Destroy(node)),
+        104..130 if faults.has_crashes() && !is_member => player.take(Step::Destroy(node)),
+        130..160 => bury(player, &layout, node),
+        160..220 => {
+            let mut members = layout.members().map(|(member, _)| member);
+            let is_new = |n: &NodeId| !machines.contains(n) && !player.simulation.is_destroyed(*n);
+            if let Some(late) = members.find(is_new) {
+                player.take(Step::Boot(late));
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Keeps requests in flight until the layout changes, and then injects a fault at a node whose
+/// seat is changing. Single random steps rarely meet the few milliseconds of a switch.
+fn ambush<P: Simulated>(
+    player: &mut Player<P, impl Workload<P>>,
+    faults: &Faults,
+    layout: &Layout,
+    machines: &[NodeId],
+) {
+    let changing = layout.assignments().filter(|(_, a)| !a.is_settled());
+    let seated: Vec<NodeId> = changing
+        .flat_map(|(_, a)| a.seats())
+        .map(|s| s.node)
+        .collect();
+    let ms = 3 * player.simulation.network.max_latency_ms;
+    for number in 0..BURST {
+        request(player, faults, machines, number);
+        player.take(Step::AwaitLayout { ms });
+        if player
+            .simulation
+            .layout()
+            .is_some_and(|now| now.version() > layout.version())
+        {
+            break;
+        }
+    }
+    let rng = player.simulation.rng();
+    let (victim, ms) = (pick(rng, &seated), rng.random_range(0..ms));
+    let (one, other) = machines
+        .iter()
+        .partition(|node| **node == victim || rng.random_bool(0.2));
+    let fault = match rng.random_range(0..6) {
+        0..2 if faults.has_partitions() => vec![Step::Part { one, other }],
+        2 if faults.has_crashes() => vec![Step::Fail(victim), Step::Restart(victim)],
+        3..5 if faults.has_crashes() => vec![Step::Fail(victim), Step::Recover(victim)],
+        _ => Vec::new(),
+    };
+    player.take(Step::Run { ms });
+    fault.into_iter().for_each(|step| player.take(step));
+    for number in 0..3 {
+        request(player, faults, machines, number);
+        player.take(Step::Run { ms });
+    }
+}
+
+/// Plans a random change through one node, and applies it through any.
+fn change<P: Simulated>(player: &mut Player<P, impl Workload<P>>, faults: &Faults, node: NodeId) {
+    let machines: Vec<NodeId> = player.simulation.node_ids().collect();
+    if let Some(name) = plan(player, faults, node) {
+        let node = pick(player.simulation.rng(), &machines);
+        player.take(Step::Apply { node, name });
+    }
+}
+
+/// Lets two operators plan from the same layout, and apply their plans at about the same time.
+fn race<P: Simulated>(player: &mut Player<P, impl Workload<P>>, faults: &Faults, at: &[NodeId]) {
+    let nodes = [(); 2].map(|()| pick(player.simulation.rng(), at));
+    for (node, name) in nodes.map(|node| (node, plan(player, faults, node))) {
+        if let Some(name) = name {
+            player.take(Step::Apply { node, name });
+            let ms = pick(player.simulation.rng(), &[0, 0, 3, 8]);
+            player.take(Step::Run { ms });
+        }
+    }
+}
+
+/// Plans a random change, usually starts its new nodes, and returns the name of the plan.
+fn plan<P: Simulated>(
+    player: &mut Player<P, impl Workload<P>>,
+    faults: &Faults,
+    node: NodeId,
+) -> Option<u32> {
+    let layout = player.simulation.node(node)?.layout()?.clone();
+    let edits = (0..ATTEMPTS).find_map(|_| {
+        let edits = draw_edits(player, &layout);
+        player.may_plan(node, &edits).then_some(edits)
+    })?;
+    for edit in &edits {
+        if let Edit::Add(new) | Edit::Replace(_, new) = edit
+            && (!faults.has_crashes() || player.simulation.rng().random_bool(0.8))
+        {
+            player.take(Step::Boot(*new));
+        }
+    }
+    let name = player.plans() + 1;
+    player.take(Step::Plan { node, edits, name });
+    Some(name)
+}
+
+fn draw_edits<P: Simulated>(
+    player: &mut Player<P, impl Workload<P>>,
+    layout: &Layout,
+) -> Vec<Edit> {
+    let members: Vec<NodeId> = layout.members().map(|(node, _)| node).collect();
+    let (mut new, system) = (new_nodes(player, layout).into_iter(), player.system());
+    let mut replicas = layout.quorums().replication_factor;
+    let rng = player.simulation.rng();
+    let mut edits = Vec::new();
+    for _ in 0..pick(rng, &[1, 1, 1, 2, 2, 3, 4]) {
+        let member = pick(rng, &members);
+        match rng.random_range(0..20) {
+            0..5 => edits.extend(new.next().map(Edit::Add)),
+            5..9 => edits.push(Edit::Remove(member)),
+            9..13 => edits.extend(new.next().map(|new| Edit::Replace(member, new))),
+            13..16 => {
+                replicas = pick(rng, &[1, 2, 3, 3, 3, 3, 4, 5, 5]);
+                edits.retain(|edit| !matches!(edit, Edit::Quorums(..)));
+                edits.push(Edit::ReplicationFactor(replicas));
+                let missing = (replicas as usize).saturating_sub(members.len());
+                edits.extend(new.by_ref().take(missing).map(Edit::Add));
+            }
+            16 => {
+                let (write, read) = quorums(rng, replicas, system);
+                edits.push(Edit::Quorums(write, read));
+            }
+            17 => edits.extend(
+                members
+                    .iter()
+                    .map(|n| Edit::Zone(*n, pick(rng, &['a', 'b', 'c']))),
+            ),
+            _ => edits.push(Edit::Weight(member, pick(rng, &[10, 100, 400]))),
+        }
+    }
+    if rng.random_bool(0.4) {
+        edits.push(Edit::CopyRate(pick(rng, &[300, 2_000, 1 << 20])));
+    }
+    edits
+}
+
+/// Returns the IDs that a plan may add: first the running machines that wait to be added.
+fn new_nodes<P: Simulated>(player: &Player<P, impl Workload<P>>, layout: &Layout) -> Vec<NodeId> {
+    let simulation = &player.simulation;
+    let is_unused = |node: &NodeId| {
+        layout.member(*node).is_none()
+            && layout.removed().all(|removed| removed != *node)
+            && !simulation.is_destroyed(*node)
+    };
+    let room = MAX_MACHINES.saturating_sub(layout.members().count());
+    (1..=MAX_ID)
+        .map(NodeId)
+        .filter(is_unused)
+        .take(room)
+        .collect()
+}
+
+fn apply<P: Simulated>(player: &mut Player<P, impl Workload<P>>, node: NodeId, edits: Vec<Edit>) {
+    if player.may_plan(node, &edits) {
+        let name = player.plans() + 1;
+        player.take(Step::Plan { node, edits, name });
+        player.take(Step::Apply { node, name });
+    }
+}
+
+/// Cuts a member off and declares it dead. It keeps running, and returns when the network heals.
+fn exile<P: Simulated>(
+    player: &mut Player<P, impl Workload<P>>,
+    victim: NodeId,
+    mut other: Vec<NodeId>,
+) {
+    other.retain(|node| *node != victim);
+    if let Some(node) = other.choose(player.simulation.rng()).copied() {
+        let one = vec![victim];
+        player.take(Step::Part { one, other });
+        declare_dead(player, node, victim);
+    }
+}
+
+/// Declares a destroyed member dead, or sometimes a member that is only down.
+fn bury<P: Simulated>(player: &mut Player<P, impl Workload<P>>, layout: &Layout, node: NodeId) {
+    let is_hasty = player.simulation.rng().random_bool(0.1);
+    let (mut members, down) = (layout.members().map(|(member, _)| member), player.down());
+    let is_gone = |n: &NodeId| player.simulation.is_destroyed(*n) || (is_hasty && down.contains(n));
+    if let Some(victim) = members.find(|member| is_gone(member) && !layout.is_dead(*member)) {
+        declare_dead(player, node, victim);
+    }
+}
+
+/// Declares `victim` dead, and replaces it if the cluster needs that or the seed decides so.
+fn declare_dead<P: Simulated>(
+    player: &mut Player<P, impl Workload<P>>,
+    node: NodeId,
+    victim: NodeId,
+) {
+    let mut edits = vec![Edit::Dead(victim)];
+    let layout = player.simulation.layout().cloned();
+    let new = layout.and_then(|layout| new_nodes(player, &layout).first().copied());
+    if let Some(new) = new
+        && (!player.may_plan(node, &edits) || player.simulation.rng().random_bool(0.3))
+    {
+        edits.push(Edit::Replace(victim, new));
+    }
+    apply(player, node, edits);
+}

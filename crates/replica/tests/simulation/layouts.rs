@@ -1,0 +1,70 @@
+//! Layout changes under faults, with the clients of every store and feature.
+
+use replica::sim::{
+    Campaign, Feature, Probes, Report, Schedule, System, record_layout_seed, shrink,
+};
+
+/// The clients of a store, or those of a feature.
+type Workload = (System, Option<Feature>);
+
+fn workloads() -> impl Iterator<Item = Workload> {
+    let systems = System::ALL.into_iter().filter(|s| *s != System::Gossip);
+    let features = Feature::ALL.iter().map(|f| (System::default(), Some(*f)));
+    systems.map(|system| (system, None)).chain(features)
+}
+
+fn record((system, feature): Workload, seed: u64, actions: usize) -> (Report, Schedule) {
+    let campaign = Campaign {
+        system,
+        actions,
+        ..Campaign::default()
+    };
+    let (report, schedule) = record_layout_seed(seed, &campaign, feature);
+    assert!(report.violations.is_empty(), "{report}");
+    (report, schedule)
+}
+
+fn run(workload: Workload, seed: u64) -> Report {
+    record(workload, seed, Campaign::default().actions).0
+}
+
+#[test]
+fn one_seed_of_every_workload_passes_and_partitions_switch_under_requests() {
+    let reports = workloads().zip(1..).map(|(w, seed)| record(w, seed, 80).0);
+    let switches = reports.map(|report| report.course.layouts.switches_with_requests);
+    assert!(switches.sum::<u64>() > 0);
+}
+
+#[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn many_seeds_of_every_workload_pass_and_take_the_paths_of_layout_changes() {
+    let seeds = std::env::var_os("LAYOUT_SEEDS").map(|n| n.to_string_lossy().parse());
+    let seeds: u64 = seeds.unwrap_or(Ok(500)).expect("LAYOUT_SEEDS is a number");
+    let (mut probes, mut succeeded, mut failed) = (Probes::default(), 0, 0);
+    let workloads: Vec<Workload> = workloads().collect();
+    let each = seeds / workloads.len() as u64;
+    for (workload, first) in workloads.into_iter().zip((0..).map(|n| n * each)) {
+        for report in (first..first + each).map(|seed| run(workload, seed)) {
+            probes.note(&report);
+            (succeeded, failed) = (succeeded + report.succeeded.0, failed + report.refused);
+        }
+    }
+    assert!(succeeded > failed, "{succeeded} succeeded, {failed} failed");
+    assert_eq!(probes.missing_of_layouts(), Vec::<&str>::new());
+}
+
+#[test]
+fn schedule_with_layout_changes_replays_shrinks_and_prints() {
+    let removes = |report: &Report| report.course.layouts.nodes_removed > 0;
+    // Every eleventh seed has no faults.
+    let mut runs = (1..20).map(|n| record((System::Majority, None), 11 * n, 20));
+    let (report, schedule) = runs.find(|run| removes(&run.0)).expect("a node leaves");
+    assert_eq!(schedule.run().trace_hash, report.trace_hash, "{report}");
+    assert!(report.to_string().contains("--system A --layouts --seeds"));
+
+    let small = shrink(&schedule, 30, removes).expect("the replay removes it too");
+    assert!(2 * small.steps.len() < schedule.steps.len(), "{small}");
+    for part in ["{Edit, ", "schedule.layouts = true;", "edits: vec![Edit::"] {
+        assert!(small.to_string().contains(part), "{small}");
+    }
+}
