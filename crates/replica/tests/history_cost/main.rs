@@ -1,5 +1,7 @@
 //! The traffic of a cluster with a long history, compared with that of a new cluster.
 
+#![expect(clippy::disallowed_macros, reason = "the test prints its figures")]
+
 mod cluster;
 
 use bytes::Bytes;
