@@ -572,9 +572,10 @@ mod tests {
     #[test]
     fn what_cannot_work_is_refused() {
         assert_eq!(
-            Config::new(NodeId(1), 2).validate(),
-            Err(ConfigError::Nodes { nodes: 2 })
+            Config::new(NodeId(1), 0).validate(),
+            Err(ConfigError::Nodes { nodes: 0 })
         );
+        assert_eq!(Config::new(NodeId(1), 1).validate(), Ok(()));
         assert!(Config::new(NodeId(4), 3).validate().is_err());
         let mut config = Config::new(NodeId(1), 3);
         config.chunk_keys = 0;

@@ -49,6 +49,22 @@ fn compare_and_set_in_flight_completes_in_the_new_epoch() {
     }
 }
 
+#[test]
+fn ballot_that_completed_in_the_old_epoch_does_not_reserve_its_key_in_the_new_one() {
+    let mut world = World::new(3);
+    world.prepare(EVERYONE, &to_abd());
+    let first = put_if_absent(&mut world, 'A', "first");
+    // B promises the ballot, and misses its event.
+    world.deliver(&[("A", "BC", REQUESTS)]);
+    world.pass(0, "AC", REQUESTS);
+    assert!(was_applied(&world, first));
+    world.switch("ABC");
+    world.sync("ABCD");
+    let second = put_if_absent(&mut world, 'B', "second");
+    world.talk("BD");
+    assert!(!was_applied(&world, second));
+}
+
 // plain_ignores_fence
 #[test]
 fn plain_write_between_a_test_and_its_write_is_not_overwritten_unseen() {

@@ -44,8 +44,8 @@ pub(super) struct Fences {
 pub(super) struct Fence {
     pub(super) ballot: Timestamp,
     pub(super) owner: ReplicaId,
-    /// Since when this replica waits for the ballot's event, on the monotonic clock.
-    pub(super) reserved_ms: Option<u64>,
+    /// Until when this replica waits for the ballot's event, on the monotonic clock.
+    pub(super) reserved_until_ms: Option<u64>,
 }
 
 impl Fences {
@@ -113,7 +113,14 @@ impl Fences {
     pub(super) fn release(&mut self, key: &[u8], ballot: Timestamp, owner: ReplicaId) {
         let fence = self.by_key.get_mut(key);
         if let Some(fence) = fence.filter(|f| (f.ballot, f.owner) == (ballot, owner)) {
-            fence.reserved_ms = None;
+            fence.reserved_until_ms = None;
+        }
+    }
+
+    /// Lets all reservations end by `until_ms`.
+    pub(super) fn limit_reservations(&mut self, until_ms: u64) {
+        for fence in self.by_key.values_mut() {
+            fence.reserved_until_ms = fence.reserved_until_ms.min(Some(until_ms));
         }
     }
 
@@ -162,7 +169,7 @@ impl Fences {
         let fence = Fence {
             ballot: *ballot,
             owner: *owner,
-            reserved_ms: None,
+            reserved_until_ms: None,
         };
         // Two coordinators have taken the same ballot, so neither may be confirmed.
         if !self.promise(key, fence) && self.of_key(key).is_some_and(|f| f.ballot == *ballot) {
@@ -210,7 +217,7 @@ mod tests {
         Fence {
             ballot: Timestamp(ballot),
             owner: ReplicaId(owner),
-            reserved_ms: None,
+            reserved_until_ms: None,
         }
     }
 

@@ -56,7 +56,7 @@ impl<P: Policy> Coordinator<P> {
                     Fence {
                         ballot,
                         owner,
-                        reserved_ms: None,
+                        reserved_until_ms: None,
                     },
                 );
                 cx.fences.open(ballot);
@@ -89,10 +89,12 @@ impl<P: Policy> Coordinator<P> {
         let is_acceptable = P::OFFERS_ATOMIC && ballot <= cx.local.clock().last();
         // The write-back may have overtaken this message.
         let awaits_event = cx.local.cell(key).and_then(P::time_of) < Some(ballot);
+        let patience_ms = cx.config.request_timeout_ms / PATIENCE_DIVISOR;
         let fence = Fence {
             ballot,
             owner,
-            reserved_ms: awaits_event.then_some(cx.now.elapsed_ms),
+            reserved_until_ms: awaits_event
+                .then_some(cx.now.elapsed_ms.saturating_add(patience_ms)),
         };
         if is_acceptable && !is_reserved(cx, key, owner) && cx.fences.promise(key, fence) {
             return self.answer_read(cx, from, query);
@@ -313,8 +315,7 @@ fn is_reserved<P: Policy>(cx: &Context<P>, key: &Bytes, owner: ReplicaId) -> boo
         return false;
     };
     let holder = crate::node_of(fence.owner);
-    let patience_ms = cx.config.request_timeout_ms / PATIENCE_DIVISOR;
     holder != crate::node_of(owner)
         && cx.peers().reachable().any(|peer| peer == holder)
-        && (fence.reserved_ms).is_some_and(|ms| cx.now.elapsed_ms < ms.saturating_add(patience_ms))
+        && (fence.reserved_until_ms).is_some_and(|ms| cx.now.elapsed_ms < ms)
 }

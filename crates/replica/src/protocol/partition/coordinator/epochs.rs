@@ -48,6 +48,9 @@ impl<P: Policy> Coordinator<P> {
 
     /// Starts the current phase of every request again, with the replicas of the new epoch.
     pub(crate) fn resume(&mut self, cx: &mut Context<P>) {
+        // The message that ends a reservation may have been dropped with the old epoch.
+        cx.fences
+            .limit_reservations(cx.now.elapsed_ms + cx.config.resend_ms);
         let config = &cx.config;
         self.writes
             .forget_replies(|level| replicas_needed(config, level, config.write_quorum));
