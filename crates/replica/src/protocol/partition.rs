@@ -251,7 +251,7 @@ impl<P: Policy> Partition<P> {
         }
         match self.state() {
             State::Entering => {
-                self.switch.deadline_ms = self.coordinator.fail_expired(&mut self.cx)
+                self.switch.deadline_ms = self.coordinator.fail_expired(&mut self.cx);
             }
             _ => self.coordinator.handle_timeout(&mut self.cx),
         }
