@@ -68,6 +68,7 @@ impl<C> Queue<C> {
 }
 
 /// What the thread does next.
+#[expect(clippy::large_enum_variant, reason = "a value is consumed at once")]
 enum Next<C> {
     Deliver(Delivery<C>),
     Alarm(NodeId, PartitionId),
