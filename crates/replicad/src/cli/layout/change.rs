@@ -5,11 +5,12 @@ use replica::layout::Change;
 use replica::{MAX_NODES, NodeId};
 
 use crate::cli::CliError;
+use crate::config::is_address;
 
 #[derive(Debug, Args)]
 pub(super) struct ChangeArgs {
     /// Add a node. ADDRESS is its peer address, which is not needed if the node was started with
-    /// --join and is connected.
+    /// --join and you ask a member that it is connected to.
     #[arg(long, value_name = "ID[=ADDRESS]", value_parser = new_node)]
     add: Vec<(NodeId, Option<String>)>,
     /// Remove a running node. It must keep running until the change is complete.
@@ -117,16 +118,23 @@ fn node_and_text(text: &str) -> Result<(NodeId, String), String> {
     }
 }
 
+fn node_and_address(text: &str) -> Result<(NodeId, String), String> {
+    match node_and_text(text)? {
+        (node, address) if is_address(&address) => Ok((node, address)),
+        _ => Err("expected a host and a port after '=', as in 4=db4:7101".into()),
+    }
+}
+
 fn new_node(text: &str) -> Result<(NodeId, Option<String>), String> {
     match text.contains('=') {
-        true => node_and_text(text).map(|(node, address)| (node, Some(address))),
+        true => node_and_address(text).map(|(node, address)| (node, Some(address))),
         false => Ok((node_id(text)?, None)),
     }
 }
 
 fn address(text: &str) -> Result<(Option<NodeId>, String), String> {
     match text.contains('=') {
-        true => node_and_text(text).map(|(node, address)| (Some(node), address)),
+        true => node_and_address(text).map(|(node, address)| (Some(node), address)),
         false => Ok((None, text.to_owned())),
     }
 }

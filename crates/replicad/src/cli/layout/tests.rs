@@ -66,6 +66,8 @@ fn malformed_options_are_rejected_with_the_expected_form() {
         ("plan --add 0", "from 1 to 1023"),
         ("plan --add db4:7400", "from 1 to 1023"),
         ("plan --address x=db:1", "from 1 to 1023"),
+        ("plan --add 4=db4", "a host and a port"),
+        ("plan --address 4=", "a host and a port"),
         ("dead 1024", "from 1 to 1023"),
         ("plan --replace 2", "then '='"),
         ("plan --weight 2=-1", "a weight is a whole number"),
