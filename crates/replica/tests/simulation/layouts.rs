@@ -68,3 +68,8 @@ fn schedule_with_layout_changes_replays_shrinks_and_prints() {
         assert!(small.to_string().contains(part), "{small}");
     }
 }
+
+#[test]
+fn amendment_that_a_later_plan_hides_is_not_planned_again() {
+    run((System::Majority, None), 0);
+}

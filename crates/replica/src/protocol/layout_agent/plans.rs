@@ -70,12 +70,12 @@ impl LayoutAgent {
             if was_proposed && layout.plan_id() == next.plan_id() {
                 return Ok(Some(next.version()));
             }
-            if open.plan.change().is_amendment() {
-                open.plan = layout.plan(open.plan.change())?;
-                (open.resend_ms, open.attempts) = (now.elapsed_ms, 0);
-            } else if was_proposed && layout.plan_version() > next.version() {
+            if was_proposed && layout.plan_version() > next.version() {
                 // A later plan hides which one took the version.
                 return Err(ApplyError::OutcomeUnknown { timeout_ms });
+            } else if open.plan.change().is_amendment() {
+                open.plan = layout.plan(open.plan.change())?;
+                (open.resend_ms, open.attempts) = (now.elapsed_ms, 0);
             } else {
                 return Err(ApplyError::Stale {
                     planned_from,
