@@ -73,3 +73,13 @@ fn schedule_with_layout_changes_replays_shrinks_and_prints() {
 fn amendment_that_a_later_plan_hides_is_not_planned_again() {
     run((System::Majority, None), 0);
 }
+
+#[test]
+fn rejoining_leaver_does_not_wait_for_an_owner_without_data() {
+    run((System::Siblings, None), 643);
+}
+
+#[test]
+fn rejoining_owner_does_not_wait_for_a_leaver_without_data() {
+    run((System::Majority, Some(Feature::Tables)), 521);
+}

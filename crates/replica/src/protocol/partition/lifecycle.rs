@@ -260,6 +260,8 @@ impl Lifecycle {
                     return None;
                 }
                 self.renamed_ms = Some(now_ms);
+            } else if cx.members.has_role(Role::Leaver) {
+                return None;
             } else if recovery.has_enough_hellos(cx) {
                 event = Some(RestartedAfterLoss);
             } else {

@@ -31,7 +31,7 @@ pub(crate) struct Placing<'l> {
 }
 
 impl<P: Policy> Partition<P> {
-    /// Starts a replica without data, or returns `None` if the node has nothing to do at its seat.
+    /// Starts a replica without data, or returns `None` if the node has no seat.
     ///
     /// `is_new` says that the partition has never held data. The caller must have checked `config`.
     pub(crate) fn take_seat(
@@ -50,10 +50,10 @@ impl<P: Policy> Partition<P> {
         partition.note_surroundings(placing);
         let (cx, lifecycle) = (&mut partition.cx, &mut partition.lifecycle);
         match cx.members.role_of(cx.config.node)? {
-            Role::Leaver => return None,
             Role::Learner => lifecycle.start_copying(cx),
             Role::Owner if is_new => lifecycle.bootstrap(cx),
-            Role::Owner => {
+            // A leaver without data only tells rejoining replicas not to wait for it.
+            Role::Owner | Role::Leaver => {
                 lifecycle.note_unsaved();
                 lifecycle.recovery()?.broadcast_hello(cx);
             }

@@ -362,7 +362,12 @@ impl Recovery {
             if !is_source || (may_enter && cx.peers().contains(peer)) {
                 cx.request_knowledge(peer);
             }
-            if !is_source && repeats_hello {
+            // A replica without data greets only the owners, so it must be asked for its state.
+            let is_former = cx
+                .members
+                .former()
+                .is_some_and(|(set, _)| set.contains(peer));
+            if !is_source && (repeats_hello || (is_former && self.is_returning())) {
                 self.send_hello(cx, peer);
             }
         }
