@@ -180,6 +180,14 @@ fn ambush<P: Simulated>(
         .map(|s| s.node)
         .collect();
     let ms = 3 * player.simulation.network.max_latency_ms;
+    // A replica that was cut off until the switch lacks writes, and has writes that no other has.
+    let isolates = faults.has_partitions() && player.seed().is_multiple_of(3);
+    if isolates {
+        let straggler = pick(player.simulation.rng(), &seated);
+        let (one, other) = machines.iter().partition(|node| **node == straggler);
+        player.take(Step::Heal);
+        player.take(Step::Part { one, other });
+    }
     for number in 0..BURST {
         request(player, faults, machines, number);
         player.take(Step::AwaitLayout { ms });
@@ -190,6 +198,9 @@ fn ambush<P: Simulated>(
         {
             break;
         }
+    }
+    if isolates {
+        player.take(Step::Heal);
     }
     let rng = player.simulation.rng();
     let (victim, ms) = (pick(rng, &seated), rng.random_range(0..ms));

@@ -187,6 +187,10 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         self.frozen.iter().copied().collect()
     }
 
+    pub(super) const fn seed(&self) -> u64 {
+        self.schedule.seed
+    }
+
     pub(super) const fn system(&self) -> System {
         self.schedule.system
     }

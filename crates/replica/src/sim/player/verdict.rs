@@ -123,7 +123,10 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             keys.extend(self.filler_keys());
             found.extend(self.workload.check(&mut self.simulation, &keys));
             if self.schedule.is_free_of_faults() {
-                found.extend(self.workload.failures());
+                found.extend(match self.schedule.layouts {
+                    true => self.failures(),
+                    false => self.workload.failures(),
+                });
             }
         } else {
             found.extend(self.not_converged());

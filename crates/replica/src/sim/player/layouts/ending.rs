@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use super::Player;
 use crate::api::identity::position_of;
 use crate::layout::{ApplyError, COPY_BYTES_PER_SECOND, Layout};
+use crate::sim::Feature;
 use crate::sim::oracle::Simulated;
 use crate::sim::schedule::{Edit, Step};
 use crate::sim::workload::Workload;
@@ -132,12 +133,24 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             found.extend(self.lost_write(&layout));
         }
         found.extend(self.wrong_results());
-        if self.schedule.is_free_of_faults() {
-            let errors = self.simulation.errors().iter();
-            let errors = errors.filter(|(_, error)| !is_contention(error));
-            found.extend(errors.map(|(node, error)| format!("{node} fails a request: {error}")));
-        }
         found.iter().for_each(|what| self.violation(what));
+    }
+
+    /// Describes the requests that have failed, for a run without faults.
+    pub(in crate::sim::player) fn failures(&self) -> Vec<String> {
+        let is_atomic = matches!(
+            self.schedule.feature,
+            Some(Feature::Atomic | Feature::Expiry)
+        );
+        let errors = self.simulation.errors().iter();
+        let errors = errors.filter(|(_, error)| match error {
+            RequestError::Preempted => !is_atomic,
+            RequestError::TimestampBelowHorizon { .. } => false,
+            _ => true,
+        });
+        errors
+            .map(|(node, error)| format!("{node} fails a request without faults: {error}"))
+            .collect()
     }
 
     /// Returns the keys that were written only to make copies longer.
@@ -257,12 +270,4 @@ fn purgeable<'a, P: Simulated>(
         cell.tombstone().is_some() && replicas.iter().all(has_passed)
     });
     found.map(|(key, _)| key)
-}
-
-/// Returns whether other clients or the request itself cause `error`, with or without a change.
-const fn is_contention(error: &RequestError) -> bool {
-    matches!(
-        error,
-        RequestError::Preempted | RequestError::TimestampBelowHorizon { .. }
-    )
 }
