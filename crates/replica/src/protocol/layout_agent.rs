@@ -7,12 +7,16 @@
 //! | File | Job |
 //! |---|---|
 //! | `store.rs` | the partition that holds the key, and the compare-and-set |
+//! | `known.rs` | the layout in the form that the node's partitions follow |
+//! | `versions.rs` | comparing versions with other nodes |
 //! | `plans.rs` | the plans that the driver has asked this node to apply |
 //! | `reports.rs` | the nodes' progress, and who takes the next step |
 
+mod known;
 mod plans;
 mod reports;
 mod store;
+mod versions;
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,9 +26,9 @@ use crate::layout::Layout;
 use crate::policies::register::RegisterCell;
 use crate::protocol::Header;
 use crate::protocol::node::Source;
-use crate::protocol::partition::Placing;
 use crate::storage::{Storage, StorageError, Table, WriteBatch};
 use crate::{Config, Envelope, MAX_NODES, NodeId, Now, PartitionId, Start};
+pub(crate) use known::Known;
 use plans::Plans;
 use reports::{Board, Report};
 use store::Store;
@@ -53,17 +57,6 @@ enum Content {
         header: Header,
         envelope: Envelope<RegisterCell>,
     },
-}
-
-/// A layout as one node knows it, with all that the node's partitions need in order to follow it.
-#[derive(Debug, Clone)]
-pub(crate) struct Known {
-    pub(crate) layout: Arc<Layout>,
-    /// The members, or none while the layout is layout 0.
-    members: Arc<[NodeId]>,
-    pub(crate) is_changing: bool,
-    /// Whether the node has lost its layout, and has yet to hear from all members of this one.
-    pub(crate) is_doubted: bool,
 }
 
 /// The state machine that manages the layout on one node. It does not depend on the policy.
@@ -101,41 +94,6 @@ impl LayoutMessage {
             Content::Replication { header, envelope } => Some((header, envelope)),
             _ => None,
         }
-    }
-}
-
-impl Known {
-    pub(crate) fn new(layout: Arc<Layout>, is_doubted: bool) -> Self {
-        let members = layout.members().filter(|_| layout.version() > 0);
-        Self {
-            members: members.map(|(node, _)| node).collect(),
-            is_changing: layout.is_changing(),
-            is_doubted,
-            layout,
-        }
-    }
-
-    /// Returns whether partitions that follow `other` have nothing to learn from this.
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.layout, &other.layout) && self.is_doubted == other.is_doubted
-    }
-
-    /// Returns what `partition` needs to know, or `None` if it does not exist.
-    pub(crate) fn placing<'k>(
-        &'k self,
-        partition: PartitionId,
-        unreachable: &'k BTreeSet<NodeId>,
-    ) -> Option<Placing<'k>> {
-        let assignment = self.layout.assignment(partition)?;
-        let is_first = assignment.epoch == 0 && assignment.is_settled();
-        Some(Placing {
-            version: self.layout.version(),
-            assignment,
-            is_configured: is_first && partition != PartitionId::LAYOUT,
-            members: &self.members,
-            unreachable,
-            is_doubted: self.is_doubted,
-        })
     }
 }
 
@@ -265,14 +223,6 @@ impl LayoutAgent {
         self.collect(now);
     }
 
-    /// Exchanges versions with `node`, whose message shows that one of the two layouts is old.
-    pub(crate) fn compare_with(&mut self, node: NodeId, now: Now) {
-        let asked_ms = self.told.get(&node);
-        if asked_ms.is_none_or(|ms| now.elapsed_ms >= ms + self.config.resend_ms) {
-            self.send_version(node, false);
-        }
-    }
-
     pub(crate) fn handle_timeout(&mut self, now: Now) {
         self.store.handle_timeout(now);
         if !self.has_failed && now.elapsed_ms >= self.next_tick_ms {
@@ -329,50 +279,6 @@ impl LayoutAgent {
         std::mem::take(&mut self.outputs)
     }
 
-    fn tick(&mut self, now: Now) {
-        if self.doubt_ends_ms.is_some_and(|ms| now.elapsed_ms >= ms) {
-            self.stop_doubting(now);
-        }
-        if self.known.is_doubted {
-            for node in self.unheard() {
-                self.send_version(node, true);
-            }
-        }
-        let reachable = || self.others().filter(|n| !self.unreachable.contains(n));
-        let next = reachable().find(|node| *node > self.last_told);
-        if let Some(node) = next.or_else(|| reachable().next()) {
-            self.last_told = node;
-            self.send_version(node, false);
-        }
-        self.store.read_if_ahead(&self.known.layout, now);
-    }
-
-    fn note_version(&mut self, from: NodeId, version: u32, wants_reply: bool, now: Now) {
-        let own = self.known.layout.version();
-        if version < own {
-            self.tell(from, now);
-        } else if version > own || wants_reply {
-            self.send_version(from, false);
-        }
-        self.note_heard(from, version, now);
-    }
-
-    /// Ends the doubt about the layout once no member knows a later one.
-    fn note_heard(&mut self, from: NodeId, version: u32, now: Now) {
-        if self.known.is_doubted && version <= self.known.layout.version() {
-            self.heard.insert(from);
-            if self.unheard().is_empty() && self.others().any(|node| node == from) {
-                self.stop_doubting(now);
-            }
-        }
-    }
-
-    fn stop_doubting(&mut self, now: Now) {
-        if std::mem::take(&mut self.known.is_doubted) {
-            self.follow(false, now);
-        }
-    }
-
     /// Adopts a layout that the nodes have agreed on, and returns whether it was new.
     fn adopt(&mut self, layout: Arc<Layout>, now: Now) -> bool {
         if layout.version() <= self.known.layout.version() || !is_valid(&layout, &self.config) {
@@ -425,24 +331,6 @@ impl LayoutAgent {
         }
     }
 
-    /// Sends the layout to `node`, unless a copy is probably in flight.
-    fn tell(&mut self, node: NodeId, now: Now) {
-        let told_ms = self.told.get(&node);
-        if told_ms.is_none_or(|ms| now.elapsed_ms >= ms + self.config.resend_ms) {
-            self.told.insert(node, now.elapsed_ms);
-            self.send(node, Content::Agreed(Arc::clone(&self.known.layout)));
-        }
-    }
-
-    fn send_version(&mut self, to: NodeId, wants_reply: bool) {
-        let version = self.known.layout.version();
-        let content = Content::Version {
-            version,
-            wants_reply,
-        };
-        self.send(to, content);
-    }
-
     fn send(&mut self, to: NodeId, content: Content) {
         if self.is_upgraded && !self.has_failed && to != self.config.node {
             self.outputs.push((to, LayoutMessage(content)));
@@ -453,12 +341,6 @@ impl LayoutAgent {
     fn others(&self) -> impl Iterator<Item = NodeId> + '_ {
         let members = self.known.layout.members().map(|(node, _)| node);
         members.filter(|node| *node != self.config.node)
-    }
-
-    /// Returns the live members that have not reported their version.
-    fn unheard(&self) -> Vec<NodeId> {
-        let live = self.others().filter(|n| !self.known.layout.is_dead(*n));
-        live.filter(|node| !self.heard.contains(node)).collect()
     }
 }
 

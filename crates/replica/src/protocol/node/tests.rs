@@ -1,5 +1,6 @@
 //! Nodes with several partitions, message by message.
 
+use crate::StorageError;
 use bytes::Bytes;
 use crdt::Timestamp;
 use std::collections::BTreeSet;

@@ -1,0 +1,60 @@
+//! Stopping a partition whose storage has failed.
+
+use super::{Node, NodeMessage, NodeOutput};
+#[cfg(doc)]
+use crate::Partition;
+use crate::{PartitionId, Policy, RequestError, StorageError};
+
+impl<P: Policy> Node<P> {
+    /// Stops `partition` because the driver could not commit its last batch. The other partitions
+    /// keep running.
+    ///
+    /// The driver must not send any of the outputs that came with the failed batch. Pass them as
+    /// `dropped`, and the node replaces the replies among them with errors. See
+    /// [`Partition::handle_storage_failure`].
+    pub fn handle_storage_failure(
+        &mut self,
+        partition: PartitionId,
+        error: &StorageError,
+        dropped: Vec<NodeOutput<P>>,
+    ) {
+        if let Some(failed) = self.partitions.get_mut(&partition) {
+            failed.handle_storage_failure(error, &[]);
+        }
+        if let Some(layouts) = &mut self.layouts {
+            layouts.failed.insert(partition);
+        }
+        if let Some(agent) = self
+            .agent_mut()
+            .filter(|_| partition == PartitionId::LAYOUT)
+        {
+            agent.handle_storage_failure(error);
+        }
+        let node = self.config.node;
+        let cause = error.to_string();
+        let failed = || {
+            let cause = cause.clone();
+            Err(RequestError::StorageFailed { node, cause })
+        };
+        for output in dropped {
+            match output {
+                NodeOutput::Reply { request, .. } => {
+                    let result = failed();
+                    self.outputs.push(NodeOutput::Reply { request, result });
+                }
+                // What was kept for those who ask again has never been durable either.
+                NodeOutput::Send {
+                    to,
+                    message: NodeMessage::Answer { number, .. },
+                } => {
+                    let result = failed();
+                    self.serving.replace_served(to, number, &result);
+                    let message = NodeMessage::Answer { number, result };
+                    self.outputs.push(NodeOutput::Send { to, message });
+                }
+                NodeOutput::Send { .. } => {}
+            }
+        }
+        self.release_any(self.now);
+    }
+}
