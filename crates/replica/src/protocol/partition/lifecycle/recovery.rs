@@ -126,8 +126,7 @@ impl Recovery {
             return covered >= needed && self.is_confirmed_by_former(cx);
         }
         // After an operator has accepted loss, the hellos determine how many sources are needed.
-        let needs_hellos = self.is_loss_accepted || needed == 0;
-        covered >= needed && (!needs_hellos || self.has_enough_hellos(cx))
+        covered >= needed && (!self.is_loss_accepted || self.has_enough_hellos(cx))
     }
 
     /// Returns whether a newcomer must discard its copy before it enters the epoch.
@@ -162,7 +161,6 @@ impl Recovery {
     pub(super) fn has_enough_hellos<P: Policy>(&self, cx: &Context<P>) -> bool {
         match self.is_loss_accepted {
             true => cx.peers().reachable().all(|n| self.hellos.contains_key(&n)),
-            false if cx.doubts_layout && self.sources_needed(cx) == 0 => false,
             false => self.reconciled_peers() >= self.sources_needed(cx),
         }
     }
@@ -454,7 +452,8 @@ impl Recovery {
         let needed = cx.config.sources_needed();
         match self.is_loss_accepted {
             true => needed.min(self.reconciled_peers()),
-            false => needed,
+            // A sole replica waits until it is sure that the partition has not gained others.
+            false => needed.max(usize::from(cx.doubts_layout)),
         }
     }
 
