@@ -92,7 +92,7 @@ fn measure(cluster: &Cluster, nodes: &[u32], change: &str) -> Vec<String> {
     let before = holdings(cluster, nodes);
     thread::sleep(REST);
     let (started, mut result) = (Instant::now(), serde_json::Value::Null);
-    let during = latencies(cluster, nodes, || result = cluster.change(2, change));
+    let during = latencies(cluster, nodes, || result = cluster.change(1, change));
     let took = started.elapsed();
     thread::sleep(REST);
     let quiet = latencies(cluster, nodes, || thread::sleep(took));
