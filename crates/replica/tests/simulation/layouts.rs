@@ -80,6 +80,7 @@ fn rejoining_leaver_does_not_wait_for_an_owner_without_data() {
 }
 
 #[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
 fn rejoining_owner_does_not_wait_for_a_leaver_without_data() {
     run((System::Majority, Some(Feature::Tables)), 521);
 }
