@@ -29,7 +29,8 @@ impl<P: Policy> Node<P> {
     ///
     /// The node asks for the storage of every partition and of [`PartitionId::LAYOUT`], and may
     /// return batches for any of them. When it gives up a partition, a batch removes all its rows.
-    /// A node that is not [durable](Config::durable) has no storage.
+    /// The batch of the layout comes first. If its commit fails, the driver MUST NOT commit the
+    /// others. A node that is not [durable](Config::durable) has no storage.
     ///
     /// # Errors
     /// Fails if the configuration is invalid, or if a storage is unreadable or holds invalid data.

@@ -77,8 +77,10 @@ impl AntiEntropy {
     }
 
     /// Brings the next tick forward, for a node whose requests or data wait for a layout change.
-    pub(super) fn hurry(&mut self, config: &Config, now: Now) {
-        let soon_ms = now.elapsed_ms + config.resend_ms.div_ceil(2);
+    ///
+    /// The pause doubles with each of the earlier `attempts`, which may only be slow.
+    pub(super) fn hurry(&mut self, config: &Config, now: Now, attempts: u32) {
+        let soon_ms = now.elapsed_ms + (config.resend_ms.div_ceil(2) << attempts.min(16));
         self.next_tick_ms = self.next_tick_ms.min(soon_ms);
     }
 

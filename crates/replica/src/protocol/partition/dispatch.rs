@@ -224,13 +224,17 @@ impl<P: Policy> Partition<P> {
     }
 
     fn tick_without_serving(&mut self) {
-        if matches!(self.state(), State::Copying | State::Entering) {
-            self.anti_entropy.hurry(&self.cx.config, self.cx.now);
-        }
+        let cx = &mut self.cx;
         if let Some(copying) = self.lifecycle.copying() {
-            copying.tick(&mut self.cx);
+            // The less a complete copy lags, the shorter is the pause at the switch.
+            if copying.is_complete() {
+                self.anti_entropy.hurry(&cx.config, cx.now, 0);
+            }
+            copying.tick(cx);
         } else if let Some(recovery) = self.lifecycle.recovery_mut() {
-            recovery.tick();
+            if let Some(ticks) = recovery.tick_entering() {
+                self.anti_entropy.hurry(&cx.config, cx.now, ticks);
+            }
             self.advance_recovery();
         }
     }

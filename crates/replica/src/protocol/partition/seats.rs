@@ -248,7 +248,7 @@ impl<P: Policy> Partition<P> {
             }
             Transition::Sealed => {
                 self.switch.deadline_ms = self.coordinator.fail_expired(&mut self.cx);
-                self.anti_entropy.hurry(&self.cx.config, self.cx.now);
+                self.anti_entropy.hurry(&self.cx.config, self.cx.now, 0);
                 self.advance_recovery();
                 self.check_reconciled();
             }

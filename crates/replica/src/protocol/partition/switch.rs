@@ -65,9 +65,10 @@ impl<C> Switch<C> {
         std::mem::take(&mut self.early)
     }
 
-    /// Drops the messages that their senders have retransmitted by now.
+    /// Drops the messages whose requests have timed out. A busy coordinator retransmits rarely, so
+    /// no earlier limit would do.
     pub(super) fn forget_old(&mut self, config: &Config, now: Now) {
         self.early
-            .retain(|message| now.elapsed_ms < message.arrived_ms + config.resend_ms);
+            .retain(|message| now.elapsed_ms < message.arrived_ms + config.request_timeout_ms);
     }
 }

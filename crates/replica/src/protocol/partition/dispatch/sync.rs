@@ -230,7 +230,10 @@ impl<P: Policy> Partition<P> {
             recovery.follow_up(cx, from, answer.extent);
         } else if let Some(copying) = self.lifecycle.copying_mut() {
             match answer.extent {
-                Extent::Complete if answer.reconciled => copying.note_complete(),
+                Extent::Complete if answer.reconciled => {
+                    copying.note_complete();
+                    self.anti_entropy.hurry(&cx.config, cx.now, 0);
+                }
                 _ if needs_transfer => copying.note_truncated(),
                 _ => {}
             }

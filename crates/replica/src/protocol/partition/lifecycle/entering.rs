@@ -66,8 +66,9 @@ impl Entering {
         (sealed.filter(|node| former.contains(**node)).count(), seals)
     }
 
-    pub(super) const fn tick(&mut self) {
+    pub(super) const fn tick(&mut self) -> u32 {
         self.ticks = self.ticks.saturating_add(1);
+        self.ticks
     }
 
     pub(super) fn note_source<C>(&mut self, from: NodeId, answer: &SyncAnswer<C>) {

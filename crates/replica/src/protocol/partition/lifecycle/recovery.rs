@@ -179,6 +179,11 @@ impl Recovery {
         cx.send(peer, hello);
     }
 
+    /// Starts with a full state transfer.
+    pub(super) fn start_transfer(&mut self) {
+        self.transfer = Some(Cut::BelowAll);
+    }
+
     /// Relies on the peers' event logs instead of a full state transfer, unless they fall short.
     pub(super) fn skip_transfer(&mut self) {
         self.transfer = None;
@@ -220,11 +225,9 @@ impl Recovery {
         }
     }
 
-    /// Counts one tick of the anti-entropy timer.
-    pub(crate) const fn tick(&mut self) {
-        if let Some(entering) = &mut self.entering {
-            entering.tick();
-        }
+    /// Counts one tick of a node that enters an epoch, and returns the number of ticks so far.
+    pub(crate) fn tick_entering(&mut self) -> Option<u32> {
+        self.entering.as_mut().map(Entering::tick)
     }
 
     /// Allows the next chunk to be requested at once, because the last request may have been lost.

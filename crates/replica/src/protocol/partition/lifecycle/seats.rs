@@ -85,6 +85,9 @@ impl Lifecycle {
             true => Phase::Copying(Copying::new(cx)),
             false => self.phase_of_whole(cx),
         });
+        if let Some(recovery) = self.recovery_mut() {
+            recovery.start_transfer();
+        }
     }
 
     /// Stops serving, because the context has adopted a new epoch.
