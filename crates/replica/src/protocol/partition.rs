@@ -89,7 +89,7 @@ pub struct Partition<P: Policy = Lww> {
     anti_entropy: AntiEntropy,
     lifecycle: Lifecycle,
     gc: TombstoneGc,
-    switch: Switch<P::Cell>,
+    switch: Switch<P>,
 }
 
 /// The pending work of a [`Partition`]. The driver commits `persist` first, and then sends

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::protocol::message::Envelope;
-use crate::{Config, NodeId, Now};
+use crate::{Config, NodeId, Now, Policy};
 
 /// The most messages that wait for an epoch. Their senders retransmit any others.
 const MAX_EARLY: usize = 1_024;
@@ -19,10 +19,10 @@ pub(super) struct Early<C> {
 
 /// The messages that wait for a new epoch, and the progress of a leaver's handover.
 #[derive(Debug)]
-pub(super) struct Switch<C> {
+pub(super) struct Switch<P: Policy> {
     /// The replicas switch at slightly different times. Keeping these messages for a moment spares
     /// the requests behind them a retransmission timeout.
-    early: Vec<Early<C>>,
+    early: Vec<Early<P::Cell>>,
     /// When the first request in flight times out. Only used while the node enters an epoch.
     pub(super) deadline_ms: Option<u64>,
     /// The replicas that had all events of this leaver when its own counter was `handed_counter`.
@@ -30,7 +30,7 @@ pub(super) struct Switch<C> {
     handed_counter: u64,
 }
 
-impl<C> Default for Switch<C> {
+impl<P: Policy> Default for Switch<P> {
     fn default() -> Self {
         Self {
             early: Vec::new(),
@@ -41,7 +41,7 @@ impl<C> Default for Switch<C> {
     }
 }
 
-impl<C> Switch<C> {
+impl<P: Policy> Switch<P> {
     /// Returns the replicas that have all events of a leaver whose own counter is `counter`.
     pub(super) fn handed_to(&self, counter: u64) -> Vec<NodeId> {
         let nodes = self.handed_to.iter().copied();
@@ -55,13 +55,13 @@ impl<C> Switch<C> {
         self.handed_to.insert(node);
     }
 
-    pub(super) fn keep(&mut self, message: Early<C>) {
+    pub(super) fn keep(&mut self, message: Early<P::Cell>) {
         if self.early.len() < MAX_EARLY {
             self.early.push(message);
         }
     }
 
-    pub(super) fn take_early(&mut self) -> Vec<Early<C>> {
+    pub(super) fn take_early(&mut self) -> Vec<Early<P::Cell>> {
         std::mem::take(&mut self.early)
     }
 
