@@ -26,6 +26,8 @@ pub(super) struct Mints {
     names: BTreeMap<(Bytes, Bytes), u32>,
     events: BTreeMap<u32, Vec<Mint>>,
     deletes: BTreeMap<Dot, Timestamp>,
+    /// The events that a sole replica replaced in the input that issued them, with that moment.
+    unseen: BTreeMap<Dot, u64>,
     /// How many events of each identity were looked at.
     seen: BTreeMap<(PartitionId, ReplicaId), u64>,
 }
@@ -45,6 +47,22 @@ impl Mints {
     /// The time of a delete by its event, in a store by time.
     pub(super) fn time_of_delete(&self, event: Dot) -> Option<Timestamp> {
         self.deletes.get(&event).copied()
+    }
+
+    /// Attributes an event that only its reply reveals to a write that has no event yet.
+    pub(super) fn claim(&mut self, name: u32, dot: Dot, timestamp: Timestamp) {
+        if let Some(events) = self
+            .events
+            .get_mut(&name)
+            .filter(|events| events.is_empty())
+            && let Some(at_ms) = self.unseen.remove(&dot)
+        {
+            events.push(Mint {
+                dot,
+                timestamp,
+                at_ms,
+            });
+        }
     }
 
     /// Iterates over all events so far, each with its partition.
@@ -80,6 +98,9 @@ impl Mints {
                 let written = replica.map().get(key).and_then(|c| P::written(c, dot));
                 let written = written.or_else(|| sent(outputs, key, dot));
                 let Some((timestamp, value)) = written else {
+                    if state.is_upgraded() && node.owners(partition).len() == 1 {
+                        self.unseen.insert(dot, at_ms);
+                    }
                     continue;
                 };
                 let Some(value) = value else {

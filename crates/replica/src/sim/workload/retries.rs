@@ -181,6 +181,15 @@ impl<P: Simulated, T: Clone> Retries<P, T> {
                     }
                     Some(Ok(outcome)) => outcome,
                 };
+                if let Outcome::Written {
+                    event: Some(dot),
+                    timestamp,
+                    took_effect: true,
+                    ..
+                } = outcome
+                {
+                    simulation.mints.claim(*name, dot, timestamp);
+                }
                 let writer = match judge(simulation, *name, &outcome) {
                     Ok(writer) => writer,
                     Err(violation) => {

@@ -130,6 +130,8 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         self.follow_layout();
         let mut found: Vec<String> = self.leftover(&layout).into_iter().collect();
         if !self.simulation.has_lost_data() {
+            // Expiry issues writes of its own, and one of them may be in flight.
+            self.run_until(self.schedule.settle_ms, |p| p.lost_write(&layout).is_none());
             found.extend(self.lost_write(&layout));
         }
         found.extend(self.wrong_results());
