@@ -37,7 +37,9 @@ pub(super) fn config(options: &ConfigOptions) -> Result<(), CliError> {
     }
     super::start::options(&settings, false)?;
     say(format_args!("{} is valid", path.display()))?;
-    for sentence in settings.gives_up().into_iter().chain(clients.gives_up()) {
+    // A joining node takes its quorums from the cluster.
+    let of_quorums = settings.gives_up().into_iter().filter(|_| !options.joining);
+    for sentence in of_quorums.chain(clients.gives_up()) {
         say(format_args!("- {sentence}"))?;
     }
     Ok(())

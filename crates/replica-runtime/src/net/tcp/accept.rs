@@ -358,6 +358,10 @@ pub(super) async fn read_frame(
         match codec.decode(buffer) {
             Ok(Some(frame)) => return Ok(frame),
             Ok(None) => {}
+            // A TLS alert or handshake record starts with its type and the major version 3.
+            Err(_) if matches!(buffer[..], [21 | 22, 3, ..]) => {
+                return Err(LinkError::Malformed("it uses TLS, and this node does not"));
+            }
             Err(_) => return Err(LinkError::Malformed("its first frame is too large")),
         }
         if stream.read_buf(buffer).await? == 0 {
