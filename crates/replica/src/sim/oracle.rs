@@ -94,7 +94,13 @@ impl Minted {
         news.map(|counter| {
             let dot = Dot::new(id, counter);
             let sent = self.sent.remove(&dot);
-            let key = replica.log().key(dot).or(sent.as_ref());
+            // A sole replica sends nothing, and may trim its log in the step that issues a write.
+            let held = || {
+                let is_sole = partition.config().replication_factor == 1;
+                let mut entries = replica.map().entries().filter(|_| is_sole);
+                entries.find_map(|(key, cell)| cell.is_live(dot).then_some(key))
+            };
+            let key = replica.log().key(dot).or(sent.as_ref()).or_else(held);
             let key = key.ok_or(format!("I4: {dot} was minted without a key"))?;
             Ok((dot, key.clone()))
         })

@@ -84,3 +84,8 @@ fn rejoining_leaver_does_not_wait_for_an_owner_without_data() {
 fn rejoining_owner_does_not_wait_for_a_leaver_without_data() {
     run((System::Majority, Some(Feature::Tables)), 521);
 }
+
+#[test]
+fn oracle_finds_a_write_that_a_sole_replica_has_trimmed_from_its_log() {
+    run((System::Majority, Some(Feature::Atomic)), 14);
+}
