@@ -89,3 +89,8 @@ fn rejoining_owner_does_not_wait_for_a_leaver_without_data() {
 fn oracle_finds_a_write_that_a_sole_replica_has_trimmed_from_its_log() {
     run((System::Majority, Some(Feature::Atomic)), 14);
 }
+
+#[test]
+fn partition_whose_commit_has_failed_stores_nothing_when_it_learns_of_the_upgrade() {
+    run((System::Majority, None), 3721);
+}

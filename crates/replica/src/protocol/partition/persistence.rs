@@ -77,10 +77,12 @@ impl<P: Policy> Partition<P> {
     /// Takes all state changes since the previous batch, as one batch for the driver to commit.
     ///
     /// A key that changed several times appears once, with its current state. Returns `None` if
-    /// nothing has changed or if [`Config::durable`](crate::Config::durable) is off.
+    /// nothing has changed, if [`Config::durable`](crate::Config::durable) is off, or if a commit
+    /// has failed.
     #[must_use = "what is taken is not given out again"]
     pub fn take_batch(&mut self) -> Option<WriteBatch> {
-        if !self.cx.config.durable {
+        // After a failed commit, the state in memory refers to rows that the storage may lack.
+        if !self.cx.config.durable || self.lifecycle.has_failed() {
             return None;
         }
         let has_new_seat = self.lifecycle.is_unsaved();
