@@ -139,7 +139,9 @@ impl Oracle<Lww> for LwwOracle {
         for (dot, key) in &news {
             let is_enough = |live: Dot| {
                 let is_later = live > *dot && news.iter().any(|(new, _)| *new == live);
-                live == *dot || (is_later && partition.is_upgraded())
+                // A replica that enters an epoch handles the writes that waited for it in that step.
+                let is_foreign = live.replica != dot.replica && partition.epoch() > 0;
+                live == *dot || is_foreign || (is_later && partition.is_upgraded())
             };
             if !live(key).is_some_and(|entry| is_enough(entry.dot)) {
                 return Err(format!(

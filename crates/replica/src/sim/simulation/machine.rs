@@ -78,9 +78,9 @@ impl<P: Simulated> SimNode<P> {
     pub(super) fn commit_all(&mut self, ready: &mut NodeReady<P>) -> bool {
         let adopts = self.has_new_layout();
         let committed = self.next_adoption.take_if(|_| adopts).unwrap_or(u8::MAX);
-        let mut is_durable = true;
+        let (mut is_durable, mut skips_rest) = (true, false);
         for (at, (partition, batch)) in ready.persist.iter().enumerate() {
-            if committed >> (at % 8) & 1 == 0 {
+            if skips_rest || committed >> (at % 8) & 1 == 0 {
                 self.next_fault = Some(CommitFault::Gone);
             }
             if let (Err(error), Some(node)) = (self.commit(*partition, batch), &mut self.node) {
@@ -88,6 +88,9 @@ impl<P: Simulated> SimNode<P> {
                 node.handle_storage_failure(*partition, &error, dropped);
                 ready.outputs.extend(node.take_ready().outputs);
                 is_durable = false;
+                // The driver must stop at the layout. Later layouts test that nodes cope without that.
+                let is_first = node.layout().is_some_and(|layout| layout.version() == 0);
+                skips_rest |= is_first && *partition == PartitionId::LAYOUT;
             }
         }
         self.has_failed |= !is_durable;
