@@ -10,7 +10,10 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
     /// whatever faults follow.
     pub(super) fn stand_in(&mut self, node: NodeId, ms: u64) {
         self.at_rest(node, |player| {
-            if player.may_lose_data(node) {
+            // No member contacts a node outside the layout, and nobody replaces such a machine.
+            let layout = player.simulation.node(node).and_then(Node::layout);
+            let is_member = layout.is_none_or(|layout| layout.member(node).is_some());
+            if is_member && player.may_lose_data(node) {
                 player.stand_in_at_rest(node, ms);
             }
         });
