@@ -63,7 +63,8 @@ impl<P: Policy> Node<P> {
     /// of either.
     ///
     /// # Errors
-    /// The same as for [`open`](Self::open).
+    /// Fails if the configuration is invalid or does not match the leader's, or if a storage is
+    /// unreadable or holds invalid data.
     pub fn open_following<'s, Q: Policy>(
         leader: &Node<Q>,
         config: Config,

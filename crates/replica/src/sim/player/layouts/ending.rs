@@ -68,7 +68,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
     }
 
     /// Declares nodes dead. Adds new nodes if too few are left, and cancels a change that would
-    /// wait for the dead.
+    /// wait for a node that was declared dead.
     fn declare_dead(&mut self, layout: &Layout, gone: &[NodeId]) {
         let dead: Vec<Edit> = gone.iter().map(|node| Edit::Dead(*node)).collect();
         let new = (self.simulation.unused_id().0..).map(|id| Edit::Add(NodeId(id)));
