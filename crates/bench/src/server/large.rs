@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::load::{Load, Outcome, run};
-use super::systems::System;
+use super::systems::{Setup, System};
 use super::wire::{Wire, Work};
 use crate::report::Report;
 use crate::row::{Row, Side, Unit};
@@ -19,7 +19,7 @@ pub fn rows(report: &mut Report, program: &Path) {
     if !report.wants(paced) && !report.wants(busy) {
         return;
     }
-    let ours = match System::ours(program, "sync = \"interval\"") {
+    let ours = match System::ours(program, Setup::IN_MEMORY) {
         Ok(ours) => ours,
         Err(error) => return eprintln!("left out: rows of 1 MiB: {error}"),
     };

@@ -44,6 +44,15 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Returns the outcome if at least one request completed and none failed.
+    pub fn checked(self) -> Result<Self, String> {
+        match (self.errors, self.operations) {
+            (0, 0) => Err("no request completed".into()),
+            (0, _) => Ok(self),
+            (errors, operations) => Err(format!("{errors} of {operations} requests failed")),
+        }
+    }
+
     pub fn per_second(&self) -> f64 {
         self.operations as f64 / self.seconds
     }

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use super::control::ask;
 use super::load::fill;
-use super::process::Process;
-use super::systems::System;
+use super::systems::{Setup, System};
 use super::throughput::VALUE_BYTES;
 use super::wire::key;
 use crate::report::Report;
@@ -29,14 +28,14 @@ fn measure(report: &mut Report, program: &Path) -> Result<(), String> {
         true => (100_000, Duration::from_secs(5)),
         false => (1_000_000, Duration::from_secs(60)),
     };
-    let ours = System::ours(program, "sync = \"interval\"")?;
-    let empty = resident(&ours);
+    let ours = System::ours(program, Setup::IN_MEMORY)?;
+    let empty = ours.resident_bytes();
     let name = format!("{PER_KEY}, {keys} keys");
     let mut row = Row::new(name, Unit::Bytes).target(Target::AtMostTimesBest(1.5));
     for system in [&ours].into_iter().chain(&System::redis()) {
-        let before = resident(system);
+        let before = system.resident_bytes();
         fill(system.addresses[0], 0..keys, VALUE_BYTES)?;
-        let grown = resident(system) - before;
+        let grown = system.resident_bytes() - before;
         row.put(system.side.clone(), grown / keys as f64);
     }
     report.add(&row);
@@ -52,15 +51,9 @@ fn measure(report: &mut Report, program: &Path) -> Result<(), String> {
     }
     std::thread::sleep(wait);
     let row = Row::new(format!("{AFTER_DELETES}, {wait:?} later"), Unit::Bytes)
-        .with(Side::Ours, resident(&ours))
+        .with(Side::Ours, ours.resident_bytes())
         .with(Side::Floor("an empty node"), empty)
         .target(Target::AtMostTimesFloor(2.0));
     report.add(&row);
     Ok(())
-}
-
-/// Returns the mean resident bytes of a system's processes.
-fn resident(system: &System) -> f64 {
-    let total: u64 = system.processes.iter().map(Process::resident_bytes).sum();
-    total as f64 / system.processes.len() as f64
 }

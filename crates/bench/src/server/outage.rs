@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::load::{Load, fill, run};
-use super::systems::System;
+use super::systems::{Setup, System};
 use super::throughput::{KEYS, VALUE_BYTES};
 use super::wire::{Wire, Work};
 use crate::report::Report;
@@ -42,7 +42,7 @@ fn run_rows(
     (stall, recovery, starts): (&str, &str, [&str; 2]),
     (recovered, started): (u64, u64),
 ) -> Result<(), String> {
-    let mut ours = System::ours(program, "sync = \"always\"")?;
+    let mut ours = System::ours(program, Setup::ON_DISK)?;
     if report.wants(stall) {
         let row = Row::new(stall, Unit::Milliseconds);
         let longest = longest_stall(&mut ours)?;

@@ -17,6 +17,12 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// How the peers are installed on Debian.
 const INSTALL: &str = "sudo apt-get install redis-server etcd-server";
 
+/// The replication factor of a cluster with at least this many nodes.
+pub const MAX_REPLICAS: usize = 3;
+
+/// The number of partitions that `replicad config` recommends for a sharded cluster.
+const PARTITIONS_PER_NODE: usize = 20;
+
 /// Processes that are one system.
 #[derive(Debug)]
 pub struct System {
@@ -27,6 +33,59 @@ pub struct System {
     pub processes: Vec<Process>,
     directory: TempDir,
     program: PathBuf,
+}
+
+/// The settings of a `replicad` cluster that differ between benchmarks.
+#[derive(Debug, Clone, Copy)]
+pub struct Setup {
+    pub nodes: usize,
+    /// The value of `storage.sync`.
+    pub sync: &'static str,
+    /// The value of `node.threads`; 0 selects the server's default.
+    pub threads: usize,
+}
+
+impl Setup {
+    /// Three nodes that acknowledge a write before they fsync it.
+    pub const IN_MEMORY: Self = Self {
+        nodes: 3,
+        sync: "interval",
+        threads: 0,
+    };
+
+    /// Three nodes that fsync a write before they acknowledge it.
+    pub const ON_DISK: Self = Self {
+        sync: "always",
+        ..Self::IN_MEMORY
+    };
+
+    /// Returns the configuration file of the node with index `i`.
+    fn config(self, i: usize, data: &Path, clients: &[SocketAddr], peers: &[SocketAddr]) -> String {
+        let Self {
+            nodes,
+            sync,
+            threads,
+        } = self;
+        let member = |i: usize| {
+            let (id, peer, client) = (i + 1, peers[i], clients[i]);
+            format!("{{ id = {id}, address = \"{peer}\", client = \"{client}\" }}")
+        };
+        let members = (0..nodes).map(member).collect::<Vec<_>>().join(", ");
+        let sharding = match nodes > MAX_REPLICAS {
+            true => format!(
+                "[store]\nreplication_factor = {MAX_REPLICAS}\npartitions = {}\n",
+                PARTITIONS_PER_NODE * nodes
+            ),
+            false => String::new(),
+        };
+        let (id, peer, client) = (i + 1, peers[i], clients[i]);
+        format!(
+            "[node]\nid = {id}\ndata_dir = {data:?}\nthreads = {threads}\n\
+             [cluster]\nnodes = [{members}]\n{sharding}\
+             [listen]\nclients = \"{client}\"\npeers = \"{peer}\"\n\
+             [storage]\nsync = \"{sync}\"\nreserve_bytes = 0\n[log]\nlevel = \"error\"\n"
+        )
+    }
 }
 
 /// Builds our program and says where it is. `REPLICAD_PROGRAM` names another one, which is not built.
@@ -58,35 +117,17 @@ pub fn program() -> Result<PathBuf, String> {
 }
 
 impl System {
-    /// Three nodes of ours that serve. `sync` is what the file of the configuration says in `[storage]`.
+    /// Starts and bootstraps a `replicad` cluster, and waits until every node serves.
     ///
     /// # Errors
-    /// If they do not come to serve.
-    pub fn ours(program: &Path, sync: &str) -> Result<Self, String> {
+    /// If a node does not start serving.
+    pub fn ours(program: &Path, setup: Setup) -> Result<Self, String> {
         let directory = directory()?;
-        let ports = ports(6)?;
-        let (clients, peers) = ports.split_at(3);
-        let nodes: Vec<String> = (0..3)
-            .map(|i| {
-                format!(
-                    "{{ id = {}, address = \"{}\", client = \"{}\" }}",
-                    i + 1,
-                    peers[i],
-                    clients[i]
-                )
-            })
-            .collect();
-        for i in 0..3 {
-            let text = format!(
-                "[node]\nid = {}\ndata_dir = {:?}\n[cluster]\nnodes = [{}]\n\
-                 [listen]\nclients = \"{}\"\npeers = \"{}\"\n\
-                 [storage]\n{sync}\nreserve_bytes = 0\n[log]\nlevel = \"error\"\n",
-                i + 1,
-                directory.path().join(format!("data-{i}")),
-                nodes.join(", "),
-                clients[i],
-                peers[i],
-            );
+        let ports = ports(2 * setup.nodes)?;
+        let (clients, peers) = ports.split_at(setup.nodes);
+        for i in 0..setup.nodes {
+            let data = directory.path().join(format!("data-{i}"));
+            let text = setup.config(i, &data, clients, peers);
             let file = directory.path().join(format!("node-{i}.toml"));
             std::fs::write(file, text).map_err(|error| error.to_string())?;
         }
@@ -114,7 +155,7 @@ impl System {
                 String::from_utf8_lossy(&word.stderr)
             ));
         }
-        for i in 0..3 {
+        for i in 0..setup.nodes {
             system.until_up(i)?;
         }
         Ok(system)
@@ -273,6 +314,12 @@ impl System {
     /// Processor time of all processes so far.
     pub fn cpu(&self) -> Duration {
         self.processes.iter().map(Process::cpu).sum()
+    }
+
+    /// Returns the mean resident memory of the processes, in bytes.
+    pub fn resident_bytes(&self) -> f64 {
+        let total: u64 = self.processes.iter().map(Process::resident_bytes).sum();
+        total as f64 / self.processes.len() as f64
     }
 }
 

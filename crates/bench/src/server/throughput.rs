@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::load::{Load, fill, run};
-use super::systems::System;
+use super::systems::{Setup, System};
 use super::wire::{Wire, Work};
 use crate::report::Report;
 use crate::row::{Row, Target, Unit};
@@ -14,7 +14,22 @@ pub const KEYS: u64 = 100_000;
 pub const VALUE_BYTES: usize = 64;
 
 const ONE: &[&[&str]] = &[&["R.LEVEL", "ONE"]];
-const LINEARIZABLE: &[&[&str]] = &[&["R.LEVEL", "LINEARIZABLE"]];
+pub const LINEARIZABLE: &[&[&str]] = &[&["R.LEVEL", "LINEARIZABLE"]];
+
+/// Returns a closed-loop load on [`KEYS`] small values. The caller sets the duration.
+pub const fn small_requests(work: Work, connections: usize, together: usize) -> Load {
+    Load {
+        connections,
+        together,
+        work,
+        keys: KEYS,
+        value_bytes: VALUE_BYTES,
+        warm_up: Duration::ZERO,
+        counted: Duration::ZERO,
+        period: None,
+        prelude: &[],
+    }
+}
 
 /// A load with its name and what is to be reached.
 struct Scene {
@@ -34,20 +49,9 @@ impl Scene {
         together: usize,
         target: f64,
     ) -> Self {
-        let load = Load {
-            connections,
-            together,
-            work,
-            keys: KEYS,
-            value_bytes: VALUE_BYTES,
-            warm_up: Duration::ZERO,
-            counted: Duration::ZERO,
-            period: None,
-            prelude: &[],
-        };
         Self {
             name,
-            load,
+            load: small_requests(work, connections, together),
             ours: &[],
             target,
         }
@@ -62,7 +66,7 @@ impl Scene {
 /// Compares throughput with `sync = "interval"`: an acknowledged write is in memory on two nodes.
 pub fn in_memory(report: &mut Report, program: &Path) {
     use Work::{Get, Miss, Put};
-    let ours = || System::ours(program, "sync = \"interval\"");
+    let ours = || System::ours(program, Setup::IN_MEMORY);
     let writes = [
         Scene::new("SET, quorum, in memory, 50 connections", Put, 50, 1, 1.0),
         Scene::new(
@@ -98,7 +102,7 @@ pub fn in_memory(report: &mut Report, program: &Path) {
 /// Compares throughput with `sync = "always"`: an acknowledged write is on disk on two nodes.
 pub fn durable(report: &mut Report, program: &Path) {
     use Work::Put;
-    let ours = || System::ours(program, "sync = \"always\"");
+    let ours = || System::ours(program, Setup::ON_DISK);
     let quorum = [
         Scene::new("SET, quorum, on disk, 64 connections", Put, 64, 1, 1.0),
         Scene::new("SET, quorum, on disk, 1 connection", Put, 1, 1, 1.0),
@@ -201,16 +205,8 @@ fn one_run(system: &System, load: &Load) -> Result<Figures, String> {
         let before = system.cpu();
         std::thread::sleep(counted);
         cpu = system.cpu().saturating_sub(before);
-    })?;
-    if outcome.errors > 0 {
-        return Err(format!(
-            "{} of {} were refused",
-            outcome.errors, outcome.operations
-        ));
-    }
-    if outcome.operations == 0 {
-        return Err("nothing was answered".into());
-    }
+    })?
+    .checked()?;
     Ok(Figures([
         outcome.per_second(),
         outcome.within(0.5),
@@ -225,7 +221,7 @@ fn one_run(system: &System, load: &Load) -> Result<Figures, String> {
 /// # Errors
 /// If it does not.
 pub fn until_it_writes(system: &System, patience: Duration) -> Result<(), String> {
-    let mut load = Scene::new("", Work::Put, 1, 1, 0.0).load;
+    let mut load = small_requests(Work::Put, 1, 1);
     load.counted = Duration::from_millis(50);
     let start = Instant::now();
     loop {
