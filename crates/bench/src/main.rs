@@ -1,4 +1,4 @@
-//! Ours beside the crates of others: `cargo bench-peers types|text|store|server`; see `--help`.
+//! Ours beside the crates of others: `cargo bench-peers types|text|store|server|plots`; see `--help`.
 
 #![cfg_attr(
     not(feature = "peers"),
@@ -38,17 +38,22 @@ Runs the data types or the store beside the crates of others, in this process; o
 
 usage: cargo bench-peers types|store|server [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers text --traces <folder> [--quick] [--json] [--only <part of a row's name>]
+       cargo bench-peers plots [--quick] [--only <part of a file name>] [--out <folder>]
+
+`plots` measures the servers and writes latency.svg, keys.svg, nodes.svg and points.csv. It needs
+redis-server and etcd, and memory for three nodes with 10,000,000 keys each.
 
   --traces  the folder with automerge-paper, seph-blog1, rustcode, sveltecomponent and
             friendsforever, each as <name>.json.gz, from https://github.com/josephg/editing-traces
   --quick   fewer repetitions, nothing of 1,000,000 elements, no automerge on long traces
   --json    one object per row, and a last one with the number of rows
-  --only    the rows whose name has this part
+  --only    the rows or plots whose name has this part
+  --out     the folder for the plots; the default is docs/benchmarks in the repository
 ";
 
 fn main() -> ExitCode {
     match run(Arguments::from_env()) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(status) => status,
         Err(error) => {
             eprintln!("{error}\n\n{USAGE}");
             ExitCode::FAILURE
@@ -56,10 +61,10 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(mut arguments: Arguments) -> Fallible<()> {
+fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
     if arguments.contains(["-h", "--help"]) {
         print!("{USAGE}");
-        return Ok(());
+        return Ok(ExitCode::SUCCESS);
     }
     let command = arguments.subcommand()?;
     let options = Options {
@@ -68,9 +73,19 @@ fn run(mut arguments: Arguments) -> Fallible<()> {
         only: arguments.opt_value_from_str("--only")?,
     };
     let traces: Option<PathBuf> = arguments.opt_value_from_str("--traces")?;
+    let out: Option<PathBuf> = arguments.opt_value_from_str("--out")?;
     let rest = arguments.finish();
     if !rest.is_empty() {
         return Err(format!("unknown arguments: {rest:?}").into());
+    }
+    if command.as_deref() == Some("plots") {
+        if options.json || traces.is_some() {
+            return Err("`plots` takes neither --json nor --traces".into());
+        }
+        return Ok(plots(&options, out));
+    }
+    if out.is_some() {
+        return Err("only `plots` takes --out".into());
     }
     let mut report = Report::new(options);
     match (command.as_deref(), traces) {
@@ -97,5 +112,17 @@ fn run(mut arguments: Arguments) -> Fallible<()> {
         (None, _) => return Err("a command is missing".into()),
     }
     report.finish();
-    Ok(())
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs the command `plots`. Its failures are reported without the usage text.
+fn plots(options: &Options, out: Option<PathBuf>) -> ExitCode {
+    let default = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/benchmarks");
+    match server::plots::write(options, &out.unwrap_or_else(|| default.into())) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        }
+    }
 }

@@ -7,8 +7,13 @@ mod large;
 mod load;
 mod memory;
 mod outage;
+#[cfg(feature = "partitions")]
+mod partitions;
+pub mod plots;
+mod preload;
 mod process;
 mod systems;
+mod threads;
 mod throughput;
 #[cfg(feature = "engines")]
 mod transport;
@@ -25,6 +30,9 @@ pub fn rows(report: &mut Report) {
     throughput::in_memory(report, &program);
     throughput::durable(report, &program);
     memory::rows(report, &program);
+    #[cfg(feature = "partitions")]
+    partitions::rows(report);
+    threads::rows(report, &program);
     #[cfg(feature = "engines")]
     commits::rows(report);
     large::rows(report, &program);

@@ -18,14 +18,28 @@ impl Process {
         silent.stderr(Stdio::null()).spawn().map(Self)
     }
 
-    /// Processor time of all its threads so far.
+    /// Returns the CPU time of all threads so far.
     pub fn cpu(&self) -> Duration {
-        let stat = std::fs::read_to_string(self.file("stat")).unwrap_or_default();
-        // The name of the program, in brackets, may hold spaces.
-        let fields = stat.rsplit(')').next().unwrap_or_default();
-        let ticks = fields.split_whitespace().skip(11).take(2);
-        let ticks: u64 = ticks.filter_map(|field| field.parse::<u64>().ok()).sum();
-        Duration::from_millis(ticks * 1000 / TICKS)
+        cpu_time(&std::fs::read_to_string(self.file("stat")).unwrap_or_default())
+    }
+
+    /// Returns the name and the CPU time so far of each thread.
+    pub fn threads(&self) -> io::Result<Vec<(String, Duration)>> {
+        let mut threads = Vec::new();
+        for task in std::fs::read_dir(self.file("task"))? {
+            let task = task?.path();
+            let read = |file| std::fs::read_to_string(task.join(file));
+            // The files are missing if the thread has just exited.
+            if let (Ok(name), Ok(stat)) = (read("comm"), read("stat")) {
+                threads.push((name.trim_end().into(), cpu_time(&stat)));
+            }
+        }
+        Ok(threads)
+    }
+
+    /// Returns whether the process is alive. A process that has exited has no resident memory.
+    pub fn is_running(&self) -> bool {
+        self.resident_bytes() > 0
     }
 
     /// Bytes of memory that it has in use.
@@ -59,4 +73,13 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+/// Returns the sum of the user and system time in the text of a `stat` file of `/proc`.
+fn cpu_time(stat: &str) -> Duration {
+    // The name of the program, in parentheses, may contain spaces.
+    let fields = stat.rsplit(')').next().unwrap_or_default();
+    let ticks = fields.split_whitespace().skip(11).take(2);
+    let ticks: u64 = ticks.filter_map(|field| field.parse::<u64>().ok()).sum();
+    Duration::from_millis(ticks * 1000 / TICKS)
 }

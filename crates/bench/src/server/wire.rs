@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, BytesMut};
+use serde_json::json;
 
 /// Values from this length on are written from where they are.
 const SHARED_BYTES: usize = 16 * 1024;
@@ -90,6 +91,18 @@ fn etcd(is_put: bool, key: &str, value: &[u8]) -> Vec<u8> {
         "POST /v3/kv/{path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}"
     )
     .into_bytes()
+}
+
+/// Returns a request that stores `value` under all `keys` in one etcd transaction.
+///
+/// The request uses HTTP/1.0, so etcd closes the connection at the end of the reply.
+pub fn etcd_transaction(keys: std::ops::Range<u64>, value: &[u8]) -> Vec<u8> {
+    let value = STANDARD.encode(value);
+    let put =
+        |number| json!({ "request_put": { "key": STANDARD.encode(key(number)), "value": value } });
+    let body = json!({ "success": keys.map(put).collect::<Vec<_>>() }).to_string();
+    let length = body.len();
+    format!("POST /v3/kv/txn HTTP/1.0\r\nContent-Length: {length}\r\n\r\n{body}").into_bytes()
 }
 
 /// Counts replies in what is received, and keeps none of it.
