@@ -300,26 +300,25 @@ impl<E: Eq + Clone + Debug + Hash> DotStore for AddWinsSet<E> {
         let is_disjoint = contexts.is_some_and(|(mine, theirs)| !mine.intersects(theirs));
         let counted = if is_disjoint { other.live_digest } else { 0 };
         let mut digest = self.live_digest.wrapping_add(counted);
-        let (adds, lookup, mut changed) = (&mut self.adds, self.lookup.get_mut(), false);
-        let Some(lookup) = lookup else {
-            adds.join(mine, &other.adds, theirs, false, |adds, change| {
-                changed = true;
-                digest = digest_after(digest, adds, &change, is_disjoint);
-            });
-            self.live_digest = digest;
-            return changed;
-        };
-        adds.join(mine, &other.adds, theirs, true, |adds, change| {
+        let (mut lookup, mut changed) = (self.lookup.get_mut(), false);
+        let at_once = lookup.is_some();
+        let mut note = |adds: &DotBlocks<E>, change| {
             changed = true;
             digest = digest_after(digest, adds, &change, is_disjoint);
-            match change {
-                DotChange::Added { at } => lookup.note_added(adds, at),
-                DotChange::Removed { at, value } => {
+            match (&mut lookup, change) {
+                (None, _) => {}
+                (Some(lookup), DotChange::Added { at }) => lookup.note_added(adds, at),
+                (Some(lookup), DotChange::Removed { at, value }) => {
                     let wanted = lookup.wanted(&value);
                     lookup.note_removed(adds, at, &wanted);
                 }
             }
-        });
+        };
+        if !is_disjoint {
+            self.adds
+                .drop_obsolete(&other.adds, theirs, at_once, &mut note);
+        }
+        self.adds.take_news(mine, &other.adds, at_once, &mut note);
         self.live_digest = digest;
         changed
     }
@@ -530,6 +529,24 @@ mod tests {
                 let json = serde_json::to_string(&set).unwrap();
                 prop_assert_eq!(&serde_json::from_str::<AddWinsSet<u8>>(&json).unwrap(), &set);
             }
+        }
+
+        #[test]
+        fn join_of_disjoint_contexts_equals_the_join_of_the_map_of_dot_sets(
+            live in proptest::collection::btree_set(dots(), 0..200),
+            dead in proptest::collection::btree_set(dots(), 0..30),
+            // A large divisor makes a small delta, for which the set keeps its index.
+            divisor in 2_u64..40,
+        ) {
+            let split = |all: &BTreeSet<Dot>| all.iter().partition(|d| d.counter % divisor == 0);
+            let (live, dead): ((BTreeSet<Dot>, _), (BTreeSet<Dot>, _)) = (split(&live), split(&dead));
+            let ((other, other_plain), theirs) = states(&live.0, &dead.0);
+            let ((mut set, mut plain), mine) = states(&live.1, &dead.1);
+            prop_assert!(!mine.intersects(&theirs));
+            check_same(&set, &plain)?;
+            let changed = set.join(&mine, &other, &theirs);
+            prop_assert_eq!(changed, plain.join(&mine, &other_plain, &theirs));
+            check_same(&set, &plain)?;
         }
     }
 

@@ -57,27 +57,25 @@ impl<V> DotBlocks<V> {
         })
     }
 
-    /// Joins `other`, held while knowing `theirs`, into this table, held while knowing `mine`, and
-    /// reports each dot that came, went or changed its value. Removals come first. A dot that is live on
-    /// both sides keeps its value.
+    /// Adds the dots of `other` that are not in `mine`, the causal context of this table, and
+    /// reports each of them. This is the second half of a join, after
+    /// [`drop_obsolete`](Self::drop_obsolete).
     ///
-    /// If `at_once`, each is reported at once, with the table as it then is; otherwise some are reported
-    /// together, after all of them were made, which is faster.
-    pub(crate) fn join(
+    /// With `at_once`, each change is reported before the next one is made. Otherwise the changes
+    /// of a block are reported together, which is faster.
+    pub(crate) fn take_news(
         &mut self,
         mine: &impl Knows,
         other: &Self,
-        theirs: &impl Knows,
         at_once: bool,
-        mut changed: impl FnMut(&Self, DotChange<V>),
+        changed: &mut impl FnMut(&Self, DotChange<V>),
     ) where
         V: Clone,
     {
-        self.drop_obsolete(other, theirs, at_once, &mut changed);
         for writer in &other.writers {
             let position = self.position_or_insert(writer.replica);
             for block in writer.blocks.iter() {
-                self.take_block(position, mine, block, at_once, &mut changed);
+                self.take_block(position, mine, block, at_once, changed);
             }
         }
     }
@@ -97,8 +95,9 @@ impl<V> DotBlocks<V> {
         }
     }
 
-    /// Drops the dots that `theirs` knows and `other` does not hold.
-    fn drop_obsolete(
+    /// Drops the dots that `theirs` knows and `other` does not hold, and reports each of them as
+    /// [`take_news`](Self::take_news) does.
+    pub(crate) fn drop_obsolete(
         &mut self,
         other: &Self,
         theirs: &impl Knows,

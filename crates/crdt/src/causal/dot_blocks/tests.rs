@@ -15,6 +15,21 @@ impl Knows for OneByOne<'_> {
     }
 }
 
+impl DotBlocks<Dot> {
+    /// Runs both halves of a join.
+    fn join(
+        &mut self,
+        mine: &impl Knows,
+        other: &Self,
+        theirs: &impl Knows,
+        at_once: bool,
+        mut changed: impl FnMut(&Self, DotChange<Dot>),
+    ) {
+        self.drop_obsolete(other, theirs, at_once, &mut changed);
+        self.take_news(mine, other, at_once, &mut changed);
+    }
+}
+
 fn dot(replica: u64, counter: u64) -> Dot {
     Dot::new(ReplicaId(replica), counter)
 }
