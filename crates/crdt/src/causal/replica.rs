@@ -202,7 +202,9 @@ impl<S: DotStore> CausalReplica<S> {
     /// store again if its dot was unknown to this replica. The closure's other modifications stay.
     #[doc(alias = "mutate")]
     pub fn change<R>(&mut self, change: impl FnOnce(&mut Edit<'_, S>) -> R) -> Causal<S> {
-        self.apply(None, change).1
+        let mut delta = Causal::default();
+        self.apply(None, &mut delta, change);
+        delta
     }
 
     /// Applies a local change, and returns the result of the closure with the delta.
@@ -211,7 +213,8 @@ impl<S: DotStore> CausalReplica<S> {
         &mut self,
         change: impl FnOnce(&mut Edit<'_, S>) -> R,
     ) -> (R, Causal<S>) {
-        self.apply(None, change)
+        let mut delta = Causal::default();
+        (self.apply(None, &mut delta, change), delta)
     }
 
     /// Copies this handle with its ID. The caller must discard one of the two, with its deltas.
@@ -254,15 +257,19 @@ impl<S: DotStore> CausalReplica<S> {
             let unseen = Box::new(unseen);
             return Err(ReadContextError::TooOld { unseen });
         }
-        Ok(self.apply(Some(seen.context.clone()), change).1)
+        let mut delta = Causal::default();
+        self.apply(Some(seen.context.clone()), &mut delta, change);
+        Ok(delta)
     }
 
+    /// Applies a change and records it in `delta`, which must be empty. A delta is large, so
+    /// returning it with the result would copy it.
     fn apply<R>(
         &mut self,
         seen: Option<CausalContext>,
+        delta: &mut Causal<S>,
         change: impl FnOnce(&mut Edit<'_, S>) -> R,
-    ) -> (R, Causal<S>) {
-        let mut delta = Causal::<S>::default();
+    ) -> R {
         let mut under_way = Change {
             events: Events::new(self.id, self.minted, seen),
             minted: &mut self.minted,
@@ -277,8 +284,7 @@ impl<S: DotStore> CausalReplica<S> {
         ));
         under_way.events.check_minted(&delta.store);
         under_way.is_whole = true;
-        drop(under_way);
-        (result, delta)
+        result
     }
 
     /// Joins a state or a delta from another replica. Returns `true` if this replica's state

@@ -110,12 +110,14 @@ impl ValueIndex {
         hash: u64,
         is_value: impl Fn(Place) -> bool,
     ) -> SmallVec<[Place; 2]> {
-        let first = self.place(hash, is_value);
-        let others = first.and_then(|first| self.others.get(&first));
-        first
-            .into_iter()
-            .chain(others.into_iter().flatten().copied())
-            .collect()
+        let mut places = SmallVec::new();
+        if let Some(first) = self.place(hash, is_value) {
+            places.push(first);
+            if let Some(others) = self.others.get(&first) {
+                places.extend(others.iter().copied());
+            }
+        }
+        places
     }
 
     /// Notes a dot that is live in `blocks` with a value of that hash that has no other.

@@ -132,6 +132,7 @@ impl<K: Ord + Copy, V, const N: usize> SmallMap<K, V, N> {
             Self::List(list) => {
                 match position(list, key) {
                     Ok(i) => list[i].1 = value,
+                    Err(i) if i == list.len() => list.push((key, value)),
                     Err(i) => list.insert(i, (key, value)),
                 }
                 if list.len() > MAX_LIST {
