@@ -124,8 +124,17 @@ impl<K: Ord, V, const MAX: usize> SortedMap<K, V, MAX> {
     where
         K: Borrow<Q>,
     {
+        self.get_key_value(key).map(|(_, value)| value)
+    }
+
+    /// Returns the stored key and the value of `key`, in O(log n) time.
+    pub(crate) fn get_key_value<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
+    where
+        K: Borrow<Q>,
+    {
         let (chunk, at) = self.find(key).ok()?;
-        Some(&self.chunks[chunk].entries[at].1)
+        let (key, value) = &self.chunks[chunk].entries[at];
+        Some((key, value))
     }
 
     /// The entries whose keys lie in `bounds`, in key order; none if the bounds are reversed. O(log n)
@@ -177,15 +186,38 @@ impl<K: Ord, V, const MAX: usize> SortedMap<K, V, MAX> {
     where
         K: Borrow<Q>,
     {
-        let behind = self.chunks.partition_point(|c| c.first.borrow() <= key);
+        let behind = partition_point(&self.chunks, |c| c.first.borrow() <= key);
         let Some(chunk) = behind.checked_sub(1) else {
             return Err((0, 0));
         };
-        let found = self.chunks[chunk]
-            .entries
-            .binary_search_by(|e| e.0.borrow().cmp(key));
-        found.map(|at| (chunk, at)).map_err(|at| (chunk, at))
+        let entries = &self.chunks[chunk].entries;
+        let at = partition_point(entries, |e| e.0.borrow() < key);
+        match entries.get(at) {
+            Some((found, _)) if found.borrow() == key => Ok((chunk, at)),
+            _ => Err((chunk, at)),
+        }
     }
+}
+
+/// Returns the same index as [`slice::partition_point`], but keeps a quarter of the items in each
+/// step.
+///
+/// The three comparisons of a step are independent, so their cache misses overlap. A binary search
+/// waits for each miss in turn.
+#[inline]
+fn partition_point<T>(mut items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
+    let mut skipped = 0;
+    while items.len() >= 8 {
+        let quarter = items.len() / 4;
+        let probe = |n: usize| usize::from(is_before(&items[n * quarter]));
+        let passed = probe(1) + probe(2) + probe(3);
+        skipped += passed * quarter;
+        items = match passed {
+            3 => &items[3 * quarter..],
+            _ => &items[passed * quarter..][..quarter],
+        };
+    }
+    skipped + items.iter().filter(|item| is_before(item)).count()
 }
 
 impl<K: Ord + Clone, V: Clone, const MAX: usize> SortedMap<K, V, MAX> {

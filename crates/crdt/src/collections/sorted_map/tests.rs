@@ -6,7 +6,7 @@ use core::hash::BuildHasher;
 use proptest::prelude::*;
 
 use super::merge::{Fresh, Met, Policy};
-use super::{CHUNK, CHUNK_BYTES, SortedMap};
+use super::{CHUNK, CHUNK_BYTES, SortedMap, partition_point};
 
 const TINY: usize = 4;
 
@@ -431,4 +431,16 @@ fn a_chunk_holds_fewer_entries_where_these_are_large_but_never_a_few_only() {
     assert_eq!(SortedMap::<u64, u64>::LIMIT, CHUNK);
     assert_eq!(SortedMap::<u64, [u64; 7]>::LIMIT, CHUNK_BYTES / 64);
     assert_eq!(SortedMap::<u64, [u64; 999]>::LIMIT, 16);
+}
+
+#[test]
+fn search_by_quarters_agrees_with_binary_search_at_every_length() {
+    let all: Vec<usize> = (0..CHUNK + 50).collect();
+    for items in (0..=all.len()).map(|len| &all[..len]) {
+        for key in 0..=items.len() {
+            let is_before = |item: &usize| *item < key;
+            let expected = items.partition_point(is_before);
+            assert_eq!(partition_point(items, is_before), expected);
+        }
+    }
 }
