@@ -4,7 +4,6 @@ use alloc::borrow::Cow;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
-use core::ops::Bound;
 use smallvec::SmallVec;
 
 use super::error::TOO_DEEP;
@@ -131,9 +130,8 @@ impl<'n> Route<'n> {
         if !matches!(self.node.and_then(Node::head), None | Some(Head::Object)) {
             return Err(self.wrong_type(Head::Object.type_name()));
         }
-        let only = (Bound::Included(key), Bound::Included(key));
         let object = self.node.and_then(Node::object);
-        match object.and_then(|object| object.range::<str, _>(only).next()) {
+        match object.and_then(|object| object.get_key_value(key)) {
             Some((held, child)) => self.enter(Hop::Key(Arc::clone(held)), Some(child)),
             None => self.enter(Hop::Key(key.into()), None),
         }

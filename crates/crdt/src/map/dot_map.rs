@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::fmt::{self, Debug};
 use core::hash::{Hash, Hasher};
-use core::ops::{Bound, RangeBounds};
+use core::ops::RangeBounds;
 
 use crate::causal::dot_store::{live_digest, look_for};
 use crate::causal::edit::Touched;
@@ -100,6 +100,15 @@ impl<K: Ord, S> DotMap<K, S> {
         Q: Ord + ?Sized,
     {
         self.entries.get(key)
+    }
+
+    /// Returns the stored key and the value of `key`, or `None` if the key is absent.
+    pub(crate) fn get_key_value<Q>(&self, key: &Q) -> Option<(&K, &S)>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+    {
+        self.entries.get_key_value(key)
     }
 
     /// Returns `true` if `key` is present, which means that its value has at least one live event.
@@ -251,8 +260,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
             );
         }
         let (map, delta, events) = self.parts();
-        let range = (Bound::Included(key), Bound::Included(key));
-        let Some((owned, value)) = map.entries.range(range).next() else {
+        let Some((owned, value)) = map.get_key_value(key) else {
             return;
         };
         let (owned, mark) = (owned.clone(), events.mark());
