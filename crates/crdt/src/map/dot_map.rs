@@ -440,10 +440,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
 }
 
 fn index<K: Ord + Clone, S: DotStore>(entries: &SortedMap<K, S>) -> KeyIndex<K> {
-    KeyIndex::new(entries.iter().flat_map(|(key, value)| {
-        let live = value.dot_ranges();
-        live.map(move |range| (range, key.clone()))
-    }))
+    KeyIndex::new(entries.iter().map(|(key, value)| (key, value.dot_ranges())))
 }
 
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotStore for DotMap<K, S> {

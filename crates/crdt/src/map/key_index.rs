@@ -25,15 +25,27 @@ pub(crate) struct KeyIndex<K> {
 const MIN_INSERTIONS: usize = 64;
 
 impl<K: Clone + Eq> KeyIndex<K> {
-    pub(crate) fn new(live: impl Iterator<Item = (DotRange, K)>) -> Self {
-        let (runs, insertions_left) = (BTreeMap::new(), usize::MAX);
-        let mut index = Self {
+    /// Builds the index from each key and its live dots.
+    pub(crate) fn new<'a>(
+        entries: impl Iterator<Item = (&'a K, impl Iterator<Item = DotRange>)>,
+    ) -> Self
+    where
+        K: 'a,
+    {
+        let (mut keys, mut live) = (Vec::new(), Vec::new());
+        for (key, ranges) in entries {
+            ranges.for_each(|range| push_run(&mut live, range, keys.len()));
+            keys.push(key);
+        }
+        // Not `collect`, which compiles a sort for each type of key.
+        let mut runs = BTreeMap::new();
+        for (run, key) in sorted_runs(live) {
+            runs.insert(first(run), (run.last, keys[key].clone()));
+        }
+        Self {
+            insertions_left: MIN_INSERTIONS.max(2 * runs.len()),
             runs,
-            insertions_left,
-        };
-        live.for_each(|(range, key)| index.insert(range, key));
-        index.insertions_left = MIN_INSERTIONS.max(2 * index.runs.len());
-        index
+        }
     }
 
     /// Whether so much was inserted that a new index may be much smaller.
@@ -97,6 +109,42 @@ impl<K: Clone + Eq> KeyIndex<K> {
     }
 }
 
+/// A run of dots, and the number of its key.
+type Run = (DotRange, usize);
+
+/// Appends `range`, or extends the last run if `range` continues it under the same key.
+fn push_run(runs: &mut Vec<Run>, range: DotRange, key: usize) {
+    match runs.last_mut() {
+        Some((run, held))
+            if (*held, run.replica) == (key, range.replica)
+                && run.last.checked_add(1) == Some(range.first) =>
+        {
+            run.last = range.last;
+        }
+        _ => runs.push((range, key)),
+    }
+}
+
+/// Sorts runs by dot, and unites adjacent runs of one key.
+///
+/// A valid map has each dot once. If runs do overlap, the run that starts first keeps their dots.
+fn sorted_runs(mut live: Vec<Run>) -> Vec<Run> {
+    live.sort_unstable_by_key(|(range, _)| first(*range));
+    let mut runs: Vec<Run> = Vec::with_capacity(live.len());
+    for (mut range, key) in live {
+        if let Some((run, _)) = runs.last()
+            && run.replica == range.replica
+        {
+            if range.last <= run.last {
+                continue;
+            }
+            range.first = range.first.max(run.last + 1);
+        }
+        push_run(&mut runs, range, key);
+    }
+    runs
+}
+
 const fn first(range: DotRange) -> Dot {
     Dot::new(range.replica, range.first)
 }
@@ -105,6 +153,8 @@ const fn first(range: DotRange) -> Dot {
 mod tests {
     use super::*;
     use crate::ReplicaId;
+    use alloc::collections::BTreeSet;
+    use proptest::prelude::*;
 
     fn run(replica: u64, first: u64, last: u64) -> DotRange {
         let replica = ReplicaId(replica);
@@ -113,6 +163,14 @@ mod tests {
             first,
             last,
         }
+    }
+
+    fn index_of(live: &[(DotRange, char)]) -> KeyIndex<char> {
+        let keys: BTreeSet<char> = live.iter().map(|(_, key)| *key).collect();
+        KeyIndex::new(keys.iter().map(|key| {
+            let own = live.iter().filter(move |(_, held)| held == key);
+            (key, own.map(|(range, _)| *range))
+        }))
     }
 
     fn names(index: &KeyIndex<char>, replica: u64) -> String {
@@ -125,9 +183,41 @@ mod tests {
         (1..=9).map(named).collect()
     }
 
+    proptest! {
+        #[test]
+        fn new_index_equals_one_built_by_ascending_insertions(
+            slots in proptest::collection::vec((1..3_u64, 0..30_u64, 0..2_u64, 0..3_u8), 0..60),
+        ) {
+            // Each slot of two counters has at most one range, which may touch the next slot.
+            let mut taken = BTreeSet::new();
+            let slots = slots.into_iter().filter(|slot| taken.insert((slot.0, slot.1)));
+            let mut live: Vec<_> = slots
+                .map(|(id, n, more, key)| (run(id, 2 * n + 1, 2 * n + 1 + more), char::from(key)))
+                .collect();
+            let built = index_of(&live);
+            live.sort_by_key(|(range, _)| first(*range));
+            let mut inserted = index_of(&[]);
+            for (range, key) in live {
+                inserted.insert(range, key);
+            }
+            prop_assert_eq!(built.runs, inserted.runs);
+        }
+    }
+
+    #[test]
+    fn new_index_of_overlapping_runs_has_one_key_for_each_dot() {
+        let index = index_of(&[
+            (run(1, 4, u64::MAX), 'a'),
+            (run(1, 6, u64::MAX), 'a'),
+            (run(1, 2, 5), 'b'),
+            (run(1, 3, 3), 'c'),
+        ]);
+        assert_eq!(names(&index, 1), ".bbbbaaaa");
+    }
+
     #[test]
     fn runs_are_cut_and_extended() {
-        let mut index = KeyIndex::new([(run(1, 1, 5), 'a'), (run(2, 2, 2), 'b')].into_iter());
+        let mut index = index_of(&[(run(1, 1, 5), 'a'), (run(2, 2, 2), 'b')]);
         index.insert(run(1, 6, 6), 'a');
         assert_eq!(
             (names(&index, 1).as_str(), index.runs.len()),
@@ -144,7 +234,8 @@ mod tests {
 
     #[test]
     fn an_index_wears_out_in_proportion_to_its_size() {
-        let mut index = KeyIndex::new((1..=100).map(|n| (run(1, 2 * n, 2 * n), 'a')));
+        let live: Vec<_> = (1..=100).map(|n| (run(1, 2 * n, 2 * n), 'a')).collect();
+        let mut index = index_of(&live);
         let mut insertions = 0;
         while !index.is_worn() {
             index.insert(run(2, 7, 7), 'b');
