@@ -395,6 +395,10 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         self.entries.alter(key, change, is_kept)
     }
 
+    pub(crate) fn reallocate(&mut self, key: &K, copy: impl FnOnce(&K, &C) -> (K, C)) {
+        self.entries.reallocate(key, copy);
+    }
+
     /// Hashes keys with this seed from now on.
     pub(crate) fn set_hash_seed(&mut self, seed: u64) {
         self.entries.set_seed(seed);

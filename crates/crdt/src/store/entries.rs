@@ -35,7 +35,7 @@ const SPARE: usize = 1024;
 ///
 /// **Cost.** A look-up is O(1). A new key costs a search, O(log n), unless keys come in ascending order; the
 /// hash table doubles now and then, without looking at keys. A clone is O(1); the first write after it copies
-/// a pointer for each 32 entries, and later ones the blocks that they touch. About 30 bytes for each entry
+/// a pointer for each 4 KiB of entries, and later ones the blocks that they touch. About 30 bytes for each entry
 /// beside it.
 pub(super) struct Entries<K, C, const MAX: usize = RUN> {
     slab: Slab<K, C>,
@@ -211,6 +211,20 @@ impl<K: Ord + Clone + Hash, C: Clone, const MAX: usize> Entries<K, C, MAX> {
             self.insert_new(key.clone(), hash, cell);
         }
         result
+    }
+
+    /// Replaces the entry of `key`, if there is one, with the equal entry that `copy` returns.
+    pub(super) fn reallocate(&mut self, key: &K, copy: impl FnOnce(&K, &C) -> (K, C))
+    where
+        C: PartialEq,
+    {
+        let Some(place) = self.place(key, self.hash(key)) else {
+            return;
+        };
+        let held = self.slab.get(place);
+        let (key, cell) = copy(held.0, held.1);
+        assert!((&key, &cell) == held, "the copy differs from the entry");
+        self.slab.replace(place, key, cell);
     }
 
     /// Puts a cell under `key`.

@@ -204,6 +204,18 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         self.map.order_by_bytes(bytes);
     }
 
+    /// Replaces the stored key and cell of `key` with the equal ones that `copy` returns. Does nothing
+    /// if the key has no entry.
+    ///
+    /// Use this to change only where an entry is in memory, for example so that its key and its value
+    /// share one allocation.
+    ///
+    /// # Panics
+    /// If the copy differs from the entry. The replica is unchanged.
+    pub fn reallocate(&mut self, key: &K, copy: impl FnOnce(&K, &C) -> (K, C)) {
+        self.map.reallocate(key, copy);
+    }
+
     /// Returns the underlying map.
     pub const fn map(&self) -> &CausalMap<K, C> {
         &self.map

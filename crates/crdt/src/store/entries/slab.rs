@@ -3,8 +3,9 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// Places in a block. The first write to a block after a snapshot copies it.
-const BLOCK: usize = 32;
+/// The size of a block with its reference counts. Allocators round other sizes up, by as much as a
+/// quarter. The first write to a block after a snapshot copies it.
+const BLOCK_BYTES: usize = 4096;
 
 /// No place: the end of the list of free ones.
 const NONE: u32 = u32::MAX;
@@ -20,7 +21,7 @@ pub(super) struct Slab<K, C> {
     free: u32,
 }
 
-type Block<K, C> = Arc<[Slot<K, C>; BLOCK]>;
+type Block<K, C> = Arc<[Slot<K, C>]>;
 
 #[derive(Clone)]
 enum Slot<K, C> {
@@ -38,19 +39,25 @@ impl<K, C> Default for Slab<K, C> {
     }
 }
 
-const fn split(place: u32) -> (usize, usize) {
-    (place as usize / BLOCK, place as usize % BLOCK)
-}
-
 impl<K, C> Slab<K, C> {
+    /// The number of places in a block.
+    const BLOCK: usize = match (BLOCK_BYTES - 2 * size_of::<usize>()) / size_of::<Slot<K, C>>() {
+        0 => 1,
+        places => places,
+    };
+
+    const fn split(place: u32) -> (usize, usize) {
+        (place as usize / Self::BLOCK, place as usize % Self::BLOCK)
+    }
+
     /// Number of places, free ones included.
     pub(super) fn places(&self) -> usize {
-        self.blocks.len() * BLOCK
+        self.blocks.len() * Self::BLOCK
     }
 
     /// The entry at a place that is held.
     pub(super) fn get(&self, place: u32) -> (&K, &C) {
-        let (block, at) = split(place);
+        let (block, at) = Self::split(place);
         match &self.blocks[block][at] {
             Slot::Held(key, cell) => (key, cell),
             Slot::Free(_) => unreachable!("place {place} is free"),
@@ -60,7 +67,7 @@ impl<K, C> Slab<K, C> {
 
 impl<K: Clone, C: Clone> Slab<K, C> {
     fn slot(&mut self, place: u32) -> &mut Slot<K, C> {
-        let (block, at) = split(place);
+        let (block, at) = Self::split(place);
         &mut Arc::make_mut(&mut Arc::make_mut(&mut self.blocks)[block])[at]
     }
 
@@ -70,6 +77,11 @@ impl<K: Clone, C: Clone> Slab<K, C> {
             Slot::Held(_, cell) => cell,
             Slot::Free(_) => unreachable!("place {place} is free"),
         }
+    }
+
+    /// Replaces the entry at a place that is held.
+    pub(super) fn replace(&mut self, place: u32, key: K, cell: C) {
+        *self.slot(place) = Slot::Held(key, cell);
     }
 
     /// Puts an entry at a free place.
@@ -101,13 +113,10 @@ impl<K: Clone, C: Clone> Slab<K, C> {
     /// Makes places, which are filled in ascending order.
     fn grow(&mut self) {
         let first = self.places();
-        let end = u32::try_from(first + BLOCK).expect("a map has fewer than 2^32 entries");
-        let next = |at: usize| match at + 1 {
-            BLOCK => NONE,
-            next => end - (BLOCK - next) as u32,
-        };
-        let block = core::array::from_fn(|at| Slot::Free(next(at)));
-        Arc::make_mut(&mut self.blocks).push(Arc::new(block));
-        self.free = end - BLOCK as u32;
+        let end = u32::try_from(first + Self::BLOCK).expect("a map has fewer than 2^32 entries");
+        let first = end - Self::BLOCK as u32;
+        let next = (first + 1..end).chain([NONE]);
+        Arc::make_mut(&mut self.blocks).push(next.map(Slot::Free).collect());
+        self.free = first;
     }
 }
