@@ -3,13 +3,16 @@
 
 mod atomic;
 mod audits;
+mod batches;
 mod catching_up;
 mod clocks;
 mod closing;
 mod counting;
 mod deltas;
+mod early_sends;
 mod expiry;
 mod gossiping;
+mod hedging;
 mod identities;
 mod levels;
 mod lies;

@@ -1,5 +1,6 @@
-//! What nodes say to each other.
+//! The messages between the replicas of a partition.
 
+mod batches;
 mod hints;
 mod runs;
 mod values;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 
 use crate::{OperationAnswer, OperationId};
 
+pub(crate) use batches::{BatchKind, batch_dots, batch_kind, extend_batch};
 pub use hints::HintMessage;
 pub use values::{map_values, visit_values};
 
@@ -302,6 +304,21 @@ pub enum Message<C = StoredCell> {
         /// The sender's latest promises: each key with its ballot and the ballot's coordinator.
         fences: Vec<(Bytes, Timestamp, ReplicaId)>,
     },
+    /// Up to 64 [`Message::Write`]s with consecutive dots and without idempotency keys. See
+    /// [`Node::batch_writes`](crate::Node::batch_writes).
+    Writes {
+        /// The dot of the first write.
+        first: Dot,
+        /// The delta of each write.
+        listings: Vec<StoreListing<C>>,
+    },
+    /// Up to 64 [`Message::Acknowledged`]s with consecutive dots, each of which is held itself.
+    Acknowledgements {
+        /// The first acknowledged dot.
+        first: Dot,
+        /// The number of dots.
+        count: u8,
+    },
 }
 
 /// A key, the latest ballot that was promised for it, and the ballot's coordinator.
@@ -383,7 +400,7 @@ impl<C> Message<C> {
             Self::ExtendedSyncAnswer { answer, .. } | Self::Handover { answer, .. } => {
                 &answer.listings
             }
-            Self::TransferAnswer { listings, .. } => listings,
+            Self::TransferAnswer { listings, .. } | Self::Writes { listings, .. } => listings,
             Self::Hint(hint) => hint.listing().map_or(&[], std::slice::from_ref),
             _ => &[],
         }
@@ -402,6 +419,8 @@ impl<C> Message<C> {
                 | Self::Fenced { .. }
                 | Self::ExtendedSyncAnswer { .. }
                 | Self::Handover { .. }
+                | Self::Writes { .. }
+                | Self::Acknowledgements { .. }
         )
     }
 
@@ -423,7 +442,7 @@ impl<C> Message<C> {
             Self::ExtendedSyncAnswer { answer, .. } | Self::Handover { answer, .. } => {
                 &mut answer.listings
             }
-            Self::TransferAnswer { listings, .. } => listings,
+            Self::TransferAnswer { listings, .. } | Self::Writes { listings, .. } => listings,
             Self::Hint(hint) => match hint.listing_mut() {
                 Some(listing) => std::slice::from_mut(Arc::make_mut(listing)),
                 None => &mut [],

@@ -1,5 +1,6 @@
 //! A node: its partitions, and requests for keys that others own.
 
+mod batching;
 mod behind;
 mod copy_pace;
 mod failure;
@@ -82,6 +83,8 @@ pub struct Node<P: Policy = Lww> {
     unmanaged_plans: Vec<RequestId>,
     waiting: Waiting<P>,
     is_watched: bool,
+    is_batching: bool,
+    is_hedging: bool,
     /// The time of the latest request, message or timeout.
     now: Now,
 }
@@ -184,6 +187,11 @@ impl<P: Policy> Node<P> {
         partitions.chain(others.into_iter().flatten()).min()
     }
 
+    /// Returns the number of changed keys that [`take_batches`](Self::take_batches) would encode.
+    pub fn unsaved_keys(&self) -> usize {
+        self.partitions.values().map(Partition::unsaved_keys).sum()
+    }
+
     /// Takes the pending state changes and outputs of all partitions. The driver must make the
     /// changes durable before it sends the outputs.
     pub fn take_ready(&mut self) -> NodeReady<P> {
@@ -235,6 +243,14 @@ impl<P: Policy> Node<P> {
         self.is_watched = is_watched;
         for partition in self.partitions.values_mut() {
             partition.watch_changes(is_watched);
+        }
+    }
+
+    /// Turns hedged reads on or off in every partition. See [`Partition::hedge_reads`].
+    pub fn hedge_reads(&mut self, is_hedging: bool) {
+        self.is_hedging = is_hedging;
+        for partition in self.partitions.values_mut() {
+            partition.hedge_reads(is_hedging);
         }
     }
 

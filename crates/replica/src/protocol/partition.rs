@@ -166,6 +166,18 @@ impl<P: Policy> Partition<P> {
         self.cx.local.watch(is_watched);
     }
 
+    /// Turns hedged reads on or off. They are off by default, and a quorum read then queries all
+    /// replicas.
+    ///
+    /// A hedged read queries only as many replicas as its quorum needs: those that recently replied
+    /// first. It queries the others if no reply has arrived after twice the usual response time, plus
+    /// 2 ms. The guarantees are the same, with fewer messages. Read repair reaches only the queried
+    /// replicas, and anti-entropy updates the others.
+    #[doc(alias = "speculative retry")]
+    pub fn hedge_reads(&mut self, is_hedging: bool) {
+        self.coordinator.hedge_reads(is_hedging);
+    }
+
     /// Takes the set of keys whose visible entry has changed since the previous call.
     ///
     /// The set covers writes through any node, anti-entropy and state transfer. It may include a

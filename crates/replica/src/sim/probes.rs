@@ -189,6 +189,7 @@ fn of_course(course: Course) -> Vec<(&'static str, u64)> {
         live_requests,
         live_retries,
         layouts: _,
+        batched: _,
     } = course;
     vec![
         ("pauses", pauses),

@@ -172,6 +172,9 @@ pub struct Course {
     pub live_retries: u64,
     /// Counts of the events of layout changes.
     pub layouts: LayoutChanges,
+    /// Number of writes and acknowledgements that travelled in a batch with an earlier one. Only
+    /// upgraded nodes batch, and only in runs with a seed of 1,000,000 or more.
+    pub batched: u64,
 }
 
 impl Course {
@@ -187,6 +190,7 @@ impl Course {
             live_requests: self.live_requests + other.live_requests,
             live_retries: self.live_retries + other.live_retries,
             layouts: self.layouts.plus(other.layouts),
+            batched: self.batched + other.batched,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The simulation itself: nodes, a queue of events in virtual time, and the checks after every step.
 
+mod batching;
 mod checks;
 mod lags;
 mod layouts;
@@ -122,6 +123,7 @@ pub struct Simulation<P: Simulated = Lww> {
     paused_ms: u64,
     /// What has waited for nodes that were paused.
     held: u64,
+    batched: u64,
     /// Whether any node has been upgraded, and whether every node is upgraded when it starts.
     is_ever_upgraded: bool,
     starts_upgraded: bool,
@@ -184,6 +186,7 @@ impl<P: Simulated> Simulation<P> {
             past: Vec::new(),
             paused_ms: 0,
             held: 0,
+            batched: 0,
             is_ever_upgraded: false,
             starts_upgraded: false,
             config,
@@ -404,8 +407,9 @@ impl<P: Simulated> Simulation<P> {
     }
 
     fn input(&mut self, node: NodeId, feed: impl FnOnce(&mut Node<P>, Now)) {
-        let now = self.now_of(node);
+        let (now, hedges) = (self.now_of(node), self.batches_and_hedges());
         if let Some(up) = self.nodes.get_mut(&node).and_then(|n| n.node.as_mut()) {
+            up.hedge_reads(hedges);
             feed(up, now);
             self.after_input(node);
         }
@@ -449,6 +453,9 @@ impl<P: Simulated> Simulation<P> {
         self.messages += 1;
         self.bytes += self.note_trace(&(self.now_ms, from, to, &message));
         let arrivals = self.network.arrivals(from, to, &mut self.rng);
+        if arrivals.len() == 1 && self.join_batch((from, to), &message) {
+            return;
+        }
         let mut message = Some(Box::new(message));
         for (i, after_ms) in arrivals.iter().enumerate() {
             let copy = match i + 1 == arrivals.len() {

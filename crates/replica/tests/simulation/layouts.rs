@@ -53,6 +53,15 @@ fn many_seeds_of_every_workload_pass_and_take_the_paths_of_layout_changes() {
     assert_eq!(probes.missing_of_layouts(), Vec::<&str>::new());
 }
 
+/// From this seed on, upgraded nodes batch writes and hedge reads.
+#[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn seeds_with_batches_and_hedged_reads_pass_and_form_batches() {
+    let seeds = (0..6).flat_map(|_| workloads()).zip(1_000_000..);
+    let batched = seeds.map(|(workload, seed)| run(workload, seed).course.batched);
+    assert!(batched.sum::<u64>() > 0);
+}
+
 #[test]
 fn schedule_with_layout_changes_replays_shrinks_and_prints() {
     let removes = |report: &Report| report.course.layouts.nodes_removed > 0;
@@ -93,4 +102,10 @@ fn oracle_finds_a_write_that_a_sole_replica_has_trimmed_from_its_log() {
 #[test]
 fn partition_whose_commit_has_failed_stores_nothing_when_it_learns_of_the_upgrade() {
     run((System::Majority, None), 3721);
+}
+
+#[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn repeated_sloppy_write_below_the_horizon_may_have_an_unknown_outcome() {
+    run((System::Timestamped, None), 1_001_209);
 }

@@ -238,6 +238,15 @@ fn new_kinds_of_message_outcome_and_error_keep_their_bytes() {
         partition: replica::PartitionId(2),
     };
     found.extend([hex(&executed), hex(&errors), hex(&moving)]);
+    let (first, listings) = (
+        Dot::new(ReplicaId(1), 2),
+        new_kinds()[0].listings().to_vec(),
+    );
+    let batches = [
+        Message::Writes { first, listings },
+        Message::Acknowledgements { first, count: 3 },
+    ];
+    found.extend(batches.iter().map(hex));
     assert_eq!(found, frozen()[4..]);
 }
 

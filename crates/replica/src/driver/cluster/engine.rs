@@ -366,6 +366,8 @@ impl<P: Policy> Engine<P> {
 fn is_bulk<C>(message: &Message<C>) -> bool {
     match message {
         Message::Write { .. }
+        | Message::Writes { .. }
+        | Message::Acknowledgements { .. }
         | Message::Repair { .. }
         | Message::Acknowledged { .. }
         | Message::Superseded { .. }

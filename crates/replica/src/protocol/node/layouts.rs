@@ -270,6 +270,7 @@ impl<P: Policy> Node<P> {
             if let Some(mut partition) = Partition::take_seat(config, placing, is_new, random, now)
             {
                 partition.watch_changes(self.is_watched);
+                partition.hedge_reads(self.is_hedging);
                 if layouts.is_upgraded {
                     partition.handle_upgraded();
                 }

@@ -1,5 +1,6 @@
 //! Passing replication messages between the network and the partitions or the stand-in.
 
+use super::batching::OpenBatches;
 use super::{Header, MessageOf, Node, NodeMessage, NodeOutput};
 use crate::{Envelope, HintMessage, Message, NodeId, Now, Output, PartitionId, Policy, State};
 
@@ -48,12 +49,17 @@ impl<P: Policy> Node<P> {
         for (id, partition) in &mut self.partitions {
             partition.take_outputs(&mut taken);
             let header = has_header.then(|| Header::of(partition));
+            let is_batching = self.is_batching && partition.is_upgraded();
+            let mut batches = OpenBatches::default();
             for output in taken.drain(..) {
                 match output {
                     Output::Send { to, envelope } if to == self.config.node => {
                         self.stand_in.handle_message(to, envelope, self.now);
                     }
                     Output::Send { to, envelope } => {
+                        if is_batching && batches.absorb(outputs, to, &envelope, &self.config) {
+                            continue;
+                        }
                         let message = message_of::<P>(*id, header, envelope);
                         outputs.push(NodeOutput::Send { to, message });
                     }

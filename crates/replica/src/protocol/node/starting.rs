@@ -253,6 +253,8 @@ impl<P: Policy> Node<P> {
             layouts: None,
             waiting: Waiting::default(),
             is_watched: false,
+            is_batching: false,
+            is_hedging: false,
             hints: Vec::new(),
             unmanaged_plans: Vec::new(),
             now,

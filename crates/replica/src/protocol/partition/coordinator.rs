@@ -8,6 +8,7 @@ mod ballots;
 mod epochs;
 mod executions;
 mod expiry;
+mod hedging;
 mod jobs;
 mod limits;
 mod operations;
@@ -31,6 +32,7 @@ use super::context::Context;
 use crate::protocol::message::Message;
 use crate::{Command, Config, Level, Met, Operation, Policy, Request, RequestError, RequestId};
 use expiry::Sweep;
+use hedging::Hedging;
 use jobs::{Job, Jobs};
 pub(super) use operations::Operations;
 use pending_reads::{PendingReads, Reader};
@@ -51,6 +53,7 @@ pub(super) struct Coordinator<P: Policy> {
     sweep: Sweep,
     operations: Operations,
     response_time: ResponseTime,
+    hedging: Hedging,
 }
 
 impl<P: Policy> Coordinator<P> {
@@ -60,13 +63,14 @@ impl<P: Policy> Coordinator<P> {
             None => config.operation_memory,
         };
         Self {
-            writes: PendingWrites::default(),
+            writes: PendingWrites::new(random),
             reads: PendingReads::new(random),
             jobs: Jobs::default(),
             catch_ups: CatchUps::default(),
             sweep: Sweep::default(),
             operations: Operations::new(remembered, config.durable),
             response_time: ResponseTime::default(),
+            hedging: Hedging::default(),
         }
     }
 

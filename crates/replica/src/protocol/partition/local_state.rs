@@ -4,6 +4,7 @@ mod deadlines;
 mod history;
 mod journal;
 mod large_values;
+mod packing;
 mod write;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use crdt::{
     CausalContext, Change, Closed, Dot, DotStore as _, Horizon, Interval, Knowledge, Listing,
     MapReplica, ReplicaId, Timestamp,
 };
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use twox_hash::XxHash3_128;
@@ -50,6 +52,7 @@ pub(super) struct LocalState<P: Policy> {
     /// Whether every node understands the messages and formats that version 0.1.0 lacks.
     is_upgraded: bool,
     is_gossip: bool,
+    is_packing: bool,
 }
 
 impl<P: Policy> LocalState<P> {
@@ -65,6 +68,7 @@ impl<P: Policy> LocalState<P> {
             with_steps: BTreeSet::new(),
             is_upgraded: false,
             is_gossip: config.gossip.is_some(),
+            is_packing: packing::packs::<P>(config),
         }
     }
 
@@ -99,6 +103,16 @@ impl<P: Policy> LocalState<P> {
 
     pub(super) fn cell(&self, key: &[u8]) -> Option<&P::Cell> {
         self.replica.map().get(key)
+    }
+
+    /// Loads the entries that `listings` will change into the processor's cache. The cache misses of
+    /// this short loop overlap, and those of separate joins do not.
+    pub(super) fn prefetch(&self, listings: &[StoreListing<P::Cell>]) {
+        for listing in listings {
+            if let Listing::Key(listing) = listing {
+                std::hint::black_box(self.cell(listing.key()));
+            }
+        }
     }
 
     /// Returns a digest of the live events of `key`, including tombstones. It is 0 for no entry.
@@ -137,7 +151,7 @@ impl<P: Policy> LocalState<P> {
     ) -> bool {
         let exceptions = self.knowledge().exception_count();
         let step = self.step_of(listing);
-        let mut untracked = Vec::new();
+        let (mut untracked, mut changed) = (Vec::new(), SmallVec::<[Bytes; 1]>::new());
         let joined = self.replica.join_and_see(listing, |key, change, cell| {
             if let Some(timestamp) = P::time_of(cell) {
                 counters.times_ahead += u64::from(self.clock.observe(timestamp, now).is_err());
@@ -149,6 +163,7 @@ impl<P: Policy> LocalState<P> {
                 if step.is_none() {
                     self.journal.note_key(key);
                 }
+                changed.extend(self.is_packing.then(|| key.clone()));
                 self.deadlines
                     .update::<P>(key, (!cell.is_bottom()).then_some(cell));
                 if change != Change::Hidden {
@@ -162,6 +177,7 @@ impl<P: Policy> LocalState<P> {
         let Ok(joined) = joined else {
             return false;
         };
+        changed.iter().for_each(|key| self.pack(key));
         if let (Some(step), Listing::Key(listing)) = (step, listing) {
             self.record_step(listing.key(), step);
         }
@@ -302,6 +318,10 @@ impl<P: Policy> LocalState<P> {
     /// Records the numbers of the stored deltas that were merged into the restored cell of `key`.
     pub(super) fn note_restored_deltas(&mut self, key: &Bytes, rows: Vec<u64>) {
         self.journal.note_restored(key, rows);
+    }
+
+    pub(super) fn unsaved_keys(&self) -> usize {
+        self.journal.key_count()
     }
 
     /// Takes the record of the changes since the previous call.

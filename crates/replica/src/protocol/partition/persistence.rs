@@ -87,7 +87,7 @@ impl<P: Policy> Partition<P> {
         }
         let has_new_seat = self.lifecycle.is_unsaved();
         let (unsaved, operations) = self.take_unsaved();
-        let mut changes = Vec::new();
+        let mut changes = Vec::with_capacity(unsaved.keys.len() + unsaved.events.len());
         for key in unsaved.keys {
             let cell = self.cx.local.cell(&key);
             let cell = cell.map(|cell| encode(cell, CELL_BYTES + P::weight(cell)));
@@ -116,6 +116,11 @@ impl<P: Policy> Partition<P> {
             changes.push((Table::Meta, SEAT.to_vec(), Some(encode(&seat, 0))));
         }
         (!changes.is_empty()).then_some(WriteBatch { changes })
+    }
+
+    /// Returns the number of changed keys that the next batch would encode.
+    pub(crate) fn unsaved_keys(&self) -> usize {
+        self.cx.local.unsaved_keys()
     }
 
     /// Discards all data, and returns the batch that removes every row of this partition.
@@ -206,7 +211,7 @@ impl<P: Policy> Partition<P> {
         let mut entries = Vec::new();
         storage.scan(Table::Cells, &mut |key, bytes| {
             let cell = deltas.apply(key, decode("cell", bytes)?)?;
-            entries.push((Bytes::copy_from_slice(key), cell));
+            entries.push(self.cx.local.restored_entry(key, cell));
             Ok(())
         })?;
         let rows = deltas.into_rows()?;

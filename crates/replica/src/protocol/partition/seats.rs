@@ -284,6 +284,7 @@ const fn needs_service<C>(message: &Message<C>) -> bool {
     matches!(
         message,
         Message::Write { .. }
+            | Message::Writes { .. }
             | Message::Delta { .. }
             | Message::Read { .. }
             | Message::ReadSince { .. }

@@ -153,6 +153,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         let mut course = self.course;
         course.layouts = course.layouts.plus(simulation.layout_changes());
         course.held = simulation.held_inputs();
+        course.batched = simulation.batched_messages();
         Report {
             seed: self.schedule.seed,
             setting: setting.to_owned(),

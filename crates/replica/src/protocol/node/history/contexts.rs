@@ -84,7 +84,9 @@ pub(super) fn replace_contexts<C: Cell>(message: &mut Message<C>, replace: Repla
         Message::SyncRequest { knowledge, .. } => {
             assign(knowledge, |knowledge| of_knowledge(knowledge, replace));
         }
-        Message::TransferAnswer { listings, .. } => in_listings(listings, replace),
+        Message::TransferAnswer { listings, .. } | Message::Writes { listings, .. } => {
+            in_listings(listings, replace);
+        }
         _ => {
             if let Some(answer) = super::replication::sync_answer(message) {
                 assign(&mut answer.knowledge, |known| of_knowledge(known, replace));

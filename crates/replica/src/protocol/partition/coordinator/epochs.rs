@@ -99,6 +99,7 @@ impl<P: Policy> Coordinator<P> {
         };
         pending.replies.clear();
         pending.refusals.clear();
+        pending.hedge = None;
         let config = &cx.config;
         let round = pending
             .purpose

@@ -5,6 +5,7 @@ use crdt::{CausalContext, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::hedging::Hedge;
 use super::retries::Retry;
 use super::sloppy::SloppyRead;
 use super::write_backs::WriteBack;
@@ -15,7 +16,7 @@ use crate::{Floor, Met, NodeId, OperationId, Policy, RequestId};
 
 /// The reads that this node coordinates, by number.
 ///
-/// A completed read stays until every reachable replica has replied or the deadline has passed, so
+/// A completed read stays until every queried and reachable replica has replied or the deadline has passed, so
 /// that late replicas are repaired too. Replicas may be silent for long, so at most
 /// [`max_pending`](crate::Config::max_pending) completed reads stay.
 #[derive(Debug)]
@@ -53,6 +54,8 @@ pub(super) struct PendingRead<P: Policy> {
     /// so it still counts if its sender loses its data later.
     pub(super) replies: BTreeMap<NodeId, u128>,
     pub(super) sloppy: SloppyRead,
+    /// `None` once all replicas have been queried.
+    pub(super) hedge: Option<Hedge>,
     pub(super) timer: Timer,
 }
 
@@ -159,7 +162,7 @@ impl<P: Policy> PendingReads<P> {
         let read = self.next;
         self.next = read.wrapping_add(1);
         self.incomplete += 1;
-        pending.timer.schedule(&mut self.due_ms);
+        pending.schedule(&mut self.due_ms);
         let query = pending.query(read);
         self.reads.insert(read, pending);
         (read, query)
@@ -230,7 +233,22 @@ impl<P: Policy> PendingRead<P> {
             refusals: BTreeSet::new(),
             replies: BTreeMap::new(),
             sloppy: SloppyRead::default(),
+            hedge: None,
             timer,
+        }
+    }
+
+    /// Returns whether the read has queried `peer`.
+    pub(super) fn has_queried(&self, peer: NodeId) -> bool {
+        let hedge = self.hedge.as_ref();
+        hedge.is_none_or(|hedge| hedge.queried.contains(&peer))
+    }
+
+    /// Lowers `due_ms` to the next time at which a timer of this read fires.
+    pub(super) fn schedule(&self, due_ms: &mut Option<u64>) {
+        self.timer.schedule(due_ms);
+        if let Some(hedge) = self.hedge.as_ref().filter(|_| self.purpose.is_some()) {
+            *due_ms = due_ms.map(|due_ms| due_ms.min(hedge.due_ms));
         }
     }
 

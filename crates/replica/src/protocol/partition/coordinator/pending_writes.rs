@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use crdt::{Dot, ReplicaId, Timestamp};
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,8 +25,8 @@ use crate::{Level, Met, Mode, NodeId, Now, OperationId, RequestId};
 /// latest pending write is reissued, and never a completed one.
 #[derive(Debug)]
 pub(super) struct PendingWrites<W> {
-    /// Boxed, because the map usually has at most one entry, and a tree node has room for eleven.
-    by_key: BTreeMap<Bytes, Box<KeyWrites<W>>>,
+    /// Methods sort what they collect from this map, so that no output depends on the hash.
+    by_key: HashMap<Bytes, Box<KeyWrites<W>>, FixedState>,
     /// The key of each event that may complete requests.
     keys: BTreeMap<Dot, Bytes>,
     count: usize,
@@ -167,25 +169,26 @@ impl<W> Default for KeyWrites<W> {
     }
 }
 
-impl<W> Default for PendingWrites<W> {
-    fn default() -> Self {
+impl<W> PendingWrites<W> {
+    /// Creates an empty table. Clients choose the keys, so they must not know `hash_seed`.
+    pub(super) fn new(hash_seed: u64) -> Self {
         Self {
-            by_key: BTreeMap::new(),
+            by_key: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
             keys: BTreeMap::new(),
             count: 0,
             due_ms: None,
         }
     }
-}
 
-impl<W> PendingWrites<W> {
     pub(super) const fn len(&self) -> usize {
         self.count
     }
 
-    /// Returns the keys that have pending writes.
+    /// Returns the keys that have pending writes, in ascending order.
     pub(super) fn keys(&self) -> Vec<Bytes> {
-        self.by_key.keys().cloned().collect()
+        let mut keys: Vec<_> = self.by_key.keys().cloned().collect();
+        keys.sort_unstable();
+        keys
     }
 
     /// Returns the pending writes of `key`, in the order of their arrival.
@@ -362,6 +365,8 @@ impl<W> PendingWrites<W> {
             expired.extend(has_expired.then(|| key.clone()));
             resend.extend(resends.then(|| key.clone()));
         }
+        expired.sort_unstable();
+        resend.sort_unstable();
         (expired, resend)
     }
 
@@ -393,8 +398,11 @@ impl<W> PendingWrites<W> {
 
     /// Removes all requests, and returns their IDs.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<W> {
-        let all = std::mem::take(self).by_key.into_values();
-        all.flat_map(|writes| writes.requests).map(|r| r.id)
+        let mut all: Vec<_> = self.by_key.drain().collect();
+        all.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+        (self.keys, self.count, self.due_ms) = (BTreeMap::new(), 0, None);
+        let requests = all.into_iter().flat_map(|(_, writes)| writes.requests);
+        requests.map(|request| request.id)
     }
 
     /// Discards the replies of fenced incarnations, and returns their number.
@@ -429,23 +437,23 @@ impl<W> PendingWrites<W> {
         let writes = self.by_key.get_mut(&key)?;
         let attempt = writes.attempts.iter().find(|a| a.dot == dot)?;
         let has_lost = attempt.with_status(EventStatus::Lost) > 0;
-        let (waiting, mut completed) = (&mut writes.requests, Vec::new());
+        let waiting = &mut writes.requests;
+        let mut requests = SmallVec::new();
         let is_complete =
             |r: &PendingWrite<W>| completes(dot, r.dot) && r.needed <= attempt.counted(r);
+        let with_count = |request| {
+            let counted = attempt.counted(&request);
+            (request, counted)
+        };
         while waiting.front().is_some_and(is_complete) {
-            completed.extend(waiting.pop_front());
+            requests.extend(waiting.pop_front().map(with_count));
         }
         if waiting.iter().any(is_complete) {
             let (others, rest): (Vec<_>, Vec<_>) =
                 std::mem::take(waiting).into_iter().partition(is_complete);
             *waiting = rest.into();
-            completed.extend(others);
+            requests.extend(others.into_iter().map(with_count));
         }
-        let with_count = |request| {
-            let counted = attempt.counted(&request);
-            (request, counted)
-        };
-        let requests: SmallVec<[_; 1]> = completed.into_iter().map(with_count).collect();
         self.count -= requests.len();
         self.forget_idle(&key);
         Some(Completed {

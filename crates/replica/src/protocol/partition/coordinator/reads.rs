@@ -45,7 +45,7 @@ impl<P: Policy> Coordinator<P> {
         self.query(cx, purpose, key, needed, (floor, met), timer);
     }
 
-    /// Sends a query for `key` to all other replicas, and waits for `needed` replicas in total.
+    /// Sends a query for `key` to other replicas, and waits for `needed` replicas in total.
     pub(super) fn query(
         &mut self,
         cx: &mut Context<P>,
@@ -64,15 +64,19 @@ impl<P: Policy> Coordinator<P> {
         }
         let is_plain = matches!(purpose, Purpose::Reply(_) | Purpose::Round { .. });
         let is_large = !matches!(purpose, Purpose::Retry(_)) && cx.local.track(&key);
-        let (read, query) = self.reads.insert(PendingRead {
+        let mut pending = PendingRead {
             with_knowledge: !floor.is_bottom() || !is_plain,
             queried_digest: cx.local.live_digest(&key),
             known: is_large.then(|| Arc::new(cx.local.replica().events_of_key(&key))),
             floor,
             met,
             ..PendingRead::new(purpose, key, needed, timer)
-        });
-        for peer in cx.peers().all() {
+        };
+        pending.hedge = self.hedging.choose(cx, &pending, self.response_time);
+        let first = pending.hedge.as_ref().map(|hedge| hedge.queried.clone());
+        let (read, query) = self.reads.insert(pending);
+        let is_first = |peer: &NodeId| first.as_ref().is_none_or(|first| first.contains(peer));
+        for peer in cx.peers().all().filter(is_first) {
             cx.send(peer, query.clone());
         }
         if met.level == Level::Sloppy && needed < cx.config.replication_factor as usize {
@@ -117,6 +121,7 @@ impl<P: Policy> Coordinator<P> {
         // Only the reply that completes the quorum is a sample. Any longer wait has another cause.
         if is_first && pending.replies.len() + 1 == pending.needed {
             self.response_time.record(pending.timer.elapsed_ms(cx.now));
+            self.hedging.note_quorum(cx, pending);
         }
         true
     }
@@ -154,7 +159,7 @@ impl<P: Policy> Coordinator<P> {
     }
 
     /// Carries out the purpose of a read if enough replicas have replied, and repairs those that
-    /// differ. Forgets the read once all reachable replicas have replied.
+    /// differ. Forgets the read once all queried and reachable replicas have replied.
     pub(super) fn finish_read(&mut self, cx: &mut Context<P>, read: u64) {
         let Some(pending) = self.reads.get_mut(read) else {
             return;
@@ -177,7 +182,7 @@ impl<P: Policy> Coordinator<P> {
             Some(Purpose::Reply(_) | Purpose::Write(_) | Purpose::Round { .. }) | None => {}
         }
         repair(cx, pending);
-        let is_silent = |peer| !pending.replies.contains_key(&peer);
+        let is_silent = |peer| !pending.replies.contains_key(&peer) && pending.has_queried(peer);
         let awaits_replies = cx.peers().reachable().any(is_silent);
         let limit = cx.config.max_pending;
         match self.reads.complete(read, awaits_replies, limit) {

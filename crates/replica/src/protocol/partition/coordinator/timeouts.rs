@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use crdt::Dot;
 
+use super::hedging::Hedge;
 use super::pending_reads::Purpose;
 use super::pending_writes::PendingWrite;
 use super::{Context, Coordinator, sessions, sloppy};
@@ -112,7 +113,13 @@ impl<P: Policy> Coordinator<P> {
                 continue;
             }
             let resends = pending.timer.take_resend(cx.now);
-            pending.timer.schedule(&mut due_ms);
+            let is_open = pending.purpose.is_some();
+            let is_due = |hedge: &mut Hedge| is_open && hedge.due_ms <= cx.now.elapsed_ms;
+            if let Some(hedge) = pending.hedge.take_if(is_due).filter(|_| !resends) {
+                let others = cx.peers().all().filter(|it| !hedge.queried.contains(it));
+                others.for_each(|peer| cx.send(peer, pending.query(read)));
+            }
+            pending.schedule(&mut due_ms);
             match &pending.purpose {
                 Some(Purpose::WriteBack(_)) if resends => write_backs.push(read),
                 Some(_) if resends && !pending.refusals.is_empty() => refused.push(read),

@@ -4,7 +4,7 @@ use crdt::{CausalContext, Dot, Listing, OwnerView, ReplicaId, Timestamp};
 use std::sync::Arc;
 
 use super::{Origin, Partition, Query, State};
-use crate::protocol::message::{Message, StoreListing};
+use crate::protocol::message::{Message, StoreListing, batch_dots};
 use crate::{NodeId, OperationId, Policy};
 
 impl<P: Policy> Partition<P> {
@@ -33,6 +33,17 @@ impl<P: Policy> Partition<P> {
                 listing,
                 operations,
             } => self.handle_delta(from, dot, &requires, &listing, &operations),
+            Message::Writes { first, listings } => {
+                cx.local.prefetch(&listings);
+                for (dot, listing) in batch_dots(first, listings.len()).zip(&listings) {
+                    self.handle_write(from, dot, listing, &[]);
+                }
+            }
+            Message::Acknowledgements { first, count } => {
+                for dot in batch_dots(first, count.into()) {
+                    self.coordinator.handle_acknowledged(cx, sender, dot, dot);
+                }
+            }
             Message::ExtendedSyncAnswer {
                 answer,
                 unix_ms,

@@ -35,6 +35,12 @@ impl Journal {
         }
     }
 
+    pub(super) fn key_count(&self) -> usize {
+        self.unsaved
+            .as_ref()
+            .map_or(0, |unsaved| unsaved.keys.len())
+    }
+
     /// Records that the whole cell of `key` must be saved. It replaces the key's stored deltas.
     pub(super) fn note_key(&mut self, key: &Bytes) {
         if let Some(unsaved) = &mut self.unsaved {

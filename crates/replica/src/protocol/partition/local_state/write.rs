@@ -199,6 +199,7 @@ impl<P: Policy> LocalState<P> {
     /// Updates everything that follows a new local event, except the stored cell.
     fn note_written(&mut self, key: &Bytes, listing: &Listing<Bytes, P::Cell>, took_effect: bool) {
         self.digest = None;
+        self.pack(key);
         if P::EXPIRES {
             let cell = self.replica.map().get(key);
             self.deadlines.update::<P>(key, cell);

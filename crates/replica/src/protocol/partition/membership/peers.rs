@@ -82,6 +82,12 @@ impl Peers {
         reachable.map(|(node, _)| *node)
     }
 
+    /// Returns whether `node` is a reachable peer that no failure detector suspects.
+    pub(crate) fn is_responsive(&self, node: NodeId) -> bool {
+        let peer = self.peers.get(&node);
+        peer.is_some_and(|peer| peer.is_reachable && !peer.is_suspected)
+    }
+
     /// Returns whether a peer's reply with entries, or its next part, is probably in flight.
     pub(crate) fn awaits_entries(&self, node: NodeId, now_ms: u64, timeout_ms: u64) -> bool {
         let peer = self.peers.get(&node);

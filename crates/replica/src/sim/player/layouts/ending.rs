@@ -148,6 +148,8 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         let errors = errors.filter(|(_, error)| match error {
             RequestError::Preempted => !is_atomic,
             RequestError::TimestampBelowHorizon { .. } => false,
+            // A node that has sent a sloppy write to two replicas reports that rejection in this way.
+            RequestError::OutcomeUnknown { denied: 0, .. } => self.horizon == 0,
             _ => true,
         });
         errors
