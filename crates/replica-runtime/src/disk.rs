@@ -1,6 +1,6 @@
-//! Disk storage: one file for all data of a node, and the data directory that contains it.
+//! Disk storage: the store with all data of a node, and the data directory that contains it.
 //!
-//! [`Store`] is the file. It commits one batch of changes, across all partitions of both keyspaces,
+//! [`Store`] is one database file and its write-ahead log. It commits one batch of changes, across all partitions of both keyspaces,
 //! in one transaction (group commit). [`SyncPolicy`] determines how much a crash can lose.
 //! [`PartitionStore`] exposes one partition as a [`replica::Storage`], from which a node can be
 //! restored.
@@ -24,11 +24,13 @@
 mod backend;
 mod changes;
 mod create;
+mod database;
 mod engine;
 mod entry;
 mod error;
 mod hold;
 mod journal;
+mod log;
 mod long_values;
 mod metrics;
 mod node_dir;

@@ -1,197 +1,221 @@
-//! Row changes that are buffered in memory.
+//! Row changes: their encoding, and an index that sorts them.
+//!
+//! Encoded changes are a sequence of *parts*. A part is a [`Header`] and its rows, each a key and a
+//! [`Fate`], in postcard format. A later row replaces an earlier one with the same key.
 
 use replica::{PartitionId, Table, WriteBatch};
-use smallvec::SmallVec;
+use serde::{Deserialize, Serialize, Serializer};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use super::Space;
 
-/// The approximate memory overhead of one change, in bytes.
-const CHANGE_BYTES: usize = 96;
-
 /// A table of a partition.
 pub(super) type Place = (Space, PartitionId, Table);
 
-/// The key of a row. A short key is stored inline, so that comparing it follows no pointer.
-pub(super) type RowKey = SmallVec<[u8; 23]>;
+/// The key of a row, and its new value or `None` if the row was removed.
+pub(super) type Change<'c> = (&'c [u8], Option<&'c [u8]>);
 
-/// The changed rows of a table: the new value of each, or `None` if it was removed.
-pub(super) type Rows = BTreeMap<RowKey, Option<Vec<u8>>>;
+/// Encoded changes, in the order in which they were made.
+#[derive(Debug, Default)]
+pub(super) struct Encoded {
+    pub(super) bytes: Vec<u8>,
+    /// The number of rows.
+    pub(super) rows: usize,
+    pub(super) parts: usize,
+}
 
-/// The last change of each row.
-#[derive(Debug, Clone, Default)]
+/// The last change of each row, by table and in key order.
+#[derive(Debug, Default)]
 pub(super) struct Changes {
-    places: BTreeMap<Place, Rows>,
-    bytes: usize,
-    came: usize,
+    bytes: Vec<u8>,
+    tables: BTreeMap<Place, Vec<Row>>,
+}
+
+const PREFIX_BYTES: usize = 23;
+
+/// The position of a row in the encoded changes.
+#[derive(Debug, Clone, Copy)]
+struct Row {
+    /// The first [`PREFIX_BYTES`] of the key, padded with zeros. The last byte is the key's length, up
+    /// to one more than that. Prefixes sort like keys, and only long keys need a look at the row.
+    prefix: [u64; 3],
+    at: usize,
+}
+
+/// The start of a part.
+#[derive(Serialize, Deserialize)]
+struct Header {
+    space: Space,
+    partition: PartitionId,
+    /// The table's index in [`Table::ALL`].
+    table: u8,
+    rows: usize,
+}
+
+/// The change to one row.
+#[derive(Serialize, Deserialize)]
+enum Fate<'c> {
+    Removed,
+    #[serde(borrow)]
+    Put(Raw<'c>),
+    /// The table already has the new value. Only version 0.1.0 writes such rows.
+    InTable,
+}
+
+/// Bytes that serialise as a whole, and not one by one.
+#[derive(Deserialize)]
+struct Raw<'c>(&'c [u8]);
+
+impl Encoded {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.rows == 0
+    }
+
+    pub(super) fn add(&mut self, space: Space, partition: PartitionId, batch: &WriteBatch) {
+        for rows in batch.changes.chunk_by(|a, b| a.0 == b.0) {
+            let table = Table::ALL.iter().position(|table| *table == rows[0].0);
+            self.push(&Header {
+                space,
+                partition,
+                table: table.expect("one of all tables") as u8,
+                rows: rows.len(),
+            });
+            self.parts += 1;
+            for (_, key, value) in rows {
+                let fate = value
+                    .as_deref()
+                    .map_or(Fate::Removed, |it| Fate::Put(Raw(it)));
+                self.push(&(Raw(key), fate));
+            }
+        }
+        self.rows += batch.changes.len();
+    }
+
+    fn push(&mut self, value: &impl Serialize) {
+        let extended = postcard::to_extend(value, std::mem::take(&mut self.bytes));
+        self.bytes = extended.expect("it serialises into memory without fail");
+    }
 }
 
 impl Changes {
-    pub(super) fn is_empty(&self) -> bool {
-        self.places.is_empty()
+    /// Indexes encoded changes, or returns `None` if they are malformed.
+    pub(super) fn new(bytes: Vec<u8>) -> Option<Self> {
+        let (mut tables, mut rest) = (BTreeMap::<Place, Vec<Row>>::new(), &bytes[..]);
+        while !rest.is_empty() {
+            let header: Header;
+            (header, rest) = postcard::take_from_bytes(rest).ok()?;
+            let table = *Table::ALL.get(usize::from(header.table))?;
+            let rows = tables.entry((header.space, header.partition, table));
+            let rows = rows.or_default();
+            for _ in 0..header.rows {
+                let (at, key): (_, Raw<'_>);
+                at = bytes.len() - rest.len();
+                ((key, _), rest) = postcard::take_from_bytes::<(_, Fate<'_>)>(rest).ok()?;
+                let prefix = prefix(key.0);
+                rows.push(Row { prefix, at });
+            }
+        }
+        tables.values_mut().for_each(|rows| keep_last(rows, &bytes));
+        Some(Self { bytes, tables })
     }
 
-    /// Returns the approximate memory use in bytes.
-    pub(super) const fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// Returns the bytes of all changes received, including those that later changes replaced.
-    pub(super) const fn came(&self) -> usize {
-        self.came
-    }
-
+    /// Returns the number of changed rows.
     pub(super) fn len(&self) -> usize {
-        self.places.values().map(BTreeMap::len).sum()
+        self.tables.values().map(Vec::len).sum()
     }
 
     /// Iterates over the tables, each with its changes in key order.
-    pub(super) fn tables(&self) -> impl Iterator<Item = (Place, &Rows)> {
-        self.places.iter().map(|(place, rows)| (*place, rows))
-    }
-
-    pub(super) fn add(&mut self, space: Space, partition: PartitionId, batch: WriteBatch) {
-        for (table, key, value) in batch.changes {
-            self.put((space, partition, table), RowKey::from_slice(&key), value);
-        }
-    }
-
-    pub(super) fn put(&mut self, place: Place, key: RowKey, value: Option<Vec<u8>>) {
-        let size = size(&key, value.as_deref());
-        (self.bytes, self.came) = (self.bytes + size, self.came + size);
-        let key_bytes = key.len();
-        let rows = self.places.entry(place).or_default();
-        if let Some(replaced) = rows.insert(key, value) {
-            self.bytes -= CHANGE_BYTES + key_bytes + replaced.map_or(0, |value| value.len());
-        }
-    }
-
-    /// Adds later changes.
-    pub(super) fn append(&mut self, later: Self) {
-        for (place, rows) in later.places {
-            for (key, value) in rows {
-                self.put(place, key, value);
-            }
-        }
-    }
-
-    /// Discards the change of one row.
-    pub(super) fn forget(&mut self, place: Place, key: &[u8]) {
-        self.came += size(key, None);
-        let rows = self.places.get_mut(&place);
-        if let Some(value) = rows.and_then(|rows| rows.remove(key)) {
-            self.bytes -= size(key, value.as_deref());
-        }
-    }
-
-    /// Removes and returns the changes whose new value has at least `bytes` bytes.
-    pub(super) fn take_large(&mut self, bytes: usize) -> Self {
-        let mut large = Self::default();
-        for (place, rows) in &mut self.places {
-            rows.retain(|key, value| {
-                let is_large = value.as_ref().is_some_and(|value| value.len() >= bytes);
-                if is_large {
-                    self.bytes -= size(key, value.as_deref());
-                    large.put(*place, key.clone(), value.take());
-                }
-                !is_large
+    pub(super) fn tables(&self) -> impl Iterator<Item = (Place, impl Iterator<Item = Change<'_>>)> {
+        self.tables.iter().map(|(place, rows)| {
+            let changes = rows.iter().filter_map(|row| match row.decode(&self.bytes) {
+                (key, Fate::Removed) => Some((key, None)),
+                (key, Fate::Put(value)) => Some((key, Some(value.0))),
+                (_, Fate::InTable) => None,
             });
-        }
-        large
-    }
-
-    /// Removes and returns the first changes, until they add up to `bytes` or none are left.
-    pub(super) fn take_first(&mut self, bytes: usize) -> Self {
-        let mut taken = Self::default();
-        while taken.bytes < bytes
-            && let Some((place, mut rows)) = self.places.pop_first()
-        {
-            let end = rows.iter().find(|(key, value)| {
-                let is_enough = taken.bytes >= bytes;
-                if !is_enough {
-                    taken.bytes += size(key, value.as_deref());
-                }
-                is_enough
-            });
-            if let Some(end) = end.map(|(key, _)| key.clone()) {
-                self.places.insert(place, rows.split_off(&end));
-            }
-            taken.places.insert(place, rows);
-        }
-        self.bytes -= taken.bytes;
-        taken
+            (*place, changes)
+        })
     }
 }
 
-fn size(key: &[u8], value: Option<&[u8]>) -> usize {
-    CHANGE_BYTES + key.len() + value.map_or(0, <[u8]>::len)
+impl From<Encoded> for Changes {
+    fn from(encoded: Encoded) -> Self {
+        Self::new(encoded.bytes).expect("changes that were just encoded")
+    }
+}
+
+impl Row {
+    /// Compares the keys of two rows.
+    fn order(self, other: Self, bytes: &[u8]) -> Ordering {
+        let is_long = usize::from(self.prefix[2] as u8) > PREFIX_BYTES;
+        match self.prefix.cmp(&other.prefix) {
+            Ordering::Equal if is_long => self.decode(bytes).0.cmp(other.decode(bytes).0),
+            order => order,
+        }
+    }
+
+    fn decode(self, bytes: &[u8]) -> (&[u8], Fate<'_>) {
+        let row = postcard::from_bytes::<(Raw<'_>, _)>(&bytes[self.at..]);
+        let (key, fate) = row.expect("an indexed row was decoded before");
+        (key.0, fate)
+    }
+}
+
+impl Serialize for Raw<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0)
+    }
+}
+
+fn prefix(key: &[u8]) -> [u64; 3] {
+    let (mut padded, length) = ([0; PREFIX_BYTES + 1], key.len().min(PREFIX_BYTES));
+    padded[..length].copy_from_slice(&key[..length]);
+    padded[PREFIX_BYTES] = key.len().min(PREFIX_BYTES + 1) as u8;
+    std::array::from_fn(|at| u64::from_be_bytes(padded.as_chunks().0[at]))
+}
+
+/// Sorts rows by key, and keeps the last row of each key.
+fn keep_last(rows: &mut Vec<Row>, bytes: &[u8]) {
+    rows.sort_unstable_by(|a, b| a.order(*b, bytes).then(b.at.cmp(&a.at)));
+    rows.dedup_by(|a, b| a.order(*b, bytes).is_eq());
+    rows.shrink_to_fit();
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
 
-    /// Changes of two tables, and what they hold in order.
-    fn made() -> (Changes, Vec<(Place, u8)>) {
-        let places =
-            [Table::Cells, Table::Log].map(|table| (Space::Strings, PartitionId(1), table));
-        let mut changes = Changes::default();
-        for key in 0..7 {
-            let place = places[usize::from(key > 2)];
-            changes.put(place, RowKey::from_slice(&[key]), Some(vec![0; 50]));
-            changes.put(
-                place,
-                RowKey::from_slice(&[key]),
-                (key != 4).then(|| vec![0; usize::from(key) * 10]),
-            );
+    proptest! {
+        /// The keys have common prefixes and trailing zeros, which the padding must not confuse.
+        #[test]
+        fn index_has_the_last_change_of_each_row_in_key_order(
+            rows in prop::collection::vec((0..2_u32, 0..3_usize, 0..28_usize, 0..2_u8, any::<Option<u8>>()), 0..200),
+        ) {
+            let (mut encoded, mut expected) = (Encoded::default(), BTreeMap::new());
+            for group in rows.chunk_by(|a, b| a.0 == b.0) {
+                let (mut batch, partition) = (WriteBatch::default(), PartitionId(group[0].0));
+                for &(_, table, zeros, last, value) in group {
+                    let key = [vec![0; zeros], vec![last]].concat();
+                    let (table, value) = (Table::ALL[table], value.map(|byte| vec![byte]));
+                    expected.insert(((Space::Types, partition, table), key.clone()), value.clone());
+                    batch.changes.push((table, key, value));
+                }
+                encoded.add(Space::Types, partition, &batch);
+            }
+            let (changes, mut found) = (Changes::from(encoded), Vec::new());
+            for (place, rows) in changes.tables() {
+                found.extend(rows.map(|(key, value)| ((place, key.to_vec()), value.map(<[u8]>::to_vec))));
+            }
+            prop_assert_eq!(found, Vec::from_iter(expected));
         }
-        let rows = (0..7).map(|key| (places[usize::from(key > 2)], key));
-        (changes, rows.collect())
-    }
 
-    fn listed(changes: &Changes) -> Vec<(Place, u8)> {
-        let tables = changes.tables();
-        tables
-            .flat_map(|(place, rows)| rows.keys().map(move |key| (place, key[0])))
-            .collect()
-    }
-
-    #[test]
-    fn the_first_changes_are_taken_in_order_and_no_byte_is_forgotten() {
-        let (changes, rows) = made();
-        let all = changes.bytes();
-        for bytes in 0..all + 2 {
-            let (mut changes, _) = made();
-            let taken = changes.take_first(bytes);
-            assert_eq!([listed(&taken), listed(&changes)].concat(), rows);
-            assert_eq!(taken.bytes() + changes.bytes(), all, "of {bytes}");
-            assert!(taken.bytes() >= bytes.min(all));
-            let last = taken.bytes() - taken.bytes().min(CHANGE_BYTES + 100);
-            assert!(last <= bytes, "one more than enough");
-            assert_eq!(changes.bytes() == 0, changes.is_empty());
+        #[test]
+        fn arbitrary_bytes_are_indexed_or_refused(bytes in prop::collection::vec(0..4_u8, 0..40)) {
+            let length = bytes.len();
+            if let Some(changes) = Changes::new(bytes) {
+                prop_assert!(changes.tables().flat_map(|(_, rows)| rows).count() <= length / 2);
+            }
         }
-    }
-
-    #[test]
-    fn what_came_is_counted_although_it_was_replaced() {
-        let place = (Space::Strings, PartitionId(1), Table::Cells);
-        let mut changes = Changes::default();
-        for _ in 0..10 {
-            changes.put(place, RowKey::from_slice(&[1]), Some(vec![0; 50]));
-        }
-        changes.forget(place, &[1]);
-        assert_eq!(changes.bytes(), 0);
-        assert_eq!(changes.came(), 10 * (CHANGE_BYTES + 51) + CHANGE_BYTES + 1);
-    }
-
-    #[test]
-    fn large_values_are_taken_out_and_what_is_forgotten_takes_no_room() {
-        let (mut changes, rows) = made();
-        let large = changes.take_large(50);
-        assert_eq!(listed(&large), rows[5..]);
-        for (place, key) in &rows {
-            changes.forget(*place, &[*key]);
-        }
-        assert_eq!((changes.bytes(), changes.len()), (0, 0));
     }
 }

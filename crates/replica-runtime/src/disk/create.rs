@@ -5,7 +5,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::engine::guarded_open;
+use super::database::guarded_open;
 use super::record::note_life;
 use super::state::Life;
 use super::{StoreError, StoreOptions};

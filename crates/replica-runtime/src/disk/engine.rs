@@ -1,42 +1,38 @@
-//! The redb database and its transactions, which a store and its partitions share.
+//! An open store: its commits under the sync policy, and its reads.
 
-use redb::WriteTransaction;
-use redb::{Database, ReadableDatabase as _, StorageBackend};
+mod progress;
+mod run;
+
+use redb::{ReadTransaction, StorageBackend};
 use replica::{PartitionId, StorageError, Table, Visitor, WriteBatch};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::thread::JoinHandle;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
-use super::backend::{SwitchedBackend, SyncSwitch};
-use super::changes::Changes;
+use super::changes::{Changes, Encoded};
 use super::create;
+use super::database::{Database, Durability, Writer};
 use super::entry::TableName;
-use super::error::failure;
-use super::hold::Hold;
-use super::journal::Backlog;
+use super::journal::{self, JOURNAL};
+use super::log::{self, EarlierLog, Location, Log};
 use super::page_cache::PageCache;
-use super::panics::caught;
-use super::record::{find_life, put_state};
+use super::record::find_log;
 use super::reserve::Reserve;
-use super::salvage::{Commit, other_version};
 use super::state::Life;
-use super::tables::{ReadError, View, clear};
+use super::tables::{ReadError, View, put_changes};
 use super::{Room, Space, StoreError, StoreMetrics, StoreOptions, SyncPolicy};
+use crate::lock;
+use progress::Progress;
 
-/// The database, its options and the state of the current run.
+/// The database, its log, its options and the state of the current run.
 pub(super) struct Engine {
-    database: Database,
-    medium: Arc<dyn StorageBackend>,
+    database: Arc<Database>,
+    location: Location,
     cache: PageCache,
-    switch: SyncSwitch,
     reserve: Arc<Reserve>,
     progress: Mutex<Progress>,
-    /// The changes that are in the journal but not yet in the tables. Only a writer locks it. Lock
-    /// `progress` first if both are needed.
-    backlog: Mutex<Backlog>,
-    damage: OnceLock<String>,
+    /// Changes only while the database's [`Writer`] is held.
+    front: Mutex<Front>,
     metrics: Mutex<StoreMetrics>,
     pub(super) path: PathBuf,
     pub(super) options: StoreOptions,
@@ -44,81 +40,53 @@ pub(super) struct Engine {
     pub(super) found: Life,
 }
 
-/// The state of the current run.
-#[derive(Debug, Default)]
-struct Progress {
-    started: bool,
-    /// Whether a commit has failed, so that the state on disk is unknown.
-    failed: bool,
-    /// Whether some commit is neither synced nor being synced.
-    is_unsynced: bool,
-    /// Commits that have not been passed to redb yet. Only the interval policy buffers commits.
-    waiting: Changes,
-    /// The background thread that writes earlier commits.
-    writing: Option<JoinHandle<Result<(), StorageError>>>,
-}
-
-impl Progress {
-    fn check(&self) -> Result<(), StorageError> {
-        if !self.failed {
-            return Ok(());
-        }
-        let cause =
-            "the store has failed or was closed, and accepts no writes until it is reopened";
-        Err(StorageError::new("writing to the store", cause))
-    }
+/// The place of the commits that the tables lack.
+#[derive(Clone)]
+enum Front {
+    /// The commits that the last run has left, and their log unless they are from a journal.
+    LeftOver(Arc<Changes>, Option<EarlierLog>),
+    /// The journal, which has this many bytes of changes.
+    Journal(usize),
+    Log(Arc<Log>),
 }
 
 impl Engine {
     pub(super) fn open(
         path: &Path,
-        medium: impl StorageBackend,
+        (medium, location): (Arc<dyn StorageBackend>, Location),
         cache: PageCache,
         reserve: Reserve,
         options: StoreOptions,
     ) -> Result<Self, StoreError> {
         cache.reload().map_err(|e| StoreError::io(path, e))?;
-        let length = medium.len().map_err(|e| StoreError::io(path, e))?;
-        // redb closes the medium when it refuses the file.
-        let version = other_version(&medium);
-        let (switch, hold) = (SyncSwitch::new(true), Hold::new(length));
-        let medium: Arc<dyn StorageBackend> = Arc::new(medium);
         let reserve = Arc::new(reserve);
-        let backend = SwitchedBackend {
-            medium: Arc::clone(&medium),
-            switch: switch.clone(),
-            hold: hold.clone(),
-            reserve: Arc::clone(&reserve),
+        let read_front = |transaction: &ReadTransaction, life| {
+            let (changes, earlier) = match find_log(transaction)? {
+                Some(state) => {
+                    let (changes, end) = location.recover(state)?;
+                    let may_have_gaps = life == Life::RunningUnsynced;
+                    (
+                        changes,
+                        Some(EarlierLog {
+                            state,
+                            end,
+                            may_have_gaps,
+                        }),
+                    )
+                }
+                None => (journal::read(transaction)?, None),
+            };
+            Ok(Front::LeftOver(Arc::new(log::decode(changes)?), earlier))
         };
-        // After an unclean shutdown, redb checks every page while it opens the file.
-        let was_checked = Arc::new(AtomicBool::new(false));
-        let note = Arc::clone(&was_checked);
-        let mut builder = Database::builder();
-        builder
-            .set_cache_size(options.cache_bytes)
-            .set_repair_callback(move |_| note.store(true, Ordering::Relaxed));
-        let mut database = guarded_open(path, || {
-            builder
-                .create_with_backend(backend)
-                .map_err(|e| StoreError::opening(path, e).unless_of_version(version))
-        })?;
-        if !was_checked.load(Ordering::Relaxed) {
-            guarded_open(path, || check_pages(&mut database, path))?;
-        }
-        let found = guarded_open(path, || find_life(&database, path, options.owner))?;
-        let backlog = guarded_open(path, || read_journal(&database, path))?;
-        reserve
-            .make_room(0, || hold.release(&*medium))
-            .map_err(|e| StoreError::io(path, e))?;
+        let (database, found, front) =
+            Database::open(path, medium, &reserve, &options, read_front)?;
         Ok(Self {
-            database,
-            medium,
+            database: Arc::new(database),
+            location,
             cache,
-            switch,
             reserve,
             progress: Mutex::default(),
-            backlog: Mutex::new(backlog),
-            damage: OnceLock::new(),
+            front: Mutex::new(front),
             metrics: Mutex::default(),
             path: path.to_owned(),
             options,
@@ -126,64 +94,15 @@ impl Engine {
         })
     }
 
-    pub(super) fn start(
-        &self,
-        batches: &[(Space, PartitionId, WriteBatch)],
-        clears: bool,
-    ) -> Result<(), StorageError> {
-        let mut progress = self.progress();
-        if progress.started {
-            return Err(StorageError::new(
-                "starting a run",
-                "the run was already started",
-            ));
-        }
-        let life = Life::running(self.options.policy);
-        let mut first = Changes::default();
-        for (space, partition, batch) in batches {
-            first.add(*space, *partition, batch.clone());
-        }
-        self.write(&mut progress, true, |transaction, backlog| {
-            if clears {
-                clear(transaction)?;
-                *backlog = Backlog::default();
-            }
-            put_state(transaction, self.options.owner, life)?;
-            backlog.write(transaction, first, self.options.waiting_bytes)
-        })?;
-        progress.started = true;
-        Ok(())
-    }
-
     pub(super) fn commit(
         &self,
         batches: impl IntoIterator<Item = (Space, PartitionId, WriteBatch)>,
     ) -> Result<(), StorageError> {
-        let mut progress = self.progress();
-        if !progress.started {
-            return Err(StorageError::new("commit", "the run was not started"));
-        }
-        self.reap(&mut progress, false)?;
-        progress.check()?;
-        for (space, partition, batch) in batches {
-            progress.waiting.add(space, partition, batch);
-        }
-        if progress.waiting.is_empty() {
-            return Ok(());
-        }
-        let syncs = match self.options.policy {
-            SyncPolicy::Interval(_) => return self.settle_if_full(&mut progress),
-            policy => policy == SyncPolicy::Always,
-        };
-        let changes = std::mem::take(&mut progress.waiting);
-        self.write_down(&mut progress, syncs, changes)
-    }
-
-    fn settle_if_full(&self, progress: &mut Progress) -> Result<(), StorageError> {
-        progress.is_unsynced = true;
-        match progress.waiting.bytes() > self.options.waiting_bytes {
-            true => self.settle(progress),
-            false => Ok(()),
+        let mut progress = lock(&self.progress);
+        progress.add(batches)?;
+        match self.options.policy {
+            SyncPolicy::Interval(_) => self.settle_if_full(&mut progress),
+            SyncPolicy::Always | SyncPolicy::None => self.settle(&mut progress),
         }
     }
 
@@ -194,19 +113,26 @@ impl Engine {
         }
         match self.progress.try_lock() {
             // One batch is much smaller than the buffer.
-            Ok(progress) => progress.waiting.bytes() > self.options.waiting_bytes / 2,
+            Ok(progress) => progress.waiting.bytes.len() > self.options.waiting_bytes / 2,
             // A reader that holds the lock first syncs the buffered commits.
             Err(_) => true,
         }
     }
 
     pub(super) fn sync(&self) -> Result<(), StorageError> {
-        let mut progress = self.progress();
+        let mut progress = lock(&self.progress);
         progress.check()?;
-        match progress.is_unsynced {
-            true => self.settle(&mut progress),
-            false => self.reap(&mut progress, true),
+        self.settle(&mut progress)?;
+        if !std::mem::take(&mut progress.is_unsynced) {
+            return Ok(());
         }
+        progress.attempt(|| match self.log() {
+            Some(log) => log.sync(),
+            None => self
+                .database
+                .writer()
+                .transact(Durability::Synced, |_| Ok(())),
+        })
     }
 
     /// Commits the changes, and starts to sync all commits in a background thread unless one is
@@ -215,151 +141,110 @@ impl Engine {
         self: &Arc<Self>,
         batches: impl IntoIterator<Item = (Space, PartitionId, WriteBatch)>,
     ) -> Result<(), StorageError> {
-        let mut progress = self.progress();
-        self.reap(&mut progress, false)?;
-        progress.check()?;
-        for (space, partition, batch) in batches {
-            progress.waiting.add(space, partition, batch);
-        }
+        let mut progress = lock(&self.progress);
+        progress.add(batches)?;
         if progress.waiting.is_empty() {
             return Ok(());
         }
         if progress.writing.is_some() {
             return self.settle_if_full(&mut progress);
         }
-        let waiting = std::mem::take(&mut progress.waiting);
-        progress.is_unsynced = false;
-        let engine = Arc::clone(self);
-        let limit = self.options.waiting_bytes;
-        let write = move || {
-            engine.transact(true, |transaction, backlog| {
-                backlog.write(transaction, waiting, limit)
-            })
-        };
-        let thread = std::thread::Builder::new()
-            .name("store".into())
-            .spawn(write);
-        match thread {
-            Ok(thread) => progress.writing = Some(thread),
-            Err(error) => {
-                progress.failed = true;
-                return Err(StorageError::new("starting a thread", error));
-            }
-        }
+        let (engine, waiting) = (Arc::clone(self), std::mem::take(&mut progress.waiting));
+        let thread = std::thread::Builder::new().name("store".into());
+        let thread = thread.spawn(move || engine.write(waiting, true));
+        progress.failed = thread.is_err();
+        progress.writing = Some(thread.map_err(|e| StorageError::new("starting a thread", e))?);
         Ok(())
     }
 
-    /// Waits for the background thread when the store is dropped. Buffered commits are discarded.
+    /// Waits for the background threads when the store is dropped. Buffered commits are discarded.
     pub(super) fn wait(&self) {
+        let mut progress = lock(&self.progress);
         // A caller that drops a store without closing it does not want the result.
-        let _result = self.reap(&mut self.progress(), true);
+        let _result = progress.reap(true);
+        self.log().inspect(|log| log.join());
     }
 
-    /// Makes the buffered commits durable.
+    fn settle_if_full(&self, progress: &mut Progress) -> Result<(), StorageError> {
+        match progress.waiting.bytes.len() > self.options.waiting_bytes {
+            true => self.settle(progress),
+            false => Ok(()),
+        }
+    }
+
+    /// Writes the waiting commits, and syncs them unless the policy never syncs.
     fn settle(&self, progress: &mut Progress) -> Result<(), StorageError> {
-        self.reap(progress, true)?;
+        progress.reap(true)?;
         let waiting = std::mem::take(&mut progress.waiting);
-        self.write_down(progress, true, waiting)
+        if waiting.is_empty() {
+            return Ok(());
+        }
+        let syncs = self.options.policy != SyncPolicy::None;
+        progress.is_unsynced = !syncs;
+        progress.attempt(|| self.write(waiting, syncs))
     }
 
-    fn write_down(
-        &self,
-        progress: &mut Progress,
-        syncs: bool,
-        changes: Changes,
-    ) -> Result<(), StorageError> {
-        let limit = self.options.waiting_bytes;
-        self.write(progress, syncs, |transaction, backlog| {
-            backlog.write(transaction, changes, limit)
+    /// Writes one commit: to the log or the journal if it fits, and otherwise to the tables.
+    fn write(&self, changes: Encoded, syncs: bool) -> Result<(), StorageError> {
+        self.counted(changes, syncs, |changes| match self.log() {
+            Some(log) if log.fits(changes.bytes.len()) => log.append(&changes.bytes, syncs),
+            Some(log) => {
+                log.checkpoint()?;
+                let writer = self.database.writer();
+                writer.transact(Durability::Confirmed, |it| put_changes(it, &changes.into()))
+            }
+            None if syncs => self.write_without_log(changes, Durability::Synced),
+            None => self.write_without_log(changes, Durability::Unsynced),
         })
     }
 
-    /// Collects the result of the background thread if it has finished, or waits for it if `waits`
-    /// is set.
-    fn reap(&self, progress: &mut Progress, waits: bool) -> Result<(), StorageError> {
-        let writing = progress
-            .writing
-            .take_if(|thread| waits || thread.is_finished());
-        let Some(thread) = writing else {
-            return Ok(());
-        };
-        let written = thread.join();
-        let damaged = |_| {
-            Err(StorageError::new(
-                "writing to the store",
-                "the writer thread panicked",
-            ))
-        };
-        let written = written.unwrap_or_else(damaged);
-        progress.failed |= written.is_err();
-        written
+    fn write_without_log(
+        &self,
+        changes: Encoded,
+        durability: Durability,
+    ) -> Result<(), StorageError> {
+        let writer = self.database.writer();
+        let is_large = changes.bytes.len() > journal::MAX_ROW_BYTES;
+        if is_large || self.journal_bytes() >= journal::MAX_BYTES {
+            self.apply_journal(&writer)?;
+        }
+        if is_large {
+            return writer.transact(durability, |it| put_changes(it, &changes.into()));
+        }
+        writer.transact(durability, |it| journal::append(it, &changes))?;
+        let bytes = self.journal_bytes() + changes.bytes.len();
+        *lock(&self.front) = Front::Journal(bytes);
+        Ok(())
     }
 
-    pub(super) fn close(&self) -> Result<(), StorageError> {
-        let mut progress = self.progress();
-        if !progress.started {
+    /// Moves the commits of this run from the journal to the tables.
+    fn apply_journal(&self, writer: &Writer<'_>) -> Result<(), StorageError> {
+        if self.journal_bytes() == 0 {
             return Ok(());
         }
-        self.reap(&mut progress, true)?;
-        let waiting = std::mem::take(&mut progress.waiting);
-        let closed = self.write(&mut progress, true, |transaction, backlog| {
-            put_state(transaction, self.options.owner, Life::Closed)?;
-            backlog.write(transaction, waiting, self.options.waiting_bytes)
-        });
-        if closed.is_ok() && self.room() == Room::Enough {
-            // Empty the journal: a journal page that decays while the store is closed would lose
-            // every partition. If the disk is full, the journal can stay, because it holds the same
-            // data.
-            let _tidied = self.write(&mut progress, true, |transaction, backlog| {
-                backlog.carry_all(transaction)
-            });
-        }
-        // Remaining partition handles must not commit after this.
-        progress.failed = true;
-        closed
+        let read = || log::decode(journal::read(&writer.begin_read()?)?);
+        writer.apply_in_steps(&self.database.checked(read)?, &mut |_| ())?;
+        writer.transact(Durability::Synced, |it| {
+            Ok(it.delete_table(JOURNAL).map(drop)?)
+        })?;
+        *lock(&self.front) = Front::Journal(0);
+        Ok(())
     }
 
-    /// Runs one write transaction. `change` returns the number of changed entries. If `syncs` is
-    /// set, the transaction is durable on return.
-    fn write(
+    /// Runs a commit, and adds it to the metrics.
+    fn counted(
         &self,
-        progress: &mut Progress,
+        changes: Encoded,
         syncs: bool,
-        change: impl FnOnce(&WriteTransaction, &mut Backlog) -> Result<usize, redb::Error>,
+        commit: impl FnOnce(Encoded) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        progress.check()?;
-        let written = self.transact(syncs, change);
-        progress.failed = written.is_err();
-        progress.is_unsynced = !syncs;
-        written
-    }
-
-    fn transact(
-        &self,
-        syncs: bool,
-        change: impl FnOnce(&WriteTransaction, &mut Backlog) -> Result<usize, redb::Error>,
-    ) -> Result<(), StorageError> {
-        let begun = Instant::now();
-        let mut backlog = self.backlog();
-        self.switch.set(syncs);
-        let written = guarded("writing to the store", || {
-            let write = || -> Result<usize, redb::Error> {
-                let transaction = self.database.begin_write()?;
-                let changes = change(&transaction, &mut backlog)?;
-                transaction.commit()?;
-                Ok(changes)
-            };
-            write().map_err(|e| failure("writing to the store", &self.path, e))
-        });
-        // Sync the writes that redb makes when it closes.
-        self.switch.set(true);
-        match &written {
-            Ok(changes) => self
-                .metrics()
-                .count_commit(begun.elapsed(), *changes, syncs),
+        let (begun, rows) = (Instant::now(), changes.rows);
+        let written = commit(changes);
+        match written {
+            Ok(()) => self.metrics().count_commit(begun.elapsed(), rows, syncs),
             Err(_) => self.metrics().commits_failed += 1,
         }
-        written.map(drop)
+        written
     }
 
     pub(super) fn scan(
@@ -371,59 +256,41 @@ impl Engine {
     }
 
     pub(super) fn verify(&self) -> Result<(), StorageError> {
-        let reloaded = self.cache.reload();
-        reloaded.map_err(|e| failure("syncing the store", &self.path, e))?;
-        let newest = || Commit::newest(&self.medium);
-        self.read_beside(newest, |_, commit| commit?.check())
+        let reloaded = self.cache.reload().and_then(|()| self.location.reload());
+        reloaded.map_err(|e| self.database.failure("syncing the store", e))?;
+        self.read_beside(|writer| writer.newest_commit(), |_, commit| commit.check())
     }
 
-    /// Reads all committed data in one transaction, and records any corruption. It writes only the
+    /// Reads all committed data as of one moment, and records any corruption. It writes only the
     /// commits that wait for a sync, and does not block further commits.
     pub(super) fn read<T>(
         &self,
         read: impl FnOnce(&View) -> Result<T, ReadError>,
     ) -> Result<T, StorageError> {
-        self.read_beside(|| (), |view, ()| read(view))
+        self.read_beside(|_| Ok(()), |view, ()| read(view))
     }
 
-    /// Reads like `read`, and also calls `look` when the transaction begins. At that point, the
-    /// transaction sees the newest commit on the backend.
+    /// Reads like `read`, and also calls `look` while the view has the newest commit on the backend.
     fn read_beside<M, T>(
         &self,
-        look: impl FnOnce() -> M,
+        look: impl FnOnce(&Writer<'_>) -> Result<M, ReadError>,
         read: impl FnOnce(&View, M) -> Result<T, ReadError>,
     ) -> Result<T, StorageError> {
-        let mut progress = self.progress();
+        let mut progress = lock(&self.progress);
         if !progress.failed {
-            self.reap(&mut progress, true)?;
-            if !progress.waiting.is_empty() {
-                self.settle(&mut progress)?;
-            }
+            self.settle(&mut progress)?;
         }
-        // Start-up reads each table separately, so reuse the journal that was already read.
-        let as_read = (!progress.started && !progress.failed).then(|| self.backlog().as_read());
-        let (transaction, found) = (self.database.begin_read(), look());
         drop(progress);
-        let view = || {
-            let transaction = transaction?;
-            let later = match as_read {
-                Some(later) => later,
-                None => Backlog::read(&transaction)?.as_read(),
+        self.database.checked(|| {
+            let writer = self.database.writer();
+            let (transaction, found) = (writer.begin_read()?, look(&writer)?);
+            let later = match self.front() {
+                Front::LeftOver(changes, _) => changes,
+                Front::Journal(_) => Arc::new(log::decode(journal::read(&transaction)?)?),
+                Front::Log(log) => Arc::new(log::decode(log.unapplied(&writer)?)?),
             };
+            drop(writer);
             read(&View { transaction, later }, found)
-        };
-        let result = caught(view).unwrap_or_else(|cause| Err(ReadError::Damaged(gave_up(&cause))));
-        result.map_err(|error| match error {
-            ReadError::Damaged(cause) => {
-                let cause = self.damage.get_or_init(|| cause);
-                failure(
-                    "reading the store",
-                    &self.path,
-                    format!("the store is corrupt: {cause}"),
-                )
-            }
-            ReadError::Engine(error) => failure("reading the store", &self.path, error),
-            ReadError::Visitor(error) => error,
         })
     }
 
@@ -446,72 +313,33 @@ impl Engine {
     }
 
     pub(super) fn compact(&mut self) -> Result<(), StoreError> {
-        let (path, database) = (&self.path, &mut self.database);
-        guarded_open(path, || {
-            database
-                .compact()
-                .map(drop)
-                .map_err(|e| StoreError::engine(path, e.into()))
-        })
+        let database = Arc::get_mut(&mut self.database);
+        database.expect("no log was started").compact()
     }
 
     pub(super) fn damage(&self) -> Option<&str> {
-        self.damage.get().map(String::as_str)
+        self.database.damage()
     }
 
     pub(super) fn metrics(&self) -> MutexGuard<'_, StoreMetrics> {
-        self.metrics.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.metrics)
     }
 
-    fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    fn front(&self) -> Front {
+        lock(&self.front).clone()
     }
 
-    fn backlog(&self) -> MutexGuard<'_, Backlog> {
-        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
+    fn journal_bytes(&self) -> usize {
+        match *lock(&self.front) {
+            Front::Journal(bytes) => bytes,
+            Front::LeftOver(..) | Front::Log(_) => 0,
+        }
     }
-}
 
-fn read_journal(database: &Database, path: &Path) -> Result<Backlog, StoreError> {
-    let transaction = database.begin_read();
-    let transaction = transaction.map_err(|e| StoreError::engine(path, e.into()))?;
-    Backlog::read(&transaction).map_err(|error| match error {
-        ReadError::Damaged(cause) => StoreError::damaged(path, cause),
-        ReadError::Engine(error) => StoreError::engine(path, error),
-        ReadError::Visitor(error) => StoreError::damaged(path, error.to_string()),
-    })
-}
-
-fn check_pages(database: &mut Database, path: &Path) -> Result<(), StoreError> {
-    match database.check_integrity() {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(StoreError::damaged(
-            path,
-            "pages and checksums do not match",
-        )),
-        Err(error) => Err(StoreError::opening(path, error)),
+    fn log(&self) -> Option<Arc<Log>> {
+        match self.front() {
+            Front::Log(log) => Some(log),
+            Front::LeftOver(..) | Front::Journal(_) => None,
+        }
     }
-}
-
-/// Runs an operation that opens a possibly corrupt file. redb asserts some invariants of its pages.
-/// A file that violates one must cause an error and must not end the process.
-pub(super) fn guarded_open<T>(
-    path: &Path,
-    open: impl FnOnce() -> Result<T, StoreError>,
-) -> Result<T, StoreError> {
-    caught(open).unwrap_or_else(|cause| Err(StoreError::damaged(path, gave_up(&cause))))
-}
-
-fn guarded<T>(
-    operation: &'static str,
-    work: impl FnOnce() -> Result<T, StorageError>,
-) -> Result<T, StorageError> {
-    caught(work).unwrap_or_else(|cause| {
-        let damaged = format!("the store is corrupt: {}", gave_up(&cause));
-        Err(StorageError::new(operation, damaged))
-    })
-}
-
-fn gave_up(cause: &str) -> String {
-    format!("the storage engine panicked ({cause})")
 }

@@ -56,8 +56,8 @@ pub struct StoreOptions {
     pub policy: SyncPolicy,
     /// The size of the file cache in bytes, in addition to the operating system's page cache.
     pub cache_bytes: usize,
-    /// The bytes of commits that are buffered in memory before they move from the journal to their
-    /// tables. Up to twice this amount can be buffered.
+    /// The size of the [log](super::Store::start_log) in bytes, between 64 KiB and 8 GiB. A checkpoint
+    /// reads a quarter to a half of it into memory.
     ///
     /// Under [`SyncPolicy::Interval`], it also limits the commits that wait for a sync. Above the
     /// limit, a commit waits until all of them are on disk.
@@ -93,18 +93,17 @@ pub struct StoreSettings {
     pub policy: SyncPolicy,
     /// The size of the file cache in bytes.
     pub cache_bytes: usize,
-    /// The bytes of commits that may wait in memory.
+    /// The size of the log, and the bytes of commits that may wait in memory for a sync.
     pub waiting_bytes: usize,
     /// The free disk space in bytes below which the node rejects writes.
     pub reserve_bytes: u64,
 }
 
 impl StoreSettings {
-    /// Syncs every commit, with 64 MiB of cache, 64 MiB of waiting commits and a reserve of 256
-    /// MiB.
+    /// Syncs every commit, with 4 MiB of cache, a log of 64 MiB and a reserve of 256 MiB.
     pub const DEFAULT: Self = Self {
         policy: SyncPolicy::Always,
-        cache_bytes: 64 << 20,
+        cache_bytes: 4 << 20,
         waiting_bytes: 64 << 20,
         reserve_bytes: 256 << 20,
     };

@@ -1,11 +1,16 @@
 //! The store's state record, which has a table of its own.
 
-use redb::{Database, ReadableDatabase as _, TableDefinition, TableError, WriteTransaction};
+use redb::{
+    Database, ReadTransaction, ReadableDatabase as _, TableDefinition, TableError, WriteTransaction,
+};
 use replica::PartitionId;
+use serde::Serialize;
 use std::path::Path;
 
 use super::entry::TableName;
-use super::state::{FORMAT, Life, StoreState};
+use super::log::LogState;
+use super::state::{FORMAT, FORMAT_WITH_LOG, Life, StoreState};
+use super::tables::ReadError;
 use super::{Space, StoreError, StoreOwner};
 
 /// The table of the record.
@@ -17,6 +22,9 @@ pub(super) const STATE_KEY: &[u8] = b"state";
 /// The key of an entry beside the record, which exists once any table has held the layout. A salvage
 /// needs it if the names of the tables are unreadable.
 pub(super) const HAS_LAYOUT_KEY: &[u8] = b"has layout";
+
+/// The key of the [`LogState`], which exists while the store has a log.
+pub(super) const LOG_KEY: &[u8] = b"log";
 
 /// The partition that stores the layout.
 pub(super) const LAYOUT: (Space, PartitionId) = (Space::Strings, PartitionId::LAYOUT);
@@ -31,35 +39,66 @@ pub(super) fn note_life(
     life: Life,
 ) -> Result<(), redb::Error> {
     let transaction = database.begin_write()?;
-    put_state(&transaction, owner, life)?;
+    put_state(&transaction, owner, life, None)?;
     transaction.commit()?;
     Ok(())
 }
 
+/// Writes the state record, and the state of the log if the store has one.
 pub(super) fn put_state(
     transaction: &WriteTransaction,
     owner: StoreOwner,
     life: Life,
+    log: Option<LogState>,
 ) -> Result<(), redb::Error> {
     let state = StoreState {
-        format: FORMAT,
+        format: log.map_or(FORMAT, |_| FORMAT_WITH_LOG),
         owner,
         life,
     };
-    let bytes =
-        postcard::to_stdvec(&state).expect("the record serialises into memory without fail");
-    let name = TableName::of(RECORD_TABLE.to_owned());
-    let mut table = transaction.open_table(RECORD)?;
-    table.insert(STATE_KEY, name.seal(STATE_KEY, &bytes).as_slice())?;
+    put(transaction, STATE_KEY, &state)?;
+    match log {
+        Some(log) => put_log(transaction, log)?,
+        None => drop(transaction.open_table(RECORD)?.remove(LOG_KEY)?),
+    }
     Ok(())
+}
+
+/// Updates the state of the store's log.
+pub(super) fn put_log(transaction: &WriteTransaction, log: LogState) -> Result<(), redb::Error> {
+    put(transaction, LOG_KEY, &log)
 }
 
 /// Records that the store has a layout.
 pub(super) fn note_layout(transaction: &WriteTransaction) -> Result<(), redb::Error> {
-    let sealed = TableName::of(RECORD_TABLE.to_owned()).seal(HAS_LAYOUT_KEY, &[]);
-    let mut table = transaction.open_table(RECORD)?;
-    table.insert(HAS_LAYOUT_KEY, sealed.as_slice())?;
+    put(transaction, HAS_LAYOUT_KEY, &())
+}
+
+fn put(
+    transaction: &WriteTransaction,
+    key: &[u8],
+    value: &impl Serialize,
+) -> Result<(), redb::Error> {
+    let bytes = postcard::to_stdvec(value).expect("it serialises into memory without fail");
+    let sealed = TableName::of(RECORD_TABLE.to_owned()).seal(key, &bytes);
+    transaction
+        .open_table(RECORD)?
+        .insert(key, sealed.as_slice())?;
     Ok(())
+}
+
+/// Reads the state of the log, if the store has one.
+pub(super) fn find_log(transaction: &ReadTransaction) -> Result<Option<LogState>, ReadError> {
+    let stored = transaction.open_table(RECORD)?.get(LOG_KEY)?;
+    stored.map(|stored| read_log(stored.value())).transpose()
+}
+
+/// Decodes and checks the state of a log.
+pub(super) fn read_log(stored: &[u8]) -> Result<LogState, ReadError> {
+    let bytes = TableName::of(RECORD_TABLE.to_owned()).open(LOG_KEY, stored);
+    let state = bytes.and_then(|bytes| postcard::from_bytes(bytes).ok());
+    let invalid = || ReadError::Damaged("the store's record of its log is invalid".into());
+    state.filter(LogState::is_valid).ok_or_else(invalid)
 }
 
 /// Reads the state record, or creates one if the database is empty.
@@ -100,11 +139,11 @@ pub(super) fn read_life(path: &Path, stored: &[u8], owner: StoreOwner) -> Result
             format!("cannot decode the store's metadata record: {e}"),
         )
     })?;
-    if !(1..=FORMAT).contains(&format) {
+    if !(1..=FORMAT_WITH_LOG).contains(&format) {
         return Err(StoreError::Format {
             path: path.to_owned(),
             found: format,
-            expected: FORMAT,
+            expected: FORMAT_WITH_LOG,
         });
     }
     let state: StoreState = postcard::from_bytes(bytes).map_err(|e| {

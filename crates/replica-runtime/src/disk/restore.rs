@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::create::{create_directory, create_file, holds_only, rename};
-use super::engine::guarded_open;
+use super::database::guarded_open;
 use super::node_dir::{self, LOCK, MANIFEST, NodeDirError, STORE};
 use super::record::note_life;
 use super::snapshot::{SnapshotManifest, copy_bytes, read_snapshot_manifest};

@@ -6,9 +6,8 @@
 //! salvaged from the other partitions, because a replica that lacks writes that it has reported
 //! must not keep its incarnation.
 //!
-//! The state record and the journal are checked in the same way, and nothing is salvaged if either
-//! is corrupt. Without the record, it is unknown how the last run ended. The journal may hold later
-//! changes of any partition.
+//! Nothing is salvaged if the state record, the log or the journal is corrupt. Without the record, it
+//! is unknown how the last run ended. The other two may hold later changes of any partition.
 //!
 //! If the layout is lost, the new store is marked as incomplete. A node with an intact
 //! store would take a missing layout for layout 0, and serve with replicas that have left.
@@ -25,14 +24,16 @@ use std::io::{self, Read, Seek};
 use std::path::Path;
 
 use super::changes::Changes;
-use super::engine::guarded_open;
+use super::database::guarded_open;
 use super::entry::TableName;
-use super::journal::{JOURNAL_TABLE, replay};
+use super::journal::{JOURNAL_TABLE, changes_of};
+use super::log::Location;
 use super::record::{
-    HAS_LAYOUT_KEY, LAYOUT, RECORD_TABLE, STATE_KEY, note_layout, put_state, read_life,
+    HAS_LAYOUT_KEY, LAYOUT, LOG_KEY, RECORD_TABLE, STATE_KEY, note_layout, put_state, read_life,
+    read_log,
 };
 use super::state::Life;
-use super::tables::put_rows;
+use super::tables::{ReadError, put_rows};
 use super::{Space, Standing, StoreError, StoreOwner};
 pub(super) use check::Commit;
 pub(super) use pages::other_version;
@@ -52,7 +53,7 @@ pub(super) struct Salvage<'p, F> {
     life: Life,
     has_layout: bool,
     tables: BTreeMap<Place, Vec<(TableName, Option<Tree>)>>,
-    /// The journalled changes that have not reached the tables.
+    /// The changes that have not reached the tables.
     later: Changes,
     gaps: Vec<Gap>,
 }
@@ -92,6 +93,7 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
     /// Fails if the file cannot be read or has another owner.
     pub(super) fn of(
         file: F,
+        log: &Location,
         path: &'p Path,
         owner: StoreOwner,
     ) -> Result<Option<Self>, StoreError> {
@@ -115,37 +117,33 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
                 _ => return Ok(None),
             }
         }
-        let Some((stored, is_marked)) = record
-            .map(|tree| read_record(&mut pages, tree))
-            .transpose()
-            .map_err(io)?
-            .flatten()
-        else {
-            return Ok(None);
+        let record = read_record(&mut pages, record).map_err(io)?;
+        let life = match read_life(path, &record.state, owner) {
+            Ok(life) => life,
+            Err(StoreError::Damaged { .. }) => return Ok(None),
+            Err(error) => return Err(error),
         };
-        let is_hidden = gaps
-            .iter()
-            .any(|gap| gap.covers(&TableName::of(JOURNAL_TABLE.to_owned())));
-        let Some(later) = read_journal(&mut pages, journal)
-            .map_err(io)?
-            .filter(|_| !is_hidden)
-        else {
+        let journal_name = TableName::of(JOURNAL_TABLE.to_owned());
+        let later = match record.log.as_deref().map(|it| log.recover(read_log(it)?)) {
+            _ if record.has_gap => None,
+            Some(Ok((changes, _))) => Some(changes),
+            Some(Err(ReadError::Damaged(_))) => None,
+            Some(Err(error)) => return Err(error.at_opening(path)),
+            None if gaps.iter().any(|gap| gap.covers(&journal_name)) => None,
+            None => read_journal(&mut pages, journal).map_err(io)?,
+        };
+        let Some(later) = later.and_then(Changes::new) else {
             return Ok(None);
         };
         for (place, _) in later.tables() {
             tables.entry((place.0, place.1)).or_default();
         }
-        let life = match read_life(path, &stored, owner) {
-            Ok(life) => life,
-            Err(StoreError::Damaged { .. }) => return Ok(None),
-            Err(error) => return Err(error),
-        };
         Ok(Some(Self {
             pages,
             path,
             owner,
             life,
-            has_layout: is_marked || tables.contains_key(&LAYOUT),
+            has_layout: record.has_layout || tables.contains_key(&LAYOUT),
             tables,
             later,
             gaps,
@@ -182,7 +180,7 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
                 Standing::Intact if is_layout_lost => Life::RunningUnsynced,
                 _ => self.life,
             };
-            put_state(&transaction, self.owner, life).map_err(written)?;
+            put_state(&transaction, self.owner, life, None).map_err(written)?;
             transaction.commit().map_err(|e| written(e.into()))?;
             Ok(saved)
         })
@@ -270,48 +268,59 @@ impl Visit for TableList {
     }
 }
 
-/// Reads the state record, and whether the store has a layout.
-fn read_record<F: Read + Seek>(
-    pages: &mut Pages<F>,
-    tree: Tree,
-) -> io::Result<Option<(Vec<u8>, bool)>> {
-    struct Record(Vec<u8>, bool);
-    impl Visit for Record {
-        type Stop = io::Error;
-        fn entry(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
-            if key == STATE_KEY {
-                self.0 = value.to_vec();
-            }
-            self.1 |= key == HAS_LAYOUT_KEY;
-            Ok(())
+/// The stored entries of the record's table. A missing state fails its checksum test later.
+#[derive(Default)]
+struct Record {
+    state: Vec<u8>,
+    log: Option<Vec<u8>>,
+    has_layout: bool,
+    /// Whether a page is unreadable, so that an entry may be missing.
+    has_gap: bool,
+}
+
+impl Visit for Record {
+    type Stop = io::Error;
+
+    fn entry(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
+        match key {
+            STATE_KEY => self.state = value.to_vec(),
+            LOG_KEY => self.log = Some(value.to_vec()),
+            _ => self.has_layout |= key == HAS_LAYOUT_KEY,
         }
-        // A missing record fails the checksum test later.
-        fn gap(&mut self, _: Option<&[u8]>, _: Option<&[u8]>) -> io::Result<()> {
-            Ok(())
-        }
+        Ok(())
     }
-    let mut record = Record(Vec::new(), false);
-    pages.visit(tree, &mut record)?;
-    Ok((!record.0.is_empty()).then_some((record.0, record.1)))
+
+    fn gap(&mut self, _: Option<&[u8]>, _: Option<&[u8]>) -> io::Result<()> {
+        self.has_gap = true;
+        Ok(())
+    }
+}
+
+fn read_record<F: Read + Seek>(pages: &mut Pages<F>, tree: Option<Tree>) -> io::Result<Record> {
+    let mut record = Record::default();
+    tree.map_or(Ok(()), |tree| pages.visit(tree, &mut record))?;
+    Ok(record)
 }
 
 /// Reads the changes in the journal, or returns `None` if the journal is corrupt.
 fn read_journal<F: Read + Seek>(
     pages: &mut Pages<F>,
     tree: Option<Tree>,
-) -> io::Result<Option<Changes>> {
-    struct Journal(Changes, u64);
+) -> io::Result<Option<Vec<u8>>> {
+    struct Journal(Vec<u8>, u64);
     impl Visit for Journal {
         type Stop = Stop;
         fn entry(&mut self, key: &[u8], value: &[u8]) -> Result<(), Stop> {
             self.1 += 1;
-            replay(key, value, &mut self.0).map_or(Err(Stop::Damaged), |_| Ok(()))
+            self.0
+                .extend_from_slice(changes_of(key, value).ok_or(Stop::Damaged)?);
+            Ok(())
         }
         fn gap(&mut self, _: Option<&[u8]>, _: Option<&[u8]>) -> Result<(), Stop> {
             Err(Stop::Damaged)
         }
     }
-    let mut journal = Journal(Changes::default(), 0);
+    let mut journal = Journal(Vec::new(), 0);
     let Some(tree) = tree else {
         return Ok(Some(journal.0));
     };

@@ -4,9 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{StoreOwner, SyncPolicy};
 
-/// The version of the table layout. Later versions are rejected. Version 1 has no journal, and
-/// version 2 has no split values.
+/// The version of the table layout. Version 1 has no journal, and version 2 has no split values.
 pub(super) const FORMAT: u32 = 3;
+
+/// The version while the store refers to a log. Version 0.1.0 would miss the commits in the log, and
+/// rejects this version.
+pub(super) const FORMAT_WITH_LOG: u32 = 4;
 
 /// The start-up state of a store, which determines how a node may use the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

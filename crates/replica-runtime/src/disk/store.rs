@@ -1,4 +1,4 @@
-//! The store of a node: one file.
+//! The store of a node: a database file and its log.
 
 use redb::StorageBackend;
 use redb::backends::FileBackend;
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use super::create;
 use super::engine::Engine;
+use super::log::{Location, log_path};
 use super::page_cache::PageCache;
 use super::reserve::Reserve;
 use super::state::Standing;
@@ -28,8 +29,9 @@ use super::{
 ///    [`partition`](Self::partition).
 /// 3. Call [`start`](Self::start) once, with the node's initial state. Earlier commits are
 ///    rejected.
-/// 4. Call [`commit`](Self::commit) for each batch of changes.
-/// 5. Call [`close`](Self::close).
+/// 4. Call [`start_log`](Self::start_log), which makes commits cheaper.
+/// 5. Call [`commit`](Self::commit) for each batch of changes.
+/// 6. Call [`close`](Self::close).
 pub struct Store {
     engine: Arc<Engine>,
 }
@@ -70,11 +72,12 @@ impl Store {
         let medium = FileBackend::new(file).map_err(|e| StoreError::opening(path, e))?;
         let reserve = Reserve::open(create::with_suffix(path, "reserve"), options.reserve_bytes);
         let cache = PageCache::of(path).map_err(|e| StoreError::io(path, e))?;
-        let engine = Arc::new(Engine::open(path, medium, cache, reserve, options)?);
+        let media = (Arc::new(medium) as _, Location::File(log_path(path)));
+        let engine = Arc::new(Engine::open(path, media, cache, reserve, options)?);
         Ok(Self { engine })
     }
 
-    /// Opens a store on a custom backend, which must hold a store or be empty.
+    /// Opens a store on a custom backend, which must hold a store or be empty. The store has no log.
     ///
     /// `path` appears in errors, and selects the file system that [`has_room`](Self::has_room)
     /// checks.
@@ -86,8 +89,31 @@ impl Store {
         medium: impl StorageBackend,
         options: StoreOptions,
     ) -> Result<Self, StoreError> {
+        Self::open_custom(path, (Arc::new(medium), Location::Nowhere), options)
+    }
+
+    /// Opens a store like [`open_medium`](Self::open_medium), with a second backend for its
+    /// [log](Self::start_log).
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`open`](Self::open).
+    pub fn open_media(
+        path: &Path,
+        medium: impl StorageBackend,
+        log: impl StorageBackend,
+        options: StoreOptions,
+    ) -> Result<Self, StoreError> {
+        let log = Location::Medium(Arc::new(log));
+        Self::open_custom(path, (Arc::new(medium), log), options)
+    }
+
+    fn open_custom(
+        path: &Path,
+        media: (Arc<dyn StorageBackend>, Location),
+        options: StoreOptions,
+    ) -> Result<Self, StoreError> {
         let (cache, reserve) = (PageCache::default(), Reserve::default());
-        let engine = Arc::new(Engine::open(path, medium, cache, reserve, options)?);
+        let engine = Arc::new(Engine::open(path, media, cache, reserve, options)?);
         Ok(Self { engine })
     }
 
@@ -136,7 +162,7 @@ impl Store {
     /// Begins a run by making the initial state of *all* partitions of both keyspaces durable.
     ///
     /// The transaction is synced under every policy, and also records that a run has begun. A crash
-    /// before it completes leaves the store unchanged. Afterwards, the store is authoritative for
+    /// before it completes leaves the start-up state unchanged. Afterwards, the store is authoritative for
     /// the replica IDs in this state.
     ///
     /// # Errors
@@ -158,6 +184,22 @@ impl Store {
         batches: &[(Space, PartitionId, WriteBatch)],
     ) -> Result<(), StorageError> {
         self.engine.start(batches, true)
+    }
+
+    /// Sends the later commits of this run to a write-ahead log, the file with the suffix `.log`.
+    ///
+    /// A commit is then one append, and a background thread updates the tables. Without the log, each
+    /// commit is a transaction of the database. [`close`](Self::close) removes the log.
+    /// Until then, later runs continue the log, and version 0.1.0 refuses to open the store.
+    ///
+    /// Does nothing if the log is already in use, or if the store has no place for one.
+    ///
+    /// # Errors
+    /// Fails if the run was not started, or if the log cannot be created. In the second case, the store
+    /// accepts no more commits until it is reopened.
+    #[doc(alias = "write-ahead log")]
+    pub fn start_log(&mut self) -> Result<(), StorageError> {
+        self.engine.start_log()
     }
 
     /// Commits changes to any number of partitions in one transaction, under the sync policy.

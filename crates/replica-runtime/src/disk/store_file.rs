@@ -10,6 +10,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use super::create::{create_file, rename, with_suffix};
+use super::log::{Location, log_path};
 use super::salvage::{Place, Salvage};
 use super::{Space, Store, StoreError, StoreOptions};
 
@@ -91,6 +92,10 @@ impl StoreFile {
         let partial = with_suffix(&self.path, "saved");
         let saved = self.save(&partial)?;
         rename(&self.path, &aside).map_err(|e| StoreError::io(&self.path, e))?;
+        let log = log_path(&self.path);
+        if log.exists() {
+            rename(&log, &log_path(&aside)).map_err(|e| StoreError::io(&log, e))?;
+        }
         if saved.is_some() {
             rename(&partial, &self.path).map_err(|e| StoreError::io(&partial, e))?;
         }
@@ -117,7 +122,8 @@ impl StoreFile {
     /// Builds a store from the intact partitions, if there are any.
     fn save(&self, to: &Path) -> Result<Option<BTreeSet<Place>>, StoreError> {
         let damaged = File::open(&self.path).map_err(|e| StoreError::io(&self.path, e))?;
-        let Some(salvage) = Salvage::of(damaged, &self.path, self.options.owner)? else {
+        let log = Location::File(log_path(&self.path));
+        let Some(salvage) = Salvage::of(damaged, &log, &self.path, self.options.owner)? else {
             return Ok(None);
         };
         let file = create_file(to).map_err(|e| StoreError::io(to, e))?;

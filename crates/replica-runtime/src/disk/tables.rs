@@ -4,9 +4,11 @@ use redb::{ReadTransaction, ReadableTable as _, ReadableTableMetadata as _, Tabl
 use redb::{TableHandle as _, WriteTransaction};
 use replica::{StorageError, Visitor};
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 
-use super::changes::{Changes, Place, RowKey, Rows};
+use super::StoreError;
+use super::changes::{Change, Changes, Place};
 use super::entry::{Piece, TableName};
 use super::error::is_damage;
 use super::journal::JOURNAL_TABLE;
@@ -22,6 +24,17 @@ pub(super) enum ReadError {
     Engine(redb::Error),
     /// The visitor returned an error.
     Visitor(StorageError),
+}
+
+impl ReadError {
+    /// Converts an error that occurred while the store at `path` was opened.
+    pub(super) fn at_opening(self, path: &Path) -> StoreError {
+        match self {
+            Self::Damaged(cause) => StoreError::damaged(path, cause),
+            Self::Engine(error) => StoreError::engine(path, error),
+            Self::Visitor(error) => StoreError::damaged(path, error.to_string()),
+        }
+    }
 }
 
 impl<E: Into<redb::Error>> From<E> for ReadError {
@@ -62,11 +75,11 @@ impl View {
         let later = tables.find(|(place, _)| name_of(*place) == *name);
         let mut later = later.into_iter().flat_map(|(_, rows)| rows).peekable();
         let mut visit_earlier = |key: Option<&[u8]>, visit: &mut Visitor<'_>| {
-            let is_before = |(row, _): &(&RowKey, _)| key.is_none_or(|key| row.as_slice() < key);
+            let is_before = |(row, _): &Change<'_>| key.is_none_or(|key| *row < key);
             while let Some((row, value)) = later.next_if(is_before) {
                 value.iter().try_for_each(|value| visit(row, value))?;
             }
-            Ok(later.next_if(|(row, _)| Some(row.as_slice()) == key))
+            Ok(later.next_if(|(row, _)| Some(*row) == key))
         };
         scan(
             &self.transaction,
@@ -129,15 +142,14 @@ pub(super) fn put_changes(
     tables.try_for_each(|(place, rows)| put_rows(transaction, place, rows))
 }
 
-pub(super) fn put_rows(
+pub(super) fn put_rows<'c>(
     transaction: &WriteTransaction,
     place: Place,
-    rows: &Rows,
+    mut rows: impl Iterator<Item = Change<'c>>,
 ) -> Result<(), redb::Error> {
     let name = name_of(place);
     let mut table = TableWriter::open(transaction, &name)?;
-    rows.iter()
-        .try_for_each(|(key, value)| table.put(key, value.as_deref()))
+    rows.try_for_each(|(key, value)| table.put(key, value))
 }
 
 /// Removes all entries of all partitions.

@@ -137,7 +137,6 @@ fn damage_that_comes_while_a_store_is_open_costs_what_is_damaged() {
     let path = directory.path().join("store");
     let file = file(&path);
     filled(&file).close().expect("it closes");
-    // What has just been written is in the journal, which belongs to all partitions.
     let mut store = file.open().expect("it opens").store;
     store.start(&[]).expect("it starts");
     damage(&path, 1);

@@ -2,6 +2,7 @@
 
 use replica::{PartitionId, Table, WriteBatch};
 use replica_runtime::disk::{Room, Space, Store, StoreOptions, SyncPolicy};
+use std::path::Path;
 
 use super::{Contents, NEVER, commit, contents, medium::Medium, open, options, started};
 
@@ -68,26 +69,35 @@ fn a_full_disk_is_reported_and_the_store_opens_again_with_all_that_was_committed
     }
 }
 
-/// What is in the journal is far more than what is free: neither a start nor a reader needs room for it.
+/// The tables have no space for the commits in the log. Neither a start nor a reader needs any.
 #[test]
 fn a_store_starts_and_is_read_on_a_disk_that_is_nearly_full() {
-    let medium = Medium::default();
-    let mut expected = Contents::new();
-    let mut store = started(medium.clone(), SyncPolicy::Always);
+    let (tables, log) = (Medium::default(), Medium::default());
+    let open = || {
+        let options = options(SyncPolicy::Always);
+        Store::open_media(Path::new("media"), tables.clone(), log.clone(), options)
+            .expect("it opens")
+    };
+    let (mut store, mut expected) = (open(), Contents::new());
+    store
+        .start(&[])
+        .and_then(|()| store.start_log())
+        .expect("it starts");
     for number in 0..300 {
         commit(&mut store, number * 13, &mut expected).expect("there is room");
     }
     drop(store);
-    medium.limit(Some(0));
-    let mut store = open(medium.clone(), SyncPolicy::Always).expect("it opens");
+    tables.limit(Some(0));
+    log.limit(Some(0));
+    let mut store = open();
     assert_eq!(contents(&store).expect("it is read"), expected);
     store.start(&[]).expect("it starts");
-    let before = medium.bytes().len();
+    let before = tables.bytes();
     assert_eq!(contents(&store).expect("it is read"), expected);
     store.reader().verify().expect("it is sound");
     commit(&mut store, 5_000, &mut expected).expect("a small commit has room");
     assert_eq!(contents(&store).expect("it is read"), expected);
-    assert_eq!(medium.bytes().len(), before);
+    assert!(tables.bytes() == before);
 }
 
 #[test]
@@ -117,7 +127,7 @@ fn a_compacted_store_has_given_back_what_was_deleted_and_vouches_for_no_more_tha
         let bytes = || std::fs::metadata(&path).expect("it is there").len();
         let (held, before) = (found(), bytes());
         Store::compact(&path, options).expect("it is compacted");
-        // Else the deletions are still in the journal.
+        // Otherwise the deletions are still in the journal.
         assert!(!closes || bytes() < before / 4, "{} of {before}", bytes());
         assert!(found() == held);
     }

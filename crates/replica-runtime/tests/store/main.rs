@@ -5,6 +5,8 @@ mod conformance;
 mod damage;
 mod full_disk;
 mod journal;
+mod log;
+mod log_damage;
 mod long_values;
 mod medium;
 #[cfg(target_os = "linux")]

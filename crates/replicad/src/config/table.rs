@@ -138,8 +138,8 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("storage.interval_ms", Integer(1, HOUR_MS, "milliseconds"), "100", "Time between flushes to disk when storage.sync is \"interval\"."),
     setting("storage.reserve_bytes", Integer(0, 1 << 50, "bytes"), "268435456", "Minimum free disk space. With less free space, the node rejects writes but still serves reads. The node preallocates\na quarter of this amount in the file store.reserve."),
     unset("storage.snapshot_dir", Path, "\"/var/backups/replicad\"", "If set, `replicad snapshot` can create snapshots only inside this directory. If unset, a client can create a\nsnapshot wherever the process has write access."),
-    setting("storage.cache_bytes", Integer(MIB, 1 << 50, "bytes"), "67108864", "Size of the storage engine's page cache."),
-    setting("storage.waiting_bytes", Integer(MIB, 1 << 50, "bytes"), "67108864", "Memory for writes that are in the journal but not yet applied to the main tables. The node may use up to twice this\namount. When storage.sync is \"interval\", this also limits the writes that await the next flush; at the limit, new\nwrites wait for the disk."),
+    setting("storage.cache_bytes", Integer(MIB, 1 << 50, "bytes"), "4194304", "Size of the storage engine's page cache. Requests are served from memory, so only checkpoints and snapshots use it."),
+    setting("storage.waiting_bytes", Integer(MIB, 1 << 50, "bytes"), "67108864", "Size of the write-ahead log, up to 8 GiB. A larger log needs fewer checkpoints, but each takes more memory, and a restart after a crash takes longer. Under storage.sync = \"interval\", it also limits the writes that wait in memory."),
 
     setting("limits.allow_flush", Boolean, "true", "Allow clients to delete all keys with FLUSHDB and FLUSHALL. Use the same value on all nodes."),
     setting("limits.allow_multi_key_transactions", Boolean, "true", "Allow the commands between MULTI and EXEC to use more than one key. A transaction is atomic for each key, but not\nacross keys. Set this to false to reject transactions that might rely on atomicity across keys."),

@@ -85,8 +85,8 @@ fn rows(of: &str, store: &Path) -> Vec<Row> {
     rows
 }
 
-/// The rows of a store that was closed, or not: then the last commits are in its journal.
-fn stored<S: Frozen>(of: &str, with_types: bool, closes: bool) -> Vec<Row> {
+/// Returns the rows of a store that was closed.
+fn stored<S: Frozen>(of: &str, with_types: bool) -> Vec<Row> {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join("store");
     let options = StoreOptions {
@@ -99,17 +99,14 @@ fn stored<S: Frozen>(of: &str, with_types: bool, closes: bool) -> Vec<Row> {
     if with_types {
         commit::<Types>(Space::Types, &mut store);
     }
-    match closes {
-        true => store.close().expect("it is closed"),
-        false => drop(store),
-    }
+    store.close().expect("it is closed");
     rows(of, &path)
 }
 
 #[test]
 fn the_rows_of_a_store_are_frozen() {
-    let mut rows = stored::<Lww>("lww", true, true);
-    rows.extend(stored::<MultiValue>("siblings", false, true));
+    let mut rows = stored::<Lww>("lww", true);
+    rows.extend(stored::<MultiValue>("siblings", false));
     for part in [
         "/cells/",
         "/log/",
@@ -151,12 +148,31 @@ fn the_pieces_of_a_long_value_are_frozen() {
     check("pieces.txt", &ends.collect::<Vec<_>>());
 }
 
+/// Version 0.1.0 wrote these journal rows for the commits that [`stored`] makes.
 #[test]
-fn the_rows_of_a_journal_are_frozen() {
-    let mut rows = stored::<Lww>("lww", true, false);
-    rows.retain(|(name, _)| name.contains("/journal/"));
-    assert_eq!(rows.len(), 2, "a row for each commit");
-    check("journal.txt", &rows);
+fn the_frozen_rows_of_a_journal_become_the_frozen_rows_of_the_tables() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path().join("store");
+    let open = || Store::open(&path, StoreOptions::new(OWNER)).expect("it opens");
+    open().start(&[]).expect("it starts");
+    let database = Database::open(&path).expect("it opens");
+    let transaction = database.begin_write().expect("it begins");
+    for (number, line) in (0_u64..).zip(include_str!("files/journal.txt").lines()) {
+        let (_, hex) = line.split_once(' ').expect("a name and bytes");
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal");
+        let row: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+        let journal = transaction.open_table(TableDefinition::<&[u8], &[u8]>::new("journal"));
+        let mut journal = journal.expect("a table");
+        journal
+            .insert(&number.to_be_bytes()[..], &row[..])
+            .expect("inserted");
+    }
+    transaction.commit().expect("committed");
+    drop(database);
+    let mut store = open();
+    store.start(&[]).expect("it starts");
+    store.close().expect("it closes");
+    assert_eq!(rows("lww", &path), stored::<Lww>("lww", true));
 }
 
 #[test]

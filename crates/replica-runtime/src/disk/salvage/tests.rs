@@ -106,7 +106,7 @@ fn made(policy: SyncPolicy, is_closed: bool) -> Made {
     commit_much(&mut store, &mut contents);
     for number in 0..30 {
         commit(&mut store, number, &mut contents);
-        // A stop brings what is in the journal to the tables; each time they leave pages behind that are used again.
+        // Each run leaves pages behind that the next one reuses.
         if number >= 25 {
             store.close().expect("it closes");
             store = open();
@@ -188,7 +188,12 @@ fn contents(store: &Store) -> Result<Contents, StorageError> {
 
 /// The store that is made of a damaged one, and the partitions in it.
 fn saved(bytes: &[u8]) -> Option<(Store, BTreeSet<Place>)> {
-    let salvage = Salvage::of(Cursor::new(bytes), Path::new("damaged"), OWNER);
+    let salvage = Salvage::of(
+        Cursor::new(bytes),
+        &Location::Nowhere,
+        Path::new("damaged"),
+        OWNER,
+    );
     let salvage = salvage.expect("it is read and ours")?;
     let medium = Medium::default();
     let saved = salvage.save(medium.clone(), Path::new("saved"));
@@ -405,7 +410,12 @@ fn what_is_no_store_is_not_saved_and_what_is_another_nodes_is_refused() {
         node: NodeId(2),
         ..OWNER
     };
-    let refused = Salvage::of(Cursor::new(&made.bytes), Path::new("damaged"), other);
+    let refused = Salvage::of(
+        Cursor::new(&made.bytes),
+        &Location::Nowhere,
+        Path::new("damaged"),
+        other,
+    );
     assert!(matches!(refused, Err(StoreError::Owner { .. })));
 }
 
@@ -462,7 +472,6 @@ fn a_table_with_fewer_entries_than_it_should_have_loses_its_partition() {
     let bytes = file_with(&[b"d"], "the newest value");
     let name = TableName::new(place.0, place.1, Table::Cells);
     let stored = |key: &[u8], value: &str| name.seal(key, value.as_bytes());
-    // The journal has the values too, and not as the table stores them.
     let page_with = |bytes: &[u8], stored: &[u8]| {
         let mut pages = bytes.chunks(PAGE);
         let has = |page: &[u8]| page.windows(stored.len()).any(|found| found == stored);

@@ -54,7 +54,12 @@ impl Disk {
 
     fn salvage(&self) -> Result<Option<Salvage<'static, Reader>>, StoreError> {
         let medium = Arc::new(self.clone());
-        Salvage::of(Reader { medium, at: 0 }, Path::new("store"), OWNER)
+        Salvage::of(
+            Reader { medium, at: 0 },
+            &Location::Nowhere,
+            Path::new("store"),
+            OWNER,
+        )
     }
 }
 

@@ -1,0 +1,258 @@
+//! The write-ahead log: commits that have not reached the tables yet.
+//!
+//! A commit is one append to the log and one fsync. A background thread makes *checkpoints*: it reads
+//! the log back, and writes the last change of each row to the tables in key order. Many changes then
+//! share a page, and the node keeps no copy of them in memory.
+//!
+//! The contents of the store are its tables with the log applied in order. This also holds during a
+//! checkpoint, because applying a change again does no harm.
+
+mod location;
+mod ring;
+
+use replica::StorageError;
+use std::io;
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::thread::{self, JoinHandle};
+
+use super::changes::Changes;
+use super::database::{Database, Durability, Writer};
+use super::record::put_log;
+use super::reserve::Reserve;
+use super::tables::ReadError;
+use super::{StoreOptions, SyncPolicy};
+use crate::lock;
+pub(super) use location::{Location, log_path};
+pub(super) use ring::LogState;
+use ring::{Appender, RECORD_HEADER_BYTES, Ring};
+
+/// The limits of the ring's size, in bytes. The length of a record has 32 bits.
+const MIN_CAPACITY: u64 = 64 << 10;
+const MAX_CAPACITY: u64 = 8 << 30;
+
+/// The log of a running store.
+pub(super) struct Log {
+    database: Arc<Database>,
+    ring: Arc<Ring>,
+    /// The state of the log when this run began.
+    initial: LogState,
+    /// Whether every append is synced.
+    syncs: bool,
+    appender: Mutex<Appender>,
+    positions: Mutex<Positions>,
+    /// Signals the progress or the end of a checkpoint.
+    progressed: Condvar,
+}
+
+/// A log that the last run has left.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct EarlierLog {
+    pub(super) state: LogState,
+    /// The end of the last valid record.
+    pub(super) end: u64,
+    /// Whether the run may have appended without syncing.
+    pub(super) may_have_gaps: bool,
+}
+
+/// **Invariant.** `end - applied` is at most the capacity, so no record is overwritten before it is
+/// applied.
+#[derive(Debug, Default)]
+struct Positions {
+    /// The end of the last complete record.
+    end: u64,
+    /// The position that the store records as applied.
+    applied: u64,
+    /// Advances from `applied` as a checkpoint proceeds. Appends stay within half of the capacity from
+    /// here, so a writer that is faster than the checkpoints waits briefly and often.
+    credited: u64,
+    is_checkpointing: bool,
+    thread: Option<JoinHandle<()>>,
+    /// The error of a failed checkpoint.
+    failure: Option<StorageError>,
+}
+
+impl LogState {
+    pub(super) fn is_valid(&self) -> bool {
+        (MIN_CAPACITY..=MAX_CAPACITY).contains(&self.capacity) && self.applied < 1 << 63
+    }
+}
+
+impl Log {
+    /// Continues the log that an earlier run has left, or creates an empty one. Returns `None` if
+    /// there is no place for a log.
+    pub(super) fn open(
+        location: &Location,
+        earlier: Option<EarlierLog>,
+        options: &StoreOptions,
+        (database, reserve): (&Arc<Database>, &Arc<Reserve>),
+    ) -> io::Result<Option<Self>> {
+        let Some(medium) = location.open()? else {
+            return Ok(None);
+        };
+        let empty = LogState {
+            id: getrandom::u64().map_err(io::Error::other)?,
+            capacity: (options.waiting_bytes as u64).clamp(MIN_CAPACITY, MAX_CAPACITY),
+            applied: 0,
+        };
+        let (initial, end) = earlier.map_or((empty, 0), |it| (it.state, it.end));
+        let (ring, applied) = (Arc::new(Ring::new(medium, initial)), initial.applied);
+        let may_have_gaps = earlier.is_some_and(|it| it.may_have_gaps);
+        let appender = Appender::open(&ring, Arc::clone(reserve), applied..end, may_have_gaps)?;
+        Ok(Some(Self {
+            database: Arc::clone(database),
+            ring,
+            initial,
+            syncs: options.policy != SyncPolicy::None,
+            appender: Mutex::new(appender),
+            positions: Mutex::new(Positions {
+                end,
+                applied,
+                credited: applied,
+                ..Positions::default()
+            }),
+            progressed: Condvar::new(),
+        }))
+    }
+
+    /// Returns what the store must record about this log.
+    pub(super) fn state(&self) -> LogState {
+        let applied = lock(&self.positions).applied;
+        LogState {
+            applied,
+            ..self.initial
+        }
+    }
+
+    /// Returns whether [`append`](Self::append) takes changes of this size.
+    pub(super) const fn fits(&self, bytes: usize) -> bool {
+        (bytes + RECORD_HEADER_BYTES) as u64 <= self.quarter()
+    }
+
+    /// Appends encoded changes. Waits while the log is too far ahead of the checkpoints.
+    pub(super) fn append(
+        self: &Arc<Self>,
+        changes: &[u8],
+        syncs: bool,
+    ) -> Result<(), StorageError> {
+        let mut appender = lock(&self.appender);
+        let end = appender.end + (changes.len() + RECORD_HEADER_BYTES) as u64;
+        let mut positions = lock(&self.positions);
+        while positions.failure.is_none()
+            && (end - positions.credited > 2 * self.quarter()
+                || end - positions.applied > self.initial.capacity)
+        {
+            self.start_checkpoints(&mut positions)?;
+            let woken = self.progressed.wait(positions);
+            positions = woken.unwrap_or_else(PoisonError::into_inner);
+        }
+        positions.failure.clone().map_or(Ok(()), Err)?;
+        drop(positions);
+        let appended = appender.append(changes, syncs);
+        appended.map_err(|error| self.database.failure("writing to the log", error))?;
+        let mut positions = lock(&self.positions);
+        positions.end = end;
+        self.start_checkpoints(&mut positions)
+    }
+
+    pub(super) fn sync(&self) -> Result<(), StorageError> {
+        let synced = self.ring.sync();
+        synced.map_err(|error| self.database.failure("syncing the log", error))
+    }
+
+    /// Returns the encoded changes that the tables lack. Holding `_writer` keeps checkpoints from
+    /// freeing them meanwhile.
+    pub(super) fn unapplied(&self, _writer: &Writer<'_>) -> Result<Vec<u8>, ReadError> {
+        self.ring.read_end()?;
+        self.ring.read(self.unapplied_positions())
+    }
+
+    /// Writes all changes in the log to the tables.
+    pub(super) fn checkpoint(&self) -> Result<(), StorageError> {
+        let writer = self.database.writer();
+        let failure = lock(&self.positions).failure.clone();
+        let done = failure.map_or_else(|| self.apply(&writer), Err);
+        lock(&self.positions).failure = done.clone().err();
+        self.progressed.notify_all();
+        done
+    }
+
+    /// Waits until the background thread has ended. No append may run concurrently.
+    pub(super) fn join(&self) {
+        let thread = lock(&self.positions).thread.take();
+        // The thread reports its errors through `failure`.
+        let _ended = thread.map(JoinHandle::join);
+    }
+
+    /// A checkpoint starts at this size, which also limits a record. A writer that waits has therefore
+    /// made a checkpoint due.
+    const fn quarter(&self) -> u64 {
+        self.initial.capacity / 4
+    }
+
+    const fn is_due(&self, positions: &Positions) -> bool {
+        positions.failure.is_none() && positions.end - positions.applied >= self.quarter()
+    }
+
+    fn unapplied_positions(&self) -> std::ops::Range<u64> {
+        let positions = lock(&self.positions);
+        positions.applied..positions.end
+    }
+
+    /// Starts the background thread if a checkpoint is due and none is running.
+    fn start_checkpoints(self: &Arc<Self>, positions: &mut Positions) -> Result<(), StorageError> {
+        if !positions.is_checkpointing && self.is_due(positions) {
+            let (log, thread) = (Arc::clone(self), thread::Builder::new());
+            let thread = thread
+                .name("store".into())
+                .spawn(move || log.run_checkpoints());
+            positions.thread = Some(thread.map_err(|e| StorageError::new("starting a thread", e))?);
+            positions.is_checkpointing = true;
+        }
+        Ok(())
+    }
+
+    fn run_checkpoints(&self) {
+        loop {
+            let _reported_by_next_append = self.checkpoint();
+            let mut positions = lock(&self.positions);
+            if !self.is_due(&positions) {
+                positions.is_checkpointing = false;
+                return;
+            }
+        }
+    }
+
+    fn apply(&self, writer: &Writer<'_>) -> Result<(), StorageError> {
+        let positions = self.unapplied_positions();
+        if positions.is_empty() {
+            return Ok(());
+        }
+        // The tables must never be ahead of the log on the disk.
+        if !self.syncs {
+            self.sync()?;
+        }
+        let read = || decode(self.ring.read(positions.clone())?);
+        let changes = self.database.checked(read)?;
+        let length = positions.end - positions.start;
+        writer.apply_in_steps(&changes, &mut |done| {
+            let share = u128::from(length) * done as u128 / changes.len() as u128;
+            lock(&self.positions).credited = positions.start + share as u64;
+            self.progressed.notify_all();
+        })?;
+        let applied = positions.end;
+        let state = LogState {
+            applied,
+            ..self.initial
+        };
+        writer.transact(Durability::Synced, |it| put_log(it, state))?;
+        let mut positions = lock(&self.positions);
+        (positions.applied, positions.credited) = (applied, applied);
+        Ok(())
+    }
+}
+
+/// Indexes the changes that were read from a log or a journal.
+pub(super) fn decode(bytes: Vec<u8>) -> Result<Changes, ReadError> {
+    let malformed = || ReadError::Damaged("the changes in the log are malformed".into());
+    Changes::new(bytes).ok_or_else(malformed)
+}

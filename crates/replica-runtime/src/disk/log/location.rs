@@ -1,0 +1,81 @@
+//! Where a store keeps its log.
+
+use redb::StorageBackend;
+use redb::backends::FileBackend;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::LogState;
+use super::ring::Ring;
+use crate::disk::create::{directory, private_file, sync_directory, with_suffix};
+use crate::disk::page_cache::PageCache;
+use crate::disk::tables::ReadError;
+
+/// The place of a log, which may not exist.
+#[derive(Debug)]
+pub(in crate::disk) enum Location {
+    File(PathBuf),
+    Medium(Arc<dyn StorageBackend>),
+    /// The store is on a custom backend that has no place for a log.
+    Nowhere,
+}
+
+/// Returns the path of the log that belongs to the store at `store`.
+pub(in crate::disk) fn log_path(store: &Path) -> PathBuf {
+    with_suffix(store, "log")
+}
+
+impl Location {
+    /// Returns the encoded changes that the tables lack, and the position of their end.
+    pub(in crate::disk) fn recover(&self, state: LogState) -> Result<(Vec<u8>, u64), ReadError> {
+        let missing = || ReadError::Damaged("the log is missing".into());
+        let medium = match self {
+            Self::File(path) if path.try_exists()? => {
+                self.reload()?;
+                backend(private_file().open(path)?)?
+            }
+            Self::Medium(medium) => Arc::clone(medium),
+            _ => return Err(missing()),
+        };
+        Ring::new(medium, state).recover(state.applied)
+    }
+
+    /// Makes the next read of the log come from the disk. See [`PageCache`].
+    pub(in crate::disk) fn reload(&self) -> io::Result<()> {
+        match self {
+            Self::File(path) if path.try_exists()? => PageCache::of(path)?.reload(),
+            _ => Ok(()),
+        }
+    }
+
+    /// Opens or creates the medium of the log, if there is a place for one.
+    pub(super) fn open(&self) -> io::Result<Option<Arc<dyn StorageBackend>>> {
+        match self {
+            Self::File(path) => {
+                let file = private_file().create(true).truncate(false).open(path)?;
+                sync_directory(directory(path))?;
+                backend(file).map(Some)
+            }
+            Self::Medium(medium) => Ok(Some(Arc::clone(medium))),
+            Self::Nowhere => Ok(None),
+        }
+    }
+
+    /// Frees the space of a log that the store no longer refers to.
+    pub(in crate::disk) fn remove(&self) -> io::Result<()> {
+        match self {
+            Self::File(path) => fs::remove_file(path).or_else(|error| match error.kind() {
+                ErrorKind::NotFound => Ok(()),
+                _ => Err(error),
+            }),
+            Self::Medium(medium) => medium.set_len(0),
+            Self::Nowhere => Ok(()),
+        }
+    }
+}
+
+fn backend(file: File) -> io::Result<Arc<dyn StorageBackend>> {
+    Ok(Arc::new(FileBackend::new(file).map_err(io::Error::other)?))
+}

@@ -1,0 +1,277 @@
+//! The format of the log file: a header, and a ring of records.
+//!
+//! ```text
+//! offset 0, 512   two slots, written in turn: an end position (8 bytes) and its checksum (8)
+//! offset 4096     the ring. A record is a length (4), a checksum (8) and encoded changes.
+//! ```
+//!
+//! A *position* counts all bytes that were ever appended. Numbers are little-endian. Each checksum
+//! covers the log's random ID and a position, so no bytes of another log or an earlier lap are valid.
+//!
+//! A slot is written after its records were synced. An invalid record before the end position is
+//! therefore corrupt. An invalid record after it is a commit that a crash has interrupted.
+
+use redb::StorageBackend;
+use serde::{Deserialize, Serialize};
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use twox_hash::XxHash3_64;
+
+use crate::disk::error::is_unreadable;
+use crate::disk::reserve::Reserve;
+use crate::disk::tables::ReadError;
+
+const SLOT_OFFSETS: [u64; 2] = [0, 512];
+const RING_OFFSET: u64 = 4096;
+
+/// The bytes of a record before its changes.
+pub(super) const RECORD_HEADER_BYTES: usize = 12;
+
+/// The file grows in steps of this size. Overwriting the zeros then changes no metadata of the file
+/// system, which makes an fsync cheaper.
+const GROWTH_BYTES: u64 = 256 << 10;
+
+/// Larger writes would give the page cache larger units, which each fsync has to walk.
+static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
+
+/// What the store records about its log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::disk) struct LogState {
+    pub(super) id: u64,
+    /// The size of the ring in bytes.
+    pub(super) capacity: u64,
+    /// The position up to which the tables have all changes.
+    pub(super) applied: u64,
+}
+
+/// A log file.
+#[derive(Debug)]
+pub(super) struct Ring {
+    medium: Arc<dyn StorageBackend>,
+    id: u64,
+    capacity: u64,
+}
+
+/// The state of the only writer of a ring.
+#[derive(Debug)]
+pub(super) struct Appender {
+    ring: Arc<Ring>,
+    reserve: Arc<Reserve>,
+    pub(super) end: u64,
+    file_bytes: u64,
+    next_slot: usize,
+}
+
+impl Ring {
+    pub(super) const fn new(medium: Arc<dyn StorageBackend>, state: LogState) -> Self {
+        let LogState { id, capacity, .. } = state;
+        Self {
+            medium,
+            id,
+            capacity,
+        }
+    }
+
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.medium.sync_data()
+    }
+
+    /// Returns the changes of the records at `positions`, which must all be valid.
+    pub(super) fn read(&self, positions: Range<u64>) -> Result<Vec<u8>, ReadError> {
+        let damaged = || ReadError::Damaged("a record of the log is invalid".into());
+        let length = positions.end.checked_sub(positions.start);
+        let length = length.filter(|length| *length <= self.capacity);
+        let mut bytes = self.read_bytes(positions.start, length.ok_or_else(damaged)?)?;
+        let (mut at, mut kept) = (0, 0);
+        while at < bytes.len() {
+            let changes = self.changes_of(positions.start + at as u64, &bytes[at..]);
+            let length = changes.ok_or_else(damaged)?.len();
+            at += RECORD_HEADER_BYTES;
+            bytes.copy_within(at..at + length, kept);
+            (at, kept) = (at + length, kept + length);
+        }
+        bytes.truncate(kept);
+        Ok(bytes)
+    }
+
+    /// Returns the changes from the position `start` on and their end, in a log whose writer may have
+    /// crashed.
+    pub(super) fn recover(&self, start: u64) -> Result<(Vec<u8>, u64), ReadError> {
+        let mut end = self.read_end()?.max(start);
+        let mut bytes = self.read(start..end)?;
+        while let Some(record) = self.read_record(end)? {
+            let Some(changes) = self.changes_of(end, &record) else {
+                break;
+            };
+            bytes.extend_from_slice(changes);
+            end += record.len() as u64;
+        }
+        Ok((bytes, end))
+    }
+
+    /// Returns the highest end position in the slots. A crash can tear only one of them.
+    pub(super) fn read_end(&self) -> Result<u64, ReadError> {
+        let mut highest = None;
+        for offset in SLOT_OFFSETS {
+            let mut slot = [0; 16];
+            self.read_at(offset, &mut slot)?;
+            let end = u128::from_le_bytes(slot) as u64;
+            highest = highest.max((slot == self.slot(end)).then_some(end));
+        }
+        highest.ok_or_else(|| ReadError::Damaged("the header of the log is invalid".into()))
+    }
+
+    /// Reads the bytes that claim to be a record, or returns `None` if they do not fit in the file.
+    fn read_record(&self, position: u64) -> Result<Option<Vec<u8>>, ReadError> {
+        let file_bytes = self.medium.len()?;
+        let fits = |length: u64| {
+            let is_in_file =
+                |(offset, part): (u64, Range<usize>)| offset + part.len() as u64 <= file_bytes;
+            length <= self.capacity && self.pieces(position, length as usize).all(is_in_file)
+        };
+        if !fits(4) {
+            return Ok(None);
+        }
+        let length = self
+            .read_bytes(position, 4)?
+            .try_into()
+            .expect("four bytes");
+        let length = u64::from(u32::from_le_bytes(length)) + RECORD_HEADER_BYTES as u64;
+        let record = fits(length).then(|| self.read_bytes(position, length));
+        record.transpose()
+    }
+
+    /// Returns the changes of the record at the start of `bytes`, if it is valid.
+    fn changes_of<'b>(&self, position: u64, bytes: &'b [u8]) -> Option<&'b [u8]> {
+        let (length, rest) = bytes.split_first_chunk()?;
+        let (checksum, rest) = rest.split_first_chunk()?;
+        let changes = rest.get(..u32::from_le_bytes(*length) as usize)?;
+        let is_valid = !changes.is_empty() && *checksum == self.checksum(position, changes);
+        is_valid.then_some(changes)
+    }
+
+    fn checksum(&self, position: u64, bytes: &[u8]) -> [u8; 8] {
+        let seed = XxHash3_64::oneshot_with_seed(self.id, &position.to_le_bytes());
+        XxHash3_64::oneshot_with_seed(seed, bytes).to_le_bytes()
+    }
+
+    fn slot(&self, end: u64) -> [u8; 16] {
+        let checksum = u64::from_le_bytes(self.checksum(end, &[]));
+        (u128::from(checksum) << 64 | u128::from(end)).to_le_bytes()
+    }
+
+    /// Splits `length` bytes at `position` into pieces that are contiguous in the file. Returns each
+    /// piece's offset in the file and its range within the bytes.
+    fn pieces(&self, position: u64, length: usize) -> impl Iterator<Item = (u64, Range<usize>)> {
+        let start = position % self.capacity;
+        let first = (length as u64).min(self.capacity - start) as usize;
+        let pieces = [
+            (RING_OFFSET + start, 0..first),
+            (RING_OFFSET, first..length),
+        ];
+        pieces.into_iter().filter(|(_, part)| !part.is_empty())
+    }
+
+    fn read_bytes(&self, position: u64, length: u64) -> Result<Vec<u8>, ReadError> {
+        let mut bytes = vec![0; length as usize];
+        for (offset, part) in self.pieces(position, bytes.len()) {
+            self.read_at(offset, &mut bytes[part])?;
+        }
+        Ok(bytes)
+    }
+
+    fn read_at(&self, offset: u64, out: &mut [u8]) -> Result<(), ReadError> {
+        self.medium.read(offset, out).map_err(|error| {
+            match is_unreadable(&error) || error.kind() == io::ErrorKind::UnexpectedEof {
+                true => {
+                    ReadError::Damaged(format!("cannot read the log at byte {offset}: {error}"))
+                }
+                false => error.into(),
+            }
+        })
+    }
+}
+
+impl Appender {
+    /// Prepares to append after the records at `kept`, and makes them durable. A new log keeps the
+    /// space of an earlier one.
+    ///
+    /// After a power loss, a log that was not synced may have valid records behind a lost one.
+    /// `may_have_gaps` erases them, because new records could end where one of them starts.
+    pub(super) fn open(
+        ring: &Arc<Ring>,
+        reserve: Arc<Reserve>,
+        kept: Range<u64>,
+        may_have_gaps: bool,
+    ) -> io::Result<Self> {
+        let file_bytes = ring.medium.len()?.min(RING_OFFSET + ring.capacity);
+        ring.medium.set_len(file_bytes)?;
+        let mut appender = Self {
+            ring: Arc::clone(ring),
+            reserve,
+            end: kept.end,
+            file_bytes,
+            next_slot: 0,
+        };
+        if may_have_gaps {
+            let free = ring.capacity.saturating_sub(kept.end - kept.start);
+            for (offset, part) in ring.pieces(kept.end, free as usize) {
+                appender.erase(offset..file_bytes.min(offset + part.len() as u64))?;
+            }
+        }
+        ring.sync()?;
+        for _ in SLOT_OFFSETS {
+            appender.write_slot()?;
+            ring.sync()?;
+        }
+        Ok(appender)
+    }
+
+    /// Appends a record. The caller must ensure that it overwrites nothing that is still needed.
+    pub(super) fn append(&mut self, changes: &[u8], syncs: bool) -> io::Result<()> {
+        let length = u32::try_from(changes.len()).map_err(io::Error::other)?;
+        let checksum = self.ring.checksum(self.end, changes);
+        let record = [&length.to_le_bytes()[..], &checksum, changes].concat();
+        let ring = Arc::clone(&self.ring);
+        for (offset, part) in ring.pieces(self.end, record.len()) {
+            self.write(offset, &record[part])?;
+        }
+        if syncs {
+            ring.sync()?;
+        }
+        self.end += record.len() as u64;
+        self.write_slot()
+    }
+
+    /// Records the end position. It reaches the disk with the next sync.
+    fn write_slot(&mut self) -> io::Result<()> {
+        self.next_slot ^= 1;
+        self.write(SLOT_OFFSETS[self.next_slot], &self.ring.slot(self.end))
+    }
+
+    fn write(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let end = offset + bytes.len() as u64;
+        if end > self.file_bytes {
+            let grown = end.next_multiple_of(GROWTH_BYTES);
+            let grown = grown.min(RING_OFFSET + self.ring.capacity);
+            self.reserve
+                .make_room(0, || self.ring.medium.set_len(grown))?;
+            self.erase(end..grown)?;
+            self.file_bytes = grown;
+        }
+        self.write_in_file(offset, bytes)
+    }
+
+    fn erase(&self, offsets: Range<u64>) -> io::Result<()> {
+        offsets.clone().step_by(ZEROS.len()).try_for_each(|at| {
+            let length = (offsets.end - at).min(ZEROS.len() as u64);
+            self.write_in_file(at, &ZEROS[..length as usize])
+        })
+    }
+
+    fn write_in_file(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let write = || self.ring.medium.write(offset, bytes);
+        self.reserve.make_room(bytes.len(), write)
+    }
+}
