@@ -44,6 +44,10 @@ const LOCKED_INPUTS: usize = 64;
 /// The capacity of the output buffer that is kept between batches.
 const KEPT_OUTPUTS: usize = 1 << 12;
 
+/// The number of changed keys at which they are encoded before the sync interval ends. They are
+/// still in the processor's cache then.
+const UNSAVED_KEYS: usize = 256;
+
 /// How long an actor without timers sleeps, in milliseconds.
 const IDLE_MS: u64 = 1_000;
 
@@ -72,6 +76,8 @@ pub struct Actor<M: Machine> {
     watch: Watch,
     is_stopping: bool,
     has_failed: bool,
+    /// Whether the disk knows that all nodes are upgraded.
+    is_disk_upgraded: bool,
 }
 
 /// The work of one batch.
@@ -141,6 +147,7 @@ impl<M: Machine> Actor<M> {
             started: Instant::now(),
             is_stopping: false,
             has_failed: false,
+            is_disk_upgraded: false,
         };
         actor.publish_impairments();
         (actor, mailbox)
@@ -237,7 +244,7 @@ impl<M: Machine> Actor<M> {
         }
         self.publish_impairments();
         self.take_inputs(first);
-        match self.commit() {
+        match self.commit().and_then(|()| self.upgrade_disk()) {
             Ok(()) => self.shared.set_durable(true),
             Err(error) => self.fail(&error),
         }
@@ -287,7 +294,13 @@ impl<M: Machine> Actor<M> {
             let is_deferred = self.saving.is_deferred();
             self.batch.is_flushed =
                 !is_deferred || is_last && (self.saving.is_due() || self.is_stopping);
-            let flush = if self.batch.is_flushed {
+            let unsaved = || {
+                machine
+                    .keyspaces()
+                    .map(Keyspace::unsaved_keys)
+                    .sum::<usize>()
+            };
+            let flush = if self.batch.is_flushed || unsaved() >= UNSAVED_KEYS {
                 Flush::All
             } else {
                 Flush::Optional
@@ -392,6 +405,14 @@ impl<M: Machine> Actor<M> {
             true => blocking(commit),
             false => commit(),
         }
+    }
+
+    fn upgrade_disk(&mut self) -> Result<(), StorageError> {
+        if self.is_disk_upgraded || self.has_failed || !leader(&*self.shared.read()).is_upgraded() {
+            return Ok(());
+        }
+        self.is_disk_upgraded = true;
+        blocking(|| self.disk.handle_upgraded())
     }
 
     /// Stops serving, and replaces the outputs that depended on the failed commit with errors.

@@ -82,7 +82,20 @@ impl Admission {
     pub fn message<P: Policy>(self, node: &mut Node<P>, from: NodeId, message: MessageOf<P>) {
         let refusal = self.refusal(node.config().node, || is_removal(node, &message));
         if refusal.is_none() || !carries_entries(&message) {
-            node.handle_message_refusing(from, message, refusal, self.now);
+            return node.handle_message_refusing(from, message, refusal, self.now);
+        }
+        // A batch may contain removals, which the disk still has space for.
+        let Some((_, envelope)) = message.envelope() else {
+            return;
+        };
+        for write in envelope.message.single_writes() {
+            let mut single = message.clone();
+            if let NodeMessage::Partition { envelope, .. }
+            | NodeMessage::Replication { envelope, .. } = &mut single
+            {
+                envelope.message = write;
+            }
+            self.message(node, from, single);
         }
     }
 
@@ -136,6 +149,7 @@ fn carries_entries<C, W>(message: &NodeMessage<C, W>) -> bool {
     matches!(
         envelope.message,
         Message::Write { .. }
+            | Message::Writes { .. }
             | Message::Delta { .. }
             | Message::Repair { .. }
             | Message::WriteBack { .. }

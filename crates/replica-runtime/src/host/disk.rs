@@ -16,6 +16,15 @@ pub trait Disk: Send {
     /// Fails if the changes were not applied, or may not have been. The node stops serving.
     fn commit(&mut self, batches: Batches) -> Result<(), StorageError>;
 
+    /// Reports that all nodes are upgraded, so the store may use formats that version 0.1.0 cannot
+    /// read. The actor calls this once.
+    ///
+    /// # Errors
+    /// Fails if the store cannot change its format. The node stops serving.
+    fn handle_upgraded(&mut self) -> Result<(), StorageError> {
+        Ok(())
+    }
+
     /// Returns whether the next commit may block.
     fn waits(&self) -> bool {
         true
@@ -56,6 +65,10 @@ pub trait Disk: Send {
 impl Disk for Store {
     fn commit(&mut self, batches: Batches) -> Result<(), StorageError> {
         Self::commit(self, batches)
+    }
+
+    fn handle_upgraded(&mut self) -> Result<(), StorageError> {
+        self.start_log()
     }
 
     fn waits(&self) -> bool {

@@ -147,6 +147,11 @@ pub trait Keyspace {
     /// Returns the number of keys that hold a value.
     fn key_count(&self) -> usize;
 
+    /// Returns the number of changed keys that the next batches would encode.
+    fn unsaved_keys(&self) -> usize {
+        0
+    }
+
     /// Returns the sum of the partitions' counters.
     fn counters(&self) -> replica::Counters;
 
@@ -218,6 +223,10 @@ impl<P: Policy> Keyspace for replica::Node<P> {
         replicas
             .map(|replica| replica.map().entry_count() - replica.tombstone_count())
             .sum()
+    }
+
+    fn unsaved_keys(&self) -> usize {
+        self.unsaved_keys()
     }
 
     fn counters(&self) -> replica::Counters {

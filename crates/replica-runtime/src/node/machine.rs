@@ -24,6 +24,8 @@ pub(crate) struct Single<P: Policy> {
 impl<P: Policy> Single<P> {
     pub(crate) fn new(mut node: replica::Node<P>, subscribers: Arc<Subscribers>) -> Self {
         node.watch_changes(true);
+        node.batch_writes(true);
+        node.hedge_reads(true);
         Self { node, subscribers }
     }
 }

@@ -59,7 +59,9 @@ struct Following {
 const KEPT_OUTPUTS: usize = 1 << 12;
 
 impl<S: StringPolicy> Spaces<S> {
-    pub(super) fn new(strings: Node<S>, types: Node<Records>, upgraded: Upgraded) -> Self {
+    pub(super) fn new(mut strings: Node<S>, mut types: Node<Records>, upgraded: Upgraded) -> Self {
+        strings.hedge_reads(true);
+        types.hedge_reads(true);
         let mut spaces = Self {
             strings,
             types,
@@ -297,6 +299,10 @@ impl<S: StringPolicy> Machine for Spaces<S> {
     fn take_outputs(&mut self, outputs: &mut Vec<Output<Self>>) {
         self.follow_upgrade();
         let (mut strings, mut types) = std::mem::take(&mut self.buffers);
+        // A message can carry the name of only one traced request.
+        let is_batching = !trails::is_wanted();
+        self.strings.batch_writes(is_batching);
+        self.types.batch_writes(is_batching);
         self.strings.take_outputs(&mut strings);
         self.types.take_outputs(&mut types);
         outputs.extend(strings.drain(..).map(|output| match output {

@@ -18,8 +18,8 @@ use crate::telemetry::logs::shown;
 /// were forwarded.
 const MAX_NAMES: usize = 1 << 16;
 
-/// Whether any of this is wanted.
-fn is_wanted() -> bool {
+/// Returns whether requests are traced.
+pub(super) fn is_wanted() -> bool {
     tracing::enabled!(tracing::Level::DEBUG)
 }
 

@@ -30,7 +30,7 @@ pub(crate) const REQUEST_MS: u64 = 1_500;
 /// The name of every cluster, which is the default.
 const CLUSTER_NAME: &str = "replicad";
 
-/// So little memory for the journal that rounds of seconds reach all that is done with it.
+/// The smallest log, so that rounds of seconds include checkpoints.
 pub(crate) const STORAGE: &str = "reserve_bytes = 0\nwaiting_bytes = 1048576";
 
 /// What a cluster is made of.

@@ -36,7 +36,7 @@ pub(crate) enum Fault {
     Clock,
     /// Bits of a store change while its node is stopped.
     Flip,
-    /// A store is cut short while its node is down.
+    /// A store or its log is cut short while its node is down.
     Tear,
     /// A node loses its store.
     Wipe,
@@ -78,6 +78,9 @@ impl Fault {
         let data = cluster.data(node);
         match self {
             Self::Flip => flip(&data.join("store"), rng),
+            Self::Tear if data.join("store.log").exists() && rng.random() => {
+                tear(&data.join("store.log"), rng);
+            }
             Self::Tear => tear(&data.join("store"), rng),
             Self::Wipe => std::fs::remove_file(data.join("store")).expect("the store is there"),
             Self::WipeAll => std::fs::remove_dir_all(data).expect("the data is there"),
@@ -122,7 +125,8 @@ impl Fault {
         for path in &damaged {
             std::fs::remove_file(path).expect("the file is removed");
         }
-        damaged.len()
+        let is_store = |path: &&std::path::PathBuf| path.extension().is_some_and(|it| it != "log");
+        damaged.iter().filter(is_store).count()
     }
 }
 

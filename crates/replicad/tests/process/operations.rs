@@ -195,7 +195,7 @@ fn a_cluster_is_watched_verified_copied_and_drained() {
 
 #[test]
 fn a_store_that_is_damaged_while_it_is_used_is_found_and_put_aside() {
-    let (mut cluster, metrics) = watched("cache_bytes = 1048576");
+    let (mut cluster, metrics) = watched("cache_bytes = 1048576\nwaiting_bytes = 1048576");
     for i in 0..3 {
         cluster.start(i);
         until(|| cluster.ask(i, &[b"PING"]).is_some());
@@ -214,7 +214,7 @@ fn a_store_that_is_damaged_while_it_is_used_is_found_and_put_aside() {
         .open(&store)
         .expect("a store");
     let length = file.metadata().expect("a file").len();
-    // Most of the values, and nothing that the engine keeps in memory.
+    // Most of the values. The log is so small that they are in the tables by now.
     for offset in (1_000_000..length).step_by(50_000) {
         file.write_all_at(b"damage", offset).expect("written");
     }

@@ -45,6 +45,11 @@ impl Disk for FakeDisk {
         }
     }
 
+    fn handle_upgraded(&mut self) -> Result<(), StorageError> {
+        lock(&self.log.events).push("upgrade");
+        Ok(())
+    }
+
     fn room(&self) -> Room {
         self.room
     }
@@ -368,4 +373,63 @@ fn nearly_full_disk_takes_only_reads_and_deletes_until_it_has_space() {
     let mut reply = log.ask(put("a"));
     actor.step();
     assert!(matches!(reply.try_recv(), Ok(Ok(_))));
+}
+
+#[test]
+fn nearly_full_disk_takes_the_deletes_in_a_batch_and_none_of_its_puts() {
+    let (free, reserve) = (10, 20);
+    let (mut actor, log) = actor(InboxLimits::default(), |disk| {
+        disk.room = Room::Low { free, reserve }
+    });
+    let mut peer =
+        Node::<Lww>::bootstrap(Config::new(NodeId(2), 3), 2, Now::default()).expect("valid");
+    peer.handle_upgraded();
+    peer.batch_writes(true);
+    for (id, command) in (1..).zip([put("a"), Command::delete("b".into()), put("c")]) {
+        peer.handle_request(
+            RequestId(id),
+            Request::new(command, Level::Quorum),
+            Now::default(),
+        );
+    }
+    let NodeOutput::Send { to: NODE, message } = peer.take_ready().outputs.remove(0) else {
+        panic!("the first output is not for this node");
+    };
+    assert_eq!(
+        message
+            .envelope()
+            .expect("a batch")
+            .1
+            .message
+            .listings()
+            .len(),
+        3
+    );
+    log.mailbox().deliver(NodeId(2), message, 0);
+    actor.step();
+    let machine = log.mailbox().read();
+    let map = machine
+        .node
+        .partition_for(b"b")
+        .expect("a replica")
+        .replica()
+        .map();
+    assert!(map.entries().map(|(key, _)| key).eq(["b"]));
+}
+
+#[test]
+fn disk_learns_of_the_upgrade_once_and_not_before_the_node_does() {
+    let (mut actor, log) = actor(InboxLimits::default(), |_| ());
+    let upgrades = || {
+        log.events()
+            .into_iter()
+            .filter(|it| *it == "upgrade")
+            .count()
+    };
+    let _reply = log.ask(put("a"));
+    actor.step();
+    assert_eq!(upgrades(), 0);
+    log.mailbox().control().send(Signal::Upgraded);
+    (0..2).for_each(|_| actor.step());
+    assert_eq!(upgrades(), 1);
 }

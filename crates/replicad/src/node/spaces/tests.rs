@@ -178,6 +178,8 @@ fn miss_and_put_learn_that_there_is_no_record_with_the_messages_of_a_hit() {
         for is_replica in [true, false] {
             let mut cluster = Cluster::new(4, &Upgraded::always());
             let (node, put) = (cluster.node(is_replica), Operation::put("v".into()));
+            // The first read queries all replicas, to find the fastest.
+            cluster.ask(node, Operation::Get, level);
             assert!(cluster.probe(node, Operation::Get, level, Floor::default()));
             let miss = cluster.frames.len();
             // The first forwarded write also learns the replica's epoch.
