@@ -1,4 +1,4 @@
-//! The pre-check of the request side: finds whole commands in a stream of bytes.
+//! The request parser: finds whole commands in a stream of bytes.
 //!
 //! A command is a flat array of bulk strings (`*2\r\n$3\r\nGET\r\n$1\r\nk\r\n`) or, as typed into a
 //! telnet session, a line of words. Each byte is looked at a bounded number of times however the
@@ -6,7 +6,6 @@
 //! over a limit are dropped as they arrive, so that the next command is found.
 
 use bytes::{Buf, Bytes, BytesMut};
-use redis_protocol::resp2::{decode::decode_bytes, types::BytesFrame};
 
 use super::inline;
 use crate::limits::Limits;
@@ -304,10 +303,10 @@ impl Admitter {
             return Err(ProtocolError::new("no command"));
         };
         let bytes = buffer.split_to(frame.position).freeze();
-        match frame.refusal {
-            Some(refusal) => Ok(Admitted::Refused(refusal)),
-            None => parse(&bytes).map(Admitted::Command),
-        }
+        Ok(match frame.refusal {
+            Some(refusal) => Admitted::Refused(refusal),
+            None => Admitted::Command(arguments_of(&bytes, frame.arguments)),
+        })
     }
 
     /// Takes a line of words off the buffer; `None` if the line is incomplete, no words if it is
@@ -363,10 +362,13 @@ fn header_end(buffer: &[u8], start: usize) -> Result<Option<usize>, ProtocolErro
 
 /// A number of at most ten digits and nothing else.
 fn decimal(digits: &[u8]) -> Option<usize> {
-    if digits.is_empty() || digits.len() > 10 || !digits.iter().all(u8::is_ascii_digit) {
+    if digits.is_empty() || digits.len() > 10 {
         return None;
     }
-    std::str::from_utf8(digits).ok()?.parse().ok()
+    digits.iter().try_fold(0_usize, |number, digit| {
+        let digit = char::from(*digit).to_digit(10)?;
+        number.checked_mul(10)?.checked_add(digit as usize)
+    })
 }
 
 /// The command name of the frame at the head of the buffer, of which at least that has arrived.
@@ -383,19 +385,22 @@ fn first_word(buffer: &[u8]) -> Bytes {
     Bytes::copy_from_slice(buffer.get(start..start + length).unwrap_or_default())
 }
 
-/// Has the library parse an admitted frame. The arguments share its memory.
-fn parse(frame: &Bytes) -> Result<Vec<Bytes>, ProtocolError> {
-    match decode_bytes(frame) {
-        Ok(Some((BytesFrame::Array(items), used))) if used == frame.len() => items
-            .into_iter()
-            .map(|item| match item {
-                BytesFrame::BulkString(argument) => Ok(argument),
-                _ => Err(ProtocolError::new("expected bulk strings")),
-            })
-            .collect(),
-        Ok(_) => Err(ProtocolError::new("expected an array")),
-        Err(error) => Err(ProtocolError::new(error.to_string())),
-    }
+/// Returns the `count` arguments of a frame that has been checked. They share its memory.
+fn arguments_of(frame: &Bytes, count: usize) -> Vec<Bytes> {
+    // Returns the number in the header line at `start`, and the position after the line.
+    let header = |start: usize| {
+        let digits = frame[start + 1..].iter().take_while(|byte| **byte != b'\r');
+        digits.fold((0, start + 1 + LINE_END), |(number, end), digit| {
+            (number * 10 + usize::from(digit - b'0'), end + 1)
+        })
+    };
+    let (_, mut position) = header(0);
+    let next = |_| {
+        let (length, start) = header(position);
+        position = start + length + LINE_END;
+        frame.slice(start..start + length)
+    };
+    (0..count).map(next).collect()
 }
 
 #[cfg(test)]
