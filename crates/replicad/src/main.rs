@@ -1,11 +1,12 @@
 //! The `replicad` program; see [`replicad::cli`].
 
-use mimalloc::MiMalloc;
 use std::process::ExitCode;
 
-/// Requests are many small allocations, freed by other tasks than those that made them.
+/// A request makes many small allocations, for which jemalloc is faster than the system's allocator.
+/// Its background threads also return free memory while the node is idle.
+#[cfg(all(unix, feature = "jemalloc"))]
 #[global_allocator]
-static ALLOCATOR: MiMalloc = MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     replicad::cli::main()
