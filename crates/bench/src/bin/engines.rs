@@ -11,7 +11,8 @@
 use cpu_time::{ProcessTime, ThreadTime};
 use redb::{ReadableDatabase as _, TableDefinition};
 use replica::{NodeId, PartitionId, Table, WriteBatch};
-use replicad::storage::{ClusterId, Space, Store, StoreOptions, StoreOwner, SyncPolicy};
+use replica_runtime::cluster::ClusterId;
+use replica_runtime::disk::{Space, Store, StoreOptions, StoreOwner, SyncPolicy};
 use std::error::Error;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -27,7 +28,7 @@ const VALUE_BYTES: usize = 100;
 /// Bytes of the row that every commit writes.
 const STATE_BYTES: usize = 300;
 
-/// Bytes of cache that each engine is given.
+/// Bytes of cache for redb and fjall. Our store has its default.
 const CACHE_BYTES: usize = 64 << 20;
 
 /// Something that takes commits. Without `syncs` a commit may be lost with the power.
@@ -48,7 +49,6 @@ impl Ours {
         };
         let options = StoreOptions {
             policy,
-            cache_bytes: CACHE_BYTES,
             waiting_bytes,
             ..StoreOptions::new(owner)
         };
@@ -269,7 +269,7 @@ fn main() -> Result<(), Failure> {
     let sets = arguments.opt_value_from_str("--sets")?.unwrap_or(300_000);
     let waiting: usize = arguments
         .opt_value_from_str("--waiting-bytes")?
-        .unwrap_or(32 << 20);
+        .unwrap_or(64 << 20);
     let only: Option<String> = arguments.opt_value_from_str("--only")?;
     for (commit, sync) in [(10, 10), (100, 100), (1_000, 1_000), (10, 1_000)] {
         let size = Size {
@@ -283,7 +283,7 @@ fn main() -> Result<(), Failure> {
             // Longer than any run: it is synced where the others are.
             false => SyncPolicy::Interval(Duration::from_secs(86_400)),
         };
-        for name in ["redb", "fjall", "replicad"] {
+        for name in ["redb", "fjall", "replicad", "replicad without a log"] {
             if only.as_deref().is_some_and(|only| only != name) {
                 continue;
             }
@@ -293,7 +293,13 @@ fn main() -> Result<(), Failure> {
             let mut engine: Box<dyn Engine> = match name {
                 "redb" => Box::new(Redb::open(directory.path())?),
                 "fjall" => Box::new(Fjall::open(directory.path())?),
-                _ => Box::new(Ours::open(directory.path(), policy, waiting)?),
+                _ => {
+                    let mut ours = Ours::open(directory.path(), policy, waiting)?;
+                    if name == "replicad" {
+                        ours.0.start_log()?;
+                    }
+                    Box::new(ours)
+                }
             };
             measure(name, &mut *engine, size)?;
         }

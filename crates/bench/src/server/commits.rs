@@ -1,7 +1,8 @@
 //! The store of a node by itself: how many puts it makes durable where a hundred share a commit.
 
 use replica::{NodeId, PartitionId, Table, WriteBatch};
-use replicad::storage::{ClusterId, Space, Store, StoreOptions, StoreOwner};
+use replica_runtime::cluster::ClusterId;
+use replica_runtime::disk::{Space, Store, StoreOptions, StoreOwner};
 use std::error::Error;
 use std::io::Write as _;
 use std::time::Instant;
@@ -20,7 +21,7 @@ pub fn rows(report: &mut Report) {
     if !report.wants(name) {
         return;
     }
-    // The longer run fills the journal several times, so that the way to the tables is paid for.
+    // The longer run fills the log several times, so that it includes checkpoints.
     let (rounds, puts) = match report.options.quick {
         true => (1, 200_000),
         false => (3, 1_500_000),
@@ -48,6 +49,7 @@ fn per_second(puts: u64) -> Result<f64, Box<dyn Error>> {
     let options = StoreOptions::new(StoreOwner { cluster, node });
     let mut store = Store::open(&directory.path().join("store"), options)?;
     store.start(&[])?;
+    store.start_log()?;
     let put = |number: u64| {
         let number = (number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) % KEYS;
         let row = (

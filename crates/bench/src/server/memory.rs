@@ -30,15 +30,25 @@ fn measure(report: &mut Report, program: &Path) -> Result<(), String> {
     };
     let ours = System::ours(program, Setup::IN_MEMORY)?;
     let empty = ours.resident_bytes();
-    let name = format!("{PER_KEY}, {keys} keys");
-    let mut row = Row::new(name, Unit::Bytes).target(Target::AtMostTimesBest(1.5));
-    for system in [&ours].into_iter().chain(&System::redis()) {
+    let row = |name| Row::new(name, Unit::Bytes).target(Target::AtMostTimesBest(1.5));
+    let mut at_once = row(format!("{PER_KEY}, {keys} keys"));
+    let mut settled = row(format!("{PER_KEY}, {keys} keys, {:?} later", wait / 4));
+    let redis = System::redis();
+    let mut filled = Vec::new();
+    for system in [&ours].into_iter().chain(&redis) {
         let before = system.resident_bytes();
+        let per_key = move || (system.resident_bytes() - before) / keys as f64;
         fill(system.addresses[0], 0..keys, VALUE_BYTES)?;
-        let grown = system.resident_bytes() - before;
-        row.put(system.side.clone(), grown / keys as f64);
+        at_once.put(system.side.clone(), per_key());
+        filled.push((system.side.clone(), per_key));
     }
-    report.add(&row);
+    // Both allocators return freed memory over ten seconds.
+    std::thread::sleep(wait / 4);
+    for (side, per_key) in filled {
+        settled.put(side, per_key());
+    }
+    report.add(&at_once);
+    report.add(&settled);
 
     for first in (0..keys).step_by(KEYS_PER_DEL as usize) {
         let names: Vec<String> = (first..first + KEYS_PER_DEL).map(key).collect();

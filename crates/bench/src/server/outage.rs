@@ -64,7 +64,7 @@ fn run_rows(
             .map_err(|error| error.to_string())?;
         let time = time_to_start(&mut ours)?;
         report.add(&Row::new(starts[0], Unit::Milliseconds).with(Side::Ours, time));
-        // It has a journal to read then, and writes to catch up with.
+        // It has a log to read then, and writes to catch up with.
         longest_stall(&mut ours)?;
         let time = time_to_start(&mut ours)?;
         report.add(&Row::new(starts[1], Unit::Milliseconds).with(Side::Ours, time));

@@ -2,7 +2,8 @@
 
 use bytes::{Buf as _, Bytes};
 use replica::NodeId;
-use replicad::transport::{Handler, Transport, TransportOptions};
+use replica_runtime::net::Handler;
+use replica_runtime::net::tcp::{TcpTransport as Transport, TransportOptions};
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
