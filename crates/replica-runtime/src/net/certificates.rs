@@ -20,7 +20,7 @@ use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::X509Certificate;
 
 use crate::net::tls::node_name;
-pub use revocation::revoke;
+pub use revocation::{make_revocation_list, revoke};
 
 /// The domain of node names. Host names must not use it.
 const NODE_DOMAIN: &str = ".replicad";
@@ -177,26 +177,26 @@ impl Authority {
         hosts: &[String],
         days: u32,
     ) -> Result<Written, CertificateError> {
-        let is_a_nodes = |host: &&String| {
-            let host = host.to_ascii_lowercase();
-            host.trim_end_matches('.').ends_with(NODE_DOMAIN) || host.contains('*')
-        };
-        if let Some(host) = hosts.iter().find(is_a_nodes) {
-            return Err(CertificateError::NodeName(host.clone()));
-        }
-        let is_none = |host: &&String| ServerName::try_from(host.as_str()).is_err();
-        if let Some(host) = hosts.iter().find(is_none) {
-            return Err(CertificateError::Host(host.clone()));
-        }
-        let name = node_name(node, cluster_name);
-        let mut params = parameters(&name, days)?;
-        let names: Vec<String> = [&name].into_iter().chain(hosts).cloned().collect();
-        params.subject_alt_names = CertificateParams::new(names)?.subject_alt_names;
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
+        let params = node_parameters(&node_name(node, cluster_name), hosts, days)?;
         self.sign(params, directory, &format!("node-{}", node.0))
+    }
+
+    /// Issues one certificate, `node.pem`, that identifies every node of the named cluster.
+    ///
+    /// Its holder can act as any node, and revoking it locks out all nodes. Use it only for nodes
+    /// that share their secrets anyway.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`make_node`](Self::make_node).
+    pub fn make_shared(
+        &self,
+        directory: &Path,
+        cluster_name: &str,
+        hosts: &[String],
+        days: u32,
+    ) -> Result<Written, CertificateError> {
+        let params = node_parameters(&format!("*.{cluster_name}{NODE_DOMAIN}"), hosts, days)?;
+        self.sign(params, directory, "node")
     }
 
     /// Issues a client certificate, which cannot identify a node.
@@ -237,6 +237,33 @@ impl std::fmt::Debug for Authority {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Authority").finish_non_exhaustive()
     }
+}
+
+/// Returns the parameters of a certificate for the node `name`, which clients reach at `hosts`.
+fn node_parameters(
+    name: &str,
+    hosts: &[String],
+    days: u32,
+) -> Result<CertificateParams, CertificateError> {
+    let is_a_nodes = |host: &&String| {
+        let host = host.to_ascii_lowercase();
+        host.trim_end_matches('.').ends_with(NODE_DOMAIN) || host.contains('*')
+    };
+    if let Some(host) = hosts.iter().find(is_a_nodes) {
+        return Err(CertificateError::NodeName(host.clone()));
+    }
+    let is_none = |host: &&String| ServerName::try_from(host.as_str()).is_err();
+    if let Some(host) = hosts.iter().find(is_none) {
+        return Err(CertificateError::Host(host.clone()));
+    }
+    let mut params = parameters(name, days)?;
+    let names: Vec<String> = [&[name.to_owned()], hosts].concat();
+    params.subject_alt_names = CertificateParams::new(names)?.subject_alt_names;
+    params.extended_key_usages = vec![
+        ExtendedKeyUsagePurpose::ServerAuth,
+        ExtendedKeyUsagePurpose::ClientAuth,
+    ];
+    Ok(params)
 }
 
 fn parameters(common_name: &str, days: u32) -> Result<CertificateParams, CertificateError> {

@@ -6,6 +6,9 @@
 //! handshake. Node 2's certificate therefore cannot act as node 3, and a client certificate, which
 //! has no such name, cannot act as any node. If a revocation list is configured, both sides reject
 //! revoked certificates.
+//!
+//! A certificate with the name `*.demo.replicad` identifies any node of the cluster. It suits nodes
+//! that share their secrets anyway, such as the pods of a Kubernetes StatefulSet.
 
 mod any_node;
 mod inspect;
@@ -143,6 +146,36 @@ impl Trust<'_> {
     }
 }
 
+/// Checks the certificate of an established connection against a [`Trust`] that was loaded later.
+#[derive(Debug, Clone)]
+pub struct Verifier(Arc<dyn ClientCertVerifier>);
+
+impl Verifier {
+    /// Loads the CA certificate and the revocation list.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read or used.
+    pub fn load(trust: Trust<'_>) -> Result<Self, TlsError> {
+        let verifier = trust.read()?.of_clients();
+        verifier.map(Self).map_err(|cause| TlsError::Unusable {
+            certificate: trust.authority.to_owned(),
+            cause,
+        })
+    }
+
+    /// Returns the reason why an incoming connection with this certificate chain would be rejected
+    /// now, if any.
+    pub fn objection_to(&self, chain: &[CertificateDer<'_>]) -> Option<String> {
+        let Some((own, intermediates)) = chain.split_first() else {
+            return Some("no certificate was presented".into());
+        };
+        let verified = self
+            .0
+            .verify_client_cert(own, intermediates, UnixTime::now());
+        verified.err().map(|error| error.to_string())
+    }
+}
+
 /// The parsed contents of a [`Trust`].
 struct Trusted {
     roots: Vec<CertificateDer<'static>>,
@@ -156,14 +189,6 @@ impl Trusted {
             .with_crls(self.revoked.clone())
             .build()
             .map_err(|error| error.to_string())
-    }
-
-    /// Returns the reason why an incoming connection with this chain would be rejected now, if any.
-    fn objection_to(&self, chain: &[CertificateDer<'_>]) -> Option<String> {
-        let (own, intermediates) = chain.split_first()?;
-        let verifier = self.of_clients().ok()?;
-        let verified = verifier.verify_client_cert(own, intermediates, UnixTime::now());
-        verified.err().map(|error| error.to_string())
     }
 
     /// Returns a verifier for the certificates of dialled servers.

@@ -21,17 +21,33 @@ type Revoked = BTreeMap<Vec<u8>, OffsetDateTime>;
 /// Fails if a file cannot be read or written, or if another CA issued the certificate or the
 /// existing list. The list is then unchanged.
 pub fn revoke(directory: &Path, certificate: &Path) -> Result<PathBuf, CertificateError> {
+    write_list(directory, Some(certificate))
+}
+
+/// Creates an empty revocation list for the CA in `directory`, and returns the list's path. An
+/// existing list keeps its entries.
+///
+/// # Errors
+/// Fails in the same cases as [`revoke`].
+pub fn make_revocation_list(directory: &Path) -> Result<PathBuf, CertificateError> {
+    write_list(directory, None)
+}
+
+fn write_list(directory: &Path, added: Option<&Path>) -> Result<PathBuf, CertificateError> {
     let (own, list) = (paths(directory, "ca").0, directory.join("revoked.pem"));
     let pem = open(&own, "certificate", |pem| Some(pem.clone()))?;
     let authority = pem.parse_x509().map_err(|_| foreign(&own, "certificate"))?;
-    let serial = open(certificate, "certificate", |pem| serial(pem, &authority))?;
+    let serial = added.map(|path| open(path, "certificate", |pem| serial(pem, &authority)));
+    let serial = serial.transpose()?;
     let mut revoked = match list.exists() {
         true => all_listed(&read(&list)?, &authority)
             .ok_or_else(|| foreign(&list, "revocation list"))?,
         false => Revoked::new(),
     };
     let now = OffsetDateTime::now_utc() - BACKDATED;
-    revoked.entry(serial).or_insert(now);
+    if let Some(serial) = serial {
+        revoked.entry(serial).or_insert(now);
+    }
     let entry = |(serial, revocation_time)| RevokedCertParams {
         serial_number: SerialNumber::from(serial),
         revocation_time,

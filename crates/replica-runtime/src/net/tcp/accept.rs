@@ -38,6 +38,7 @@ struct Incoming {
     lane: IncomingLane,
     cluster: Option<ClusterId>,
     offered: Versions,
+    identity: Option<Identity>,
     buffer: BytesMut,
 }
 
@@ -228,6 +229,7 @@ async fn greet(
         lane,
         cluster: hello.cluster,
         offered,
+        identity,
         buffer,
     }))
 }
@@ -255,7 +257,7 @@ fn admit(
 
 /// Delivers the peer's frames and replies to heartbeats. Returns the error that ended the
 /// connection.
-async fn receive(incoming: Incoming, shared: &Shared, current: &Current) -> LinkError {
+async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> LinkError {
     let (keep, mut replaced) = oneshot::channel();
     let (from, lane) = (incoming.lane.from, incoming.lane.lane);
     let before = current
@@ -267,6 +269,7 @@ async fn receive(incoming: Incoming, shared: &Shared, current: &Current) -> Link
     let mut cluster = shared.cluster.subscribe();
     let mut versions = shared.versions.subscribe();
     let (theirs, offered) = (incoming.cluster, incoming.offered);
+    let mut identity = incoming.identity.take();
     let mut reader = Reader::new(incoming);
     loop {
         tokio::select! {
@@ -281,6 +284,7 @@ async fn receive(incoming: Incoming, shared: &Shared, current: &Current) -> Link
             Ok(ours) = versions.wait_for(|ours| ours.common(offered).is_none()) => {
                 return Refusal::of_versions(*ours, offered).into();
             }
+            cause = Identity::rejected(&mut identity) => return LinkError::Tls(cause),
             read = reader.read_some() => if let Err(error) = read {
                 return error;
             },

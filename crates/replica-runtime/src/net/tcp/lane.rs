@@ -23,6 +23,7 @@ use super::stream::Stream;
 use super::{Shared, accept, stopped};
 use crate::cluster::ClusterId;
 use crate::net::frame::Frame;
+use crate::net::tls::Identity;
 
 /// The maximum number of frames and bytes offered to one system call.
 const BATCH_FRAMES: usize = 1024;
@@ -52,6 +53,8 @@ struct Dialler {
     versions: watch::Receiver<Versions>,
     /// The name and the address of the last connection that completed its handshake.
     last_good: Option<(String, SocketAddr)>,
+    /// The certificate of the latest TLS connection.
+    identity: Option<Identity>,
 }
 
 /// Keeps a lane connected until the transport stops.
@@ -71,6 +74,7 @@ pub(super) async fn run(
         cluster,
         versions,
         last_good: None,
+        identity: None,
     };
     let mut before = None;
     loop {
@@ -216,7 +220,9 @@ impl Dialler {
         let mut stream: Stream = match &options.tls {
             Some(tls) => {
                 let connected = tls.connect(tcp, self.to, &options.cluster_name).await;
-                Box::new(connected.map_err(LinkError::Tls)?)
+                let (stream, identity) = connected.map_err(LinkError::Tls)?;
+                self.identity = Some(identity);
+                Box::new(stream)
             }
             None => Box::new(tcp),
         };
@@ -284,6 +290,7 @@ impl Dialler {
                     while matches!(stream.read(&mut echo).await, Ok(1..)) {}
                     return Ok(End::Stopped);
                 }
+                cause = Identity::rejected(&mut self.identity) => return Err(LinkError::Tls(cause)),
                 _ = self.cluster.changed() => return Ok(End::HelloChanged),
                 _ = self.versions.changed() => return Ok(End::HelloChanged),
                 _ = ticks.tick() => {

@@ -9,18 +9,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, io};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, rustls, server};
 
-use super::{TlsError, Trust, Trusted, any_node, certificates, inspect, node_name};
+use super::{TlsError, Trust, Trusted, Verifier, any_node, certificates, inspect, node_name};
 use super::{private_key, provider};
 
 /// The configuration for mutual TLS between a node and its peers.
+///
+/// Clones share their certificates. Keep a clone to [replace](Self::replace) the certificates of a
+/// running node.
 #[derive(Clone)]
-pub struct PeerTls {
+pub struct PeerTls(watch::Sender<Arc<Loaded>>);
+
+/// The contents of one set of files.
+struct Loaded {
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
     of_servers: Arc<WebPkiServerVerifier>,
-    own: Identity,
+    of_clients: Verifier,
+    own: CertificateDer<'static>,
     certificate: PathBuf,
     /// Why a peer with the same trust settings would reject this node's certificate.
     objection: Option<String>,
@@ -33,25 +41,22 @@ impl PeerTls {
     /// # Errors
     /// Fails if a file cannot be read, or if the key does not belong to the certificate.
     pub fn load(trust: Trust<'_>, certificate: &Path, key: &Path) -> Result<Self, TlsError> {
-        let chain = certificates(certificate)?;
-        let own = Identity(chain[0].clone());
-        let trusted = trust.read()?;
-        let objection = trusted.objection_to(&chain);
-        let is_for_servers = inspect::is_for_servers(&chain);
-        let configs = peer_configs(&trusted, chain, private_key(key, certificate)?);
-        let (client, server, of_servers) = configs.map_err(|cause| TlsError::Unusable {
+        let (chain, trusted) = (certificates(certificate)?, trust.read()?);
+        let loaded = Loaded::new(&trusted, chain, private_key(key, certificate)?, certificate);
+        let loaded = loaded.map_err(|cause| TlsError::Unusable {
             certificate: certificate.to_owned(),
             cause,
         })?;
-        Ok(Self {
-            client: Arc::new(client),
-            server: Arc::new(server),
-            of_servers,
-            own,
-            objection,
-            is_for_servers,
-            certificate: certificate.to_owned(),
-        })
+        Ok(Self(watch::Sender::new(Arc::new(loaded))))
+    }
+
+    /// Makes this value and its clones use the certificates of `new`. [Check](Self::check) `new`
+    /// first.
+    ///
+    /// New connections use the new certificates. An established connection is closed if the peer's
+    /// certificate is no longer trusted, and otherwise stays open.
+    pub fn replace(&self, new: &Self) {
+        self.0.send_replace(new.loaded());
     }
 
     /// Checks that the certificate identifies `node` and was trusted when it was loaded.
@@ -66,8 +71,9 @@ impl PeerTls {
     /// - comes from another CA, or the revocation list does;
     /// - lacks the usage `serverAuth` or `clientAuth`.
     pub fn check(&self, node: NodeId, cluster_name: &str) -> Result<(), TlsError> {
-        let certificate = self.certificate.clone();
-        if !self.own.is(node, cluster_name) {
+        let loaded = self.loaded();
+        let certificate = loaded.certificate.clone();
+        if !identifies(&loaded.own, node, cluster_name) {
             let name = node_name(node, cluster_name);
             return Err(TlsError::AnotherNode {
                 certificate,
@@ -75,10 +81,10 @@ impl PeerTls {
                 name,
             });
         }
-        if !self.is_for_servers {
+        if !loaded.is_for_servers {
             return Err(TlsError::NotForServers { certificate });
         }
-        let objection = self.objection.clone();
+        let objection = loaded.objection.clone();
         objection.map_or(Ok(()), |cause| {
             Err(TlsError::NotBelieved { certificate, cause })
         })
@@ -90,11 +96,13 @@ impl PeerTls {
         tcp: TcpStream,
         to: NodeId,
         cluster_name: &str,
-    ) -> io::Result<client::TlsStream<TcpStream>> {
+    ) -> io::Result<(client::TlsStream<TcpStream>, Identity)> {
         let name = ServerName::try_from(node_name(to, cluster_name)).map_err(io::Error::other)?;
-        TlsConnector::from(Arc::clone(&self.client))
-            .connect(name, tcp)
-            .await
+        let later = self.0.subscribe();
+        let connector = TlsConnector::from(Arc::clone(&self.loaded().client));
+        let stream = connector.connect(name, tcp).await?;
+        let identity = Identity::new(stream.get_ref().1.peer_certificates(), later)?;
+        Ok((stream, identity))
     }
 
     /// Performs the TLS handshake with a node of the cluster, whatever its ID.
@@ -103,11 +111,12 @@ impl PeerTls {
         tcp: TcpStream,
         cluster_name: &str,
     ) -> io::Result<client::TlsStream<TcpStream>> {
+        let loaded = self.loaded();
         let verifier = any_node::AnyNode {
-            verifier: Arc::clone(&self.of_servers),
+            verifier: Arc::clone(&loaded.of_servers),
             cluster_name: cluster_name.to_owned(),
         };
-        let mut config = ClientConfig::clone(&self.client);
+        let mut config = ClientConfig::clone(&loaded.client);
         config.resumption = rustls::client::Resumption::disabled();
         config
             .dangerous()
@@ -124,58 +133,101 @@ impl PeerTls {
         &self,
         tcp: TcpStream,
     ) -> io::Result<(server::TlsStream<TcpStream>, Identity)> {
-        let stream = TlsAcceptor::from(Arc::clone(&self.server))
-            .accept(tcp)
-            .await?;
-        let presented = stream.get_ref().1.peer_certificates();
-        let Some(certificate) = presented.and_then(<[_]>::first) else {
-            return Err(io::Error::other("the peer has no certificate"));
-        };
-        let identity = Identity(certificate.clone().into_owned());
+        let later = self.0.subscribe();
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.loaded().server));
+        let stream = acceptor.accept(tcp).await?;
+        let identity = Identity::new(stream.get_ref().1.peer_certificates(), later)?;
         Ok((stream, identity))
+    }
+
+    fn loaded(&self) -> Arc<Loaded> {
+        Arc::clone(&self.0.borrow())
     }
 }
 
 impl fmt::Debug for PeerTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PeerTls")
-            .field("certificate", &self.certificate)
+            .field("certificate", &self.loaded().certificate)
             .finish_non_exhaustive()
     }
 }
 
-/// A certificate that was verified against the cluster's CA, or this node's own certificate.
-#[derive(Clone)]
-pub(in crate::net) struct Identity(CertificateDer<'static>);
-
-impl Identity {
-    /// Returns whether the certificate identifies `node`.
-    pub(in crate::net) fn is(&self, node: NodeId, cluster_name: &str) -> bool {
-        let parsed = ParsedCertificate::try_from(&self.0);
-        let name = ServerName::try_from(node_name(node, cluster_name));
-        matches!((parsed, name), (Ok(parsed), Ok(name)) if verify_server_name(&parsed, &name).is_ok())
+impl Loaded {
+    fn new(
+        trusted: &Trusted,
+        chain: Vec<CertificateDer<'static>>,
+        key: PrivateKeyDer<'static>,
+        certificate: &Path,
+    ) -> Result<Self, String> {
+        let (of_clients, of_servers) = (Verifier(trusted.of_clients()?), trusted.of_servers()?);
+        let server = ServerConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&version::TLS13])
+            .and_then(|config| {
+                let config = config.with_client_cert_verifier(Arc::clone(&of_clients.0));
+                config.with_single_cert(chain.clone(), key.clone_key())
+            })
+            .map_err(|error| error.to_string())?;
+        let client = ClientConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&version::TLS13])
+            .and_then(|config| {
+                let config = config.with_webpki_verifier(Arc::clone(&of_servers));
+                config.with_client_auth_cert(chain.clone(), key)
+            })
+            .map_err(|error| error.to_string())?;
+        Ok(Self {
+            client: Arc::new(client),
+            server: Arc::new(server),
+            objection: of_clients.objection_to(&chain),
+            is_for_servers: inspect::is_for_servers(&chain),
+            own: chain[0].clone(),
+            certificate: certificate.to_owned(),
+            of_servers,
+            of_clients,
+        })
     }
 }
 
-fn peer_configs(
-    trusted: &Trusted,
+/// The certificates that a peer has presented in a completed handshake.
+pub(in crate::net) struct Identity {
     chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-) -> Result<(ClientConfig, ServerConfig, Arc<WebPkiServerVerifier>), String> {
-    let (of_clients, of_servers) = (trusted.of_clients()?, trusted.of_servers()?);
-    let server = ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&version::TLS13])
-        .and_then(|config| {
-            let config = config.with_client_cert_verifier(of_clients);
-            config.with_single_cert(chain.clone(), key.clone_key())
-        })
-        .map_err(|error| error.to_string())?;
-    let client = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&version::TLS13])
-        .and_then(|config| {
-            let config = config.with_webpki_verifier(Arc::clone(&of_servers));
-            config.with_client_auth_cert(chain, key)
-        })
-        .map_err(|error| error.to_string())?;
-    Ok((client, server, of_servers))
+    /// Reports each replacement since before the handshake.
+    later: watch::Receiver<Arc<Loaded>>,
+}
+
+impl Identity {
+    fn new(
+        presented: Option<&[CertificateDer<'static>]>,
+        later: watch::Receiver<Arc<Loaded>>,
+    ) -> io::Result<Self> {
+        let chain = presented.unwrap_or_default().to_vec();
+        match chain.is_empty() {
+            true => Err(io::Error::other("the peer has no certificate")),
+            false => Ok(Self { chain, later }),
+        }
+    }
+
+    /// Returns whether the certificate identifies `node`.
+    pub(in crate::net) fn is(&self, node: NodeId, cluster_name: &str) -> bool {
+        identifies(&self.chain[0], node, cluster_name)
+    }
+
+    /// Completes when a [replacement](PeerTls::replace) rejects the peer's certificate. Never
+    /// completes for a connection without TLS.
+    pub(in crate::net) async fn rejected(identity: &mut Option<Self>) -> io::Error {
+        while let Some(Self { chain, later }) = identity
+            && later.changed().await.is_ok()
+        {
+            if let Some(cause) = later.borrow_and_update().of_clients.objection_to(chain) {
+                return io::Error::other(cause);
+            }
+        }
+        std::future::pending().await
+    }
+}
+
+fn identifies(certificate: &CertificateDer<'_>, node: NodeId, cluster_name: &str) -> bool {
+    let parsed = ParsedCertificate::try_from(certificate);
+    let name = ServerName::try_from(node_name(node, cluster_name));
+    matches!((parsed, name), (Ok(parsed), Ok(name)) if verify_server_name(&parsed, &name).is_ok())
 }

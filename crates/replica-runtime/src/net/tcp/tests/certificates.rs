@@ -312,3 +312,39 @@ fn revocation_list_behind_an_older_one_is_an_error_and_revoking_again_merges_bot
     files.revoke("node-3");
     assert!(is_revoked());
 }
+
+#[tokio::test]
+async fn replaced_trust_disconnects_a_revoked_peer_until_it_has_a_new_certificate() {
+    let files = Files::new();
+    let (first, second) = (files.load("node-1"), files.load("node-2"));
+    let (transports, records) = meet(first.clone(), 2, Some(second.clone())).await;
+    assert_eq!(next(&records[0].reachable).await, (NodeId(2), true));
+
+    files.revoke("node-2");
+    first.replace(&files.load("node-1"));
+    assert_eq!(next(&records[0].reachable).await, (NodeId(2), false));
+    let trouble = || transports[0].trouble(NodeId(2)).unwrap_or_default();
+    until("the cause", || trouble().contains("Revoked")).await;
+    let has_left = || transports[0].offered_versions(NodeId(2)).is_none();
+    until("both directions are closed", has_left).await;
+
+    let authority = Authority::load(files.path()).expect("an authority");
+    let shared = authority.make_shared(files.path(), "demo", &[], 10);
+    shared.expect("a certificate");
+    second.replace(&files.load("node"));
+    assert_eq!(next(&records[0].reachable).await, (NodeId(2), true));
+}
+
+#[test]
+fn shared_certificate_identifies_every_node_of_its_cluster_only() {
+    let files = Files::new();
+    let authority = Authority::load(files.path()).expect("an authority");
+    let shared = authority.make_shared(files.path(), "demo", &[], 10);
+    shared.expect("a certificate");
+    crate::net::certificates::make_revocation_list(files.path()).expect("a list");
+    let tls = files.load("node");
+    for node in [1, 104, replica::MAX_NODES] {
+        tls.check(NodeId(node), "demo").expect("it is valid");
+    }
+    assert!(tls.check(NodeId(1), "other").is_err());
+}
