@@ -29,6 +29,8 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 ///
 /// The transport MUST report each peer through [`Handler::reachable`]. A node treats a peer as down
 /// until then. A transport without connections reports all peers as reachable when it starts.
+///
+/// [`testing::transport`](crate::testing::transport) tests an implementation.
 pub trait Transport: Send + Sync + 'static {
     /// Sends a frame to a peer, or drops it. It MUST NOT block.
     fn send(&self, to: NodeId, frame: Frame);

@@ -1,4 +1,6 @@
-//! Clusters for tests.
+//! Clusters for tests, and a conformance suite for [transports](transport).
+
+pub mod transport;
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};

@@ -1,10 +1,12 @@
 //! Custom transports and storage, and TLS.
 
 use replica::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
+use replica_runtime::net::tcp::{TcpTransport, TransportOptions};
 use replica_runtime::net::{Frame, Handler, Transport};
 use replica_runtime::testing::Cluster;
 use replica_runtime::{Error, Level, Node, NodeId, NodeState, RequestError, Siblings, StartError};
 use std::collections::BTreeMap;
+use std::net::TcpListener;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
@@ -71,6 +73,26 @@ async fn cluster_forms_and_serves_over_a_lossy_custom_transport() -> Result<(), 
         );
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn tcp_transport_passes_the_conformance_suite() {
+    let sockets = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
+    let sockets = Arc::new(sockets);
+    replica_runtime::testing::transport::check(move |node, peers, handler| {
+        let socket = |node: NodeId| &sockets[node.0 as usize - 1];
+        let address = |node| socket(node).local_addr().expect("bound").to_string();
+        let peers = peers.iter().map(|peer| (*peer, address(*peer))).collect();
+        let mut options = TransportOptions::new(node, "test", "", peers);
+        // Only this version accepts unlisted nodes.
+        options.versions.min = options.versions.max;
+        let listener = socket(node).try_clone()?;
+        listener.set_nonblocking(true)?;
+        let listener = tokio::net::TcpListener::from_std(listener)?;
+        TcpTransport::start_open(listener, options, handler, address(node))
+            .map_err(std::io::Error::other)
+    })
+    .await;
 }
 
 /// A storage that outlives its node, and can be made to fail.
