@@ -1,0 +1,113 @@
+#![doc = include_str!("../README.md")]
+
+mod keys;
+mod lane;
+mod presence;
+mod transport;
+
+use replica_runtime::cluster::Invitation;
+use replica_runtime::net::Handler;
+use replica_runtime::{Builder, JoinError, Node, NodeId};
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use zenoh::Session;
+use zenoh::query::{ConsolidationMode, QueryTarget};
+
+use keys::Keys;
+pub use transport::ZenohTransport;
+
+/// An error from setting up a cluster on zenoh.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The cluster name cannot be part of a key expression.
+    #[error(
+        "the cluster name {0:?} is invalid: use 1 to {max} ASCII letters, digits, '-', '_' and '.'",
+        max = keys::MAX_NAME_BYTES
+    )]
+    Name(String),
+    /// zenoh has refused an operation, for example because the session is closed.
+    #[error("zenoh: {0}")]
+    Zenoh(#[from] zenoh::Error),
+    /// No member has invited the node.
+    #[error(transparent)]
+    Join(#[from] JoinError),
+}
+
+/// One cluster in a zenoh network. Clusters with different names can share a session.
+#[derive(Debug, Clone)]
+pub struct Network {
+    session: Session,
+    keys: Keys,
+}
+
+impl Network {
+    /// Uses `session` for the cluster `name`. Stopping a node does not close the session.
+    ///
+    /// # Errors
+    /// Fails if the name is invalid.
+    pub fn new(session: Session, name: &str) -> Result<Self, Error> {
+        let keys = Keys::new(name).ok_or_else(|| Error::Name(name.to_owned()))?;
+        Ok(Self { session, keys })
+    }
+
+    /// Returns the builder of the node `id`, which lists the nodes with the IDs in `peers`.
+    pub fn node(&self, id: u32, peers: impl IntoIterator<Item = u32>) -> Builder {
+        let network = self.clone();
+        let start = move |handler| network.transport(NodeId(id), handler);
+        let builder = Node::builder(id).cluster_name(self.keys.name());
+        builder.transport(peers, start)
+    }
+
+    /// Starts the transport of `node`. [`node`](Self::node) calls this when its node starts.
+    ///
+    /// # Errors
+    /// Fails if the session is closed, or the system refuses a thread.
+    pub fn transport(&self, node: NodeId, handler: Arc<dyn Handler>) -> io::Result<ZenohTransport> {
+        ZenohTransport::start(self, node, handler).map_err(io::Error::other)
+    }
+
+    /// Returns the IDs of the running nodes that the session can reach now.
+    ///
+    /// # Errors
+    /// Fails if the session is closed.
+    pub async fn discover(&self) -> Result<BTreeSet<u32>, Error> {
+        let replies = self.session.liveliness().get(self.keys.tokens()).await?;
+        let mut nodes = BTreeSet::new();
+        while let Ok(reply) = replies.recv_async().await {
+            let token = reply.result().ok();
+            let node = token.and_then(|token| keys::node_of_token(token.key_expr().as_str()));
+            nodes.extend(node.map(|node| node.0));
+        }
+        Ok(nodes)
+    }
+
+    /// Asks the running members of a quorum cluster to invite the node `id`. Changes nothing.
+    ///
+    /// Pass the result to [`Builder::invitation`]. The node stores it, so it needs none to restart.
+    ///
+    /// # Errors
+    /// Fails if no member replies, or if a member reports that the ID is in use or was removed.
+    pub async fn invitation(&self, id: u32) -> Result<Invitation, Error> {
+        let key = self.keys.join(id);
+        let query = self.session.get(&key).target(QueryTarget::All);
+        let replies = query.consolidation(ConsolidationMode::None).await?;
+        let mut result = Err(JoinError::Unreachable {
+            seed: key.clone(),
+            cause: "no node replied over zenoh".into(),
+        });
+        while let Ok(reply) = replies.recv_async().await {
+            let json = reply.result().map(|sample| sample.payload().to_bytes());
+            let reply = json.map(|json| serde_json::from_slice(&json));
+            match reply {
+                Ok(Ok(Err(error @ (JoinError::InUse(_) | JoinError::Removed(_))))) => {
+                    return Err(error.into());
+                }
+                Ok(Ok(reply)) if result.is_err() => result = reply,
+                _ => {}
+            }
+        }
+        Ok(result?)
+    }
+}

@@ -1,0 +1,152 @@
+//! The [`Transport`] of one node.
+
+use replica_runtime::NodeId;
+use replica_runtime::net::{BoxFuture, Frame, Handler, Transport};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use zenoh::Wait as _;
+use zenoh::liveliness::LivelinessToken;
+use zenoh::pubsub::Subscriber;
+use zenoh::qos::{CongestionControl, Priority};
+use zenoh::query::{Query, Queryable};
+use zenoh::sample::{Sample, SampleKind};
+
+use crate::Network;
+use crate::keys::{Keys, last_node, node_of_token};
+use crate::lane::Lane;
+use crate::presence::Presence;
+
+/// The size from which a frame waits for a congested link. zenoh splits such a frame into
+/// fragments, and could drop one of them on every attempt over a slow link.
+const LARGE_FRAME_BYTES: usize = 64 << 10;
+
+/// How long a stopping transport waits for its queued frames.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Carries the frames of one node over a zenoh session. Created by [`Network::transport`].
+#[derive(Debug)]
+pub struct ZenohTransport {
+    node: NodeId,
+    keys: Keys,
+    presence: Arc<Mutex<Presence>>,
+    /// `None` once the transport has stopped.
+    running: Mutex<Option<Running>>,
+}
+
+#[derive(Debug)]
+struct Running {
+    small: Lane,
+    large: Lane,
+    /// Dropping the declarations withdraws them from the network.
+    _declarations: (LivelinessToken, [Subscriber<()>; 2], Queryable<()>),
+}
+
+impl ZenohTransport {
+    pub(crate) fn start(
+        Network { session, keys }: &Network,
+        node: NodeId,
+        handler: Arc<dyn Handler>,
+    ) -> zenoh::Result<Self> {
+        let (own_token, presence) = (keys.token(node, session.zid()), Arc::default());
+        let frames = session.declare_subscriber(keys.frame(node, "*"));
+        let frames = frames.callback(on_frame(Arc::clone(&handler))).wait()?;
+        let joins = session.declare_queryable(keys.join("*"));
+        let joins = joins.callback(on_join(Arc::clone(&handler))).wait()?;
+        let on_token = on_token(node, own_token.clone(), Arc::clone(&presence), handler);
+        let tokens = session.liveliness().declare_subscriber(keys.tokens());
+        let tokens = tokens.history(true).callback(on_token).wait()?;
+        // The token comes last, so that the route to this node exists when a peer starts to send.
+        let token = session.liveliness().declare_token(own_token).wait()?;
+        let running = Running {
+            small: Lane::start(session.clone(), Priority::Data, CongestionControl::Drop)?,
+            large: Lane::start(session.clone(), Priority::DataLow, CongestionControl::Block)?,
+            _declarations: (token, [frames, tokens], joins),
+        };
+        Ok(Self {
+            node,
+            keys: keys.clone(),
+            presence,
+            running: Mutex::new(Some(running)),
+        })
+    }
+}
+
+impl Transport for ZenohTransport {
+    fn send(&self, to: NodeId, frame: Frame) {
+        if let Some(running) = &*lock(&self.running) {
+            let lane = match frame.len() < LARGE_FRAME_BYTES {
+                true => &running.small,
+                false => &running.large,
+            };
+            lane.send(self.keys.frame(to, self.node.0), frame);
+        }
+    }
+
+    fn trouble(&self, peer: NodeId) -> Option<String> {
+        let is_absent = !lock(&self.presence).contains(peer);
+        is_absent.then(|| "the node is not running, or zenoh has no route to it".into())
+    }
+
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        let running = lock(&self.running).take();
+        Box::pin(async move {
+            let Some(running) = running else { return };
+            let flushed = async {
+                running.small.flush().await;
+                running.large.flush().await;
+            };
+            if tokio::time::timeout(STOP_TIMEOUT, flushed).await.is_err() {
+                tracing::warn!("some messages could not be sent to peers in time");
+            }
+        })
+    }
+}
+
+fn on_frame(handler: Arc<dyn Handler>) -> impl Fn(Sample) {
+    move |sample| {
+        if let Some(from) = last_node(sample.key_expr().as_str()) {
+            handler.message(from, sample.payload().to_bytes().into_owned().into());
+        }
+    }
+}
+
+fn on_join(handler: Arc<dyn Handler>) -> impl Fn(Query) {
+    move |query| {
+        if let Some(node) = last_node(query.key_expr().as_str())
+            && let Ok(json) = serde_json::to_vec(&handler.invite(node, None))
+            && let Err(error) = query.reply(query.key_expr(), json).wait()
+        {
+            tracing::debug!(%node, %error, "cannot reply to a request to join");
+        }
+    }
+}
+
+fn on_token(
+    own: NodeId,
+    own_token: String,
+    presence: Arc<Mutex<Presence>>,
+    handler: Arc<dyn Handler>,
+) -> impl Fn(Sample) {
+    move |sample| {
+        let (token, is_live) = (sample.key_expr().as_str(), sample.kind() == SampleKind::Put);
+        match node_of_token(token) {
+            Some(node) if node != own => {
+                // The lock keeps the reports about one node in order.
+                let mut presence = lock(&presence);
+                if presence.update(node, token, is_live) {
+                    handler.reachable(node, is_live);
+                }
+            }
+            Some(node) if is_live && token != own_token => tracing::error!(
+                %node,
+                "another zenoh session has this node's ID; unless this node has just restarted, \
+                 stop one of the two"
+            ),
+            _ => {}
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

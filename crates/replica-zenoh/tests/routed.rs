@@ -1,0 +1,153 @@
+//! Runs nodes whose sessions connect only to zenoh routers on loopback.
+
+use replica_runtime::crdt::SetUnion;
+use replica_runtime::{JoinError, LastWriterWins, Node, NodeId, testing};
+use replica_zenoh::{Error, Network};
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use zenoh::{Config, Session};
+
+type Visitors = SetUnion<u32>;
+
+/// Returns a loopback endpoint that is free now.
+fn free_endpoint() -> String {
+    let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    format!("tcp/{}", socket.local_addr().expect("an address"))
+}
+
+async fn open(mode: &str, listen: &[&str], connect: &[&str]) -> Session {
+    let config = Config::from_json5(&format!(
+        r#"{{
+            mode: "{mode}",
+            listen: {{ endpoints: {listen:?} }},
+            connect: {{ endpoints: {connect:?} }},
+            scouting: {{ multicast: {{ enabled: false }}, gossip: {{ enabled: false }} }},
+        }}"#
+    ));
+    let session = zenoh::open(config.expect("a valid configuration")).await;
+    session.expect("the session opens")
+}
+
+/// Opens a session that has no link except the one to the router.
+async fn client(router: &str) -> Network {
+    Network::new(open("client", &[], &[router]).await, "test").expect("a valid name")
+}
+
+async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
+    let started = Instant::now();
+    while !is_true().await {
+        assert!(started.elapsed().as_secs() < 120, "never: {what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Waits until every node has exactly the `expected` visitors under `key`.
+async fn until_all_have(nodes: &[Node<Visitors>], key: &str, expected: &[u32]) {
+    for node in nodes {
+        until(&format!("{} has {expected:?}", node.id()), async || {
+            let visitors = node.get(key).await.expect("a local read");
+            visitors.unwrap_or_default().iter().eq(expected)
+        })
+        .await;
+    }
+}
+
+async fn visit(node: &Node<Visitors>, key: &str) {
+    let id = node.id().0;
+    let written = node.update(key, move |visitors| visitors.insert(id)).await;
+    written.expect("a local write");
+}
+
+fn reachable_peers(node: &Node<Visitors>) -> usize {
+    let peers = node.status().peers.into_iter();
+    peers.filter(|peer| peer.is_reachable).count()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transport_passes_the_conformance_suite_through_a_router() {
+    let endpoint = free_endpoint();
+    let _router = open("router", &[&endpoint], &[]).await;
+    let mut networks = Vec::new();
+    for _ in 1..=4 {
+        networks.push(client(&endpoint).await);
+    }
+    let networks = Arc::new(networks);
+    testing::transport::check(move |node, _, handler| {
+        networks[node.0 as usize - 1].transport(node, handler)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gossip_store_of_20_nodes_converges_across_routers_and_after_an_outage() {
+    // Ten nodes at each of two sites, and a third router as the only path between the sites.
+    let (east, west) = (free_endpoint(), free_endpoint());
+    let _sites = [
+        open("router", &[&east], &[]).await,
+        open("router", &[&west], &[]).await,
+    ];
+    let link = open("router", &[], &[&east, &west]).await;
+    let mut nodes = Vec::new();
+    for id in 1..=20 {
+        let network = client(if id <= 10 { &east } else { &west }).await;
+        let node = network.node(id, 1..=20).gossip(3).start::<Visitors>().await;
+        nodes.push(node.expect("the node starts"));
+    }
+    let all = Vec::from_iter(1..=20);
+    for node in &nodes {
+        visit(node, "before").await;
+    }
+    until_all_have(&nodes, "before", &all).await;
+
+    link.close().await.expect("the router stops");
+    for node in &nodes {
+        until("the other site is gone", async || {
+            reachable_peers(node) == 9
+        })
+        .await;
+        visit(node, "during").await;
+    }
+    until_all_have(&nodes[..10], "during", &all[..10]).await;
+    until_all_have(&nodes[10..], "during", &all[10..]).await;
+
+    let _link = open("router", &[], &[&east, &west]).await;
+    until_all_have(&nodes, "during", &all).await;
+    for node in &nodes {
+        until("all are reachable", async || reachable_peers(node) == 19).await;
+    }
+
+    let network = client(&west).await;
+    let found = network.discover().await.expect("the session is open");
+    assert!(found.iter().eq(&all), "{found:?}");
+    let newcomer = network.node(21, found).gossip(3).start().await;
+    nodes.push(newcomer.expect("the node starts"));
+    visit(&nodes[20], "after").await;
+    until_all_have(&nodes, "before", &all).await;
+    until_all_have(&nodes, "after", &[21]).await;
+    for node in nodes {
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_joins_a_quorum_cluster_with_an_invitation_from_the_network() {
+    type Number = LastWriterWins<u32>;
+    let endpoint = free_endpoint();
+    let _router = open("router", &[&endpoint], &[]).await;
+    let (here, there) = (client(&endpoint).await, client(&endpoint).await);
+    let alone = there.invitation(2).await.expect_err("no node runs");
+    assert!(matches!(alone, Error::Join(JoinError::Unreachable { .. })));
+
+    let first = here.node(1, []).start::<Number>().await.expect("it starts");
+    first.put("answer", &42).await.expect("it serves");
+    until("node 1 invites", async || there.invitation(2).await.is_ok()).await;
+    let taken = there.invitation(1).await.expect_err("node 1 runs");
+    assert!(matches!(taken, Error::Join(JoinError::InUse(NodeId(1)))));
+
+    let invitation = there.invitation(2).await.expect("node 1 invites");
+    let second = there.node(2, []).invitation(invitation).start::<Number>();
+    let second = second.await.expect("it starts");
+    second.ready().await.expect("it joins");
+    assert_eq!(second.get("answer").await.expect("it forwards"), Some(42));
+}
