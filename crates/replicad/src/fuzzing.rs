@@ -13,9 +13,9 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::backend::Backend;
-use crate::commands::password::Queue;
 use crate::commands::{Shared, may_be_stored_key};
 use crate::limits::Limits;
+use crate::model::password::Queue;
 use crate::model::policies::{Records, StorePolicy, StringPolicy};
 use crate::model::store::{ConflictPolicy, Operation, StoreRequest};
 use crate::node::stepped::Stepped;

@@ -21,14 +21,14 @@
 //! |---|---|
 //! | [`limits`] | Limits on client connections, commands and buffers |
 //! | `backpressure` | Memory budgets, and throttling of large values |
-//! | `model` | Requests and replies ([`store`]), and conflict resolution ([`policies`]) |
+//! | `model` | Requests and replies ([`store`]), conflict resolution ([`policies`]) and [`password`] checks |
 //! | `resp` | Parses and encodes the Redis protocol |
 //! | [`client`] | The small Redis client that the subcommands use |
 //! | [`config`] | Reads and validates a node's settings |
 //! | `telemetry` | [`logs`], and Prometheus [`metrics`] with health checks |
 //! | [`backend`] | The interface to a node, and its reports ([`explanation`], [`verification`]) |
 //! | [`node`] | Runs the keyspaces on [`replica_runtime`] |
-//! | `commands` | One file per data type or group of commands, and [`password`] checks |
+//! | `commands` | One file per data type or group of commands |
 //! | [`server`] | Accepts and serves client connections |
 //! | `program` | Runs one node of a cluster ([`start`]) or a whole cluster ([`run`]) as a process |
 //! | [`cli`] | The command line and its subcommands |
@@ -55,8 +55,7 @@ mod telemetry;
 
 #[doc(inline)]
 pub use backend::{explanation, verification};
-pub use commands::password;
 pub use compat::{certificates, storage, terms, transport};
-pub use model::{policies, store};
+pub use model::{password, policies, store};
 pub use program::{run, start};
 pub use telemetry::{logs, metrics};

@@ -1,6 +1,7 @@
 //! The data that a node stores: its two keyspaces, their requests and their conflict resolution.
 
 pub(crate) mod levels;
+pub mod password;
 pub mod policies;
 pub mod store;
 

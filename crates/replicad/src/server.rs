@@ -17,8 +17,8 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::backend::Backend;
 use crate::commands::Shared;
-use crate::commands::password::{Password, Queue};
 use crate::config::ClientOptions;
+use crate::model::password::{Password, Queue};
 use crate::resp::reply::{Protocol, Reply};
 use replica_runtime::net::listen;
 

@@ -116,8 +116,8 @@ mod tests {
     use super::*;
     use crate::backend::fake::Fake;
     use crate::commands::Shared;
-    use crate::commands::password::{self, Password, Queue};
     use crate::limits::Limits;
+    use crate::model::password::{self, Password, Queue};
     use std::sync::Arc;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
     use tokio::sync::watch;

@@ -3,7 +3,7 @@
 use std::io::{BufRead, IsTerminal};
 
 use super::{CliError, say};
-use crate::commands::password;
+use crate::model::password;
 
 /// Bytes that are read of a line; no password is as long.
 const MAX_LINE_BYTES: u64 = 64 * 1024;
@@ -34,7 +34,7 @@ fn hash_line(input: impl BufRead) -> Result<String, CliError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::password::{Password, Queue};
+    use crate::model::password::{Password, Queue};
 
     #[tokio::test]
     async fn the_first_line_without_its_end_is_the_password() {

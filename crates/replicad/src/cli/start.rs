@@ -10,9 +10,9 @@ use tokio_rustls::TlsAcceptor;
 
 use super::{CliError, Target, print_json, say};
 use crate::client::Value;
-use crate::commands::password::Password;
 use crate::config::{ConfigArgs, Conflict, Settings, SyncMode, is_address};
 use crate::limits::MAX_STORED_KEY_BYTES;
+use crate::model::password::Password;
 use crate::model::store::ConflictPolicy;
 use crate::node::{NetworkOptions, SpaceConfigs, StoreSettings};
 use crate::program::start::{self, StartOptions};

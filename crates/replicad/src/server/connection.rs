@@ -29,7 +29,7 @@ use tokio::time;
 use crate::backend::BoxFuture;
 use crate::backpressure::share::Counted;
 use crate::commands::Shared;
-use crate::commands::password::Queue;
+use crate::model::password::Queue;
 use crate::resp::reply::{Protocol, Reply};
 use crate::telemetry::metrics::Watch;
 use reading::{Reading, skip_all};

@@ -1,7 +1,7 @@
 //! The password.
 
 use super::*;
-use crate::commands::password::{Password, hash};
+use crate::model::password::{Password, hash};
 use std::sync::OnceLock;
 
 /// The password "secret". Hashing takes a while: once for all tests.

@@ -11,8 +11,8 @@ use tokio::time::{self, Instant};
 
 use super::{LONG_BYTES, Pending, Replying};
 use crate::backpressure::share::{Allowance, Share, Unread};
-use crate::commands::password::Queue;
 use crate::commands::{self, Lookahead, Session, Shared, Started, size_of_command};
+use crate::model::password::Queue;
 use crate::resp::admit::{Admitted, Admitter};
 use crate::resp::reply::Reply;
 use crate::server::stopped;

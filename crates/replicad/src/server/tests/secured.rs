@@ -1,7 +1,7 @@
 //! TLS and the password, over the network.
 
 use super::*;
-use crate::commands::password;
+use crate::model::password;
 use replica_runtime::net::certificates::{Authority, make_authority, revoke};
 use replica_runtime::net::tls::{Trust, client_facing, for_clients};
 use tokio_rustls::rustls::crypto::ring;
