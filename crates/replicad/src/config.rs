@@ -6,6 +6,7 @@
 //! not exist, and a value out of its range, is an error wherever it comes from; an error names the place, the key,
 //! the value and what is allowed, and all of them are reported together.
 
+pub(crate) mod address;
 mod args;
 mod check;
 mod clients;
@@ -20,7 +21,7 @@ mod table;
 mod tests;
 
 pub use args::ConfigArgs;
-pub(crate) use args::read_text;
+pub(crate) use args::{read_password, read_text};
 pub use clients::ClientOptions;
 pub use error::{SettingsError, SettingsErrors, Source};
 pub use render::default_file;

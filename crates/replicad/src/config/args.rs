@@ -39,14 +39,18 @@ impl ConfigArgs {
     /// # Errors
     /// With everything that is wrong.
     pub fn load(&self) -> Result<Settings, SettingsErrors> {
-        let variables = std::env::vars_os();
-        self.load_with(variables.map(|(name, value)| {
-            let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
-            (text(name), text(value))
-        }))
+        self.load_with(environment())
     }
 
-    /// The same with another environment.
+    /// Reads the settings for a subcommand that connects to the node. Returns `auth.password_file`
+    /// instead of reading that file.
+    pub(crate) fn load_as_client(&self) -> Result<(Settings, Option<PathBuf>), SettingsErrors> {
+        let mut reader = self.reader(environment())?;
+        let password_file = reader.take_password_file();
+        Ok((reader.finish()?, password_file))
+    }
+
+    /// Reads the settings like [`load`](Self::load), with the given environment variables.
     ///
     /// # Errors
     /// With everything that is wrong.
@@ -86,6 +90,22 @@ impl ConfigArgs {
             reader.set(flag);
         }
         Ok(reader)
+    }
+}
+
+/// Iterates over the environment variables of this process.
+pub(super) fn environment() -> impl Iterator<Item = (String, String)> {
+    let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+    std::env::vars_os().map(move |(name, value)| (text(name), text(value)))
+}
+
+/// Returns the first line of a file, which must not be empty.
+pub(crate) fn read_password(path: &Path) -> io::Result<String> {
+    match read_text(path)?.lines().next() {
+        Some(line) if !line.is_empty() => Ok(line.to_owned()),
+        _ => Err(io::Error::other(
+            "the first line of the password file is empty",
+        )),
     }
 }
 
@@ -135,6 +155,39 @@ mod tests {
         ] {
             assert_eq!(load(&bytes).expect("valid"), expected);
         }
+    }
+
+    #[test]
+    fn only_relative_paths_of_the_file_follow_it_and_only_on_request() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("node.toml");
+        let arguments = ConfigArgs {
+            config: Some(path.clone()),
+            set: vec!["tls.peers.key=flag".into()],
+            ..ConfigArgs::default()
+        };
+        let paths = "node.data_dir = 'data'\ntls.peers.ca = '/ca'\n";
+        let follow = "node.paths_relative_to = 'file'";
+        for (choice, base) in [("", Path::new("")), (follow, directory.path())] {
+            fs::write(&path, format!("{paths}{choice}")).expect("written");
+            let settings = arguments.load_with(std::iter::empty()).expect("valid");
+            assert_eq!(settings.node.data_dir, base.join("data"));
+            assert_eq!(settings.tls.peers.ca, Some("/ca".into()));
+            assert_eq!(settings.tls.peers.key, Some("flag".into()));
+        }
+    }
+
+    #[test]
+    fn password_is_the_first_line_of_its_file_and_a_missing_one_is_an_error() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("password");
+        let load = || load(format!("auth.password_file = {path:?}").as_bytes());
+        assert!(load().is_err());
+        fs::write(&path, "\n").expect("written");
+        assert!(load().is_err());
+        fs::write(&path, "\u{feff}se cret\r\nmore\n").expect("written");
+        assert_eq!(read_password(&path).expect("a line"), "se cret");
+        assert!(load().expect("valid").auth.password_hash.is_some());
     }
 
     #[test]

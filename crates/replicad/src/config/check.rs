@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
+use super::address::{host, is_loopback, is_wildcard, port};
 use super::error::{SettingsError, SettingsErrors};
 use super::settings::{Conflict, NodeEntry, Settings, SyncMode};
 use super::table;
@@ -72,11 +73,10 @@ impl Settings {
     /// better: with a host name, or with an IP address in place of a wildcard.
     pub(crate) fn advertised_address(&self) -> &str {
         let listen = &self.listen.peers;
-        let ip = |address| host(address).parse::<IpAddr>();
-        let is_wildcard = ip(listen).is_ok_and(|ip| ip.is_unspecified());
         let entry = self.own_entry().map(|own| &own.address);
         let is_better = |entry: &&String| {
-            port(entry) == port(listen) && (is_wildcard || host(entry).parse::<IpAddr>().is_err())
+            port(entry) == port(listen)
+                && (is_wildcard(listen) || host(entry).parse::<IpAddr>().is_err())
         };
         entry.filter(is_better).unwrap_or(listen)
     }
@@ -371,26 +371,9 @@ impl Settings {
     }
 }
 
-/// Whether only this machine can connect to an address.
-fn is_loopback(address: &str) -> bool {
-    let host = host(address);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-}
-
 /// Whether a process can listen on one of two addresses only.
 fn exclude_each_other(first: &str, second: &str) -> bool {
-    let is_any = |host: &str| host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
-    let (one, other) = (host(first), host(second));
     port(first) == port(second)
         && port(first) != "0"
-        && (one == other || is_any(one) || is_any(other))
-}
-
-fn host(address: &str) -> &str {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    host.trim_start_matches('[').trim_end_matches(']')
-}
-
-fn port(address: &str) -> &str {
-    address.rsplit_once(':').map_or("", |(_, port)| port)
+        && (host(first) == host(second) || is_wildcard(first) || is_wildcard(second))
 }

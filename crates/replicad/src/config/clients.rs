@@ -4,7 +4,7 @@ use replica::Level;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
-use super::args::ConfigArgs;
+use super::args::{ConfigArgs, environment};
 use super::error::SettingsErrors;
 use super::settings::Settings;
 use crate::model::levels::level_named;
@@ -68,8 +68,6 @@ impl ConfigArgs {
     /// # Errors
     /// If the file cannot be read, or if any key or value is invalid.
     pub fn load_all(&self) -> Result<(Settings, ClientOptions), SettingsErrors> {
-        let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
-        let environment = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-        self.reader(environment)?.finish_all()
+        self.reader(environment())?.finish_all()
     }
 }

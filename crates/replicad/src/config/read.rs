@@ -2,18 +2,24 @@
 
 use serde::Deserialize as _;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
+use super::args::read_password;
 use super::clients::{self, ClientOptions};
 use super::error::{SettingsError, SettingsErrors, Source};
 use super::settings::Settings;
 use super::table::{self, Kind, NODE_KEYS, SETTINGS};
+use crate::model::password;
 
 /// Beginning of the names of environment variables.
 const PREFIX: &str = "REPLICAD_";
 /// Longest value in an error.
 const SHOWN_CHARS: usize = 100;
+
+/// The settings that the reader applies itself. [`Settings`] has no fields for them.
+const PATHS_RELATIVE_TO: &str = "node.paths_relative_to";
+const PASSWORD_FILE: &str = "auth.password_file";
 
 /// Collects values, the stronger after the weaker, and everything that is wrong with them.
 #[derive(Default)]
@@ -23,11 +29,14 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// Takes what a file says.
+    /// Takes the settings of a file. Call this before the other sources.
     pub(super) fn file(&mut self, path: &Path, text: &str) {
         let source = Source::File(path.to_owned());
         match text.parse::<Table>() {
-            Ok(table) => self.table(&source, "", table),
+            Ok(table) => {
+                self.table(&source, "", table);
+                self.resolve_paths(path);
+            }
             Err(error) => {
                 let before = error.span().map_or(0, |span| span.start).min(text.len());
                 let line = 1 + text.as_bytes()[..before]
@@ -88,8 +97,14 @@ impl Reader {
         self.finish_all().map(|(settings, _)| settings)
     }
 
+    /// Removes `auth.password_file`, so that [`finish`](Self::finish) does not read the file.
+    pub(super) fn take_password_file(&mut self) -> Option<PathBuf> {
+        Some(self.values.remove(PASSWORD_FILE)?.as_str()?.into())
+    }
+
     /// Returns the settings and the client options, or every error that was found.
     pub(super) fn finish_all(mut self) -> Result<(Settings, ClientOptions), SettingsErrors> {
+        self.hash_password_file();
         if !self.errors.is_empty() {
             return Err(SettingsErrors(self.errors));
         }
@@ -104,6 +119,7 @@ impl Reader {
                 self.values.entry(setting.key).or_insert(value);
             }
         }
+        self.values.remove(PATHS_RELATIVE_TO);
         let mut options = Table::new();
         for (key, value) in self.values {
             match key.split_once('.') {
@@ -117,6 +133,41 @@ impl Reader {
         let settings = Settings::deserialize(root).map_err(internal)?;
         let options = ClientOptions::deserialize(options).map_err(internal)?;
         Ok((settings, options))
+    }
+
+    /// Resolves the paths that were read from `file` against its directory, if the file asks for that.
+    fn resolve_paths(&mut self, file: &Path) {
+        let choice = self.values.get(PATHS_RELATIVE_TO).and_then(Value::as_str);
+        let Some(directory) = file.parent().filter(|_| choice == Some("file")) else {
+            return;
+        };
+        for setting in SETTINGS.iter().filter(|it| matches!(it.kind, Kind::Path)) {
+            if let Some(Value::String(text)) = self.values.get_mut(setting.key) {
+                match directory.join(&text).into_os_string().into_string() {
+                    Ok(resolved) => *text = resolved,
+                    Err(_) => self.errors.push(SettingsError::File {
+                        path: file.to_owned(),
+                        cause: format!(
+                            "its path is not UTF-8, so {} cannot follow it",
+                            setting.key
+                        ),
+                    }),
+                }
+            }
+        }
+    }
+
+    /// Derives `auth.password_hash` from `auth.password_file`, unless the hash is set.
+    fn hash_password_file(&mut self) {
+        let (key, file) = ("auth.password_hash", self.take_password_file());
+        let Some(path) = file.filter(|_| !self.values.contains_key(key)) else {
+            return;
+        };
+        let password = read_password(&path).map_err(|error| error.to_string());
+        match password.and_then(|it| password::hash(it.as_bytes()).map_err(|e| e.to_string())) {
+            Ok(hash) => drop(self.values.insert(key, Value::String(hash))),
+            Err(cause) => self.errors.push(SettingsError::File { path, cause }),
+        }
     }
 
     /// Goes through a table whose keys begin with `prefix`.

@@ -87,7 +87,7 @@ pub(super) const SECTIONS: [(&str, &str); 11] = [
     ("listen", "Addresses that this node listens on."),
     (
         "tls",
-        "TLS certificates and private keys, as PEM files. Create them with `replicad cert`.",
+        "TLS certificates and private keys, as PEM files. Create them with `replicad cert`. SIGHUP reloads this section.",
     ),
     ("auth", "Client authentication."),
     ("storage", "Durability and disk usage."),
@@ -97,14 +97,18 @@ pub(super) const SECTIONS: [(&str, &str); 11] = [
         "Timeouts and intervals. Use the same heartbeat_ms and dead_ms on every node.",
     ),
     ("log", "Logging to standard error."),
-    ("metrics", "Prometheus metrics and health checks."),
+    (
+        "metrics",
+        "The status page, Prometheus metrics and health checks.",
+    ),
 ];
 
 /// All settings, section by section.
 #[rustfmt::skip]
 pub(super) const SETTINGS: &[Setting] = &[
-    unset("node.id", Integer(1, MAX_NODES, ""), "1", "ID of this node. Must match an entry of cluster.nodes, unless the node is started with --join. Required."),
+    unset("node.id", Integer(1, MAX_NODES, ""), "1", "ID of this node. Must match an entry of cluster.nodes, unless the node is started with --join. Required,\nunless the node is started with --ordinal."),
     setting("node.data_dir", Path, "\"./replicad-node\"", "Directory for this node's data. Created if missing."),
+    setting("node.paths_relative_to", Choice(&["working-directory", "file"]), "\"working-directory\"", "The directory against which the relative paths in the configuration file are resolved. With \"file\", it is the\ndirectory of that file, so the directory can be moved as a whole. This setting has an effect only in the file."),
     setting("node.threads", Integer(0, 1024, "threads"), "0", "Number of worker threads for client connections, peer connections and data operations. Data operations run on one\nthread at a time, so more threads help only with many connections or with TLS. 0 means half the number of CPUs, but\nat least one."),
 
     setting("cluster.name", Name, "\"replicad\"", "Name of the cluster. A node rejects peers that have a different cluster name. The name also appears in each node's\ncertificate, as in node-1.NAME.replicad."),
@@ -132,7 +136,8 @@ pub(super) const SETTINGS: &[Setting] = &[
     unset("tls.clients.ca", Path, "\"ca.pem\"", "If set, each client must present a certificate signed by this CA. Optional; requires clients.cert."),
     unset("tls.clients.revoked", Path, "\"revoked.pem\"", "Revocation list for client certificates. Optional; requires clients.ca."),
 
-    unset("auth.password_hash", Hash, "\"$argon2id$...\"", "Hash of the password that clients must send with AUTH. Generate the hash with `replicad password`. If unset, clients\nneed no password."),
+    unset("auth.password_hash", Hash, "\"$argon2id$...\"", "Hash of the password that clients must send with AUTH. Generate the hash with `replicad password`. If this\nsetting and password_file are unset, clients need no password."),
+    unset("auth.password_file", Path, "\"password\"", "File whose first line is the password. Subcommands that are given this configuration with --config send that\npassword. The node requires it of clients, unless password_hash is set."),
 
     setting("storage.sync", Choice(&["always", "interval", "none"]), "\"always\"", "When writes are flushed to disk (fsync).\n  always:   before each write is acknowledged\n  interval: every interval_ms\n  none:     whenever the operating system decides\nWith \"interval\" or \"none\", a machine failure loses the node's unflushed writes. The node then restarts as a new\nincarnation and recovers from the other replicas. If a majority of the replicas fail at once, acknowledged writes\nmay be lost."),
     setting("storage.interval_ms", Integer(1, HOUR_MS, "milliseconds"), "100", "Time between flushes to disk when storage.sync is \"interval\"."),
@@ -200,7 +205,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("log.level", Choice(&["error", "warn", "info", "debug", "trace"]), "\"info\"", "Minimum severity of the events to log."),
     setting("log.buffer_bytes", Integer(4096, GIB, "bytes"), "4194304", "Size of the buffer for log lines that have not been written yet. When the buffer is full, the node drops and counts\nfurther lines, so logging never blocks."),
 
-    unset("metrics.listen", Address, "\"127.0.0.1:7201\"", "Address of the HTTP endpoints /metrics, /health and /ready. They have no encryption and no authentication. If unset,\nthe endpoints are disabled."),
+    unset("metrics.listen", Address, "\"127.0.0.1:7201\"", "Address of the status page and of the HTTP endpoints /metrics, /health and /ready. They have no encryption and no\nauthentication. If unset, they are disabled."),
 ];
 
 impl Kind {
