@@ -33,7 +33,11 @@ enum What {
         ca: PathBuf,
         /// ID of the node (the setting node.id).
         #[arg(long, value_parser = value_parser!(u32).range(1..=i64::from(MAX_NODES)))]
-        id: u32,
+        #[arg(required_unless_present = "shared")]
+        id: Option<u32>,
+        /// Issue one certificate for all nodes, like `replicad init --shared`.
+        #[arg(long, conflicts_with = "id")]
+        shared: bool,
         /// Host name or IP address that clients use to connect to the node. May be repeated.
         #[arg(long)]
         host: Vec<String>,
@@ -56,7 +60,7 @@ enum What {
     /// Revoke a certificate by adding it to the revocation list, revoked.pem.
     ///
     /// Afterwards, copy the list to every node, set tls.peers.revoked and, if clients use
-    /// certificates, tls.clients.revoked. Then restart the nodes one at a time.
+    /// certificates, tls.clients.revoked. Then send SIGHUP to each node.
     Revoke {
         /// Directory that contains ca.pem and ca-key.pem. The list revoked.pem is written there.
         #[arg(long)]
@@ -100,16 +104,17 @@ fn make(what: &What) -> Result<Vec<(&'static str, PathBuf)>, CertificateError> {
         What::Node {
             ca,
             id,
+            shared: _,
             host,
             name,
             common,
-        } => Authority::load(ca)?.make_node(
-            &common.out,
-            &name.cluster,
-            NodeId(*id),
-            host,
-            common.days,
-        ),
+        } => {
+            let (authority, out) = (Authority::load(ca)?, &common.out);
+            match id {
+                Some(id) => authority.make_node(out, &name.cluster, NodeId(*id), host, common.days),
+                None => authority.make_shared(out, &name.cluster, host, common.days),
+            }
+        }
         What::Client { ca, name, common } => {
             Authority::load(ca)?.make_client(&common.out, name, common.days)
         }
@@ -120,7 +125,7 @@ fn make(what: &What) -> Result<Vec<(&'static str, PathBuf)>, CertificateError> {
     ])
 }
 
-fn label(text: &str) -> Result<String, String> {
+pub(super) fn label(text: &str) -> Result<String, String> {
     match is_label(text) {
         true => Ok(text.to_owned()),
         false => Err(

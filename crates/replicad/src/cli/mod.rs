@@ -9,9 +9,11 @@ mod config;
 mod dump;
 mod explain;
 mod horizon;
+mod init;
 mod keys;
 mod layout;
 mod load;
+mod manual;
 mod markers;
 mod node;
 mod password;
@@ -39,7 +41,7 @@ pub use crate::program::run_options::RunOptions;
 /// A replicated key-value store that speaks the Redis protocol.
 ///
 /// Without a subcommand, runs a whole cluster in one process on this machine, for experiments and
-/// tests. To run each node as a separate process, use `replicad start`.
+/// tests. To run each node as a separate process, begin with `replicad init`.
 #[derive(Debug, Parser)]
 #[command(name = "replicad", version, args_conflicts_with_subcommands = true)]
 struct Cli {
@@ -51,6 +53,11 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Write the configuration, the certificates and the password of a new cluster.
+    ///
+    /// Creates a directory for each node, and prints the commands that start the nodes. Never
+    /// overwrites anything.
+    Init(init::InitOptions),
     /// Print the default configuration file, or check a configuration file.
     Config(config::ConfigOptions),
     /// Create a certificate authority (CA), and issue or revoke TLS certificates.
@@ -98,6 +105,10 @@ enum Command {
     Node(node::NodeOptions),
     /// Read a password from standard input and print its hash for auth.password_hash.
     Password,
+    /// Print a completion script for a shell.
+    Completions(manual::CompletionsOptions),
+    /// Print the manual page.
+    Man(manual::ManOptions),
 }
 
 /// How keys and values are written in a file.
@@ -211,36 +222,37 @@ pub fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return failure(format!("cannot start: {error}")),
     };
-    let result = runtime.block_on(async {
-        match command {
-            Command::Config(options) => config::config(&options).map(|()| ExitCode::SUCCESS),
-            Command::Cert(options) => cert::cert(&options).map(|()| ExitCode::SUCCESS),
-            // Runs until it is told to stop, on a runtime of its own: above.
-            Command::Start(_) => Ok(ExitCode::SUCCESS),
-            Command::Bootstrap(arguments) => start::bootstrap(&arguments)
-                .await
-                .map(|()| ExitCode::SUCCESS),
-            Command::Layout(options) => layout::layout(&options).await.map(|()| ExitCode::SUCCESS),
-            Command::Load(options) => load::load(&options).await,
-            Command::Dump(options) => dump::dump(&options).await,
-            Command::Status(options) => status::status(&options).await.map(|()| ExitCode::SUCCESS),
-            Command::Explain(options) => {
-                explain::explain(&options).await.map(|()| ExitCode::SUCCESS)
-            }
-            Command::Verify(options) => verify::verify(&options).await,
-            Command::Snapshot(options) => snapshot::snapshot(&options)
-                .await
-                .map(|()| ExitCode::SUCCESS),
-            Command::Restore(options) => snapshot::restore(&options).map(|()| ExitCode::SUCCESS),
-            Command::Compact(options) => compact::compact(&options).map(|()| ExitCode::SUCCESS),
-            Command::Horizon(options) => horizon::horizon(&options).await,
-            Command::Node(options) => node::node(&options).await.map(|()| ExitCode::SUCCESS),
-            Command::Password => password::password().map(|()| ExitCode::SUCCESS),
-        }
-    });
+    let result = runtime.block_on(run(command));
     // A thread may still wait for a line on standard input; it ends with the process.
     runtime.shutdown_background();
     result.unwrap_or_else(failure)
+}
+
+/// Runs a subcommand that ends by itself.
+async fn run(command: Command) -> Result<ExitCode, CliError> {
+    match command {
+        Command::Load(options) => return load::load(&options).await,
+        Command::Dump(options) => return dump::dump(&options).await,
+        Command::Verify(options) => return verify::verify(&options).await,
+        Command::Horizon(options) => return horizon::horizon(&options).await,
+        // A node needs a runtime of its own, so `main` starts it.
+        Command::Start(_) => {}
+        Command::Init(options) => init::init(&options)?,
+        Command::Config(options) => config::config(&options)?,
+        Command::Cert(options) => cert::cert(&options)?,
+        Command::Bootstrap(options) => start::bootstrap(&options).await?,
+        Command::Layout(options) => layout::layout(&options).await?,
+        Command::Status(options) => status::status(&options).await?,
+        Command::Explain(options) => explain::explain(&options).await?,
+        Command::Snapshot(options) => snapshot::snapshot(&options).await?,
+        Command::Restore(options) => snapshot::restore(&options)?,
+        Command::Compact(options) => compact::compact(&options)?,
+        Command::Node(options) => node::node(&options).await?,
+        Command::Password => password::password()?,
+        Command::Completions(options) => manual::completions(&options)?,
+        Command::Man(options) => manual::man(&options)?,
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 fn failure(error: impl Display) -> ExitCode {
