@@ -116,6 +116,15 @@ impl NodeDir {
         })
     }
 
+    /// Returns the node that the directory belongs to, or `None` if the directory is missing or has
+    /// no cluster yet. Does not lock the directory.
+    ///
+    /// # Errors
+    /// Fails if the manifest cannot be read or is invalid.
+    pub fn node_at(path: &Path) -> Result<Option<NodeId>, NodeDirError> {
+        Ok(read_manifest(path)?.map(|manifest| manifest.owner.node))
+    }
+
     /// Sets the value type that [`keep_terms`](Self::keep_terms) checks and [`join`](Self::join)
     /// records.
     pub(crate) fn with_value_type(self, value_type: String) -> Self {

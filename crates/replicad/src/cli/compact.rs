@@ -1,4 +1,4 @@
-//! `replicad compact`: gives back the room that the store of a stopped node does not use.
+//! `replicad compact`: returns the unused space in a stopped node's store to the file system.
 
 use clap::Args;
 
@@ -16,8 +16,13 @@ pub(super) struct CompactOptions {
 }
 
 pub(super) fn compact(options: &CompactOptions) -> Result<(), CliError> {
-    let settings = options.settings.load().map_err(CliError::other)?;
-    settings.check().map_err(CliError::other)?;
+    let (mut settings, _) = options.settings.load_as_client().map_err(CliError::other)?;
+    // A node that was started with --ordinal has its ID only in its directory.
+    if settings.node.id.is_none() {
+        let stored = NodeDir::node_at(&settings.node.data_dir).map_err(CliError::other)?;
+        settings.node.id = stored.map(|node| node.0);
+    }
+    settings.check_joining().map_err(CliError::other)?;
     let path = &settings.node.data_dir;
     if !path.is_dir() {
         return Err(CliError::Other(format!(

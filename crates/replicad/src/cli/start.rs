@@ -1,6 +1,7 @@
 //! `replicad start` and `replicad bootstrap`: a cluster whose nodes are processes.
 
 mod joining;
+mod ordinal;
 
 use clap::Args;
 use replica::liveness::PhiAccrual;
@@ -10,6 +11,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::{CliError, Target, print_json, say};
 use crate::client::Value;
+use crate::config::address::{host, is_wildcard, join, port};
 use crate::config::{ConfigArgs, Conflict, Settings, SyncMode, is_address};
 use crate::limits::MAX_STORED_KEY_BYTES;
 use crate::model::password::Password;
@@ -37,6 +39,11 @@ pub(super) struct StartArgs {
     /// Address at which other nodes reach this node, if that is not the one in listen.peers.
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     advertise: Option<String>,
+    /// Choose the node's ID from its position in a StatefulSet: a number from 0, or a pod's name. A
+    /// node beyond those in cluster.nodes joins under an ID that the cluster has not removed. The ID
+    /// is stored in the data directory.
+    #[arg(long, value_name = "N|NAME-N", value_parser = ordinal::parse)]
+    ordinal: Option<u32>,
 }
 
 #[derive(Debug, Args)]
@@ -62,6 +69,12 @@ pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
     options.notes.extend(clients.gives_up());
     let advertised = arguments.advertise.as_deref();
     let advertised = advertised.unwrap_or_else(|| settings.advertised_address());
+    let clients_address = options.network.clients.get_mut(&settings.node_id());
+    if let (Some(own), Some(peer)) = (clients_address, &arguments.advertise)
+        && is_wildcard(own)
+    {
+        *own = join(host(peer), port(own));
+    }
     let own = (settings.node_id(), advertised.to_owned());
     options.transport.peers.push(own);
     start::start_with(options, clients).map_err(other)

@@ -5,12 +5,12 @@ use replica_runtime::disk::NodeDir;
 use replica_runtime::net::tcp::{self, TransportOptions};
 use std::time::Duration;
 
-use super::{StartArgs, other};
+use super::{StartArgs, ordinal, other};
 use crate::cli::CliError;
 use crate::config::{NodeEntry, Settings};
 
 /// How long a new node waits for a member to reply.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Follows the error for a node that its settings do not list.
 const ADVICE: &str = "to join a running cluster, add --join HOST:PORT with the peer address of a \
@@ -24,7 +24,10 @@ pub(super) fn find_cluster(
     settings: &mut Settings,
     arguments: &StartArgs,
 ) -> Result<bool, CliError> {
-    let seeds = &arguments.join;
+    let mut seeds = &arguments.join[..];
+    if let Some(ordinal) = arguments.ordinal {
+        ordinal::choose_id(settings, ordinal, std::mem::take(&mut seeds))?;
+    }
     if seeds.is_empty() && settings.own_entry().is_some() {
         return settings.check().map(|()| false).map_err(other);
     }
@@ -66,16 +69,8 @@ fn join(dir: &mut NodeDir, settings: &Settings, seeds: &[String]) -> Result<(), 
     }
     let mut options = settings.transport().map_err(other)?;
     options.cluster = dir.cluster();
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime.enable_all().build().map_err(other)?;
-    tracing::info!(
-        ?seeds,
-        "asking a member for the cluster's settings and nodes"
-    );
-    let asked = runtime.block_on(ask(seeds, &options));
-    // A DNS lookup may still block a thread.
-    runtime.shutdown_background();
-    match asked {
+    let timeout = dir.cluster().map_or(JOIN_TIMEOUT, |_| Duration::ZERO);
+    match ask(seeds, &options, timeout)? {
         Ok(invitation) => dir.accept(&invitation).map_err(other),
         Err(error) if dir.cluster().is_none() || is_final(&error) => Err(other(error)),
         Err(error) => {
@@ -85,19 +80,29 @@ fn join(dir: &mut NodeDir, settings: &Settings, seeds: &[String]) -> Result<(), 
     }
 }
 
-/// Returns the first invitation from any seed. A node that has a cluster asks each seed once.
-async fn ask(seeds: &[String], options: &TransportOptions) -> Result<Invitation, JoinError> {
-    let timeout = match options.cluster {
-        Some(_) => Duration::ZERO,
-        None => JOIN_TIMEOUT / seeds.len() as u32,
-    };
-    let mut result = tcp::join(&seeds[0], options, None, timeout).await;
+/// Returns the first invitation from any of the seeds, of which there must be one. Asks each seed at
+/// least once.
+pub(super) fn ask(
+    seeds: &[String],
+    options: &TransportOptions,
+    timeout: Duration,
+) -> Result<Result<Invitation, JoinError>, CliError> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().build().map_err(other)?;
+    tracing::info!(
+        ?seeds,
+        "asking a member for the cluster's settings and nodes"
+    );
+    let ask = |seed| runtime.block_on(tcp::join(seed, options, None, timeout / seeds.len() as u32));
+    let mut result = ask(&seeds[0]);
     for seed in &seeds[1..] {
         if result.as_ref().is_err_and(|error| !is_final(error)) {
-            result = tcp::join(seed, options, None, timeout).await;
+            result = ask(seed);
         }
     }
-    result
+    // A DNS lookup may still block a thread.
+    runtime.shutdown_background();
+    Ok(result)
 }
 
 const fn is_final(error: &JoinError) -> bool {
