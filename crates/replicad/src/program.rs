@@ -2,6 +2,7 @@
 
 mod descriptors;
 pub(crate) mod output;
+pub(crate) mod reload;
 pub mod run;
 pub(crate) mod run_options;
 pub mod start;

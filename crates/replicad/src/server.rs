@@ -1,6 +1,7 @@
 //! The port of one node: accepts connections, bounds their number, and closes them in order.
 
 pub(crate) mod connection;
+mod tls;
 
 use socket2::{SockRef, TcpKeepalive};
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use crate::config::ClientOptions;
 use crate::model::password::{Password, Queue};
 use crate::resp::reply::{Protocol, Reply};
 use replica_runtime::net::listen;
+pub(crate) use tls::ClientTls;
 
 /// How long a shutdown waits for clients to read the replies to what they sent.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
@@ -101,11 +103,23 @@ pub async fn serve_with(
     backend: Arc<dyn Backend>,
     access: Access,
     options: ClientOptions,
+    shutdown: watch::Receiver<bool>,
+) {
+    let tls = access.tls.map(|acceptor| watch::channel(acceptor.into()).1);
+    serve_reloadable(listener, backend, (tls, access.password), options, shutdown).await;
+}
+
+/// Serves clients like [`serve_with`], with the latest TLS configuration in a channel.
+pub(crate) async fn serve_reloadable(
+    listener: TcpListener,
+    backend: Arc<dyn Backend>,
+    (tls, password): (Option<watch::Receiver<ClientTls>>, Option<Password>),
+    options: ClientOptions,
     mut shutdown: watch::Receiver<bool>,
 ) {
     let server = Arc::new(Server {
-        shared: Arc::new(Shared::new(backend, access.password).with_options(options)),
-        tls: access.tls,
+        shared: Arc::new(Shared::new(backend, password).with_options(options)),
+        tls,
         addresses: Mutex::default(),
     });
     let mut connections = JoinSet::new();
@@ -145,7 +159,7 @@ pub(crate) async fn stopped(shutdown: &mut watch::Receiver<bool>) {
 /// What the connections of one port share.
 struct Server {
     shared: Arc<Shared>,
-    tls: Option<TlsAcceptor>,
+    tls: Option<watch::Receiver<ClientTls>>,
     /// Only addresses that have connections are listed.
     addresses: Mutex<BTreeMap<IpAddr, Address>>,
 }
@@ -168,10 +182,11 @@ impl Server {
         stream.set_nodelay(true)?;
         SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
         let shared = Arc::clone(&self.shared);
-        let Some(acceptor) = &self.tls else {
+        let Some(mut later) = self.tls.clone() else {
             let (reader, writer) = stream.split();
             return connection::run(reader, writer, shared, auth_queue, shutdown).await;
         };
+        let acceptor = later.borrow_and_update().acceptor.clone();
         let patience = shared.backend.limits().handshake_timeout;
         let accepted = tokio::select! {
             biased;
@@ -179,8 +194,14 @@ impl Server {
             accepted = time::timeout(patience, acceptor.accept(stream)) => accepted,
         };
         let stream = accepted.map_err(|_| io::ErrorKind::TimedOut)??;
+        let chain = stream.get_ref().1.peer_certificates();
+        let rejected = tls::rejected(later, chain.unwrap_or_default().to_vec());
         let (reader, writer) = tokio::io::split(stream);
-        connection::run(reader, writer, shared, auth_queue, shutdown).await
+        tokio::select! {
+            biased;
+            cause = rejected => Err(cause),
+            ended = connection::run(reader, writer, shared, auth_queue, shutdown) => ended,
+        }
     }
 
     fn addresses(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Address>> {

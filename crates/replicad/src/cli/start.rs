@@ -17,6 +17,7 @@ use crate::limits::MAX_STORED_KEY_BYTES;
 use crate::model::password::Password;
 use crate::model::store::ConflictPolicy;
 use crate::node::{NetworkOptions, SpaceConfigs, StoreSettings};
+use crate::program::reload::Origin;
 use crate::program::start::{self, StartOptions};
 use crate::server::Access;
 use crate::telemetry::logs;
@@ -77,7 +78,16 @@ pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
     }
     let own = (settings.node_id(), advertised.to_owned());
     options.transport.peers.push(own);
-    start::start_with(options, clients).map_err(other)
+    let arguments = arguments.settings.clone();
+    start::start_from(
+        options,
+        clients,
+        Some(Origin {
+            arguments,
+            settings,
+        }),
+    )
+    .map_err(other)
 }
 
 fn other(error: impl std::fmt::Display) -> CliError {

@@ -13,7 +13,7 @@ use replica_runtime::net::tcp::{TcpTransport, Versions};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Instant;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use super::inbox::Inbox;
 use super::layouts::Owned;
@@ -31,6 +31,8 @@ pub(super) struct Network {
     pub(super) host: Arc<Host>,
     pub(super) options: Arc<NetworkOptions>,
     pub(super) started: Instant,
+    /// The expiry times of the certificates that the node has loaded last.
+    pub(super) expiries: watch::Sender<Vec<(&'static str, u64)>>,
     /// Set before the host starts.
     pub(super) transport: OnceLock<Arc<TcpTransport>>,
     /// Set when the actor starts.
@@ -79,6 +81,7 @@ impl Network {
                     server,
                 ),
                 owned: Arc::new(Owned::new(&options.configs.strings)),
+                expiries: watch::Sender::new(options.expiries.clone()),
                 options: Arc::new(options),
                 started: Instant::now(),
                 transport: OnceLock::new(),

@@ -60,6 +60,11 @@ impl AnyProcessNode {
         };
         Self::start_with(new_network, options, transport, dir, bootstrap).await
     }
+
+    /// Replaces the values of [`NetworkOptions::expiries`].
+    pub(crate) fn set_expiries(&self, expiries: Vec<(&'static str, u64)>) {
+        self.network.expiries.send_replace(expiries);
+    }
 }
 
 impl<S: StringPolicy> ProcessNode<S> {

@@ -88,11 +88,11 @@ pub(super) async fn scrape(network: &Network) -> String {
         "Log lines dropped because the log buffer was full or the write failed",
         crate::telemetry::logs::dropped_lines(),
     );
-    let expiries = network.options.expiries.iter();
+    let expiries = network.expiries.borrow().clone().into_iter();
     figures.gauges(
         "certificate_expiry_seconds",
         "Expiry time of a certificate or CA certificate of this node, in Unix seconds",
-        expiries.map(|(setting, end)| (label("setting", setting), *end)),
+        expiries.map(|(setting, end)| (label("setting", &setting), end)),
     );
     network.metrics.show(&mut figures);
     if let Ok(inbox) = network.own_inbox() {

@@ -9,10 +9,12 @@ use tokio::time;
 
 use crate::backend::{Backend, NodeState};
 use crate::config::ClientOptions;
+use crate::model::password::Password;
 use crate::node::{AnyProcessNode, BeginError, NetworkOptions, ProcessStartError};
 use crate::program::descriptors;
+use crate::program::reload::{Hangups, Origin, Reloader};
 use crate::program::run::{run_to_the_end, wait_for_signal};
-use crate::server::{self, Access};
+use crate::server::{self, Access, ClientTls};
 use crate::telemetry::logs::tell;
 use crate::telemetry::metrics;
 use replica_runtime::disk::{NodeDir, NodeDirError};
@@ -99,6 +101,15 @@ pub fn start(options: StartOptions) -> Result<(), StartNodeError> {
 /// # Errors
 /// If an address, the data directory or the store cannot be used, or the system refuses.
 pub fn start_with(options: StartOptions, clients: ClientOptions) -> Result<(), StartNodeError> {
+    start_from(options, clients, None)
+}
+
+/// Runs a node like [`start_with`]. With an `origin`, SIGHUP reloads the node's certificates.
+pub(crate) fn start_from(
+    options: StartOptions,
+    clients: ClientOptions,
+    origin: Option<Origin>,
+) -> Result<(), StartNodeError> {
     let threads = match options.threads {
         0 => (std::thread::available_parallelism().map_or(1, usize::from) / 2).max(1),
         threads => threads,
@@ -107,10 +118,14 @@ pub fn start_with(options: StartOptions, clients: ClientOptions) -> Result<(), S
         .worker_threads(threads)
         .enable_all()
         .build()?;
-    run_to_the_end(runtime, run(options, clients))
+    run_to_the_end(runtime, run(options, clients, origin))
 }
 
-async fn run(options: StartOptions, client_options: ClientOptions) -> Result<(), StartNodeError> {
+async fn run(
+    options: StartOptions,
+    client_options: ClientOptions,
+    origin: Option<Origin>,
+) -> Result<(), StartNodeError> {
     let StartOptions {
         threads: _,
         mut network,
@@ -122,18 +137,8 @@ async fn run(options: StartOptions, client_options: ClientOptions) -> Result<(),
         notes,
         bootstrap,
     } = options;
-    outlive_hangups()?;
-    // Two connections each way with each peer, as many that are being replaced, and strangers.
-    let of_peers = 8 * (transport.peers.len() + LATER_PEERS) + transport.limits.max_handshakes;
-    let clients = network.limits.max_connections;
-    let room = descriptors::room_for(clients, of_peers);
-    if room < clients {
-        tracing::warn!(
-            "the open-file limit allows only {room} client connections, but \
-             limits.max_connections is {clients}; raise the hard limit (LimitNOFILE in systemd)"
-        );
-    }
-    network.limits.max_connections = room;
+    let hangups = Hangups::new()?;
+    fit_to_descriptors(&mut network, &transport);
     let node = network.configs.strings.node;
     let dir = NodeDir::open(&network.data_dir, node)?;
     transport.cluster = dir.cluster();
@@ -147,7 +152,7 @@ async fn run(options: StartOptions, client_options: ClientOptions) -> Result<(),
         None => None,
     };
     network.port = clients.local_addr()?.port();
-    let peers = transport.listen.clone();
+    let (peers, peer_tls) = (transport.listen.clone(), transport.tls.clone());
     let is_alone = network.configs.strings.nodes == 1;
     let delay = (bootstrap && is_alone && !is_member)
         .then(|| transport.timeouts.reconnect_max + transport.timeouts.heartbeat);
@@ -161,6 +166,17 @@ async fn run(options: StartOptions, client_options: ClientOptions) -> Result<(),
     for note in notes {
         tracing::info!("configuration note: {note}");
     }
+    let client_tls = access.tls.map(|acceptor| watch::channel(acceptor.into()));
+    let (replace_tls, client_tls) = client_tls.unzip();
+    if let Some(origin) = origin {
+        let reloader = Reloader {
+            origin,
+            node: node.clone(),
+            peers: peer_tls,
+            clients: replace_tls,
+        };
+        tokio::spawn(reloader.run(hangups));
+    }
     // Watched to the very end, so that it shows that the node is stopping.
     let (_watch, unwatched) = watch::channel(false);
     if let Some(watchers) = watchers {
@@ -169,7 +185,8 @@ async fn run(options: StartOptions, client_options: ClientOptions) -> Result<(),
     let (stop, shutdown) = watch::channel(false);
     let begins = tokio::spawn(begins);
     let served = serve(
-        (clients, access, client_options),
+        (clients, client_options),
+        (client_tls, access.password),
         &node,
         delay.or(is_member.then_some(Duration::ZERO)),
         shutdown,
@@ -178,9 +195,30 @@ async fn run(options: StartOptions, client_options: ClientOptions) -> Result<(),
         signal = wait_for_signal() => signal.map_err(StartNodeError::from),
         failed = failure(begins, &node) => Err(failed),
     };
+    shut_down(
+        &node,
+        if result.is_ok() {
+            drain
+        } else {
+            Duration::ZERO
+        },
+        &stop,
+        served,
+    )
+    .await;
+    result
+}
+
+/// Reports the node as not ready for `drain`, and then stops its server and the node.
+async fn shut_down(
+    node: &AnyProcessNode,
+    drain: Duration,
+    stop: &watch::Sender<bool>,
+    served: JoinHandle<()>,
+) {
     node.drain();
     tell("stopping: finishing what has been started");
-    if result.is_ok() && !drain.is_zero() {
+    if !drain.is_zero() {
         // A second signal is an operator who does not want to wait.
         let _hurried = time::timeout(drain, wait_for_signal()).await;
     }
@@ -191,7 +229,6 @@ async fn run(options: StartOptions, client_options: ClientOptions) -> Result<(),
     }
     node.stop().await;
     tell("stopped");
-    result
 }
 
 /// Creates a cluster of one node, unless a node of an existing cluster connects within `delay`.
@@ -205,12 +242,19 @@ async fn bootstrap_alone(backend: Arc<dyn Backend>, delay: Duration) {
     }
 }
 
-/// Tools send SIGHUP to have logs opened or settings read again. There is nothing to do for it, least of all to end uncleanly.
-fn outlive_hangups() -> std::io::Result<()> {
-    // The handler stays for the life of the process.
-    #[cfg(unix)]
-    let _unheard = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?;
-    Ok(())
+/// Lowers the limit on clients if the process may not open enough files.
+fn fit_to_descriptors(network: &mut NetworkOptions, transport: &TransportOptions) {
+    // Two connections each way with each peer, as many that are being replaced, and strangers.
+    let of_peers = 8 * (transport.peers.len() + LATER_PEERS) + transport.limits.max_handshakes;
+    let clients = network.limits.max_connections;
+    let room = descriptors::room_for(clients, of_peers);
+    if room < clients {
+        tracing::warn!(
+            "the open-file limit allows only {room} client connections, but \
+             limits.max_connections is {clients}; raise the hard limit (LimitNOFILE in systemd)"
+        );
+    }
+    network.limits.max_connections = room;
 }
 
 async fn bind(what: &'static str, address: &str) -> Result<TcpListener, StartNodeError> {
@@ -225,7 +269,8 @@ async fn bind(what: &'static str, address: &str) -> Result<TcpListener, StartNod
 /// Serves clients. If the node will have a cluster within `start_delay`, clients wait until it can
 /// serve them. Otherwise they are told at once that there is no cluster yet.
 fn serve(
-    (clients, access, options): (TcpListener, Access, ClientOptions),
+    (clients, options): (TcpListener, ClientOptions),
+    access: (Option<watch::Receiver<ClientTls>>, Option<Password>),
     node: &AnyProcessNode,
     start_delay: Option<Duration>,
     shutdown: watch::Receiver<bool>,
@@ -245,7 +290,7 @@ fn serve(
             () = server::stopped(&mut stopping) => {}
         }
         let backend: Arc<dyn Backend> = node.backend();
-        server::serve_with(clients, backend, access, options, shutdown).await;
+        server::serve_reloadable(clients, backend, access, options, shutdown).await;
     })
 }
 

@@ -1,0 +1,95 @@
+//! Reloads a node's certificates and revocation lists on SIGHUP.
+
+use replica_runtime::net::tls::{PeerTls, Trust, Verifier};
+use std::error::Error;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+use crate::config::{ConfigArgs, Settings};
+use crate::node::AnyProcessNode;
+use crate::server::ClientTls;
+
+/// The settings of a running node, and where they came from.
+#[derive(Debug)]
+pub(crate) struct Origin {
+    pub(crate) arguments: ConfigArgs,
+    pub(crate) settings: Settings,
+}
+
+/// Replaces the certificates that a node's ports use.
+pub(super) struct Reloader {
+    pub(super) origin: Origin,
+    pub(super) node: AnyProcessNode,
+    pub(super) peers: Option<PeerTls>,
+    pub(super) clients: Option<watch::Sender<ClientTls>>,
+}
+
+impl Reloader {
+    /// Reloads once for each signal.
+    pub(super) async fn run(self, mut hangups: Hangups) {
+        let reloader = Arc::new(self);
+        while hangups.next().await {
+            let reloader = Arc::clone(&reloader);
+            let reloaded = tokio::task::spawn_blocking(move || reloader.reload()).await;
+            match reloaded.unwrap_or_else(|panic| Err(panic.into())) {
+                Ok(()) => tracing::info!("reloaded the certificates and revocation lists"),
+                Err(error) => {
+                    tracing::error!(%error, "cannot reload the certificates; keeping the old ones");
+                }
+            }
+        }
+    }
+
+    /// Reads the section `tls` again, and the files that it names. Changes nothing unless all of
+    /// them are usable.
+    fn reload(&self) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let settings = Settings {
+            tls: self.origin.arguments.load_as_client()?.0.tls,
+            ..self.origin.settings.clone()
+        };
+        settings.check_joining()?;
+        let (peers, clients) = (settings.transport()?.tls, settings.client_tls()?);
+        if (peers.is_some(), clients.is_some()) != (self.peers.is_some(), self.clients.is_some()) {
+            return Err("turning TLS on or off needs a restart".into());
+        }
+        let files = &settings.tls.clients;
+        let (authority, revoked) = (files.ca.as_deref(), files.revoked.as_deref());
+        let verifier = authority.map(|authority| Verifier::load(Trust { authority, revoked }));
+        let verifier = verifier.transpose()?;
+        if let (Some(old), Some(new)) = (&self.peers, peers) {
+            old.replace(&new);
+        }
+        if let (Some(old), Some(new)) = (&self.clients, clients) {
+            let acceptor = new.into();
+            old.send_replace(ClientTls { acceptor, verifier });
+        }
+        self.node.set_expiries(settings.certificate_expiries());
+        Ok(())
+    }
+}
+
+/// The SIGHUP signals of the process. Once this value has existed, the signal no longer ends the
+/// process.
+pub(super) struct Hangups(#[cfg(unix)] tokio::signal::unix::Signal);
+
+#[cfg(unix)]
+impl Hangups {
+    pub(super) fn new() -> std::io::Result<Self> {
+        tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup()).map(Self)
+    }
+
+    async fn next(&mut self) -> bool {
+        self.0.recv().await.is_some()
+    }
+}
+
+#[cfg(not(unix))]
+impl Hangups {
+    pub(super) fn new() -> std::io::Result<Self> {
+        Ok(Self())
+    }
+
+    async fn next(&mut self) -> bool {
+        false
+    }
+}
