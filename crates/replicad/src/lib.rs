@@ -25,7 +25,7 @@
 //! | `resp` | Parses and encodes the Redis protocol |
 //! | [`client`] | The small Redis client that the subcommands use |
 //! | [`config`] | Reads and validates a node's settings |
-//! | `telemetry` | [`logs`], and Prometheus [`metrics`] with health checks |
+//! | `telemetry` | [`logs`], Prometheus [`metrics`] with health checks, and the status page |
 //! | [`backend`] | The interface to a node, and its reports ([`explanation`], [`verification`]) |
 //! | [`node`] | Runs the keyspaces on [`replica_runtime`] |
 //! | `commands` | One file per data type or group of commands |

@@ -9,6 +9,7 @@ mod local;
 mod network;
 mod network_admin;
 mod options;
+mod overview;
 mod probes;
 mod process_node;
 mod questions;

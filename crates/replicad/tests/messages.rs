@@ -260,3 +260,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn reports_of_the_status_page_keep_their_bytes() {
+    type Message = replicad::node::wire::PeerMessage<Lww>;
+    assert_eq!(Message::AskReport(7).encode(), &b"\x04\x07"[..]);
+    assert_eq!(
+        Message::Report(7, "{}".into()).encode(),
+        &b"\x05\x07\x02{}"[..]
+    );
+}

@@ -39,7 +39,7 @@ impl Membership {
         }
     }
 
-    const fn note(self) -> Option<&'static str> {
+    pub(crate) const fn note(self) -> Option<&'static str> {
         match self {
             Self::NotAdded => Some("not added yet"),
             Self::Member => None,

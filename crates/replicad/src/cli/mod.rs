@@ -34,6 +34,7 @@ use std::process::ExitCode;
 
 use crate::client::{Client, ClientError, Value};
 use crate::program::output;
+use crate::program::run_options::PageOptions;
 use crate::telemetry::logs;
 
 pub use crate::program::run_options::RunOptions;
@@ -49,6 +50,8 @@ struct Cli {
     command: Option<Command>,
     #[command(flatten)]
     run: RunOptions,
+    #[command(flatten)]
+    page: PageOptions,
 }
 
 #[derive(Debug, Subcommand)]
@@ -204,7 +207,7 @@ async fn ask_json<T: serde::de::DeserializeOwned>(
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
     let Some(command) = cli.command else {
-        return match crate::program::run::run(cli.run) {
+        return match crate::program::run::run_with_page(cli.run, cli.page) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => failure(error),
         };

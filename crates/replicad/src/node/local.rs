@@ -24,6 +24,8 @@ use super::upgrade::Upgraded;
 use crate::backend::Backend;
 use crate::limits::{Limits, MAX_STORED_KEY_BYTES, REQUEST_TIMEOUT_MS};
 use crate::model::store::ConflictPolicy;
+use crate::telemetry::metrics::RequestMetrics;
+use crate::telemetry::page::Page;
 
 /// How far ahead of a node's physical clock a timestamp may lie, in milliseconds: more than clocks
 /// drift that are looked after, less than a day that was set wrongly.
@@ -92,6 +94,8 @@ struct Shared {
     nodes: u32,
     first_port: u16,
     started: Instant,
+    /// The request metrics of each node.
+    metrics: BTreeMap<NodeId, Arc<RequestMetrics>>,
     inboxes: Arc<Inboxes>,
     /// Locked for as long as a node is being stopped or started.
     threads: Mutex<Threads>,
@@ -128,6 +132,7 @@ impl LocalCluster {
             nodes,
             first_port,
             started: Instant::now(),
+            metrics: (1..=nodes).map(|id| (NodeId(id), Arc::default())).collect(),
             inboxes: Arc::default(),
             threads: Mutex::default(),
             readers: Mutex::default(),
@@ -153,16 +158,13 @@ impl LocalCluster {
 
     /// One node, for its front end.
     pub fn node(&self, node: NodeId) -> Arc<dyn Backend> {
-        let shared = &self.shared;
-        Arc::new(NodeBackend {
-            cluster: Arc::<Shared>::clone(shared),
-            options: Arc::new(shared.options(node)),
-            owned: Arc::new(Owned::new(&shared.config(node))),
-            started: shared.started,
-            metrics: Arc::default(),
-            snapshotting: Arc::clone(&shared.snapshotting),
-            max_new_key_bytes: Some(shared.limits.max_key_bytes),
-        })
+        self.shared.backend(node)
+    }
+
+    /// Returns the status page of the cluster.
+    pub(crate) fn page(&self) -> Page {
+        let shared = Arc::clone(&self.shared);
+        Page::new(move || Box::pin(Arc::clone(&shared).overview()))
     }
 
     /// Stops every node; what they have acknowledged is durable.
@@ -218,6 +220,18 @@ impl LocalCluster {
 }
 
 impl Shared {
+    fn backend(self: &Arc<Self>, node: NodeId) -> Arc<dyn Backend> {
+        Arc::new(NodeBackend {
+            cluster: Arc::<Self>::clone(self),
+            options: Arc::new(self.options(node)),
+            owned: Arc::new(Owned::new(&self.config(node))),
+            started: self.started,
+            metrics: self.metrics.get(&node).cloned().unwrap_or_default(),
+            snapshotting: Arc::clone(&self.snapshotting),
+            max_new_key_bytes: Some(self.limits.max_key_bytes),
+        })
+    }
+
     fn ids(&self) -> impl Iterator<Item = NodeId> + use<> {
         (1..=self.nodes).map(NodeId)
     }

@@ -115,6 +115,12 @@ impl Network {
 }
 
 impl<S: StringPolicy> Server<S> {
+    fn with_network(&self, act: impl FnOnce(&Arc<Network>)) {
+        if let Some(network) = self.network.upgrade() {
+            act(&network);
+        }
+    }
+
     fn deliver(&self, from: NodeId, message: Traced<S>) {
         if let Some(mailbox) = self.mailbox.get() {
             let bytes = message.0.weight();
@@ -169,10 +175,13 @@ impl<S: StringPolicy> Service for Server<S> {
             PeerMessage::Space(message) => self.deliver(from, (message, None)),
             PeerMessage::Named(name, message) => self.deliver(from, (message, Some(name))),
             PeerMessage::Standing(standing) => host.handle_standing(from, standing),
-            PeerMessage::Status(message) => {
-                if let Some(network) = self.network.upgrade() {
-                    network.handle_status(from, message);
-                }
+            PeerMessage::Status(message) => self.with_network(|it| it.handle_status(from, message)),
+            PeerMessage::AskReport(number) => self.with_network(|it| it.send_report(from, number)),
+            PeerMessage::Report(number, json) => {
+                let report = serde_json::from_str(&json);
+                let report =
+                    report.map_err(|error| InvalidMessage::Malformed(error.to_string()))?;
+                self.with_network(|it| it.note_report(from, number, report));
             }
         }
         Ok(())
@@ -183,9 +192,7 @@ impl<S: StringPolicy> Service for Server<S> {
     }
 
     fn greeted(&self, _: NodeId, versions: Versions) {
-        if let Some(network) = self.network.upgrade() {
-            network.handle_greeting(versions);
-        }
+        self.with_network(|network| network.handle_greeting(versions));
     }
 
     fn trusts_handshake(&self) -> bool {

@@ -17,12 +17,14 @@ use super::backend::NodeBackend;
 use super::layouts::log_changes;
 use super::network::Network;
 use super::options::NetworkOptions;
+use super::overview::overview;
 use super::scrape::scrape;
 use super::upgrade;
 use crate::backend::{Backend, BoxFuture, Membership, NodeState};
 use crate::model::policies::StringPolicy;
 use crate::telemetry::logs::shown;
 use crate::telemetry::metrics::Watched;
+use crate::telemetry::page::Page;
 
 /// A node could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -59,6 +61,17 @@ impl AnyProcessNode {
             false => Network::new::<Register>,
         };
         Self::start_with(new_network, options, transport, dir, bootstrap).await
+    }
+
+    /// Returns the status page, which shows the cluster as this node sees it.
+    pub(crate) fn page(&self) -> Page {
+        let node = self.clone();
+        Page::new(move || {
+            let node = node.clone();
+            Box::pin(
+                async move { overview(&*node.backend(), node.network.rows().await, false).await },
+            )
+        })
     }
 
     /// Replaces the values of [`NetworkOptions::expiries`].

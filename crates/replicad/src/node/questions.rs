@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{mpsc, oneshot};
 
 use super::network::Network;
+use super::overview::Report;
 use super::status::{StatusMessage, status};
 use super::verifying::{unsaid, verification};
 use super::wire::PeerMessage;
@@ -35,6 +36,7 @@ enum Waiting {
     Status(oneshot::Sender<NodeStatus>),
     Verification(oneshot::Sender<NodeVerification>),
     Horizon(oneshot::Sender<()>),
+    Report(oneshot::Sender<Report>),
 }
 
 impl Waiting {
@@ -43,6 +45,7 @@ impl Waiting {
             Self::Status(waiting) => waiting.is_closed(),
             Self::Verification(waiting) => waiting.is_closed(),
             Self::Horizon(waiting) => waiting.is_closed(),
+            Self::Report(waiting) => waiting.is_closed(),
         }
     }
 }
@@ -169,6 +172,33 @@ impl Network {
         let number = self.note_question(to, Waiting::Horizon(sender));
         self.tell(to, StatusMessage::RaiseHorizon { number, horizon });
         receiver
+    }
+
+    /// Asks another node for its report. That node must speak wire version 6.
+    pub(super) fn ask_report(&self, to: NodeId) -> oneshot::Receiver<Report> {
+        let (sender, receiver) = oneshot::channel();
+        let number = self.note_question(to, Waiting::Report(sender));
+        self.host
+            .send(to, PeerMessage::<Register>::AskReport(number).frame());
+        receiver
+    }
+
+    /// Replies to another node's query for this node's report.
+    pub(super) fn send_report(self: &Arc<Self>, to: NodeId, number: u64) {
+        let network = Arc::clone(self);
+        self.askers.answer(to, async move {
+            if let Ok(json) = serde_json::to_string(&network.own_report().await) {
+                network
+                    .host
+                    .send(to, PeerMessage::<Register>::Report(number, json).frame());
+            }
+        });
+    }
+
+    pub(super) fn note_report(&self, from: NodeId, number: u64, report: Report) {
+        if let Some(Waiting::Report(waiting)) = self.asker(from, number) {
+            let _gone = waiting.send(report);
+        }
     }
 
     /// The number of a question to another node.

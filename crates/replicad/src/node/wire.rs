@@ -7,7 +7,8 @@
 //! later version adds kinds of messages and changes none. One decoder therefore reads all versions, and
 //! the sender leaves out what the receiver's version lacks. Version 5 adds the error `CellTooLarge`.
 //! Version 6 adds steps, hashes, deadlines, deltas, probes and layouts, which a node sends only once
-//! no node of an earlier version remains. The golden tests freeze the bytes.
+//! no node of an earlier version remains. It also adds the reports of the status page. The golden tests
+//! freeze the bytes.
 
 mod released;
 #[cfg(test)]
@@ -39,6 +40,10 @@ pub enum PeerMessage<S: StringPolicy> {
     Status(StatusMessage),
     /// A protocol message for a request that is traced in the logs.
     Named(RequestName, KeyspaceMessage<S>),
+    /// A query for the receiver's row on the status page, with the sender's number for the query.
+    AskReport(u64),
+    /// The reply to that query, in JSON.
+    Report(u64, String),
 }
 
 /// The name of a client's request, the same at all nodes: the node that took it, and its number there.
@@ -166,7 +171,7 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
     fn weight(&self) -> usize {
         match self {
             Self::Space(message) | Self::Named(_, message) => message.weight(),
-            Self::Standing(_) | Self::Status(_) => 0,
+            Self::Standing(_) | Self::Status(_) | Self::AskReport(_) | Self::Report(..) => 0,
         }
     }
 
@@ -191,7 +196,7 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
                 }
                 KeyspaceMessage::Records(message) => map_values::<Records>(message, map).is_ok(),
             },
-            Self::Standing(_) | Self::Status(_) => true,
+            Self::Standing(_) | Self::Status(_) | Self::AskReport(_) | Self::Report(..) => true,
         }
     }
 }

@@ -1,19 +1,22 @@
 //! Runs a cluster on this machine until it is told to stop.
 
 use replica::NodeId;
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::run_options::{DEFAULT_PORT, RunOptions};
+use super::run_options::{DEFAULT_PORT, PageOptions, RunOptions, STATUS_PORT};
 use crate::config::{Log, LogFormat, LogLevel};
 use crate::node::{LocalCluster, StartError};
 use crate::program::descriptors;
 use crate::server::{self, Access, BindError};
 use crate::telemetry::logs;
 use crate::telemetry::logs::tell;
+use crate::telemetry::metrics::{Routes, serve_routes};
 
 /// How long the process waits for what is not needed any more.
 const LEFTOVER_PATIENCE: Duration = Duration::from_secs(1);
@@ -25,6 +28,9 @@ pub enum RunError {
     /// A port could not be opened.
     #[error(transparent)]
     Bind(#[from] BindError),
+    /// The port of the status page could not be opened.
+    #[error("cannot serve the status page on 127.0.0.1:{}: {}; choose another --status-port", .0.port, .0.cause)]
+    StatusPage(BindError),
     /// The nodes could not be started.
     #[error(transparent)]
     Start(#[from] StartError),
@@ -49,6 +55,15 @@ pub enum RunError {
 /// # Errors
 /// If a port is in use, the data directory or a store cannot be used, or the system refuses.
 pub fn run(options: RunOptions) -> Result<(), RunError> {
+    let page = PageOptions {
+        status_port: None,
+        no_status_page: true,
+    };
+    run_with_page(options, page)
+}
+
+/// Runs a cluster like [`run`], and serves its status page.
+pub(crate) fn run_with_page(options: RunOptions, page: PageOptions) -> Result<(), RunError> {
     let _logging = logs::install(&Log {
         format: LogFormat::Text,
         level: LogLevel::Warn,
@@ -57,7 +72,7 @@ pub fn run(options: RunOptions) -> Result<(), RunError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
-    run_to_the_end(runtime, serve_until_stopped(options))
+    run_to_the_end(runtime, serve_until_stopped(options, page))
 }
 
 /// Runs what ends with everything that has to be finished. Copies and checks of stores that are still being made then are
@@ -68,7 +83,7 @@ pub(crate) fn run_to_the_end<T>(runtime: Runtime, work: impl Future<Output = T>)
     result
 }
 
-async fn serve_until_stopped(options: RunOptions) -> Result<(), RunError> {
+async fn serve_until_stopped(options: RunOptions, page: PageOptions) -> Result<(), RunError> {
     let mut limits = options.limits();
     let RunOptions {
         data_dir,
@@ -88,12 +103,19 @@ async fn serve_until_stopped(options: RunOptions) -> Result<(), RunError> {
     for port in port..=last_port {
         listeners.push(server::bind(port).await?);
     }
+    let page = bind_page(page).await.map_err(RunError::StatusPage)?;
     let directory = data_dir.clone();
     let start = move || LocalCluster::start(&directory, nodes, port, limits);
     let cluster = tokio::task::spawn_blocking(start)
         .await
         .map_err(std::io::Error::other)??;
-    announce(&cluster, &data_dir.display().to_string(), port, last_port);
+    let page_address = page.as_ref().map(TcpListener::local_addr).transpose()?;
+    announce(
+        &cluster,
+        &data_dir.display().to_string(),
+        port..=last_port,
+        page_address,
+    );
 
     let (stop, shutdown) = watch::channel(false);
     let mut servers = JoinSet::new();
@@ -104,6 +126,10 @@ async fn serve_until_stopped(options: RunOptions) -> Result<(), RunError> {
             Access::default(),
             shutdown.clone(),
         ));
+    }
+    if let Some(listener) = page {
+        let (watched, page) = (None, Some(cluster.page()));
+        servers.spawn(serve_routes(listener, Routes { watched, page }, shutdown));
     }
     wait_for_signal().await?;
     tell("stopping: finishing what has been started");
@@ -120,7 +146,24 @@ async fn serve_until_stopped(options: RunOptions) -> Result<(), RunError> {
     Ok(())
 }
 
-fn announce(cluster: &LocalCluster, data_dir: &str, first: u16, last: u16) {
+async fn bind_page(options: PageOptions) -> Result<Option<TcpListener>, BindError> {
+    match options.status_port {
+        _ if options.no_status_page => Ok(None),
+        Some(port) => server::bind(port).await.map(Some),
+        None => match server::bind(STATUS_PORT).await {
+            Err(_) => server::bind(0).await.map(Some),
+            bound => bound.map(Some),
+        },
+    }
+}
+
+fn announce(
+    cluster: &LocalCluster,
+    data_dir: &str,
+    ports: RangeInclusive<u16>,
+    page: Option<SocketAddr>,
+) {
+    let (first, last) = ports.into_inner();
     let what = if cluster.was_new() {
         "a new cluster"
     } else {
@@ -140,6 +183,11 @@ fn announce(cluster: &LocalCluster, data_dir: &str, first: u16, last: u16) {
     tell(format_args!(
         "connect with any Redis client:   redis-cli -p {first}"
     ));
+    if let Some(page) = page {
+        tell(format_args!(
+            "watch it in a browser:           http://{page}"
+        ));
+    }
     // Without it they would ask whatever cluster has the usual port.
     let port = match first {
         DEFAULT_PORT => String::new(),

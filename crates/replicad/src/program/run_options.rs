@@ -36,6 +36,20 @@ pub struct RunOptions {
     pub max_key_bytes: u64,
 }
 
+/// The preferred port of the status page.
+pub(super) const STATUS_PORT: u16 = 7080;
+
+/// Where a cluster in one process serves its status page.
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct PageOptions {
+    /// Port of the status page [default: 7080, or any free port if that one is in use].
+    #[arg(long, value_name = "PORT")]
+    pub(crate) status_port: Option<u16>,
+    /// Serve no status page.
+    #[arg(long, conflicts_with = "status_port")]
+    pub(crate) no_status_page: bool,
+}
+
 /// Largest limit that can be chosen for a key or value: half of a command that is buffered.
 const MAX_LIMIT_BYTES: u64 = 32 * 1024 * 1024;
 

@@ -16,7 +16,7 @@ use crate::program::reload::{Hangups, Origin, Reloader};
 use crate::program::run::{run_to_the_end, wait_for_signal};
 use crate::server::{self, Access, ClientTls};
 use crate::telemetry::logs::tell;
-use crate::telemetry::metrics;
+use crate::telemetry::metrics::{Routes, serve_routes};
 use replica_runtime::disk::{NodeDir, NodeDirError};
 use replica_runtime::net::listen;
 use replica_runtime::net::tcp::TransportOptions;
@@ -162,7 +162,13 @@ async fn run(
     if let Some(delay) = delay {
         tokio::spawn(bootstrap_alone(node.backend(), delay));
     }
-    announce(&node, &listen, &peers, is_member || bootstrap);
+    announce(
+        &node,
+        &listen,
+        &peers,
+        metrics.as_deref(),
+        is_member || bootstrap,
+    );
     for note in notes {
         tracing::info!("configuration note: {note}");
     }
@@ -180,7 +186,11 @@ async fn run(
     // Watched to the very end, so that it shows that the node is stopping.
     let (_watch, unwatched) = watch::channel(false);
     if let Some(watchers) = watchers {
-        tokio::spawn(metrics::serve(watchers, Arc::new(node.clone()), unwatched));
+        let routes = Routes {
+            watched: Some(Arc::new(node.clone())),
+            page: Some(node.page()),
+        };
+        tokio::spawn(serve_routes(watchers, routes, unwatched));
     }
     let (stop, shutdown) = watch::channel(false);
     let begins = tokio::spawn(begins);
@@ -309,7 +319,13 @@ async fn failure(
     }
 }
 
-fn announce(node: &AnyProcessNode, clients: &str, peers: &str, begins: bool) {
+fn announce(
+    node: &AnyProcessNode,
+    clients: &str,
+    peers: &str,
+    metrics: Option<&str>,
+    begins: bool,
+) {
     let version = env!("CARGO_PKG_VERSION");
     tell(format_args!(
         "replicad {version}: {} with data in {}",
@@ -318,6 +334,9 @@ fn announce(node: &AnyProcessNode, clients: &str, peers: &str, begins: bool) {
     ));
     tell(format_args!("  clients: {clients}"));
     tell(format_args!("  nodes:   {peers}"));
+    if let Some(metrics) = metrics {
+        tell(format_args!("  status:  http://{metrics}"));
+    }
     if !begins {
         tell("no cluster yet: start all nodes, then run `replicad bootstrap` once");
     }

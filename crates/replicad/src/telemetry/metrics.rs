@@ -1,13 +1,14 @@
-//! Figures for Prometheus, and whether the node lives and serves.
+//! Prometheus metrics and health checks.
 //!
-//! The names of all figures are in `docs/operations.md`; a test compares the two.
+//! `docs/monitoring.md` lists every metric, and a test compares the two.
 
 mod endpoint;
 mod requests;
 
+pub(crate) use endpoint::{Routes, serve_routes};
 pub use endpoint::{Watched, serve};
 pub use requests::RequestMetrics;
-pub(crate) use requests::Watch;
+pub(crate) use requests::{Totals, Watch};
 
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, text};
 use prometheus_client::metrics::MetricType;
@@ -106,10 +107,13 @@ impl EncodeMetric for Counted {
     }
 }
 
-/// Durations in seconds, from 50 microseconds to 10 seconds.
+/// The upper bounds of the buckets for durations, in seconds.
+pub(crate) const DURATION_BOUNDS: [f64; 17] = [
+    0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5,
+    1.0, 2.5, 5.0, 10.0,
+];
+
+/// Creates a histogram of durations in seconds.
 pub(crate) fn durations() -> Histogram {
-    Histogram::new([
-        0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25,
-        0.5, 1.0, 2.5, 5.0, 10.0,
-    ])
+    Histogram::new(DURATION_BOUNDS)
 }

@@ -14,6 +14,7 @@ use crate::backend::{AdminError, BoxFuture, HorizonReport, NodeState, NodeStatus
 use crate::model::store::NotUpgraded;
 use crate::node::backend::{Admin, Cluster, refused};
 use crate::node::inbox::Inbox;
+use crate::node::overview::{Row, overview, report};
 use crate::node::status::status;
 use crate::node::verifying::verification;
 
@@ -96,6 +97,23 @@ impl Cluster for Shared {
 }
 
 impl Shared {
+    /// Returns the JSON of the status page.
+    pub(super) async fn overview(self: Arc<Self>) -> String {
+        let mut rows = Vec::new();
+        for (&node, metrics) in &self.metrics {
+            let inbox = self.inbox(node).ok_or(NodeState::Failed);
+            let report = Ok(report(inbox, self.store(node), metrics, self.started).await);
+            let address = self.address(node);
+            rows.push(Row {
+                node,
+                address,
+                report,
+            });
+        }
+        let running = self.ids().find(|node| self.inbox(*node).is_some());
+        overview(&*self.backend(running.unwrap_or(NodeId(1))), rows, true).await
+    }
+
     fn state(&self, node: NodeId) -> NodeState {
         self.inbox(node)
             .map_or(NodeState::Failed, |mailbox| mailbox.state())

@@ -1,9 +1,9 @@
-//! The port for figures: `/metrics`, `/health` and `/ready`, over HTTP/1.1.
+//! The metrics port: the status page, `/metrics`, `/health` and `/ready`, over HTTP/1.1.
 
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::header::{self, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
@@ -18,6 +18,7 @@ use tokio::task::{self, JoinHandle};
 use tokio::time;
 
 use crate::model::BoxFuture;
+use crate::telemetry::page::{Page, SECURITY_POLICY};
 
 /// Connections at a time. One more takes the place of the oldest that has asked nothing, or else of the oldest.
 const MAX_CONNECTIONS: usize = 16;
@@ -49,12 +50,29 @@ pub trait Watched: Send + Sync + 'static {
     fn readiness(&self) -> Result<(), String>;
 }
 
-/// Answers on the port until `shutdown` holds `true` or its sender is gone.
+/// What a port serves.
+pub(crate) struct Routes {
+    pub(crate) watched: Option<Arc<dyn Watched>>,
+    pub(crate) page: Option<Page>,
+}
+
+/// Serves `/metrics`, `/health` and `/ready` until `shutdown` holds `true` or its sender is gone.
 pub async fn serve(
     listener: TcpListener,
     watched: Arc<dyn Watched>,
+    shutdown: watch::Receiver<bool>,
+) {
+    let (watched, page) = (Some(watched), None);
+    serve_routes(listener, Routes { watched, page }, shutdown).await;
+}
+
+/// Serves `routes` like [`serve`].
+pub(crate) async fn serve_routes(
+    listener: TcpListener,
+    routes: Routes,
     mut shutdown: watch::Receiver<bool>,
 ) {
+    let routes = Arc::new(routes);
     let mut connections: Vec<Connection> = Vec::new();
     loop {
         let accepted = tokio::select! {
@@ -69,7 +87,7 @@ pub async fn serve(
                     let silent = connections.iter().position(|c| !c.has_asked.load(Relaxed));
                     connections.remove(silent.unwrap_or(0));
                 }
-                connections.push(Connection::start(stream, Arc::clone(&watched)));
+                connections.push(Connection::start(stream, Arc::clone(&routes)));
                 // It is read before a crowd behind it takes its place.
                 task::yield_now().await;
             }
@@ -88,9 +106,9 @@ struct Connection {
 }
 
 impl Connection {
-    fn start(stream: TcpStream, watched: Arc<dyn Watched>) -> Self {
+    fn start(stream: TcpStream, routes: Arc<Routes>) -> Self {
         let has_asked = Arc::default();
-        let conversation = converse(stream, watched, Arc::clone(&has_asked));
+        let conversation = converse(stream, routes, Arc::clone(&has_asked));
         let task = tokio::spawn(async {
             let _late = time::timeout(PATIENCE, conversation).await;
         });
@@ -104,11 +122,11 @@ impl Drop for Connection {
     }
 }
 
-async fn converse(stream: TcpStream, watched: Arc<dyn Watched>, has_asked: Arc<AtomicBool>) {
+async fn converse(stream: TcpStream, routes: Arc<Routes>, has_asked: Arc<AtomicBool>) {
     let service = service_fn(move |request| {
         has_asked.store(true, Relaxed);
-        let watched = Arc::clone(&watched);
-        async move { Ok::<_, Infallible>(answer(&request, &*watched).await) }
+        let routes = Arc::clone(&routes);
+        async move { Ok::<_, Infallible>(answer(&request, &routes).await) }
     });
     let served = http1::Builder::new()
         .max_buf_size(MAX_HEAD_BYTES)
@@ -119,7 +137,7 @@ async fn converse(stream: TcpStream, watched: Arc<dyn Watched>, has_asked: Arc<A
     }
 }
 
-async fn answer(request: &Request<Incoming>, watched: &dyn Watched) -> Response<Full<Bytes>> {
+async fn answer(request: &Request<Incoming>, routes: &Routes) -> Response<Full<Bytes>> {
     const TEXT: &str = "text/plain; charset=utf-8";
     const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
@@ -130,23 +148,39 @@ async fn answer(request: &Request<Incoming>, watched: &dyn Watched) -> Response<
         Ok(()) => response(StatusCode::OK, TEXT, format!("{well}\n")),
         Err(reason) => response(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{reason}\n")),
     };
-    match request.uri().path() {
+    let path = request.uri().path();
+    if let Some(page) = &routes.page
+        && let Some((media_type, body)) = page.get(path).await
+    {
+        return response(StatusCode::OK, media_type, body);
+    }
+    let not_found = |text: &'static str| response(StatusCode::NOT_FOUND, TEXT, text);
+    let Some(watched) = &routes.watched else {
+        return not_found("not found; a cluster in one process has only the status page at /\n");
+    };
+    match path {
         "/metrics" => response(StatusCode::OK, OPEN_METRICS, watched.figures().await),
         "/health" => verdict(watched.health(), "alive"),
         "/ready" => verdict(watched.readiness(), "ready"),
-        _ => {
-            let text =
-                "not found; the available paths are /metrics, /health and /ready\n".to_owned();
-            response(StatusCode::NOT_FOUND, TEXT, text)
-        }
+        _ => not_found("not found; the available paths are /metrics, /health and /ready\n"),
     }
 }
 
-fn response(status: StatusCode, content: &'static str, text: String) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(Bytes::from(text)));
+fn response(
+    status: StatusCode,
+    media_type: &'static str,
+    body: impl Into<Bytes>,
+) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(body.into()));
     *response.status_mut() = status;
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static(content));
+    let headers = [
+        (header::CONTENT_TYPE, media_type),
+        (header::CONTENT_SECURITY_POLICY, SECURITY_POLICY),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
+    response.headers_mut().extend(headers);
     response
 }
 

@@ -4,11 +4,12 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::OnceLock;
 use std::time::Instant;
 
-use super::{Figures, Labels, durations};
+use super::{DURATION_BOUNDS, Figures, Labels, durations};
 use crate::resp::reply::Reply;
 
 /// Longest code of an error that is a label of its own; codes come from this program and are few.
@@ -26,6 +27,10 @@ pub struct RequestMetrics {
     commands: Vec<OnceLock<CommandMetrics>>,
     /// Commands that were completed, with any outcome.
     pub(crate) completed: Counter,
+    /// Commands that were completed with an error.
+    failed: Counter,
+    /// The commands in each bucket of [`DURATION_BOUNDS`]. The last bucket has no upper bound.
+    latencies: [Counter; DURATION_BOUNDS.len()],
     /// Connections open now.
     pub(crate) connections: Gauge,
     /// Connections that were taken.
@@ -38,6 +43,14 @@ pub struct RequestMetrics {
     pub(crate) bytes_sent: Counter,
     /// The memory above which clients cannot add data, or 0.
     pub(crate) memory_limit: Gauge,
+}
+
+/// The counts of all commands together, for the status page.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Totals {
+    requests: u64,
+    errors: u64,
+    latencies: [u64; DURATION_BOUNDS.len()],
 }
 
 struct CommandMetrics {
@@ -82,15 +95,25 @@ impl RequestMetrics {
         });
         match reply {
             Reply::Error(error) => {
+                self.failed.inc();
                 self.requests(name(), &code(error)).inc();
             }
             _ => {
                 command.succeeded.inc();
             }
         }
-        command
-            .duration
-            .observe(watch.started.elapsed().as_secs_f64());
+        let seconds = watch.started.elapsed().as_secs_f64();
+        command.duration.observe(seconds);
+        let bucket = DURATION_BOUNDS.partition_point(|bound| *bound < seconds);
+        self.latencies[bucket.min(DURATION_BOUNDS.len() - 1)].inc();
+    }
+
+    pub(crate) fn totals(&self) -> Totals {
+        Totals {
+            requests: self.completed.get(),
+            errors: self.failed.get(),
+            latencies: self.latencies.each_ref().map(Counter::get),
+        }
     }
 
     fn requests(&self, command: String, outcome: &str) -> Counter {
@@ -164,6 +187,8 @@ impl Default for RequestMetrics {
             durations: Family::new_with_constructor(durations),
             commands,
             completed: Counter::default(),
+            failed: Counter::default(),
+            latencies: Default::default(),
             connections: Gauge::default(),
             accepted: Counter::default(),
             refused: Counter::default(),

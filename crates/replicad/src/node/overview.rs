@@ -1,0 +1,242 @@
+//! Collects the data of the status page.
+//!
+//! Unlike [`status`](super::status), a report hashes no entries, so the page can poll it. A report
+//! contains no keys or values.
+
+use replica::layout::{Layout, LayoutStatus};
+use replica::{NodeId, Status};
+use replica_runtime::disk::StoreReader;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::time;
+
+use super::inbox::Inbox;
+use super::network::Network;
+use super::status::lacks;
+use super::view::{SpaceView, View};
+use crate::backend::{Backend, Membership, NodeState};
+use crate::backpressure::memory::resident_bytes;
+use crate::telemetry::metrics::{DURATION_BOUNDS, RequestMetrics, Totals};
+
+/// How long a node's event loop may take to report. Its peers wait twice as long.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What one node reports about itself. It travels as JSON, so later versions can add fields.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Report {
+    state: String,
+    version: String,
+    uptime_ms: u64,
+    /// The reasons why the node is unhealthy.
+    problems: Vec<String>,
+    /// The members to which the node has no connection.
+    unreachable: Vec<NodeId>,
+    keys: usize,
+    /// The most writes that any one peer has reported and the node has not received.
+    lag: Option<u64>,
+    memory_bytes: u64,
+    disk_bytes: Option<u64>,
+    free_bytes: Option<u64>,
+    commands: Totals,
+}
+
+/// A node's row on the page.
+pub(super) struct Row {
+    pub(super) node: NodeId,
+    pub(super) address: String,
+    /// The report, or the state and the reason why there is no report.
+    pub(super) report: Result<Report, (&'static str, String)>,
+}
+
+/// Returns the report of a node in this process. `inbox` is the node's state if it is not running.
+pub(super) async fn report(
+    inbox: Result<Arc<dyn Inbox>, NodeState>,
+    store: Option<StoreReader>,
+    metrics: &RequestMetrics,
+    started: Instant,
+) -> Report {
+    let state = inbox.as_ref().map_or_else(|state| *state, |it| it.state());
+    let problem = match state {
+        NodeState::Up => None,
+        NodeState::Recovering => Some("it is catching up with other replicas, or waits for them"),
+        NodeState::Waiting => Some("it is loading its store, or waits for `replicad bootstrap`"),
+        _ => Some("it has failed, and serves nothing until it is restarted or recovered"),
+    };
+    let mut report = Report {
+        state: state.as_str().into(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        uptime_ms: started.elapsed().as_millis() as u64,
+        problems: Vec::from_iter(problem.map(String::from)),
+        memory_bytes: resident_bytes(),
+        disk_bytes: store.as_ref().and_then(|store| store.file_bytes().ok()),
+        free_bytes: store.and_then(|store| store.free_bytes()),
+        commands: metrics.totals(),
+        ..Report::default()
+    };
+    let limit = u64::try_from(metrics.memory_limit.get()).unwrap_or_default();
+    if limit > 0 && report.memory_bytes > limit {
+        report.add_problem("its memory is above limits.max_memory_bytes");
+    }
+    let Ok(inbox) = inbox else { return report };
+    report.keys = inbox.control().key_count();
+    for impairment in inbox.impairments() {
+        report.add_problem(format!("it rejects writes: {impairment}"));
+    }
+    let partitions = inbox.inspect(|view: View<'_>| view.spaces.map(SpaceView::statuses).concat());
+    match time::timeout(TIMEOUT, partitions).await {
+        Ok(partitions) => report.add_replication(&partitions.unwrap_or_default()),
+        Err(_) => report.add_problem("it is overloaded, or its disk is slow"),
+    }
+    report
+}
+
+impl Report {
+    fn add_problem(&mut self, problem: impl Into<String>) {
+        self.problems.push(problem.into());
+    }
+
+    fn add_replication(&mut self, partitions: &[Status]) {
+        // A peer reports all 2^64 events of a closed incarnation, which hides the real number.
+        let lag = lacks(partitions).into_values().max().unwrap_or_default();
+        self.lag = Some(lag).filter(|lag| *lag <= u64::MAX / 2);
+        let disagreeing = partitions.iter().flat_map(|status| &status.disagreeing);
+        for peer in BTreeSet::from_iter(disagreeing) {
+            self.add_problem(format!(
+                "its data differs from that of {peer}: run `replicad verify`"
+            ));
+        }
+    }
+}
+
+impl Network {
+    pub(super) async fn own_report(&self) -> Report {
+        let (inbox, store) = (self.own_inbox(), self.host.store());
+        let mut report = report(inbox, store, &self.metrics, self.started).await;
+        if self.state() == NodeState::Up && !self.host.reaches_quorum() {
+            report.add_problem("it reaches too few nodes for a quorum");
+        }
+        if self.is_draining.load(std::sync::atomic::Ordering::Relaxed) {
+            report.add_problem("it is stopping");
+        }
+        let unreachable = self.peers().filter(|peer| !self.host.is_reachable(*peer));
+        report.unreachable = unreachable.collect();
+        report
+    }
+
+    /// Collects the reports of this node and of all other members.
+    pub(super) async fn rows(&self) -> Vec<Row> {
+        let Some(transport) = self.transport.get() else {
+            return Vec::new();
+        };
+        let deadline = time::Instant::now() + 2 * TIMEOUT;
+        let ask = |peer| match transport.is_reachable(peer) {
+            false => {
+                let cause = transport.trouble(peer);
+                Err((
+                    "unreachable",
+                    cause.unwrap_or_else(|| "not connected yet".into()),
+                ))
+            }
+            true if transport.version(peer) < super::upgrade::VERSION => Err((
+                "connected",
+                "it runs version 0.1.0, which sends no report".into(),
+            )),
+            true => Ok(self.ask_report(peer)),
+        };
+        let asked: Vec<_> = self.peers().map(|peer| (peer, ask(peer))).collect();
+        let row = |node, report| Row {
+            address: self.host.address_of(node).unwrap_or_default(),
+            node,
+            report,
+        };
+        let mut rows = vec![row(self.host.node(), Ok(self.own_report().await))];
+        for (peer, asked) in asked {
+            let silent = || ("unresponsive", "it is connected, but does not reply".into());
+            let report = match asked {
+                Ok(reply) => match time::timeout_at(deadline, reply).await {
+                    Ok(Ok(report)) => Ok(report),
+                    _ => Err(silent()),
+                },
+                Err(reason) => Err(reason),
+            };
+            rows.push(row(peer, report));
+        }
+        rows.sort_by_key(|row| row.node);
+        rows
+    }
+}
+
+/// Returns the JSON that the page shows. `backend` is the node whose layout is shown.
+pub(super) async fn overview(backend: &dyn Backend, rows: Vec<Row>, is_local: bool) -> String {
+    let layout = backend.layout().ok();
+    let status = time::timeout(TIMEOUT, backend.layout_status()).await;
+    let status = status.ok().and_then(Result::ok);
+    let mut held = BTreeMap::<NodeId, usize>::new();
+    if let Some(layout) = &layout {
+        for node in layout.partitions().flat_map(|it| layout.owners(it)) {
+            *held.entry(node).or_default() += 1;
+        }
+    }
+    let nodes = rows.into_iter().map(
+        |Row {
+             node,
+             address,
+             report,
+         }| {
+            let member = layout.as_ref().and_then(|layout| layout.member(node));
+            let membership = layout.as_ref().map(|layout| Membership::of(node, layout));
+            let (state, problems) = match &report {
+                Ok(report) => (report.state.clone(), report.problems.clone()),
+                Err((state, cause)) => (state.to_string(), vec![cause.clone()]),
+            };
+            json!({
+                "id": node,
+                "address": address,
+                "zone": member.and_then(|member| member.zone.as_ref()),
+                "partitions": held.get(&node).unwrap_or(&0),
+                "membership": membership.and_then(Membership::note),
+                "state": state,
+                "problems": problems,
+                "report": report.ok(),
+            })
+        },
+    );
+    let overview = json!({
+        "cluster": backend.cluster().map(|cluster| cluster.to_string()),
+        "seen_by": (!is_local).then(|| backend.info().node),
+        "latency_bounds": DURATION_BOUNDS,
+        "nodes": Vec::from_iter(nodes),
+        "layout": layout.as_ref().map(|layout| describe(layout, status.as_ref())),
+    });
+    overview.to_string()
+}
+
+fn describe(layout: &Layout, status: Option<&LayoutStatus>) -> Value {
+    let change = status.filter(|status| status.is_changing).map(|status| {
+        let mut waits = BTreeMap::<String, usize>::new();
+        for wait in &status.waits {
+            let cause = format!("{} ({})", wait.node, wait.reason);
+            *waits.entry(cause).or_default() += 1;
+        }
+        json!({
+            "percent": status.percent,
+            "settled": status.settled,
+            "copying": status.copying,
+            "switched": status.switched,
+            "waits": waits,
+        })
+    });
+    let quorums = layout.quorums();
+    json!({
+        "version": layout.version(),
+        "partitions": layout.partitions().count(),
+        "replication_factor": quorums.replication_factor,
+        "write_quorum": quorums.write,
+        "read_quorum": quorums.read,
+        "change": change,
+    })
+}

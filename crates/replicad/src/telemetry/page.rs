@@ -1,0 +1,80 @@
+//! The status page: its embedded files, and the JSON that its script polls.
+
+use bytes::Bytes;
+use std::fmt;
+use std::time::{Duration, Instant};
+use tokio::sync::Mutex;
+
+use crate::model::BoxFuture;
+
+/// The path, the media type and the contents of each file.
+const FILES: [(&str, &str, &str); 4] = [
+    (
+        "/",
+        "text/html; charset=utf-8",
+        include_str!("page/index.html"),
+    ),
+    (
+        "/page.css",
+        "text/css; charset=utf-8",
+        include_str!("page/page.css"),
+    ),
+    (
+        "/page.js",
+        "text/javascript; charset=utf-8",
+        include_str!("page/page.js"),
+    ),
+    (
+        "/plots.js",
+        "text/javascript; charset=utf-8",
+        include_str!("page/plots.js"),
+    ),
+];
+
+/// Forbids inline scripts and everything from other origins.
+pub(super) const SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'";
+
+/// How long an overview is reused. The port needs no password, and each overview queries every node.
+const MAX_AGE: Duration = Duration::from_millis(500);
+
+/// Serves the status page of one cluster.
+pub(crate) struct Page {
+    collect: Box<dyn Fn() -> BoxFuture<String> + Send + Sync>,
+    latest: Mutex<Option<(Instant, Bytes)>>,
+}
+
+impl Page {
+    /// Creates a page whose data `collect` returns as JSON.
+    pub(crate) fn new(collect: impl Fn() -> BoxFuture<String> + Send + Sync + 'static) -> Self {
+        Self {
+            collect: Box::new(collect),
+            latest: Mutex::default(),
+        }
+    }
+
+    /// Returns the media type and the contents at `path`.
+    pub(super) async fn get(&self, path: &str) -> Option<(&'static str, Bytes)> {
+        if path == "/overview.json" {
+            return Some(("application/json", self.overview().await));
+        }
+        let (_, media_type, text) = FILES.into_iter().find(|(known, ..)| *known == path)?;
+        Some((media_type, Bytes::from_static(text.as_bytes())))
+    }
+
+    async fn overview(&self) -> Bytes {
+        let mut latest = self.latest.lock().await;
+        if let Some((_, json)) = latest.as_ref().filter(|(at, _)| at.elapsed() < MAX_AGE) {
+            return json.clone();
+        }
+        let json = Bytes::from((self.collect)().await);
+        *latest = Some((Instant::now(), json.clone()));
+        json
+    }
+}
+
+impl fmt::Debug for Page {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Page").finish_non_exhaustive()
+    }
+}
