@@ -1,6 +1,6 @@
 //! `replicad load`: writes the rows of a file, many at a time.
 
-mod shaping;
+pub(super) mod shaping;
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};

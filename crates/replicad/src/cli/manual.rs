@@ -30,7 +30,8 @@ pub(super) fn completions(options: &CompletionsOptions) -> Result<(), CliError> 
 pub(super) fn man(options: &ManOptions) -> Result<(), CliError> {
     let Some(directory) = &options.out else {
         let mut page = Vec::new();
-        let rendered = clap_mangen::Man::new(Cli::command()).render(&mut page);
+        let rendered =
+            clap_mangen::Man::new(Cli::command().disable_help_subcommand(true)).render(&mut page);
         rendered.map_err(CliError::other)?;
         return say(String::from_utf8_lossy(&page).trim_end());
     };

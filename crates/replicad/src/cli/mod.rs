@@ -9,6 +9,7 @@ mod config;
 mod dump;
 mod explain;
 mod horizon;
+mod import;
 mod init;
 mod keys;
 mod layout;
@@ -80,6 +81,11 @@ enum Command {
     ///
     /// Exits with status 1 if any row was not loaded.
     Load(load::LoadOptions),
+    /// Copy strings, hashes and sets, with their expiry, from a running Redis server.
+    ///
+    /// Only reads from the source. A key that already exists in the cluster is left as it is, so the
+    /// command can be run again. Lists the keys that it has skipped, and then exits with status 1.
+    Import(import::ImportOptions),
     /// Export the data of a running cluster to standard output.
     ///
     /// Exits with status 1 if some data was omitted because the format cannot represent it.
@@ -235,6 +241,7 @@ pub fn main() -> ExitCode {
 async fn run(command: Command) -> Result<ExitCode, CliError> {
     match command {
         Command::Load(options) => return load::load(&options).await,
+        Command::Import(options) => return import::import(&options).await,
         Command::Dump(options) => return dump::dump(&options).await,
         Command::Verify(options) => return verify::verify(&options).await,
         Command::Horizon(options) => return horizon::horizon(&options).await,

@@ -11,6 +11,7 @@ use super::CliError;
 use crate::client::{Client, ClientError, Value};
 use replica_runtime::net::tls;
 use route::Route;
+pub(super) use route::password_in;
 
 /// Well above the time for which a node that has just been started takes no clients.
 const CONNECT_SECONDS: u64 = 20;

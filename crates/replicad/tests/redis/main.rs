@@ -1,10 +1,12 @@
 //! Sends the same fixed and random commands to a cluster and to `redis-server`, and compares the replies.
+//! Also imports from `redis-server`.
 
 #[expect(dead_code, reason = "the process tests use the other helpers")]
 #[path = "../common/mod.rs"]
 mod common;
 mod comparison;
 mod generator;
+mod import;
 #[path = "../common/needs.rs"]
 mod needs;
 mod scripts;
@@ -19,7 +21,9 @@ fn main() {
         "cluster_replies_as_redis_does",
         cluster_replies_as_redis_does,
     );
-    libtest_mimic::run(&Arguments::from_args(), vec![test]).exit()
+    let imports = import::TESTS.map(|(name, body)| needs::trial(name, body));
+    let tests = [test].into_iter().chain(imports).collect();
+    libtest_mimic::run(&Arguments::from_args(), tests).exit()
 }
 
 /// Returns the number of commands per seed and protocol version.

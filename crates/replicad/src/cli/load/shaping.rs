@@ -11,7 +11,7 @@ const HELD_DEADLINES: usize = 256;
 /// Splits an `SADD` or `HSET` into commands whose items total at most `max_bytes` each.
 ///
 /// Returns any other command as it is.
-pub(super) fn pieces(words: Vec<&[u8]>, max_bytes: usize) -> Vec<Vec<&[u8]>> {
+pub(in crate::cli) fn pieces(words: Vec<&[u8]>, max_bytes: usize) -> Vec<Vec<&[u8]>> {
     let width = match (&words[0].to_ascii_uppercase()[..], words.len()) {
         (b"SADD", 3..) => 1,
         (b"HSET" | b"HMSET", length @ 4..) if length % 2 == 0 => 2,

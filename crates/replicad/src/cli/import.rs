@@ -1,0 +1,191 @@
+//! `replicad import`: copies the keys of a running Redis server into a cluster.
+//!
+//! Each batch of keys is read from the source and from the cluster, and only the differences are
+//! written. Repeating a batch, or the whole import, is therefore safe.
+
+mod entry;
+mod server;
+mod source;
+mod writing;
+
+use bytes::Bytes;
+use clap::Args;
+use indicatif::{ProgressBar, ProgressStyle};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use super::table::escaped;
+use super::{CliError, Target, info, optional_info, say};
+use entry::{Found, Limits, Reader};
+use server::{Server, ServerError};
+use source::SourceOptions;
+use writing::Outcome;
+
+/// The number of keys that are read and written together.
+const BATCH_KEYS: usize = 256;
+
+/// How often a batch is tried while the cluster is briefly unavailable.
+const ATTEMPTS: u32 = 5;
+
+/// The most bytes of a key that are printed.
+const SHOWN_KEY_BYTES: usize = 256;
+
+#[derive(Debug, Args)]
+pub(super) struct ImportOptions {
+    #[command(flatten)]
+    source: SourceOptions,
+    /// Overwrite the keys that have another value or deadline in the cluster.
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+struct Import {
+    source: Reader,
+    cluster: Reader,
+    replaces: bool,
+    bar: ProgressBar,
+    copied: u64,
+    present: u64,
+    skipped: u64,
+}
+
+pub(super) async fn import(options: &ImportOptions) -> Result<ExitCode, CliError> {
+    let started = Instant::now();
+    let (source, keys) = source::connect(&options.source).await?;
+    let (cluster, limits) = connect(&options.target).await?;
+    let bar = ProgressBar::new(keys);
+    if let Ok(style) = ProgressStyle::with_template("{wide_bar} {pos} of {len} keys, {eta} left") {
+        bar.set_style(style);
+    }
+    let mut import = Import {
+        source: Reader::new(source, limits).await.map_err(CliError::other)?,
+        cluster: Reader::new(cluster, limits)
+            .await
+            .map_err(CliError::other)?,
+        replaces: options.replace,
+        bar,
+        copied: 0,
+        present: 0,
+        skipped: 0,
+    };
+    let result = import.run().await;
+    import.bar.finish_and_clear();
+    let Import {
+        copied,
+        present,
+        skipped,
+        ..
+    } = import;
+    say(format_args!(
+        "{copied} keys copied, {present} already present, {skipped} skipped in {:.2} s",
+        started.elapsed().as_secs_f64()
+    ))?;
+    match result {
+        Ok(()) if skipped == 0 => Ok(ExitCode::SUCCESS),
+        Ok(()) => Ok(ExitCode::FAILURE),
+        Err(error) => Err(CliError::Other(format!(
+            "{error}\nthe import is incomplete; run it again to copy the remaining keys"
+        ))),
+    }
+}
+
+/// Connects to a cluster that can store everything that an import writes.
+async fn connect(target: &Target) -> Result<(Server, Limits), CliError> {
+    let mut client = target.connect().await?;
+    let state = info(&mut client, "state").await?;
+    let conflict = info(&mut client, "conflict").await?;
+    let upgraded = optional_info(&mut client, "cluster_upgraded").await?;
+    let problem = match (&*state, &*conflict, upgraded.as_deref()) {
+        ("up", "hybrid" | "lamport", Some("1")) => None,
+        ("up", "hybrid" | "lamport", _) => {
+            Some("upgrade all nodes from version 0.1.0 first".into())
+        }
+        ("up", ..) => Some(format!(
+            "store.conflict is {conflict}, and must be hybrid or lamport"
+        )),
+        _ => Some(format!("the node's state is {state}")),
+    };
+    if let Some(problem) = problem {
+        return Err(CliError::Other(format!(
+            "cannot import into this cluster: {problem}"
+        )));
+    }
+    let mut limit = async |name| {
+        info(&mut client, name)
+            .await?
+            .parse()
+            .map_err(CliError::other)
+    };
+    let limits = Limits {
+        key_bytes: limit("max_key_bytes").await?,
+        value_bytes: limit("max_value_bytes").await?,
+    };
+    Ok((Server::new("the cluster".into(), client), limits))
+}
+
+impl Import {
+    async fn run(&mut self) -> Result<(), ServerError> {
+        let mut cursor = Bytes::from_static(b"0");
+        loop {
+            let (next, mut keys) = self.source.server.scan(&[b"SCAN"], &cursor).await?;
+            keys.sort();
+            keys.dedup();
+            for batch in keys.chunks(BATCH_KEYS) {
+                for large in self.copy_with_retries(batch).await? {
+                    self.copy_with_retries(&[large]).await?;
+                }
+            }
+            cursor = next;
+            if cursor == "0" {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Copies a batch and counts the outcomes. Returns the keys that need a batch of their own.
+    async fn copy_with_retries(&mut self, keys: &[Bytes]) -> Result<Vec<Bytes>, ServerError> {
+        let mut attempt = 1;
+        let outcomes = loop {
+            match self.copy(keys).await {
+                Err(error) if error.is_transient() && attempt < ATTEMPTS => attempt += 1,
+                result => break result?,
+            }
+            tokio::time::sleep(Duration::from_millis(100) * 2u32.pow(attempt)).await;
+        };
+        let mut large = Vec::new();
+        for (key, outcome) in keys.iter().zip(outcomes) {
+            self.bar.inc(u64::from(!matches!(outcome, Outcome::Large)));
+            match outcome {
+                Outcome::Copied => self.copied += 1,
+                Outcome::Present => self.present += 1,
+                Outcome::Skipped(reason) => self.skip(key, &reason),
+                Outcome::Large => large.push(key.clone()),
+                Outcome::Gone => {}
+            }
+        }
+        Ok(large)
+    }
+
+    async fn copy(&mut self, keys: &[Bytes]) -> Result<Vec<Outcome>, ServerError> {
+        let new = self.source.read(keys).await?;
+        let old: Vec<Found> = self.cluster.read(keys).await?;
+        let (server, limits) = (&mut self.cluster.server, self.cluster.limits);
+        writing::write(server, keys, &new, &old, limits, self.replaces).await
+    }
+
+    #[expect(clippy::print_stderr, reason = "skipped keys are reported to the user")]
+    fn skip(&mut self, key: &[u8], reason: &str) {
+        self.skipped += 1;
+        let shown = key[..key.len().min(SHOWN_KEY_BYTES)].escape_ascii();
+        let more = if key.len() > SHOWN_KEY_BYTES {
+            "..."
+        } else {
+            ""
+        };
+        let reason = escaped(reason);
+        self.bar
+            .suspend(|| eprintln!("skipped \"{shown}\"{more}: {reason}"));
+    }
+}

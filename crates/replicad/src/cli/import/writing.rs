@@ -1,0 +1,159 @@
+//! Decides what each key needs, and writes it to the cluster.
+//!
+//! Every write sets the key's deadline in the same transaction, so an interrupted import leaves no
+//! key without its deadline. Only a collection that needs several writes can be left incomplete.
+
+use bytes::Bytes;
+
+use super::entry::{Entry, Found, Kind, Limits};
+use super::server::{Server, ServerError};
+use crate::cli::load::shaping::pieces;
+use crate::client::Value;
+
+/// What became of a key.
+#[derive(Debug)]
+pub(super) enum Outcome {
+    Copied,
+    /// The cluster already had the same contents.
+    Present,
+    Skipped(String),
+    /// The key needs a batch of its own.
+    Large,
+    /// The key has expired or was deleted since the source listed it.
+    Gone,
+}
+
+/// Brings the keys from their `old` contents in the cluster to the `new` ones of the source.
+pub(super) async fn write(
+    cluster: &mut Server,
+    keys: &[Bytes],
+    new: &[Found],
+    old: &[Found],
+    limits: Limits,
+    replaces: bool,
+) -> Result<Vec<Outcome>, ServerError> {
+    let (mut outcomes, mut written) = (Vec::new(), Vec::new());
+    for (at, key) in keys.iter().enumerate() {
+        outcomes.push(match decide(key, &new[at], &old[at], limits, replaces) {
+            Err(outcome) => outcome,
+            Ok((entry, clears)) => {
+                let commands = queue(cluster, key, entry, clears, limits);
+                written.extend(std::iter::repeat_n(at, commands));
+                Outcome::Copied
+            }
+        });
+    }
+    let mut refused = Vec::new();
+    for (at, reply) in written.into_iter().zip(cluster.replies().await?) {
+        if let Some(reason) = refusal(cluster, &reply)?
+            && matches!(outcomes[at], Outcome::Copied)
+        {
+            outcomes[at] = Outcome::Skipped(reason);
+            refused.push(at);
+        }
+    }
+    // The cluster reports that a collection is too large only after it has stored the first pieces.
+    // Restore the old contents.
+    for at in refused {
+        match &old[at] {
+            Found::Entry(entry) => {
+                queue(cluster, &keys[at], entry, true, limits);
+            }
+            _ => cluster.queue(&[b"DEL", &keys[at]]),
+        }
+    }
+    for reply in cluster.replies().await? {
+        if let Some(reason) = refusal(cluster, &reply)? {
+            return Err(cluster.unexpected(&Value::Error(reason)));
+        }
+    }
+    Ok(outcomes)
+}
+
+/// Returns the entry to write and whether the key must be deleted first, or why nothing is written.
+fn decide<'a>(
+    key: &[u8],
+    new: &'a Found,
+    old: &Found,
+    limits: Limits,
+    replaces: bool,
+) -> Result<(&'a Entry, bool), Outcome> {
+    let differs = "the cluster has other contents under this key; --replace overwrites them";
+    match (new, old) {
+        (Found::Absent, _) => Err(Outcome::Gone),
+        (Found::Unfit(reason), _) => Err(Outcome::Skipped(reason.clone())),
+        (Found::Large, _) | (_, Found::Large) => Err(Outcome::Large),
+        (_, Found::Unfit(reason)) => Err(Outcome::Skipped(format!("in the cluster, {reason}"))),
+        (Found::Entry(new), Found::Absent) => Ok((new, false)),
+        (Found::Entry(new), Found::Entry(old)) => match old.is_part_of(new) {
+            true if old.items.len() == new.items.len() => Err(Outcome::Present),
+            // An interrupted import has left the first pieces.
+            true if commands(key, new, limits).len() > 1 => Ok((new, false)),
+            _ if replaces => Ok((new, true)),
+            _ => Err(Outcome::Skipped(differs.into())),
+        },
+    }
+}
+
+/// Queues the writes of an entry, and returns the number of commands.
+fn queue(
+    cluster: &mut Server,
+    key: &[u8],
+    entry: &Entry,
+    mut clears: bool,
+    limits: Limits,
+) -> usize {
+    let deadline = entry.deadline.map(|time| time.to_string());
+    let deadline = deadline.as_ref().map(String::as_bytes);
+    let mut count = 0;
+    for mut command in commands(key, entry, limits) {
+        let mut block: Vec<Vec<&[u8]>> = Vec::new();
+        if entry.kind == Kind::String {
+            command.extend(deadline.into_iter().flat_map(|time| [&b"PXAT"[..], time]));
+            block.push(command);
+        } else {
+            block.extend(std::mem::take(&mut clears).then(|| vec![&b"DEL"[..], key]));
+            block.push(command);
+            block.extend(deadline.map(|time| vec![&b"PEXPIREAT"[..], key, time]));
+        }
+        if block.len() > 1 {
+            block.insert(0, vec![b"MULTI"]);
+            block.push(vec![b"EXEC"]);
+        }
+        block.iter().for_each(|words| cluster.queue(words));
+        count += block.len();
+    }
+    count
+}
+
+/// Returns the commands that add the items of an entry. Each is within the cluster's limits.
+fn commands<'a>(key: &'a [u8], entry: &'a Entry, limits: Limits) -> Vec<Vec<&'a [u8]>> {
+    let mut words = vec![[&b"SET"[..], b"HSET", b"SADD"][entry.kind as usize], key];
+    for (field, value) in &entry.items {
+        match entry.kind {
+            Kind::String => words.push(value),
+            Kind::Hash => words.extend([&field[..], value]),
+            Kind::Set => words.push(field),
+        }
+    }
+    pieces(words, limits.value_bytes)
+}
+
+/// Returns why the cluster has refused one key. An error with a code of its own concerns all keys,
+/// and stops the batch.
+fn refusal(cluster: &Server, reply: &Value) -> Result<Option<String>, ServerError> {
+    match reply {
+        Value::Array(replies) => {
+            let mut refusals = replies.iter().map(|reply| refusal(cluster, reply));
+            refusals.find_map(Result::transpose).transpose()
+        }
+        Value::Error(why) => match why.split(' ').next().unwrap_or_default() {
+            "EXECABORT" | "WRONGTYPE" => Ok(Some(why.clone())),
+            code if code.bytes().all(|byte| byte.is_ascii_uppercase()) => {
+                Err(cluster.unexpected(reply))
+            }
+            _ => Ok(Some(why.clone())),
+        },
+        _ => Ok(None),
+    }
+}
