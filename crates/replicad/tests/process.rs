@@ -15,6 +15,8 @@ mod durability;
 mod expiry;
 #[path = "process/increments.rs"]
 mod increments;
+#[path = "process/init.rs"]
+mod init;
 #[path = "process/layouts.rs"]
 mod layouts;
 #[path = "process/nodes.rs"]
