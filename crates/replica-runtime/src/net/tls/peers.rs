@@ -42,7 +42,12 @@ impl PeerTls {
     /// Fails if a file cannot be read, or if the key does not belong to the certificate.
     pub fn load(trust: Trust<'_>, certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let (chain, trusted) = (certificates(certificate)?, trust.read()?);
-        let loaded = Loaded::new(&trusted, chain, private_key(key, certificate)?, certificate);
+        let loaded = Loaded::new(
+            &trusted,
+            &chain,
+            private_key(key, certificate)?,
+            certificate,
+        );
         let loaded = loaded.map_err(|cause| TlsError::Unusable {
             certificate: certificate.to_owned(),
             cause,
@@ -156,7 +161,7 @@ impl fmt::Debug for PeerTls {
 impl Loaded {
     fn new(
         trusted: &Trusted,
-        chain: Vec<CertificateDer<'static>>,
+        chain: &[CertificateDer<'static>],
         key: PrivateKeyDer<'static>,
         certificate: &Path,
     ) -> Result<Self, String> {
@@ -165,21 +170,21 @@ impl Loaded {
             .with_protocol_versions(&[&version::TLS13])
             .and_then(|config| {
                 let config = config.with_client_cert_verifier(Arc::clone(&of_clients.0));
-                config.with_single_cert(chain.clone(), key.clone_key())
+                config.with_single_cert(chain.to_vec(), key.clone_key())
             })
             .map_err(|error| error.to_string())?;
         let client = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&version::TLS13])
             .and_then(|config| {
                 let config = config.with_webpki_verifier(Arc::clone(&of_servers));
-                config.with_client_auth_cert(chain.clone(), key)
+                config.with_client_auth_cert(chain.to_vec(), key)
             })
             .map_err(|error| error.to_string())?;
         Ok(Self {
             client: Arc::new(client),
             server: Arc::new(server),
-            objection: of_clients.objection_to(&chain),
-            is_for_servers: inspect::is_for_servers(&chain),
+            objection: of_clients.objection_to(chain),
+            is_for_servers: inspect::is_for_servers(chain),
             own: chain[0].clone(),
             certificate: certificate.to_owned(),
             of_servers,
