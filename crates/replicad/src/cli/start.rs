@@ -17,7 +17,7 @@ use crate::limits::MAX_STORED_KEY_BYTES;
 use crate::model::password::Password;
 use crate::model::store::ConflictPolicy;
 use crate::node::{NetworkOptions, SpaceConfigs, StoreSettings};
-use crate::program::reload::Origin;
+use crate::program::reload::{self, Origin};
 use crate::program::start::{self, StartOptions};
 use crate::server::Access;
 use crate::telemetry::logs;
@@ -58,6 +58,7 @@ pub(super) struct BootstrapArgs {
 
 /// Runs a node until it is told to stop.
 pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
+    reload::ignore_early_hangups().map_err(other)?;
     let (mut settings, clients) = arguments.settings.load_all().map_err(other)?;
     let _logging = logs::install(&settings.log).map_err(other)?;
     let has_joined = joining::find_cluster(&mut settings, arguments)?;

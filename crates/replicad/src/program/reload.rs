@@ -68,6 +68,15 @@ impl Reloader {
     }
 }
 
+/// Keeps SIGHUP from ending a process that has no runtime yet, for example while it joins a cluster.
+pub(crate) fn ignore_early_hangups() -> std::io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_io()
+        .build()?;
+    let _context = runtime.enter();
+    Hangups::new().map(drop)
+}
+
 /// The SIGHUP signals of the process. Once this value has existed, the signal no longer ends the
 /// process.
 pub(super) struct Hangups(#[cfg(unix)] tokio::signal::unix::Signal);
