@@ -2,7 +2,7 @@
 //!
 //! This crate implements the `replicad` program: a Redis front end, a data model and a command line
 //! on top of [`replica_runtime`], which runs the replication protocol of [`replica`] over TCP and on
-//! disk. To operate a cluster, see `docs/operations.md` in the repository. For the supported
+//! disk. To set up a cluster, see `docs/deployment.md` in the repository. For the supported
 //! commands, see `docs/commands.md`.
 //!
 //! # How a request is handled

@@ -2,7 +2,7 @@
 
 use crate::common::{complaint, free_ports, replicad, run};
 use crate::nodes::{Cluster, append, until};
-use crate::operations::{MANUAL, figure};
+use crate::operations::figure;
 use crate::{temporary, utf8};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use std::fs::{self, File};
@@ -234,8 +234,11 @@ fn node_certificate_with_only_one_of_the_two_usages_fails_the_check() {
 
 /// Returns the last command in the manual's set-up steps that starts with `start`.
 fn documented(start: &str) -> &'static str {
-    let (_, steps) = MANUAL.split_once("## Set up a cluster").expect("a section");
-    let (steps, _) = steps.split_once("\nNodes never create").expect("its end");
+    let manual = include_str!("../../../../docs/deployment.md");
+    let (_, steps) = manual
+        .split_once("## Set up a cluster by hand")
+        .expect("a section");
+    let (steps, _) = steps.split_once("\n## ").expect("its end");
     let mut commands = steps.split(['`', '\n']).map(str::trim);
     let found = commands.rfind(|command| command.starts_with(start));
     found.unwrap_or_else(|| panic!("the manual has no `{start}`"))

@@ -9,8 +9,8 @@ use std::net::TcpStream;
 use std::os::unix::fs::FileExt as _;
 use std::process::{Output, Stdio};
 
-/// Every figure, as the manual has it.
-pub(crate) const MANUAL: &str = include_str!("../../../../docs/operations.md");
+/// The page that lists every metric.
+const MANUAL: &str = include_str!("../../../../docs/monitoring.md");
 
 /// A new cluster whose nodes are watched on three ports from `metrics` on. `more` is added to their settings.
 pub(crate) fn watched(more: &str) -> (Cluster, u16) {
@@ -109,7 +109,7 @@ fn a_cluster_is_watched_verified_copied_and_drained() {
     for name in names {
         assert!(
             MANUAL.contains(&format!("`{name}`")),
-            "docs/operations.md lacks {name}"
+            "docs/monitoring.md lacks {name}"
         );
     }
 
