@@ -8,7 +8,7 @@ use std::process::Output;
 type Test = fn() -> Result<(), String>;
 
 pub(crate) const TESTS: [(&str, Test); 5] = [
-    ("import_of_100_000_mixed_keys_reads_back_equal", mixed_keys),
+    ("import_of_mixed_keys_reads_back_equal", mixed_keys),
     (
         "import_lists_what_it_skips_and_overwrites_only_on_request",
         conflicts,
@@ -122,9 +122,11 @@ fn script(side: &mut Connection, commands: &str) {
     }
 }
 
+/// `tests/deploy/run` sets `FULL_TESTS`, and uses a release build.
 fn mixed_keys() -> Result<(), String> {
+    let count: u32 = std::env::var_os("FULL_TESTS").map_or(2_000, |_| 100_000);
     let (mut pair, mut keys, mut writes) = (Pair::start()?, Vec::new(), pipe());
-    for n in 0..100_000_u32 {
+    for n in 0..count {
         // Keys and values include bytes that are not UTF-8, line ends and empty strings.
         let key = [b"k\r\n\xff", &n.to_le_bytes()[..]].concat();
         let value = |n: u32| n.to_be_bytes().repeat(n as usize % 9);
@@ -161,8 +163,8 @@ fn mixed_keys() -> Result<(), String> {
     let output = pair.import_from(&format!("redis://{}", pair.redis.address), &[]);
     assert!(output.status.success(), "{output:?}");
     pair.assert_equal(&keys);
-    let count = || pair.process.ask(1, &[b"DBSIZE"]);
-    assert_eq!(count(), replicad::client::Value::Integer(100_000));
+    let stored = pair.process.ask(1, &[b"DBSIZE"]);
+    assert_eq!(stored, replicad::client::Value::Integer(count.into()));
     Ok(())
 }
 
