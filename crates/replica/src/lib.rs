@@ -129,7 +129,7 @@ pub use protocol::{
     Counters, Envelope, Explanation, Extent, Header, HintMessage, HistoryMessage, LayoutMessage,
     Message, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Now, Output, Partition,
     PartitionId, Placement, Ready, Requester, StandIn, Start, State, Status, StoreListing,
-    StoredCell, SyncAnswer, TombstoneReport, checksum, map_values, visit_values,
+    StoredCell, SyncAnswer, TombstoneReport, checksum, checksum_of, map_values, visit_values,
 };
 #[doc(no_inline)]
 pub use storage::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};

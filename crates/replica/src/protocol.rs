@@ -69,7 +69,7 @@ pub(crate) mod partition;
 pub(crate) mod placement;
 pub(crate) mod stand_in;
 
-pub use checksum::checksum;
+pub use checksum::{checksum, checksum_of};
 pub use clock::Now;
 pub(crate) use layout_agent::Known;
 pub use layout_agent::LayoutMessage;

@@ -1,4 +1,4 @@
-//! A checksum over what a node shows.
+//! A checksum of a replica's live entries.
 
 use bytes::Bytes;
 use crdt::{CausalMap, Cell};
@@ -19,7 +19,17 @@ use twox_hash::XxHash3_128;
 ///
 /// Takes time linear in the number of entries.
 pub fn checksum<C: Cell + Serialize>(map: &CausalMap<Bytes, C>) -> u128 {
-    map.visible().fold(0, |sum: u128, (key, cell)| {
+    checksum_of(map.visible())
+}
+
+/// Computes the [checksum](checksum()) of a map whose live entries are `entries`.
+///
+/// # Panics
+/// Panics if postcard cannot encode a cell.
+pub fn checksum_of<'a, C: Serialize + 'a>(
+    entries: impl IntoIterator<Item = (&'a Bytes, &'a C)>,
+) -> u128 {
+    entries.into_iter().fold(0, |sum: u128, (key, cell)| {
         let mut buffer = Vec::from((key.len() as u64).to_le_bytes());
         buffer.extend_from_slice(key);
         let buffer = postcard::to_extend(cell, buffer).expect("cells serialise into memory");

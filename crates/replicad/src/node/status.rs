@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::inbox::Inbox;
-use super::view::PartitionView;
+use super::view::{PartitionView, Remains};
 use crate::backend::verification::NodeVerification;
 use crate::backend::{Lack, Membership, NodeState, NodeStatus};
 use crate::model::store::Space;
@@ -78,7 +78,13 @@ pub(super) async fn status(
     };
     let layout = inbox.control().layout();
     let membership = layout.map_or(Membership::Member, |it| Membership::of(node, &it));
-    match tokio::task::spawn_blocking(|| summarize(status, partitions)).await {
+    // Upgraded nodes remove remains in the background, which must not make an idle cluster's
+    // checksums differ. Version 0.1.0 includes them.
+    let remains = match is_upgraded {
+        true => Remains::Excluded,
+        false => Remains::Included,
+    };
+    match tokio::task::spawn_blocking(move || summarize(status, partitions, remains)).await {
         Ok(status) => NodeStatus {
             state: inbox.state(),
             ..status
@@ -109,7 +115,7 @@ pub(super) fn without_data(node: NodeId, address: String, state: NodeState) -> N
 }
 
 /// Fills in the parts of `status` that are sums over the partitions. Hashes every entry.
-fn summarize(status: NodeStatus, partitions: Vec<PartitionView>) -> NodeStatus {
+fn summarize(status: NodeStatus, partitions: Vec<PartitionView>, remains: Remains) -> NodeStatus {
     let strings = partitions
         .iter()
         .filter(|partition| partition.space == Space::Strings)
@@ -118,7 +124,8 @@ fn summarize(status: NodeStatus, partitions: Vec<PartitionView>) -> NodeStatus {
     for partition in partitions {
         // The salt makes equal entries in different partitions or keyspaces contribute differently.
         let salt = u128::from(partition.id.0) << 1 | u128::from(partition.space as u8);
-        checksum = checksum.wrapping_add((partition.checksum)().wrapping_mul(salt << 1 | 1));
+        let sum = (partition.checksum)(remains);
+        checksum = checksum.wrapping_add(sum.wrapping_mul(salt << 1 | 1));
         parts.push(partition.status);
     }
     let total = |count: fn(&Status) -> usize| parts.iter().map(count).sum();

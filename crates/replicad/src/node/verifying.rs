@@ -8,7 +8,7 @@ use std::sync::Arc;
 use twox_hash::XxHash3_128;
 
 use super::inbox::Inbox;
-use super::view::PartitionView;
+use super::view::{PartitionView, Remains};
 use crate::backend::NodeState;
 use crate::backend::verification::{
     ClusterVerification, NodeVerification, PartitionSum, StoreVerdict,
@@ -82,7 +82,7 @@ fn sum(partition: PartitionView) -> PartitionSum {
         partition: partition.id.0,
         known: known(&partition.status.context),
         exceptions: partition.status.exceptions,
-        checksum: format!("{:032x}", (partition.checksum)()),
+        checksum: format!("{:032x}", (partition.checksum)(Remains::Included)),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use crdt::{Cut, Interval};
-use replica::{Level, Node, PartitionId, RequestError, Status, checksum};
+use replica::{Level, Node, PartitionId, RequestError, Status, checksum, checksum_of};
 use replica_runtime::host::Keyspace;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -55,7 +55,14 @@ pub(super) struct PartitionView {
     pub(super) id: PartitionId,
     pub(super) status: Status,
     /// Hashes every entry, so it must not run on a thread that serves clients.
-    pub(super) checksum: Box<dyn FnOnce() -> u128 + Send>,
+    pub(super) checksum: Box<dyn FnOnce(Remains) -> u128 + Send>,
+}
+
+/// Whether a checksum covers the metadata of deleted keys.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Remains {
+    Included,
+    Excluded,
 }
 
 /// The local replica of one keyspace.
@@ -236,7 +243,12 @@ impl<P: StorePolicy> SpaceView for Node<P> {
                 space: P::SPACE,
                 id,
                 status: partition.status(),
-                checksum: Box::new(move || checksum(&map)),
+                checksum: Box::new(move |remains| match remains {
+                    Remains::Included => checksum(&map),
+                    Remains::Excluded => {
+                        checksum_of(map.visible().filter(|(_, cell)| !P::has_remains(cell)))
+                    }
+                }),
             }
         });
         views.collect()

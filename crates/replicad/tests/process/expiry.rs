@@ -8,6 +8,7 @@
 //!     cargo test -p replicad --test process -- --ignored --nocapture a_million
 //! ```
 
+use crate::common::run;
 use crate::dumps::load_commands;
 use crate::nodes::{Cluster, until};
 use crate::operations::{total, watched};
@@ -120,4 +121,24 @@ fn keys_expire_while_a_node_is_away_and_their_remains_go_when_it_returns() {
     cluster.start(2);
     cluster.until_up();
     until_only_two_keys_remain(&cluster, metrics);
+}
+
+#[test]
+fn status_checksum_does_not_depend_on_the_remains_of_a_deleted_counter() {
+    let (mut cluster, metrics) = cluster_with_two_keys();
+    let port = cluster.clients[0].to_string();
+    let checksum = || {
+        let status = run(&["status", "--json", "--port", &port]).stdout;
+        let status: serde_json::Value = serde_json::from_slice(&status).unwrap();
+        status["nodes"][0]["checksum"].as_str().unwrap().to_owned()
+    };
+    cluster.until_equal();
+    let before = checksum();
+    load_commands(&cluster, 0, "INCR n\n");
+    assert_ne!(checksum(), before);
+    // The remains stay while a replica is away.
+    cluster.kill(2);
+    load_commands(&cluster, 0, "DEL n\n");
+    assert_eq!(total(metrics, "replicad_removed_counters"), 1);
+    assert_eq!(checksum(), before);
 }
