@@ -137,7 +137,7 @@ fn extended_cells_survive_encoding_and_are_not_an_lww_cell() {
         assert_eq!((cell.to_plain(), Register::write_of(&cell)), (None, None));
         assert_eq!(cell.heap_bytes(), 40);
     }
-    assert!(size_of::<RegisterCell>() <= size_of::<LwwCell<Bytes>>() + 8);
+    assert!(size_of::<RegisterCell>() <= size_of::<LwwCell<Bytes>>());
 }
 
 #[test]

@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 use crdt::{
-    CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, LwwCell, LwwEntry, Timestamp,
+    CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, LwwCell, LwwEntry, ReplicaId,
+    Timestamp,
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::cmp::Reverse;
+use std::fmt;
 use std::num::NonZeroU64;
 
 /// The state of one key under the [`Register`](super::Register) policy: nothing, a tombstone, or a
@@ -28,11 +30,12 @@ use std::num::NonZeroU64;
 /// change nor expiry. Plain entries have the order and the postcard encoding of an
 /// [`LwwCell<Bytes>`](LwwCell). `LwwCell` cannot decode the other entries.
 ///
-/// **Cost.** The cell is 8 bytes larger than an `LwwCell<Bytes>`. An entry that is not plain needs
-/// one more allocation, of 40 bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+/// **Cost.** The cell has the size of an `LwwCell<Bytes>`. An entry that is not plain needs one
+/// more allocation, of 40 bytes.
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct RegisterCell {
-    live: Option<Entry>,
+    /// [`Entry::NONE`] if the cell is empty. An `Option` would add 8 bytes to every key.
+    entry: Entry,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -57,29 +60,38 @@ enum Extra {
 }
 
 impl RegisterCell {
+    fn new(live: Option<Entry>) -> Self {
+        let entry = live.filter(Entry::is_event).unwrap_or(Entry::NONE);
+        Self { entry }
+    }
+
+    fn live(&self) -> Option<&Entry> {
+        self.entry.is_event().then_some(&self.entry)
+    }
+
     /// Returns the stored value, even if it is past its deadline. A read never returns such a cell.
     pub fn value(&self) -> Option<&Bytes> {
-        self.live.as_ref()?.write.value.as_ref()
+        self.live()?.write.value.as_ref()
     }
 
     /// Returns the timestamp that orders the value or tombstone, or `None` if the cell is empty.
     pub fn timestamp(&self) -> Option<Timestamp> {
-        self.live.as_ref().map(|entry| entry.write.timestamp)
+        self.live().map(|entry| entry.write.timestamp)
     }
 
     /// Returns the dot of the event that wrote the entry, or `None` if the cell is empty.
     pub fn dot(&self) -> Option<Dot> {
-        self.live.as_ref().map(|entry| entry.write.dot)
+        self.live().map(|entry| entry.write.dot)
     }
 
     /// Returns the time from which the value is expired, in milliseconds since the Unix epoch.
     pub fn deadline_ms(&self) -> Option<u64> {
-        self.live.as_ref()?.deadline_ms()
+        self.live()?.deadline_ms()
     }
 
     /// Returns the number of successive deadline changes since the value was put.
     pub fn revision(&self) -> u64 {
-        self.live.as_ref().map_or(0, Entry::revision)
+        self.live().map_or(0, Entry::revision)
     }
 
     /// Returns whether the cell has a value whose deadline is at or before `unix_ms`.
@@ -89,7 +101,7 @@ impl RegisterCell {
 
     /// Returns whether an [`LwwCell`] can express this cell.
     pub fn is_plain(&self) -> bool {
-        self.live.as_ref().is_none_or(|entry| entry.extra.is_none())
+        self.live().is_none_or(|entry| entry.extra.is_none())
     }
 
     /// Returns the equivalent [`LwwCell`], or `None` if the cell is not [plain](Self::is_plain).
@@ -99,30 +111,44 @@ impl RegisterCell {
 
     /// Returns the dot of the put or delete from which the entry derives.
     pub(super) fn origin(&self) -> Option<Dot> {
-        self.live.as_ref().map(Entry::origin)
+        self.live().map(Entry::origin)
     }
 
     pub(super) fn map_value(mut self, map: impl FnOnce(Bytes) -> Bytes) -> Self {
-        if let Some(entry) = &mut self.live {
-            entry.write.value = entry.write.value.take().map(map);
-        }
+        self.entry.write.value = self.entry.write.value.take().map(map);
         self
     }
 }
 
+impl Default for RegisterCell {
+    fn default() -> Self {
+        Self::new(None)
+    }
+}
+
+impl fmt::Debug for RegisterCell {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RegisterCell")
+            .field("live", &self.live())
+            .finish()
+    }
+}
+
+/// An invalid cell, whose dot has the counter 0, becomes the empty cell.
 impl From<LwwCell<Bytes>> for RegisterCell {
     fn from(cell: LwwCell<Bytes>) -> Self {
-        let live = cell.live().map(|write| Entry::new(write.clone(), None));
-        Self { live }
+        Self::new(cell.live().map(|write| Entry::new(write.clone(), None)))
     }
 }
 
 /// Keeps the dot, the timestamp and the value, and drops the deadline and the revision.
 impl From<RegisterCell> for LwwCell<Bytes> {
     fn from(cell: RegisterCell) -> Self {
-        cell.live.map_or_else(Self::default, |Entry { write, .. }| {
-            Self::entry(write.dot, write.timestamp, write.value)
-        })
+        if cell.is_bottom() {
+            return Self::default();
+        }
+        let write = cell.entry.write;
+        Self::entry(write.dot, write.timestamp, write.value)
     }
 }
 
@@ -130,7 +156,7 @@ impl DotStore for RegisterCell {
     const FORGETS_LOSERS: bool = true;
 
     fn is_bottom(&self) -> bool {
-        self.live.is_none()
+        self.live().is_none()
     }
 
     fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
@@ -139,27 +165,29 @@ impl DotStore for RegisterCell {
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
         let is_shared = self.dot() == other.dot();
-        let kept = (self.live.as_ref()).filter(|e| is_shared || !theirs.knows(e.write.dot));
-        let new = (other.live.as_ref()).filter(|e| is_shared || !mine.knows(e.write.dot));
+        let kept = self
+            .live()
+            .filter(|e| is_shared || !theirs.knows(e.write.dot));
+        let new = other
+            .live()
+            .filter(|e| is_shared || !mine.knows(e.write.dot));
         let is_changed = match kept {
             Some(kept) => new.is_some_and(|new| new.wins_over(kept)),
-            None => self.live.is_some() || new.is_some(),
+            None => self.live().is_some() || new.is_some(),
         };
         if is_changed {
-            self.live = new.cloned();
+            *self = Self::new(new.cloned());
         }
         is_changed
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {
-        let live = self.live.as_ref().filter(|e| !known.knows(e.write.dot));
-        Self {
-            live: live.cloned(),
-        }
+        let live = self.live().filter(|e| !known.knows(e.write.dot));
+        Self::new(live.cloned())
     }
 
     fn losers_in(&self, other: &Self) -> CausalContext {
-        let both = self.live.as_ref().zip(other.live.as_ref());
+        let both = self.live().zip(other.live());
         let loses = both.is_some_and(|(a, b)| a.write.dot != b.write.dot && a.wins_over(b));
         other.dots().filter(|_| loses).collect()
     }
@@ -188,12 +216,12 @@ impl Cell for RegisterCell {
     /// Returns the time at which the tombstone was created. After expiry, that can be later than
     /// its [timestamp](Self::timestamp).
     fn tombstone(&self) -> Option<Timestamp> {
-        let entry = self.live.as_ref().filter(|e| e.write.value.is_none())?;
+        let entry = self.live().filter(|e| e.write.value.is_none())?;
         Some(entry.expired_at().unwrap_or(entry.write.timestamp))
     }
 
     fn validate(&self) -> Result<(), InvalidBytes> {
-        self.live.as_ref().map_or(Ok(()), Entry::validate)
+        self.live().map_or(Ok(()), Entry::validate)
     }
 }
 
@@ -208,7 +236,7 @@ enum Encoded<W> {
 
 impl Serialize for RegisterCell {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let encoded = match &self.live {
+        let encoded = match self.live() {
             None => Encoded::Empty,
             Some(entry) => match entry.extra() {
                 None => Encoded::Plain(&entry.write),
@@ -226,16 +254,30 @@ impl<'de> Deserialize<'de> for RegisterCell {
             Encoded::Plain(write) => Some(Entry::new(write, None)),
             Encoded::Extended(write, extra) => Some(Entry::new(write, Some(extra))),
         };
-        let cell = Self { live };
-        cell.validate().map_err(serde::de::Error::custom)?;
-        Ok(cell)
+        let validated = live.iter().try_for_each(Entry::validate);
+        validated.map_err(serde::de::Error::custom)?;
+        Ok(Self::new(live))
     }
 }
 
 impl Entry {
+    /// The entry of an empty cell. No event has the counter 0.
+    const NONE: Self = Self {
+        write: LwwEntry {
+            dot: Dot::new(ReplicaId(0), 0),
+            timestamp: Timestamp(0),
+            value: None,
+        },
+        extra: None,
+    };
+
     fn new(write: LwwEntry<Bytes>, extra: Option<Extra>) -> Self {
         let extra = extra.map(Box::new);
         Self { write, extra }
+    }
+
+    const fn is_event(&self) -> bool {
+        self.write.dot.counter != 0
     }
 
     fn extra(&self) -> Option<Extra> {
@@ -335,10 +377,10 @@ impl Change {
         let (cell, delta, events) = edit.parts();
         let reused = delta.dot().filter(|_| is_in_order);
         let dot = reused.unwrap_or_else(|| events.next_dot());
-        let Some(new) = self.into_entry(cell.live.as_ref(), dot, timestamp) else {
+        let Some(new) = self.into_entry(cell.live(), dot, timestamp) else {
             return false;
         };
-        if let Some(held) = &cell.live {
+        if let Some(held) = cell.live() {
             let follows = reused.is_some() && new.write.timestamp == held.write.timestamp;
             if !follows && held.wins_over(&new) {
                 return false;
@@ -350,7 +392,7 @@ impl Change {
         if reused.is_none() {
             events.mint();
         }
-        cell.live = Some(new);
+        cell.entry = new;
         delta.clone_from(cell);
         true
     }
