@@ -186,8 +186,14 @@ pub trait Backend: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// The bounds of this node, the same for its whole life.
+    /// Returns the limits that are fixed while the node runs.
     fn limits(&self) -> &Limits;
+
+    /// Returns the size limit of a set or hash under the current layout. The default
+    /// implementation has no limit.
+    fn max_collection_bytes(&self) -> usize {
+        usize::MAX
+    }
 
     /// Where the front end counts what it does. What is counted here is not shown to anybody.
     fn metrics(&self) -> Arc<RequestMetrics> {

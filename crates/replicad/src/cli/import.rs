@@ -121,6 +121,7 @@ async fn connect(target: &Target) -> Result<(Server, Limits), CliError> {
     let limits = Limits {
         key_bytes: limit("max_key_bytes").await?,
         value_bytes: limit("max_value_bytes").await?,
+        collection_bytes: limit("max_collection_bytes").await?,
     };
     Ok((Server::new("the cluster".into(), client), limits))
 }

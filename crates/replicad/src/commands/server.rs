@@ -138,6 +138,7 @@ fn sections(session: &Session) -> Vec<Section> {
             ("conflict", session.backend().conflict().as_str().into()),
             ("max_key_bytes", limits.max_key_bytes.to_string()),
             ("max_value_bytes", limits.max_value_bytes.to_string()),
+            ("max_collection_bytes", session.backend().max_collection_bytes().to_string()),
         ]),
         ("Keyspace", vec![("db0", format!("keys={},expires=0,avg_ttl=0", info.keys))]),
     ]

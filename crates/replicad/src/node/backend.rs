@@ -362,6 +362,12 @@ impl Backend for NodeBackend {
         }
     }
 
+    fn max_collection_bytes(&self) -> usize {
+        let configs = self.options.configs.under(&self.layout_or_first());
+        let records = configs.records();
+        records.max_cell_bytes.max(records.max_value_bytes)
+    }
+
     fn layout(&self) -> Result<Arc<Layout>, AdminError> {
         let node = self.options.node();
         self.cluster.layout(node).ok_or_else(|| {

@@ -14,7 +14,7 @@ pub(crate) const TESTS: [(&str, Test); 5] = [
         conflicts,
     ),
     (
-        "import_completes_an_interrupted_collection_and_undoes_an_oversized_one",
+        "import_completes_an_interrupted_collection_and_never_writes_an_oversized_one",
         large_collections,
     ),
     (
@@ -218,17 +218,21 @@ fn large_collections() -> Result<(), String> {
     }
     script(
         &mut pair.cluster,
-        &format!("HSET fits 0 {value}; SET huge old"),
+        &format!("HSET fits 0 {value}; INCRBY huge 3"),
     );
     let listed = pair.import(&[], [1, 0, 2]);
     assert!(
-        listed.contains(r#""absent": the set or hash would grow"#),
+        listed.contains(r#""absent": the set or hash needs"#),
         "{listed}"
     );
     pair.assert_equal(&[("HGETALL", "fits")]);
     pair.import(&["--replace"], [0, 1, 2]);
     let after = pipe().get("huge").exists("absent").query(&mut pair.cluster);
-    assert_eq!(after.ok(), Some(("old".to_owned(), false)));
+    assert_eq!(after.ok(), Some((3, false)));
+    // Writing the old value back would have turned the counter into a string.
+    let port = pair.process.port.to_string();
+    let dump = run(&["dump", "--format", "commands", "--port", &port]);
+    assert!(String::from_utf8_lossy(&dump.stdout).contains("INCRBY"));
     Ok(())
 }
 

@@ -6,6 +6,7 @@ use std::time::UNIX_EPOCH;
 
 use super::server::{Server, ServerError, page, strings};
 use crate::client::Value;
+use crate::model::policies::MEMBER_BYTES;
 
 /// The most items of a collection that is read with one command, as part of a batch.
 const SMALL_ITEMS: i64 = 128;
@@ -13,6 +14,9 @@ const SMALL_ITEMS: i64 = 128;
 /// The most bytes of one collection that are held in memory. That is more than a cluster stores
 /// under one key, unless its `limits.peer_frame_bytes` is raised several times.
 const MAX_COLLECTION_BYTES: usize = 256 << 20;
+
+/// An allowance for a collection's deadline and other metadata, which count towards its size limit.
+const METADATA_BYTES: usize = 4 << 10;
 
 /// How far two deadlines may differ if one of them was computed from a time to live.
 const DEADLINE_SLACK_MS: u64 = 5_000;
@@ -22,6 +26,7 @@ const DEADLINE_SLACK_MS: u64 = 5_000;
 pub(super) struct Limits {
     pub(super) key_bytes: usize,
     pub(super) value_bytes: usize,
+    pub(super) collection_bytes: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +56,17 @@ impl Entry {
         };
         let is_in_other = |(field, value)| other.items.get(field) == Some(value);
         self.kind == other.kind && same_deadline && self.items.iter().all(is_in_other)
+    }
+
+    /// Returns the size that the cluster would count for a set or hash, or `None` for a string.
+    pub(super) fn collection_bytes(&self) -> Option<usize> {
+        let per_item = match self.kind {
+            Kind::String => return None,
+            Kind::Hash => 2 * MEMBER_BYTES,
+            Kind::Set => MEMBER_BYTES,
+        };
+        let size = |(field, value): (&Bytes, &Bytes)| field.len() + value.len() + per_item;
+        Some(METADATA_BYTES + self.items.iter().map(size).sum::<usize>())
     }
 
     fn add(&mut self, items: Vec<Bytes>) {

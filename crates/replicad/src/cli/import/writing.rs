@@ -43,28 +43,12 @@ pub(super) async fn write(
             }
         });
     }
-    let mut refused = Vec::new();
     for (at, reply) in written.into_iter().zip(cluster.replies().await?) {
         if let Some(reason) = refusal(cluster, &reply)?
             && matches!(outcomes[at], Outcome::Copied)
         {
+            let reason = format!("the key may be incomplete, because a write failed: {reason}");
             outcomes[at] = Outcome::Skipped(reason);
-            refused.push(at);
-        }
-    }
-    // The cluster reports that a collection is too large only after it has stored the first pieces.
-    // Restore the old contents.
-    for at in refused {
-        match &old[at] {
-            Found::Entry(entry) => {
-                queue(cluster, &keys[at], entry, true, limits);
-            }
-            _ => cluster.queue(&[b"DEL", &keys[at]]),
-        }
-    }
-    for reply in cluster.replies().await? {
-        if let Some(reason) = refusal(cluster, &reply)? {
-            return Err(cluster.unexpected(&Value::Error(reason)));
         }
     }
     Ok(outcomes)
@@ -79,7 +63,7 @@ fn decide<'a>(
     replaces: bool,
 ) -> Result<(&'a Entry, bool), Outcome> {
     let differs = "the cluster has other contents under this key; --replace overwrites them";
-    match (new, old) {
+    let (entry, clears) = match (new, old) {
         (Found::Absent, _) => Err(Outcome::Gone),
         (Found::Unfit(reason), _) => Err(Outcome::Skipped(reason.clone())),
         (Found::Large, _) | (_, Found::Large) => Err(Outcome::Large),
@@ -92,6 +76,15 @@ fn decide<'a>(
             _ if replaces => Ok((new, true)),
             _ => Err(Outcome::Skipped(differs.into())),
         },
+    }?;
+    // The cluster would refuse the collection only after it has stored the first pieces.
+    let limit = limits.collection_bytes;
+    match entry.collection_bytes().filter(|bytes| *bytes > limit) {
+        Some(bytes) => Err(Outcome::Skipped(format!(
+            "the set or hash needs {bytes} bytes, over the limit of {limit}; split it across \
+             several keys, or raise limits.peer_frame_bytes"
+        ))),
+        None => Ok((entry, clears)),
     }
 }
 
