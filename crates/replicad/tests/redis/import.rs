@@ -7,7 +7,7 @@ use std::process::Output;
 
 type Test = fn() -> Result<(), String>;
 
-pub(crate) const TESTS: [(&str, Test); 5] = [
+pub(crate) const TESTS: [(&str, Test); 6] = [
     ("import_of_mixed_keys_reads_back_equal", mixed_keys),
     (
         "import_lists_what_it_skips_and_overwrites_only_on_request",
@@ -16,6 +16,10 @@ pub(crate) const TESTS: [(&str, Test); 5] = [
     (
         "import_completes_an_interrupted_collection_and_never_writes_an_oversized_one",
         large_collections,
+    ),
+    (
+        "repeated_import_keeps_the_removal_of_an_item_from_a_large_collection",
+        removed_items,
     ),
     (
         "import_uses_the_user_password_and_database_of_its_url",
@@ -233,6 +237,20 @@ fn large_collections() -> Result<(), String> {
     let port = pair.process.port.to_string();
     let dump = run(&["dump", "--format", "commands", "--port", &port]);
     assert!(String::from_utf8_lossy(&dump.stdout).contains("INCRBY"));
+    Ok(())
+}
+
+fn removed_items() -> Result<(), String> {
+    let mut pair = Pair::start()?;
+    let words = Vec::from_iter((0..6_000).map(|n| n.to_string())).join(" ");
+    script(&mut pair.source, &format!("SADD s {words}; HSET h {words}"));
+    pair.import(&[], [2, 0, 0]);
+    script(&mut pair.cluster, "SREM s 4; HDEL h 4");
+    pair.import(&[], [0, 0, 2]);
+    let sizes = pipe().scard("s").hlen("h").query(&mut pair.cluster);
+    assert_eq!(sizes.ok(), Some((5_999, 2_999)));
+    pair.import(&["--replace"], [2, 0, 0]);
+    pair.assert_equal(&[("SMEMBERS", "s"), ("HGETALL", "h")]);
     Ok(())
 }
 

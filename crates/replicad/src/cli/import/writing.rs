@@ -71,8 +71,7 @@ fn decide<'a>(
         (Found::Entry(new), Found::Absent) => Ok((new, false)),
         (Found::Entry(new), Found::Entry(old)) => match old.is_part_of(new) {
             true if old.items.len() == new.items.len() => Err(Outcome::Present),
-            // An interrupted import has left the first pieces.
-            true if commands(key, new, limits).len() > 1 => Ok((new, false)),
+            true if has_whole_pieces(old, &commands(key, new, limits)) => Ok((new, false)),
             _ if replaces => Ok((new, true)),
             _ => Err(Outcome::Skipped(differs.into())),
         },
@@ -86,6 +85,17 @@ fn decide<'a>(
         ))),
         None => Ok((entry, clears)),
     }
+}
+
+/// Returns whether `old` has all or none of the items of each command, as after an interrupted
+/// import. The commands are pipelined, so any of them may have failed.
+fn has_whole_pieces(old: &Entry, commands: &[Vec<&[u8]>]) -> bool {
+    let words_per_item = 1 + usize::from(old.kind == Kind::Hash);
+    commands.iter().all(|command| {
+        let fields = command[2..].iter().step_by(words_per_item);
+        let found = fields.clone().filter(|it| old.items.contains_key(**it));
+        [0, fields.len()].contains(&found.count())
+    })
 }
 
 /// Queues the writes of an entry, and returns the number of commands.
