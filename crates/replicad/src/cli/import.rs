@@ -21,8 +21,11 @@ use server::{Server, ServerError};
 use source::SourceOptions;
 use writing::Outcome;
 
-/// The number of keys that are read and written together.
+/// The most keys that are read and written together.
 const BATCH_KEYS: usize = 256;
+
+/// The most memory that the keys of one batch take in the source, unless the batch has one key.
+const BATCH_BYTES: u64 = 16 << 20;
 
 /// How often a batch is tried while the cluster is briefly unavailable.
 const ATTEMPTS: u32 = 5;
@@ -133,7 +136,8 @@ impl Import {
             let (next, mut keys) = self.source.server.scan(&[b"SCAN"], &cursor).await?;
             keys.sort();
             keys.dedup();
-            for batch in keys.chunks(BATCH_KEYS) {
+            let sizes = self.source.estimate_sizes(&keys).await?;
+            for batch in batches(&keys, &sizes) {
                 for large in self.copy_with_retries(batch).await? {
                     self.copy_with_retries(&[large]).await?;
                 }
@@ -188,5 +192,41 @@ impl Import {
         let reason = escaped(reason);
         self.bar
             .suspend(|| eprintln!("skipped \"{shown}\"{more}: {reason}"));
+    }
+}
+
+/// Splits the keys into batches within [`BATCH_KEYS`] and [`BATCH_BYTES`].
+fn batches<'k>(keys: &'k [Bytes], sizes: &[u64]) -> Vec<&'k [Bytes]> {
+    let (mut batches, mut start, mut bytes) = (Vec::new(), 0, 0_u64);
+    for (at, &size) in sizes.iter().enumerate() {
+        bytes = bytes.saturating_add(size);
+        if at > start && (bytes > BATCH_BYTES || at - start == BATCH_KEYS) {
+            batches.push(&keys[start..at]);
+            (start, bytes) = (at, size);
+        }
+    }
+    batches.extend((start < keys.len()).then(|| &keys[start..]));
+    batches
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_cover_all_keys_within_both_limits() {
+        let half = BATCH_BYTES / 2;
+        let cases: [(&[u64], &[usize]); 4] = [
+            (&[], &[]),
+            (&[0; BATCH_KEYS + 1], &[BATCH_KEYS, 1]),
+            (&[half, half, 1, half], &[2, 2]),
+            (&[u64::MAX, 1, u64::MAX], &[1, 1, 1]),
+        ];
+        for (sizes, lengths) in cases {
+            let keys = Vec::from_iter((0..sizes.len()).map(|n| Bytes::from(n.to_string())));
+            let batches = batches(&keys, sizes);
+            assert_eq!(batches.concat(), keys);
+            assert_eq!(Vec::from_iter(batches.iter().map(|it| it.len())), lengths);
+        }
     }
 }

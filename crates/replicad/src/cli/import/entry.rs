@@ -118,6 +118,18 @@ impl Reader {
         })
     }
 
+    /// Returns the server's estimate of each key's bytes, or 0 if the server gives none.
+    pub(super) async fn estimate_sizes(&mut self, keys: &[Bytes]) -> Result<Vec<u64>, ServerError> {
+        for key in keys {
+            self.server.queue(&[b"MEMORY", b"USAGE", key]);
+        }
+        let size = |reply| match reply {
+            Value::Integer(bytes) => bytes.unsigned_abs(),
+            _ => 0,
+        };
+        Ok(self.server.replies().await?.into_iter().map(size).collect())
+    }
+
     /// Reads the keys in a few pipelined steps. Each step continues with the keys that still have an
     /// entry.
     pub(super) async fn read(&mut self, keys: &[Bytes]) -> Result<Vec<Found>, ServerError> {
