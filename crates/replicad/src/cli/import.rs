@@ -96,7 +96,8 @@ pub(super) async fn import(options: &ImportOptions) -> Result<ExitCode, CliError
 
 /// Connects to a cluster that can store everything that an import writes.
 async fn connect(target: &Target) -> Result<(Server, Limits), CliError> {
-    let mut client = target.connect().await?;
+    let refused = |problem| CliError::Other(format!("cannot import into this cluster: {problem}"));
+    let mut client = (target.connect().await).map_err(|error| refused(error.to_string()))?;
     let state = info(&mut client, "state").await?;
     let conflict = info(&mut client, "conflict").await?;
     let upgraded = optional_info(&mut client, "cluster_upgraded").await?;
@@ -108,12 +109,13 @@ async fn connect(target: &Target) -> Result<(Server, Limits), CliError> {
         ("up", ..) => Some(format!(
             "store.conflict is {conflict}, and must be hybrid or lamport"
         )),
+        ("waiting", ..) => {
+            Some("the node is loading its store, or waits for `replicad bootstrap`".into())
+        }
         _ => Some(format!("the node's state is {state}")),
     };
     if let Some(problem) = problem {
-        return Err(CliError::Other(format!(
-            "cannot import into this cluster: {problem}"
-        )));
+        return Err(refused(problem));
     }
     let mut limit = async |name| {
         info(&mut client, name)
@@ -183,7 +185,16 @@ impl Import {
     #[expect(clippy::print_stderr, reason = "skipped keys are reported to the user")]
     fn skip(&mut self, key: &[u8], reason: &str) {
         self.skipped += 1;
-        let shown = key[..key.len().min(SHOWN_KEY_BYTES)].escape_ascii();
+        let chunks = key[..key.len().min(SHOWN_KEY_BYTES)].utf8_chunks();
+        let shown: String = chunks
+            .map(|it| {
+                format!(
+                    "{}{}",
+                    it.valid().escape_debug(),
+                    it.invalid().escape_ascii()
+                )
+            })
+            .collect();
         let more = if key.len() > SHOWN_KEY_BYTES {
             "..."
         } else {

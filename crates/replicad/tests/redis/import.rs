@@ -189,7 +189,7 @@ fn conflicts() -> Result<(), String> {
     );
     let listed = pair.import(&[], [1, 1, 9]);
     for line in [
-        r#""list\x1b[2J": the type list is not supported"#,
+        r#""list\u{1b}[2J": the type list is not supported"#,
         r#""z": the type zset is not supported"#,
         r#""big": a value is larger than limits.max_value_bytes (1048576)"#,
         r#""wide": a value is larger"#,
@@ -258,11 +258,11 @@ fn credentials() -> Result<(), String> {
     let mut pair = Pair::start()?;
     script(
         &mut pair.source,
-        "SET other 0; SELECT 2; SET k v; CONFIG SET requirepass secret",
+        "SET other 0; SELECT 2; SET k v; SET déni v; CONFIG SET requirepass secret",
     );
     script(
         &mut pair.source,
-        "ACL SETUSER reader on >p@ss ~* +@read +select +info",
+        "ACL SETUSER reader on >p@ss ~k* +@read +select +info",
     );
     let address = pair.redis.address;
     for (user, expected) in [("", "it needs a password"), (":hunter2@", "WRONGPASS")] {
@@ -275,6 +275,7 @@ fn credentials() -> Result<(), String> {
     let output = pair.import_from(&format!("redis://reader:p%40ss@{address}/2"), &[]);
     assert!(output.stdout.starts_with(b"1 keys copied"), "{output:?}");
     assert!(complaint(&output).contains("database 0 (keys=1) is not imported"));
+    assert!(complaint(&output).contains(r#"skipped "déni": NOPERM"#));
     pair.assert_equal(&[("GET", "k")]);
     Ok(())
 }

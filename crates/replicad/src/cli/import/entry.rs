@@ -178,6 +178,10 @@ impl Reader {
             }
             let name = match replies.next().unwrap_or(Value::Null) {
                 Value::Bytes(name) => name,
+                // A refusal of the command itself says "to run", and stops the import.
+                Value::Error(why) if why.starts_with("NOPERM") && why.contains("to access") => {
+                    return Ok(Found::Unfit(why));
+                }
                 other => return Err(self.server.unexpected(&other)),
             };
             let kind = match &name[..] {

@@ -62,7 +62,7 @@ fn decide<'a>(
     limits: Limits,
     replaces: bool,
 ) -> Result<(&'a Entry, bool), Outcome> {
-    let differs = "the cluster has other contents under this key; --replace overwrites them";
+    let differs = "the cluster has other contents or another deadline; --replace overwrites them";
     let (entry, clears) = match (new, old) {
         (Found::Absent, _) => Err(Outcome::Gone),
         (Found::Unfit(reason), _) => Err(Outcome::Skipped(reason.clone())),
