@@ -21,7 +21,7 @@ mod table;
 mod tests;
 
 pub use args::ConfigArgs;
-pub(crate) use args::{read_password, read_text};
+pub(crate) use args::{decode_text, read_password, read_text};
 pub use clients::ClientOptions;
 pub use error::{SettingsError, SettingsErrors, Source};
 pub use render::default_file;

@@ -109,10 +109,14 @@ pub(crate) fn read_password(path: &Path) -> io::Result<String> {
     }
 }
 
-/// Reads a text file in the encoding that its byte order mark names, or in UTF-8 if it has none.
+/// Reads a text file with [`decode_text`].
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
-    let bytes = fs::read(path)?;
-    let (encoding, mark) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
+    decode_text(&fs::read(path)?)
+}
+
+/// Decodes a file in the encoding that its byte order mark names, or in UTF-8 if it has none.
+pub(crate) fn decode_text(bytes: &[u8]) -> io::Result<String> {
+    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
     match encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]) {
         // UTF-16 without a byte order mark is often valid UTF-8, with a NUL in every character.
         Some(text) if !text.contains('\0') => Ok(text.into_owned()),
