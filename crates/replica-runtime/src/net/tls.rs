@@ -246,17 +246,29 @@ pub fn for_clients(
     authority: &Path,
     own: Option<(&Path, &Path)>,
 ) -> Result<Arc<ClientConfig>, TlsError> {
+    let revoked = None;
+    for_clients_with(Trust { authority, revoked }, own)
+}
+
+/// Loads a client's configuration like [`for_clients`], and also rejects revoked nodes.
+///
+/// # Errors
+/// Fails if a file cannot be read, or if the key does not belong to the certificate.
+pub fn for_clients_with(
+    trust: Trust<'_>,
+    own: Option<(&Path, &Path)>,
+) -> Result<Arc<ClientConfig>, TlsError> {
     let unusable = |cause: String| TlsError::Unusable {
         certificate: own
-            .map_or(authority, |(certificate, _)| certificate)
+            .map_or(trust.authority, |(certificate, _)| certificate)
             .to_owned(),
         cause,
     };
-    let roots = root_store(&certificates(authority)?).map_err(unusable)?;
+    let verifier = trust.read()?.of_servers().map_err(unusable)?;
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| unusable(error.to_string()))?
-        .with_root_certificates(roots);
+        .with_webpki_verifier(verifier);
     let Some((certificate, key)) = own else {
         return Ok(Arc::new(builder.with_no_client_auth()));
     };

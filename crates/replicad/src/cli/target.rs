@@ -112,7 +112,11 @@ async fn greet(route: &Route) -> Result<Client, CliError> {
         None => Client::connect_to(&route.address).await?,
         Some(files) => {
             let own = files.own.as_ref().map(|(cert, key)| (&**cert, &**key));
-            let config = tls::for_clients(&files.authority, own).map_err(CliError::other)?;
+            let trust = tls::Trust {
+                authority: &files.authority,
+                revoked: files.revoked.as_deref(),
+            };
+            let config = tls::for_clients_with(trust, own).map_err(CliError::other)?;
             Client::connect_in_tls(&route.address, &files.name, config).await?
         }
     };

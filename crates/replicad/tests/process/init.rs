@@ -211,6 +211,11 @@ fn sighup_locks_out_a_revoked_node_and_admits_it_with_a_new_certificate() {
         cluster.reload(id, RELOADED);
     }
     until(|| cluster.up() == 2);
+    let refused = cluster.run(&format!(
+        "status --config replicad-cluster/node-1/node.toml --address {}:7001",
+        cluster.hosts[2]
+    ));
+    assert!(complaint(&refused).contains("Revoked"), "{refused:?}");
 
     let (host, before) = (&cluster.hosts[2], cluster.certificate_expiry(3));
     cluster.done(&format!(

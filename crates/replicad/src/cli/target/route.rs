@@ -22,6 +22,7 @@ pub(super) struct Route {
 
 pub(super) struct Tls {
     pub(super) authority: PathBuf,
+    pub(super) revoked: Option<PathBuf>,
     /// The client's certificate and key.
     pub(super) own: Option<(PathBuf, PathBuf)>,
     /// The name that the node's certificate must have.
@@ -34,6 +35,8 @@ struct Configured {
     address: Option<String>,
     uses_tls: bool,
     authority: Option<PathBuf>,
+    /// The revocation list of `authority`.
+    revoked: Option<PathBuf>,
     own: Option<(PathBuf, PathBuf)>,
     /// The node's name, if it presents its peer certificate to clients too.
     name: Option<String>,
@@ -81,10 +84,12 @@ impl Route {
             given => given,
         };
         let authority = flags.tls_ca.clone().or_else(|| path("TLS_CA"));
+        let revoked = file.revoked.filter(|_| authority.is_none());
         let tls = match authority.or(file.authority) {
             Some(authority) => Some(Tls {
                 name: name.unwrap_or_else(|| host(&address).into()),
                 authority,
+                revoked,
                 own,
             }),
             None if file.uses_tls || own.is_some() || name.is_some() => {
@@ -140,6 +145,7 @@ impl Configured {
                 true => peers.ca,
                 false => clients.ca.or(peers.ca).filter(|_| uses_tls),
             },
+            revoked: peers.revoked.filter(|_| has_one_certificate),
             name: has_one_certificate.then_some(name),
             password_file,
         })
