@@ -85,6 +85,14 @@ test("a killed node turns unhealthy and recovers, and a layout change shows", { 
   await shows('[data-node="3"] .healthy', "up");
   await shows("#verdict.healthy", "3 of 3 nodes healthy");
 
+  // The page gets a report in which node 2 cannot reach the running node 3.
+  const json = await (await fetch("http://127.0.0.1:7201/overview.json")).json();
+  json.nodes[1].report.unreachable = [3];
+  await page.route("**/overview.json", (route) => route.fulfill({ json }));
+  await shows('[data-node="2"] .problem', "no connection to node 3");
+  await shows("#verdict.unhealthy", "2 of 3 nodes healthy");
+  await page.unrouteAll({ behavior: "wait" });
+
   // A change that waits for a node which never starts, and a name that looks like HTML.
   const zone = "<img src=x onerror=alert(1)>";
   await replicad(["layout", "plan", "--add", "4=127.0.0.1:7104", "--zone", `2=${zone}`, "--out", "p", ...config(1)]);

@@ -419,6 +419,7 @@ impl<M: Machine> Actor<M> {
     fn fail(&mut self, error: &StorageError) {
         let node = self.node;
         self.has_failed = true;
+        self.health.storage_failure.get_or_init(|| error.clone());
         self.plans = Plans::default();
         tracing::error!(%node, %error, "storage failed; the node stops serving");
         let mut unsent = Vec::new();

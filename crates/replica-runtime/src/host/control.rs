@@ -2,10 +2,10 @@
 
 use crdt::Timestamp;
 use replica::layout::{ApplyError, Layout, LayoutStatus, Plan};
-use replica::{NodeId, State};
-use std::sync::Arc;
+use replica::{NodeId, State, StorageError};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time;
@@ -81,6 +81,7 @@ pub(super) struct Health {
     keys: AtomicUsize,
     is_up: AtomicBool,
     has_failed: AtomicBool,
+    pub(super) storage_failure: OnceLock<StorageError>,
     is_awaited: AtomicBool,
     is_upgraded: AtomicBool,
     layout: watch::Sender<Option<Arc<Layout>>>,
@@ -211,6 +212,11 @@ impl Control {
         } else {
             NodeState::Recovering
         }
+    }
+
+    /// Returns the error of the commit that made the node fail, if any.
+    pub fn storage_failure(&self) -> Option<&StorageError> {
+        self.health.storage_failure.get()
     }
 
     /// Returns the number of keys that hold a value on this node.

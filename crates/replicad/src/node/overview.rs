@@ -83,6 +83,9 @@ pub(super) async fn report(
     }
     let Ok(inbox) = inbox else { return report };
     report.keys = inbox.control().key_count();
+    if let Some(error) = inbox.control().storage_failure() {
+        report.add_problem(error.to_string());
+    }
     for impairment in inbox.impairments() {
         report.add_problem(format!("it rejects writes: {impairment}"));
     }

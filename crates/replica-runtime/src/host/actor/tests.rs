@@ -266,6 +266,7 @@ fn time_in_the_inbox_counts_against_the_timeout() {
 #[test]
 fn failed_commit_releases_nothing_and_the_node_stops_serving() {
     let (mut actor, log) = actor(InboxLimits::default(), |disk| disk.is_broken = true);
+    assert!(log.mailbox().control().storage_failure().is_none());
     for command in [put("a"), Command::get("a".into())] {
         let mut reply = log.ask(command);
         actor.step();
@@ -276,6 +277,7 @@ fn failed_commit_releases_nothing_and_the_node_stops_serving() {
     }
     assert_eq!(log.events(), ["commit"]);
     assert_eq!(log.mailbox().control().state(), NodeState::Failed);
+    assert!(log.mailbox().control().storage_failure().is_some());
 }
 
 #[test]

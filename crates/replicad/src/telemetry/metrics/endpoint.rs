@@ -162,7 +162,7 @@ async fn answer(request: &Request<Incoming>, routes: &Routes) -> Response<Full<B
         "/metrics" => response(StatusCode::OK, OPEN_METRICS, watched.figures().await),
         "/health" => verdict(watched.health(), "alive"),
         "/ready" => verdict(watched.readiness(), "ready"),
-        _ => not_found("not found; the available paths are /metrics, /health and /ready\n"),
+        _ => not_found("not found; the available paths are /, /metrics, /health and /ready\n"),
     }
 }
 

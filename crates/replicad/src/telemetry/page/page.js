@@ -101,11 +101,22 @@ function element(name, className, ...children) {
 }
 
 /**
+ * Adds each broken link between two running nodes to their problems. A node that is down has its own row.
+ * @param {Member[]} nodes
+ */
+function addBrokenLinks(nodes) {
+  const reporting = new Set(nodes.filter((node) => node.report).map((node) => node.id));
+  for (const { report, problems } of nodes) {
+    const peers = report?.unreachable.filter((peer) => reporting.has(peer)) ?? [];
+    problems.push(...peers.map((peer) => `it has no connection to node ${peer}`));
+  }
+}
+
+/**
  * Returns a node's row, followed by one row for each of its problems.
  * @param {Member} node
- * @param {Set<number>} reporting The nodes that have sent a report.
  */
-function rows(node, reporting) {
+function rows(node) {
   const { report } = node;
   const number = (/** @type {number | null | undefined} */ value, format = count) =>
     element("td", "number", typeof value === "number" ? format(value) : "-");
@@ -128,9 +139,7 @@ function rows(node, reporting) {
     number(report && Math.ceil(report.uptime_ms / 1000), duration),
     element("td", "", report?.version ?? "-"),
   );
-  // A node that is down has its own row. Only a broken link between two running nodes is news.
-  const cut = report?.unreachable.filter((peer) => reporting.has(peer)) ?? [];
-  const notes = [...node.problems, ...cut.map((peer) => `it has no connection to node ${peer}`)].map((text) => {
+  const notes = node.problems.map((text) => {
     const cell = element("td", "problem", text);
     cell.setAttribute("colspan", "11");
     return element("tr", "", element("td", "note"), cell);
@@ -198,15 +207,15 @@ function showVerdict(text, isHealthy) {
 
 /** @param {Overview} overview */
 function show({ cluster, seen_by, nodes, layout }) {
+  addBrokenLinks(nodes);
   const healthy = nodes.filter((node) => node.problems.length === 0).length;
   showVerdict(`${healthy} of ${nodes.length} nodes healthy`, healthy === nodes.length);
   const source = seen_by === null ? "in one process" : `as node ${seen_by} sees it`;
   byId("source").textContent = cluster ? `Cluster ${cluster}, ${source}` : "No cluster yet";
-  const reporting = new Set(nodes.filter((node) => node.report).map((node) => node.id));
   // Replacing the rows would clear a selection, for example of an error that is being copied.
   const selection = getSelection();
   if (!selection || selection.isCollapsed || !byId("nodes").contains(selection.anchorNode)) {
-    byId("nodes").replaceChildren(...nodes.flatMap((node) => rows(node, reporting)));
+    byId("nodes").replaceChildren(...nodes.flatMap(rows));
   }
   showLayout(layout);
 }
