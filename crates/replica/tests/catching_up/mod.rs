@@ -1,4 +1,6 @@
-//! How nodes catch up: whom they ask for how much, what an answer leads to, and when they may serve.
+//! How nodes catch up: what they request from which peer, and when they may serve.
+
+mod repeated_transfers;
 
 use bytes::Bytes;
 use crdt::{Knowledge, Timestamp};

@@ -168,3 +168,47 @@ fn seed_1458_of_sessions_damages_a_disk_only_when_nobody_asks_for_the_key() {
     assert!(report.violations.is_empty(), "{report}");
     assert_eq!(report.counters.damages_given_up, 1);
 }
+
+#[test]
+fn node_recovers_from_sources_that_have_sealed_different_incarnations() {
+    let mut node = Config::new(NodeId(1), 3);
+    node.resend_ms = 20;
+    node.sync_interval_ms = 300;
+    node.audit_interval_ms = 1000;
+    node.restart_patience_ms = u64::MAX;
+    node.chunk_keys = 1;
+    node.max_log_events = 2;
+    node.durable = true;
+    node.clock = replica::ClockKind::Hybrid { drift_bound_ms: 50 };
+    let mut schedule = Schedule::new(System::Linearizable, 1000859, node);
+    schedule.steps = vec![
+        (13, Step::Image(NodeId(2))),
+        (20, write(3, "a", Some("v1"))),
+        (670, write(2, "c", Some("v5"))),
+        (
+            751,
+            Step::Skew {
+                node: NodeId(2),
+                ms: 5202,
+            },
+        ),
+        (
+            6584,
+            Step::Damage {
+                node: NodeId(2),
+                key: "c".into(),
+            },
+        ),
+        (6962, Step::Image(NodeId(3))),
+        (6968, Step::Run { ms: 400 }),
+        (7243, write(1, "b", Some("v6"))),
+        (7320, write(3, "d", Some("v2"))),
+        (7455, write(3, "c", Some("same"))),
+        (7906, Step::RollBack(NodeId(3))),
+        (8016, write(1, "b", None)),
+        (8095, Step::RollBack(NodeId(2))),
+        (9129, Step::RollBack(NodeId(2))),
+    ];
+    let report = schedule.run();
+    assert!(report.violations.is_empty(), "{report}");
+}

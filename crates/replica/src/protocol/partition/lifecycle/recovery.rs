@@ -29,6 +29,9 @@ pub(crate) struct Recovery {
     /// Where the next chunk of the full state transfer starts. `None` if no transfer is running.
     transfer: Option<Cut<Bytes>>,
     chunk_requests: Backoff,
+    /// The source whose reply has made the transfer necessary, until a request to it times out. Its
+    /// causal context applies to all keys only once it has sent every chunk.
+    transfer_source: Option<NodeId>,
     /// Whether an operator has allowed the node to finish with fewer sources.
     is_loss_accepted: bool,
     /// Whether the node has data from a previous replica ID.
@@ -407,6 +410,7 @@ impl Recovery {
         };
         if needs_transfer && self.entering.as_ref().is_none_or(Entering::has_waited) {
             self.transfer = Some(Cut::BelowAll);
+            self.transfer_source = Some(from);
             self.reset_backoff();
             self.request_chunk(cx, &[from]);
         }
@@ -424,6 +428,9 @@ impl Recovery {
         if self.chunk_requests.is_pending(now_ms, timeout_ms) || sources.is_empty() {
             return;
         }
+        if self.chunk_requests.lacks_reply() {
+            self.transfer_source = None;
+        }
         self.chunk_requests.note_request(now_ms);
         let knows_more = |peer: &NodeId| {
             let target = self.targets.get(peer);
@@ -435,7 +442,8 @@ impl Recovery {
             false => &helpful,
         };
         let next = cx.members.peers_mut().next_round_robin();
-        let source = next.filter(|n| sources.contains(n)).unwrap_or(sources[0]);
+        let mut choices = self.transfer_source.into_iter().chain(next);
+        let source = choices.find(|n| sources.contains(n)).unwrap_or(sources[0]);
         cx.send(source, Message::TransferRequest { from: cut });
     }
 
