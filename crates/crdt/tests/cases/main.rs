@@ -1,5 +1,6 @@
 //! Directed tests of the public API. They share one binary so that generic code is compiled once.
 
+mod application;
 mod auto_traits;
 mod collections;
 mod delta_buffer;

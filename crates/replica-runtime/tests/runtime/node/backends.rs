@@ -1,0 +1,213 @@
+//! Custom transports and storage, and TLS.
+
+use replica::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
+use replica_runtime::net::tcp::{TcpTransport, TransportOptions};
+use replica_runtime::net::{Frame, Handler, Transport};
+use replica_runtime::testing::Cluster;
+use replica_runtime::{Error, Level, Node, NodeId, NodeState, RequestError, Siblings, StartError};
+use std::collections::BTreeMap;
+use std::net::TcpListener;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
+
+use crate::node::{Text, patient, text};
+
+/// Passes frames directly to the handlers of the other nodes, and drops every seventh.
+struct Bus {
+    from: NodeId,
+    handlers: Arc<Mutex<BTreeMap<NodeId, Arc<dyn Handler>>>>,
+    sent: AtomicU64,
+}
+
+impl Transport for Bus {
+    fn send(&self, to: NodeId, frame: Frame) {
+        let handler = self
+            .handlers
+            .lock()
+            .expect("not poisoned")
+            .get(&to)
+            .cloned();
+        if let Some(handler) = handler.filter(|_| self.sent.fetch_add(1, Relaxed) % 7 != 6) {
+            handler.message(self.from, frame.into_bytes());
+        }
+    }
+}
+
+#[tokio::test]
+async fn cluster_forms_and_serves_over_a_lossy_custom_transport() -> Result<(), Error> {
+    let (handlers, mut nodes) = (Arc::<Mutex<BTreeMap<_, _>>>::default(), Vec::new());
+    for id in 1..=3 {
+        let handlers = Arc::clone(&handlers);
+        let builder = patient(id, Node::builder(id)).transport(1..=3, move |handler| {
+            (1..=3)
+                .filter(|peer| *peer != id)
+                .for_each(|peer| handler.reachable(NodeId(peer), true));
+            handlers
+                .lock()
+                .expect("not poisoned")
+                .insert(NodeId(id), handler);
+            Ok(Bus {
+                from: NodeId(id),
+                handlers,
+                sent: AtomicU64::new(0),
+            })
+        });
+        nodes.push(builder.start::<Text>().await.expect("it starts"));
+    }
+    let first = handlers.lock().expect("not poisoned")[&NodeId(1)].clone();
+    for garbage in [
+        &b""[..],
+        b"\x70",
+        b"\x71",
+        b"\x00\x01",
+        b"\x70\xff\xff\xff\xff\x0f",
+    ] {
+        first.message(NodeId(2), garbage.into());
+    }
+    for round in 0..6 {
+        nodes[round % 3].put("k", &round.to_string()).await?;
+        assert_eq!(
+            nodes[(round + 1) % 3].get("k").await?,
+            Some(round.to_string())
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn tcp_transport_passes_the_conformance_suite() {
+    let sockets = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
+    let sockets = Arc::new(sockets);
+    replica_runtime::testing::transport::check(move |node, peers, handler| {
+        let socket = |node: NodeId| &sockets[node.0 as usize - 1];
+        let address = |node| socket(node).local_addr().expect("bound").to_string();
+        let peers = peers.iter().map(|peer| (*peer, address(*peer))).collect();
+        let mut options = TransportOptions::new(node, "test", "", peers);
+        // Only this version accepts unlisted nodes.
+        options.versions.min = options.versions.max;
+        let listener = socket(node).try_clone()?;
+        listener.set_nonblocking(true)?;
+        let listener = tokio::net::TcpListener::from_std(listener)?;
+        TcpTransport::start_open(listener, options, handler, address(node))
+            .map_err(std::io::Error::other)
+    })
+    .await;
+}
+
+/// A storage that outlives its node, and can be made to fail.
+#[derive(Debug, Clone, Default)]
+struct SharedStorage {
+    data: Arc<Mutex<MemoryStorage>>,
+    is_broken: Arc<AtomicBool>,
+}
+
+impl Storage for SharedStorage {
+    fn commit(&mut self, batch: &WriteBatch) -> Result<(), StorageError> {
+        match self.is_broken.load(Relaxed) {
+            true => Err(StorageError::new("commit", "the disk is on fire")),
+            false => self.data.lock().expect("not poisoned").commit(batch),
+        }
+    }
+
+    fn scan(&self, table: Table, visit: &mut Visitor<'_>) -> Result<(), StorageError> {
+        self.data.lock().expect("not poisoned").scan(table, visit)
+    }
+}
+
+#[tokio::test]
+async fn custom_storage_keeps_all_partitions_and_reports_its_failure() -> Result<(), Error> {
+    let disks: [SharedStorage; 3] = Default::default();
+    let (first, all) = (disks[0].clone(), disks.clone());
+    let configure = move |id, builder| {
+        let builder = patient(id, builder).storage(all[id as usize - 1].clone());
+        builder.configure(|config| config.partitions = 4)
+    };
+    let mut cluster = Cluster::<Text>::start_with(3, configure).await;
+    let keys = || (0..10).map(|key| key.to_string());
+    for key in keys() {
+        cluster.node(1).put(&key, &key).await?;
+    }
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+    let other_type = cluster.builder(1).start::<Siblings<String>>().await;
+    assert!(
+        matches!(other_type, Err(StartError::Mismatch(_))),
+        "{other_type:?}"
+    );
+    let other_node = cluster
+        .builder(2)
+        .storage(first.clone())
+        .start::<Text>()
+        .await
+        .expect_err("it is node 1's");
+    assert!(
+        other_node.to_string().contains("belongs to node 1"),
+        "{other_node}"
+    );
+    for id in 1..=3 {
+        cluster.restart(id).await;
+    }
+    for key in keys() {
+        assert_eq!(cluster.node(2).get(&key).await?, Some(key));
+    }
+
+    cluster.node(1).ready().await?;
+    first.is_broken.store(true, Relaxed);
+    let failed = cluster.node(1).put("k", &text("v")).level(Level::One).await;
+    assert!(
+        matches!(
+            failed,
+            Err(Error::Request(RequestError::StorageFailed { .. }))
+        ),
+        "{failed:?}"
+    );
+    assert_eq!(cluster.node(1).status().state, NodeState::Failed);
+    assert_eq!(
+        cluster.node(2).get("k").await?,
+        None,
+        "the write never left the node"
+    );
+    Ok(())
+}
+
+#[cfg(feature = "certificates")]
+#[tokio::test]
+async fn nodes_replicate_over_tls_and_reject_the_wrong_certificate() -> Result<(), Error> {
+    use replica_runtime::net::certificates::{Authority, make_authority};
+    use replica_runtime::net::tls::{PeerTls, Trust};
+
+    let directory = tempfile::tempdir().expect("a directory");
+    let ca = make_authority(directory.path(), "replica", 1)
+        .expect("a CA")
+        .certificate;
+    let authority = Authority::load(directory.path()).expect("a CA");
+    let tls = [1, 2, 3].map(|id| {
+        let files = authority
+            .make_node(directory.path(), "replica", NodeId(id), &[], 1)
+            .expect("a certificate");
+        PeerTls::load(
+            Trust {
+                authority: &ca,
+                revoked: None,
+            },
+            &files.certificate,
+            &files.key,
+        )
+        .expect("valid")
+    });
+    let first = tls[0].clone();
+    let mut cluster = Cluster::<Text>::start_with(3, move |id, builder| {
+        patient(id, builder).tls(tls[id as usize - 1].clone())
+    })
+    .await;
+    cluster.node(1).put("k", &text("v")).await?;
+    assert_eq!(cluster.node(3).get("k").await?, Some(text("v")));
+    cluster.stop(3).await;
+    assert!(matches!(
+        cluster.builder(3).tls(first).start::<Text>().await,
+        Err(StartError::Tls(_))
+    ));
+    Ok(())
+}

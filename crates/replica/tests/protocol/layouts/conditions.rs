@@ -1,0 +1,110 @@
+//! Directed schedules for the compare-and-set on which the layout key relies.
+//!
+//! Each comment names the shortcut that the schedule refutes. See `docs/design/layouts.md`.
+
+use replica::policies::register::{Expiry, RegisterWrite};
+use replica::{Command, Level, Request, RequestError, RequestId};
+
+use crate::layouts::world::{EVERYONE, KEY, REQUESTS, SYNC, World, to_abd, to_ade, value_of};
+
+fn put_if_absent(world: &mut World, name: char, value: &'static str) -> RequestId {
+    let write = RegisterWrite::put_if_absent(value, Expiry::Never);
+    world.submit(name, Request::new(write.into_command(KEY), Level::Quorum))
+}
+
+fn was_applied(world: &World, request: RequestId) -> bool {
+    let outcome = world.answer(request).expect("a reply").as_ref();
+    outcome.expect("a result").results().expect("results")[0].applied
+}
+
+// fences_stay_behind
+#[test]
+fn newcomers_confirm_no_write_below_a_ballot_of_the_old_epoch() {
+    let mut world = World::new(3);
+    world.prepare(EVERYONE, &to_ade());
+    let write = world.put('A', "below the ballot", Level::Linearizable);
+    world.hop("AB", REQUESTS);
+    world.run_ahead('C');
+    let condition = put_if_absent(&mut world, 'C', "at the ballot");
+    world.hop("BC", REQUESTS);
+    world.switch("AB");
+    world.sync("ABDE");
+    world.talk("ADE");
+    assert_eq!(world.answer(write), Some(&Err(RequestError::Preempted)));
+    world.heal(&[condition]);
+    assert!(was_applied(&world, condition));
+}
+
+#[test]
+fn compare_and_set_in_flight_completes_in_the_new_epoch() {
+    for coordinator in ['A', 'C'] {
+        let mut world = World::new(3);
+        world.prepare(EVERYONE, &to_abd());
+        let condition = put_if_absent(&mut world, coordinator, "value");
+        world.hop("AC", REQUESTS);
+        world.switch("ABC");
+        world.heal(&[condition]);
+        assert!(was_applied(&world, condition), "through {coordinator}");
+        world.assert_holds(Some("value"));
+    }
+}
+
+#[test]
+fn ballot_that_completed_in_the_old_epoch_does_not_reserve_its_key_in_the_new_one() {
+    let mut world = World::new(3);
+    world.prepare(EVERYONE, &to_abd());
+    let first = put_if_absent(&mut world, 'A', "first");
+    // B promises the ballot, and misses its event.
+    world.deliver(&[("A", "BC", REQUESTS)]);
+    world.pass(0, "AC", REQUESTS);
+    assert!(was_applied(&world, first));
+    world.switch("ABC");
+    world.sync("ABCD");
+    let second = put_if_absent(&mut world, 'B', "second");
+    world.talk("BD");
+    assert!(!was_applied(&world, second));
+}
+
+// plain_ignores_fence
+#[test]
+fn plain_write_between_a_test_and_its_write_is_not_overwritten_unseen() {
+    let mut world = World::new(3);
+    world.run_ahead('B');
+    let condition = put_if_absent(&mut world, 'B', "conditional");
+    world.hop("BC", REQUESTS);
+    let write = world.put('A', "plain", Level::Quorum);
+    world.talk("AC");
+    assert!(matches!(world.answer(write), Some(Ok(_))));
+    world.heal(&[condition]);
+    world.assert_holds(Some("plain"));
+}
+
+// false_is_not_stored
+#[test]
+fn value_that_made_a_condition_fail_is_seen_by_later_reads() {
+    let mut world = World::new(3);
+    world.put('A', "only at A", Level::One);
+    world.hop("", REQUESTS);
+    let condition = put_if_absent(&mut world, 'A', "conditional");
+    world.talk("AB");
+    assert!(!was_applied(&world, condition));
+    let read = world.complete("BC", Request::new(Command::get(KEY.into()), Level::Quorum));
+    assert_eq!(value_of(&read).as_deref(), Some(&b"only at A"[..]));
+}
+
+// promise_passes_ballot
+#[test]
+fn open_ballot_holds_back_the_tombstones_above_it() {
+    let mut world = World::new(3);
+    let condition = put_if_absent(&mut world, 'C', "conditional");
+    world.run_ahead('A');
+    let delete = Command::write(KEY.into(), RegisterWrite::delete());
+    world
+        .complete("AB", Request::new(delete, Level::Quorum))
+        .expect("A and B serve");
+    world.pass(2_000, "ABC", SYNC);
+    assert_eq!(['A', 'B', 'C'].map(|name| world.tombstones(name)), [1; 3]);
+    world.heal(&[condition]);
+    assert!(was_applied(&world, condition));
+    world.assert_holds(Some("conditional"));
+}

@@ -1,0 +1,150 @@
+//! Expiry: deadline changes that race with writes, and replicas that have missed one.
+
+use replica::policies::expiring::{self, ExpiringValue, KeyStep, Operation};
+use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
+use replica::{ClockKind, Command, Level, Mode, Request};
+
+use crate::schedules::deltas::Change;
+use crate::schedules::{A, B, C};
+use crate::support::Bench;
+
+const HOUR_MS: u64 = 3_600_000;
+
+fn cluster() -> Bench<Register> {
+    let drift_bound_ms = 1_000;
+    Bench::upgraded(3, |config| {
+        config.clock = ClockKind::Hybrid { drift_bound_ms }
+    })
+}
+
+fn expire(after_ms: u64) -> RegisterWrite {
+    RegisterWrite::Steps(vec![Step::expire(Expiry::After(after_ms))])
+}
+
+fn entries(bench: &Bench<Register>) -> [usize; 3] {
+    [A, B, C].map(|node| bench.node(node).replica().map().entry_count())
+}
+
+#[test]
+fn expired_value_is_hidden_at_once_and_leaves_no_entry() {
+    let mut bench = cluster();
+    bench.write_among(&[A, B, C], RegisterWrite::put_with_ttl("v", 100));
+    bench.pass(B, 99);
+    let before = bench.get_at(B, "k", Level::One);
+    bench.pass(B, 1);
+    let after = bench.get_at(B, "k", Level::One);
+    assert_eq!(
+        [before, after].map(|r| bench.found(r)),
+        [Some("v".into()), None]
+    );
+    bench.settle();
+    assert_eq!(entries(&bench), [0; 3]);
+    let expired = [A, B, C].map(|node| bench.node(node).counters().keys_expired);
+    assert_eq!(expired.iter().sum::<u64>(), 1, "one replica does the work");
+}
+
+#[test]
+fn value_is_released_while_a_replica_is_away() {
+    let mut bench = cluster();
+    bench.write_among(&[A, B, C], RegisterWrite::put_with_ttl("v", 100));
+    for node in [A, B] {
+        bench.hint(node, C, false);
+    }
+    bench.talk(&[A, B]);
+    assert_eq!([A, B].map(|node| bench.stored(node)), [None, None]);
+    assert_eq!(entries(&bench), [1; 3], "the tombstone waits for C");
+    for node in [A, B] {
+        bench.hint(node, C, true);
+    }
+    bench.settle();
+    assert_eq!(entries(&bench), [0; 3]);
+}
+
+#[test]
+fn replica_that_missed_an_extension_does_not_remove_the_value() {
+    for (stale, others) in [(A, [B, C]), (B, [A, C]), (C, [A, B])] {
+        let mut bench = cluster();
+        bench.write_among(&[A, B, C], RegisterWrite::put_with_ttl("v", 1_000));
+        bench.write_among(&others, expire(HOUR_MS));
+        for _ in 0..10 {
+            bench.talk(&[stale]);
+        }
+        bench.settle();
+        assert_eq!(bench.stored(stale), Some("v".into()));
+    }
+}
+
+#[test]
+fn deadline_change_neither_overwrites_nor_expires_a_put_that_it_missed() {
+    let mut bench = cluster();
+    bench.write_among(&[A, B, C], RegisterWrite::put("old"));
+    bench.start_write(C, RegisterWrite::put("new"), Level::One);
+    bench.lose_all();
+    bench.pass(A, 50);
+    bench.write_among(&[A, B], expire(100));
+    for _ in 0..4 {
+        bench.talk(&[A, B]);
+    }
+    assert_eq!(bench.stored(A), None);
+    bench.settle();
+    assert_eq!(bench.stored(A), Some("new".into()));
+}
+
+#[test]
+fn deadline_change_does_not_restore_a_value_whose_delete_it_missed() {
+    let mut bench = cluster();
+    bench.write_among(&[A, B, C], RegisterWrite::put("v"));
+    bench.write_among(&[A, B], RegisterWrite::delete());
+    // C's low watermark passes the tombstone, which C has not seen.
+    bench.collect_promises(A);
+    assert_eq!(bench.stored(C), Some("v".into()));
+    bench.start_write(C, expire(HOUR_MS), Level::One);
+    bench.run(|f| f.goes(C, A));
+    assert_eq!(bench.stored(A), None);
+    bench.settle();
+    assert_eq!(entries(&bench), [0; 3]);
+}
+
+#[test]
+fn deadline_change_waits_for_an_earlier_put_that_is_reissued() {
+    let mut bench = cluster();
+    bench.pass(B, 1);
+    bench.set_clock(A, -200);
+    bench.write_among(&[B, C], RegisterWrite::put("old"));
+    let put = bench.start_write(A, RegisterWrite::put("new"), Level::Quorum);
+    let change = bench.start_write(A, expire(HOUR_MS), Level::Quorum);
+    bench.run(|f| f.kind() != "write");
+    bench.run(|_| true);
+    assert!(bench.is_written(put) && bench.result(change).applied);
+    assert_eq!(bench.stored(B), Some("new".into()));
+    assert_eq!(bench.node(B).expiring_count(), 1);
+}
+
+#[test]
+fn write_through_a_replica_that_missed_an_extension_keeps_the_set() {
+    let add = |members| Operation::from(expiring::Step::Apply(Change::Add(members)));
+    let expire = |ms| {
+        let step = KeyStep::Expire(expiring::Expiry::AfterMs(ms), expiring::Condition::Always);
+        Operation::from(expiring::Step::Key(step)).into_command("k")
+    };
+    for late in [
+        Command::write("k".into(), add(5..6)),
+        Command::execute("k".into(), add(5..6), Mode::Blind),
+    ] {
+        let mut bench: Bench<ExpiringValue<Change>> = Bench::upgraded(3, |_| ());
+        for (command, nodes) in [
+            (add(0..5).into_command("k"), &[A, B, C][..]),
+            (expire(100), &[A, B, C]),
+            (expire(HOUR_MS), &[A, B]),
+        ] {
+            bench.ask(A, Request::new(command, Level::Quorum));
+            bench.run(|f| f.among(nodes));
+            bench.lose_all();
+        }
+        bench.set_clock(C, 150);
+        bench.ask(C, Request::new(late, Level::Quorum));
+        bench.settle();
+        let cell = bench.node(A).replica().map().get(&b"k"[..]);
+        assert_eq!(cell.map(|cell| cell.store.len()), Some(6));
+    }
+}

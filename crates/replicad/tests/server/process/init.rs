@@ -1,0 +1,286 @@
+//! Clusters that `replicad init` sets up, and the reloading of their certificates.
+
+use crate::common::{complaint, replicad, run, runtime};
+use crate::process::nodes::until;
+use crate::process::{temporary, text};
+use replicad::client::Client;
+use replicad::transport::tls;
+use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+use std::process::{Child, Command, Output, Stdio};
+
+/// Three processes, each on a loopback address of its own.
+struct Cluster {
+    directory: tempfile::TempDir,
+    hosts: [String; 3],
+    nodes: Vec<Child>,
+}
+
+impl Cluster {
+    /// Runs `init`, and then exactly the start commands that it prints.
+    fn start() -> Self {
+        let [a, b, ..] = getrandom::u32().expect("randomness").to_le_bytes();
+        let mut cluster = Self {
+            directory: temporary(),
+            hosts: [1, 2, 3].map(|id| format!("127.{}.{b}.{id}", a.max(1))),
+            nodes: Vec::new(),
+        };
+        let printed = cluster.done(&format!("init {}", cluster.hosts.join(" ")));
+        let commands = printed
+            .lines()
+            .filter_map(|it| it.trim().strip_prefix("replicad start"));
+        for (id, line) in (1..).zip(commands) {
+            let (flags, _host) = line.split_once('#').expect("a comment");
+            let log = File::create(cluster.directory.path().join(format!("log-{id}")));
+            let mut command = cluster.command(&format!("start {flags}"));
+            let node = command
+                .stdout(Stdio::null())
+                .stderr(log.expect("a file"))
+                .spawn();
+            cluster.nodes.push(node.expect("the program starts"));
+        }
+        assert_eq!(cluster.nodes.len(), 3, "{printed}");
+        until(|| cluster.up() == 3);
+        cluster
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = replicad(&Vec::from_iter(line.split_whitespace()));
+        command.current_dir(&self.directory);
+        command
+    }
+
+    fn run(&self, line: &str) -> Output {
+        self.command(line).output().expect("the program runs")
+    }
+
+    fn done(&self, line: &str) -> String {
+        let output = self.run(line);
+        assert!(output.status.success(), "{line}: {}", complaint(&output));
+        String::from_utf8(output.stdout).expect("text")
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join("replicad-cluster").join(name)
+    }
+
+    fn copy(&self, from: &str, to: &str) {
+        fs::copy(self.path(from), self.path(to)).expect("copied");
+    }
+
+    /// Returns the number of nodes that node 1 reports as up.
+    fn up(&self) -> usize {
+        let status = self.run("status --json --config replicad-cluster/node-1/node.toml");
+        String::from_utf8_lossy(&status.stdout)
+            .matches(r#""up""#)
+            .count()
+    }
+
+    /// Sends SIGHUP to a node, and waits until it logs `message` once more.
+    fn reload(&self, id: usize, message: &str) {
+        let log = self.directory.path().join(format!("log-{id}"));
+        let count = || {
+            fs::read_to_string(&log)
+                .expect("a log")
+                .matches(message)
+                .count()
+        };
+        let (before, pid) = (count(), self.nodes[id - 1].id().to_string());
+        let sent = Command::new("kill").args(["-HUP", &pid]).status();
+        assert!(sent.expect("kill runs").success());
+        until(|| count() > before);
+    }
+
+    /// Connects to node 1 with the files for applications, and optionally a client certificate.
+    async fn client(&self, name: Option<&str>) -> Client {
+        let file = |end| Some(self.path(&format!("client/client-{}{end}.pem", name?)));
+        let (cert, key) = (file(""), file("-key"));
+        let own = cert.as_deref().zip(key.as_deref());
+        let config = tls::for_clients(&self.path("client/ca.pem"), own).expect("valid");
+        let (host, address) = (&self.hosts[0], format!("{}:7001", self.hosts[0]));
+        let connected = Client::connect_in_tls(&address, host, config).await;
+        let mut client = connected.expect("the certificate has the host's name");
+        let refused = client.call(&[b"GET", b"k"]).await.expect_err("no password");
+        assert!(refused.to_string().starts_with("NOAUTH"), "{refused}");
+        let password = fs::read_to_string(self.path("client/password")).expect("a file");
+        let reply = client.call(&[b"AUTH", password.trim().as_bytes()]).await;
+        assert_eq!(reply.expect("the password is right"), text("OK"));
+        client
+    }
+
+    fn certificate_expiry(&self, id: usize) -> f64 {
+        let mut stream = TcpStream::connect((&*self.hosts[id - 1], 7201)).expect("connected");
+        write!(stream, "GET /metrics HTTP/1.1\r\nhost: node\r\n\r\n").expect("sent");
+        let mut metrics = String::new();
+        stream.read_to_string(&mut metrics).expect("text");
+        let name = r#"replicad_certificate_expiry_seconds{setting="tls.peers.cert"} "#;
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+        value.expect("the metric").parse().expect("a number")
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for node in &mut self.nodes {
+            let _ended = node.kill().and_then(|()| node.wait());
+        }
+    }
+}
+
+const RELOADED: &str = "reloaded the certificates";
+
+#[test]
+fn init_and_one_command_per_node_give_a_cluster_with_tls_and_a_password() {
+    let cluster = Cluster::start();
+    let written = runtime().block_on(async {
+        let mut client = cluster.client(None).await;
+        client.call(&[b"SET", b"k", b"v"]).await
+    });
+    assert_eq!(written.expect("a quorum"), text("OK"));
+    // `dump` connects to every node.
+    assert_eq!(
+        cluster.done("dump --config replicad-cluster/node-2/node.toml"),
+        "k\tv\n"
+    );
+    let address = format!("{}:7001", cluster.hosts[2]);
+    assert!(
+        !cluster
+            .run(&format!("dump --address {address}"))
+            .status
+            .success()
+    );
+    let mut dump = cluster.command("dump");
+    dump.env("REPLICAD_ADDRESS", address)
+        .env("REPLICAD_TLS_CA", cluster.path("client/ca.pem"))
+        .env("REPLICAD_PASSWORD_FILE", cluster.path("client/password"));
+    assert_eq!(dump.output().expect("it runs").stdout, b"k\tv\n");
+
+    assert!(cluster.path("node-3/data/node.json").is_file());
+    assert!(!cluster.path("node-3/ca-key.pem").exists());
+    for secret in [
+        "",
+        "node-1/password",
+        "node-1/node-1-key.pem",
+        "ca/ca-key.pem",
+    ] {
+        let mode = fs::metadata(cluster.path(secret))
+            .expect("a file")
+            .permissions();
+        assert_eq!(mode.mode() & 0o077, 0, "{secret}");
+    }
+    let password = fs::read(cluster.path("client/password")).expect("a file");
+    assert!(complaint(&cluster.run("init localhost")).contains("already exists"));
+    assert_eq!(
+        fs::read(cluster.path("client/password")).ok(),
+        Some(password)
+    );
+}
+
+#[test]
+fn init_with_a_wrong_host_leaves_nothing_behind() {
+    let directory = temporary();
+    for (arguments, expected) in [
+        ("localhost http://db2", "expected one host"),
+        ("db1 db1 --no-lookup", "two nodes would use db1:7001"),
+        ("localhost --alias db:7001", "do not include a port"),
+        ("db1:7001 db2:7002 --shared", "the same port"),
+    ] {
+        let mut command = replicad(&["init"]);
+        let output = command
+            .args(arguments.split(' '))
+            .current_dir(&directory)
+            .output();
+        let output = output.expect("the program runs");
+        assert!(
+            !output.status.success() && complaint(&output).contains(expected),
+            "{output:?}"
+        );
+        assert_eq!(fs::read_dir(&directory).expect("a directory").count(), 0);
+    }
+}
+
+#[test]
+fn sighup_locks_out_a_revoked_node_and_admits_it_with_a_new_certificate() {
+    let cluster = Cluster::start();
+    cluster.done("cert revoke --ca replicad-cluster/ca replicad-cluster/node-3/node-3.pem");
+    for id in [1, 2] {
+        cluster.copy("ca/revoked.pem", &format!("node-{id}/revoked.pem"));
+        cluster.reload(id, RELOADED);
+    }
+    until(|| cluster.up() == 2);
+    let refused = cluster.run(&format!(
+        "status --config replicad-cluster/node-1/node.toml --address {}:7001",
+        cluster.hosts[2]
+    ));
+    assert!(complaint(&refused).contains("Revoked"), "{refused:?}");
+
+    let (host, before) = (&cluster.hosts[2], cluster.certificate_expiry(3));
+    cluster.done(&format!(
+        "cert node --ca replicad-cluster/ca --id 3 --host {host} --days 9 --out replicad-cluster/new"
+    ));
+    cluster.copy("new/node-3.pem", "node-3/node-3.pem");
+    cluster.reload(3, "cannot reload the certificates");
+    assert_eq!(
+        cluster.certificate_expiry(3),
+        before,
+        "the key does not fit yet"
+    );
+    cluster.done("status --config replicad-cluster/node-3/node.toml");
+    cluster.copy("new/node-3-key.pem", "node-3/node-3-key.pem");
+    cluster.reload(3, RELOADED);
+    assert!(cluster.certificate_expiry(3) < before);
+    until(|| cluster.up() == 3);
+}
+
+#[test]
+fn sighup_disconnects_only_the_clients_whose_certificate_is_revoked() {
+    let cluster = Cluster::start();
+    for name in ["app", "stolen"] {
+        cluster.done(&format!(
+            "cert client --ca replicad-cluster/ca --name {name} --out replicad-cluster/client"
+        ));
+    }
+    let path = cluster.path("node-1/node.toml");
+    let (old, new) = (
+        "clients = { ",
+        "clients = { ca = 'ca.pem', revoked = 'revoked.pem', ",
+    );
+    let config = fs::read_to_string(&path).expect("a file").replace(old, new);
+    fs::write(&path, &config).expect("written");
+    cluster.reload(1, RELOADED);
+    runtime().block_on(async {
+        let mut app = cluster.client(Some("app")).await;
+        let mut stolen = cluster.client(Some("stolen")).await;
+        cluster
+            .done("cert revoke --ca replicad-cluster/ca replicad-cluster/client/client-stolen.pem");
+        cluster.copy("ca/revoked.pem", "node-1/revoked.pem");
+        cluster.reload(1, RELOADED);
+        assert!(stolen.call(&[b"PING"]).await.is_err());
+        assert_eq!(app.call(&[b"PING"]).await.expect("connected"), text("PONG"));
+    });
+    // With --config, a subcommand presents the node's certificate.
+    until(|| cluster.up() == 3);
+    fs::write(&path, config.replace(new, "# ")).expect("written");
+    cluster.reload(1, "turning TLS on or off needs a restart");
+}
+
+#[test]
+fn completions_and_manual_pages_cover_the_subcommands() {
+    for shell in ["bash", "zsh", "fish"] {
+        let script = String::from_utf8(run(&["completions", shell]).stdout).expect("text");
+        assert!(script.contains("no-lookup"), "{shell}");
+    }
+    let directory = temporary();
+    assert!(
+        run(&["man", "--out", crate::process::utf8(directory.path())])
+            .status
+            .success()
+    );
+    let page = fs::read(directory.path().join("replicad.1")).expect("the main page");
+    assert!(page.starts_with(run(&["man"]).stdout.trim_ascii_end()));
+    let page = fs::read_to_string(directory.path().join("replicad-layout-plan.1"));
+    assert!(page.expect("a page").contains(r"\-\-replication\-factor"));
+}

@@ -1,0 +1,216 @@
+//! Processes that start with flags only, and the `replicad layout` commands against them.
+
+use crate::common::{complaint, free_ports, replicad, runtime};
+use crate::process::nodes::until;
+use crate::process::{temporary, utf8};
+use replicad::client::{Client, Value};
+use serde_json::Value as Json;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::process::{Child, Command, Output, Stdio};
+
+/// Unoptimised nodes on a busy machine need longer timeouts than the defaults. Quick reconnection
+/// shortens the tests.
+const SETTINGS: [&str; 4] = [
+    "timeouts.reconnect_max_ms=200",
+    "timeouts.request_ms=20000",
+    "timeouts.dead_ms=20000",
+    "storage.reserve_bytes=0",
+];
+
+/// The options with which a command waits for the end of a change.
+pub(super) const WAIT: &str = "--wait --timeout-seconds 180";
+
+/// A process that is killed when the test ends.
+pub(super) struct Running(pub(super) Child);
+
+pub(super) struct Cluster {
+    children: BTreeMap<u32, Running>,
+    directory: tempfile::TempDir,
+    /// The client port of each node, by ID minus 1. The peer port is the next one.
+    ports: Vec<u16>,
+    /// Settings of all nodes, which take precedence over [`SETTINGS`].
+    settings: &'static [&'static str],
+    /// The arguments with which each node was last started, beside its ID, directory and addresses.
+    arguments: BTreeMap<u32, Vec<String>>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // The process may have ended already.
+        let _ended = self.0.kill();
+        let _ended = self.0.wait();
+    }
+}
+
+impl Cluster {
+    /// Reserves ports for six nodes, and starts none.
+    pub(super) fn new() -> Self {
+        Self {
+            children: BTreeMap::new(),
+            directory: temporary(),
+            ports: (0..6).map(|_| free_ports()).collect(),
+            settings: &[],
+            arguments: BTreeMap::new(),
+        }
+    }
+
+    /// Starts a cluster of one node.
+    pub(super) fn of_one(partitions: u32, settings: &'static [&'static str]) -> Self {
+        let mut cluster = Self {
+            settings,
+            ..Self::new()
+        };
+        let partitions = format!("store.partitions={partitions}");
+        cluster.start(1, &["--bootstrap", "--set", &partitions]);
+        cluster.until_up(1);
+        cluster
+    }
+
+    pub(super) fn port(&self, node: u32) -> u16 {
+        self.ports[node as usize - 1]
+    }
+
+    pub(super) fn peer_address(&self, node: u32) -> String {
+        format!("127.0.0.1:{}", self.port(node) + 1)
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    pub(super) fn data(&self, node: u32) -> PathBuf {
+        self.path(&format!("node-{node}"))
+    }
+
+    pub(super) fn start(&mut self, node: u32, arguments: &[&str]) {
+        let arguments = arguments.iter().map(ToString::to_string);
+        self.arguments.insert(node, arguments.collect());
+        self.restart(node);
+    }
+
+    /// Starts nodes that join through `member`, and waits until they serve.
+    pub(super) fn join(&mut self, nodes: &[u32], member: u32) {
+        for node in nodes {
+            self.start(*node, &["--join", &self.peer_address(member)]);
+        }
+        nodes.iter().for_each(|node| self.until_up(*node));
+    }
+
+    /// Starts a node with the same command line as before.
+    pub(super) fn restart(&mut self, node: u32) {
+        let settings = SETTINGS.iter().chain(self.settings);
+        let child = replicad(&["start", "--node-id", &node.to_string()])
+            .args(["--data-dir", utf8(&self.data(node))])
+            .arg(format!("--listen-clients=127.0.0.1:{}", self.port(node)))
+            .args(["--listen-peers", &self.peer_address(node)])
+            .args(settings.flat_map(|setting| ["--set", setting]))
+            .args(&self.arguments[&node])
+            .stdout(Stdio::null())
+            .spawn();
+        let child = Running(child.expect("the program starts"));
+        assert!(self.children.insert(node, child).is_none());
+    }
+
+    /// Gives a stopped node other ports.
+    pub(super) fn relocate(&mut self, node: u32) {
+        self.ports[node as usize - 1] = free_ports();
+    }
+
+    /// Kills a node as `kill -9` does.
+    pub(super) fn kill(&mut self, node: u32) {
+        let mut child = self.children.remove(&node).expect("the node was started");
+        let ended = child.0.try_wait().expect("the process can be queried");
+        assert_eq!(ended, None, "node {node} had ended by itself");
+    }
+
+    /// Kills a node and deletes its data directory.
+    pub(super) fn wipe(&mut self, node: u32) {
+        self.kill(node);
+        std::fs::remove_dir_all(self.data(node)).expect("the directory is removed");
+    }
+
+    pub(super) fn ask(&self, node: u32, line: &str) -> Option<Value> {
+        runtime().block_on(async {
+            let mut client = Client::connect(self.port(node)).await.ok()?;
+            client.queue(&Vec::from_iter(line.split(' ').map(str::as_bytes)));
+            client.receive().await.ok()
+        })
+    }
+
+    /// Returns whether `INFO` has a line such as `state:up`.
+    pub(super) fn reports(&self, node: u32, line: &str) -> bool {
+        let Some(Value::Bytes(info)) = self.ask(node, "INFO node") else {
+            return false;
+        };
+        String::from_utf8_lossy(&info).lines().any(|it| it == line)
+    }
+
+    /// Waits until a node serves, and has learned that no node runs version 0.1.0.
+    pub(super) fn until_up(&self, node: u32) {
+        until(|| self.reports(node, "state:up") && self.reports(node, "cluster_upgraded:1"));
+        until(|| self.ask(node, "GET absent") == Some(Value::Null));
+    }
+
+    /// Waits until the nodes know the same layout.
+    pub(super) fn until_agreed(&self, nodes: &[u32]) {
+        until(|| {
+            let version = |node: &u32| self.json(*node, "layout status")["version"].as_u64();
+            BTreeSet::from_iter(nodes.iter().map(version)).len() == 1
+        });
+    }
+
+    /// Returns the keys that a node stores.
+    pub(super) fn keys(&self, node: u32) -> BTreeSet<Vec<u8>> {
+        let client = redis::Client::open(("127.0.0.1", self.port(node))).expect("an address");
+        let mut connection = client.get_connection().expect("the node listens");
+        let mut scan = redis::cmd("SCAN");
+        scan.cursor_arg(0).arg("COUNT").arg(1_000);
+        let keys = scan.iter(&mut connection).expect("a first page");
+        keys.collect::<Result<_, _>>().expect("all pages")
+    }
+
+    /// Returns a subcommand against a node. Files in `line` are in the cluster's directory.
+    pub(super) fn command(&self, node: u32, line: &str) -> Command {
+        let mut command = replicad(&Vec::from_iter(line.split_whitespace()));
+        command.args(["--port", &self.port(node).to_string()]);
+        command.current_dir(self.directory.path());
+        command
+    }
+
+    pub(super) fn run(&self, node: u32, line: &str) -> Output {
+        self.command(node, line).output().expect("the program runs")
+    }
+
+    /// Runs a subcommand that must succeed, and returns its output.
+    pub(super) fn ok(&self, node: u32, line: &str) -> String {
+        let output = self.run(node, line);
+        assert!(output.status.success(), "{line}: {}", complaint(&output));
+        String::from_utf8(output.stdout).expect("UTF-8")
+    }
+
+    pub(super) fn json(&self, node: u32, line: &str) -> Json {
+        serde_json::from_str(&self.ok(node, &format!("{line} --json"))).expect("JSON")
+    }
+
+    /// Plans a change through a node and applies it with `options`. Returns the JSON result.
+    pub(super) fn apply(&self, node: u32, change: &str, options: &str) -> Json {
+        self.ok(node, &format!("layout plan {change} --out plan.json"));
+        self.json(node, &format!("layout apply plan.json {options}"))
+    }
+
+    /// Carries out a change, and waits until all running nodes have learned of its end.
+    pub(super) fn change(&self, node: u32, change: &str) -> Json {
+        let result = self.apply(node, change, WAIT);
+        self.until_agreed(&Vec::from_iter(self.children.keys().copied()));
+        result
+    }
+
+    /// Returns the members in a node's layout.
+    pub(super) fn members(&self, node: u32) -> Vec<u32> {
+        let layout = self.json(node, "layout show");
+        let nodes = layout["nodes"].as_array().expect("a list of nodes");
+        let id = |entry: &Json| entry["node"].as_u64().expect("an ID") as u32;
+        nodes.iter().map(id).collect()
+    }
+}

@@ -1,0 +1,12 @@
+//! Tests of the five stores, the examples and the design pages. They share one binary so that
+//! generic code is compiled once.
+
+mod application_state;
+mod causal;
+mod codecs;
+mod design;
+mod examples;
+mod gossip;
+mod majority;
+mod siblings;
+mod timestamped;
