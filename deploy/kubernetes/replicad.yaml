@@ -40,7 +40,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: replicad }
       containers:
         - name: replicad
-          image: replicad:0.1.0 # Push the image to your registry, and name it here.
+          image: replicad:0.1.2 # Push the image to your registry, and name it here.
           args:
             - start
             - --config=/etc/replicad/node.toml
