@@ -33,7 +33,7 @@ const STEPS: u64 = 100;
 /// How far the clock goes in a step, in milliseconds.
 const STEP_MS: u64 = 100;
 
-/// The first of three nodes, as its front end sees it.
+/// One of three nodes, by default the first, as its front end sees it.
 pub(crate) struct Stepped<S: StringPolicy> {
     conflict: ConflictPolicy,
     limits: Limits,
@@ -46,6 +46,10 @@ struct World<S: StringPolicy> {
     answers: BTreeMap<RequestId, Result<Done, RequestError>>,
     next_request: u64,
     elapsed_ms: u64,
+    /// The index of the node that receives the requests.
+    front: usize,
+    /// How far each request advances the clock, in milliseconds.
+    request_ms: u64,
 }
 
 impl<S: StringPolicy> Stepped<S> {
@@ -82,6 +86,8 @@ impl<S: StringPolicy> Stepped<S> {
             answers: BTreeMap::new(),
             next_request: 0,
             elapsed_ms: 0,
+            front: 0,
+            request_ms: 1,
         };
         Self {
             conflict,
@@ -116,6 +122,28 @@ impl<S: StringPolicy> Stepped<S> {
     }
 }
 
+#[cfg(test)]
+impl<S: StringPolicy> Stepped<S> {
+    /// Sends all requests through `node`.
+    pub(crate) fn through(self, node: NodeId) -> Self {
+        self.world().front = node.0 as usize - 1;
+        self
+    }
+
+    /// Stops the clock, except while a request waits for a timer.
+    pub(crate) fn with_stopped_clock(self) -> Self {
+        self.world().request_ms = 0;
+        self
+    }
+
+    /// Advances the clock of every node, and delivers the messages that their timers send.
+    pub(crate) fn advance(&self, ms: u64) {
+        let mut world = self.world();
+        world.advance(ms);
+        world.deliver();
+    }
+}
+
 const fn at(elapsed_ms: u64) -> Now {
     Now {
         elapsed_ms,
@@ -124,31 +152,36 @@ const fn at(elapsed_ms: u64) -> Now {
 }
 
 impl<S: StringPolicy> World<S> {
-    /// Returns the local replica of the first node, at the current virtual time.
+    /// Returns the local replica of the front node, at the current virtual time.
     fn view(&self) -> View<'_> {
         View {
             clock: Clock::At(at(self.elapsed_ms).unix_ms),
-            ..self.nodes[0].view()
+            ..self.nodes[self.front].view()
         }
     }
 
-    /// Carries a request out at the first node.
+    /// Carries a request out at the front node.
     fn carry_out(&mut self, job: Job) -> Result<Done, RequestError> {
         self.next_request += 1;
-        self.elapsed_ms += 1;
+        self.elapsed_ms += self.request_ms;
         let id = RequestId(self.next_request);
-        self.nodes[0].handle_request(id, job, Admission::at(at(self.elapsed_ms)))?;
+        self.nodes[self.front].handle_request(id, job, Admission::at(at(self.elapsed_ms)))?;
         for _ in 0..STEPS {
             self.deliver();
             if let Some(answer) = self.answers.remove(&id) {
                 return answer;
             }
-            self.elapsed_ms += STEP_MS;
-            let now = at(self.elapsed_ms);
-            let keyspaces = self.nodes.iter_mut().flat_map(Spaces::keyspaces_mut);
-            keyspaces.for_each(|keyspace| keyspace.handle_timeout(now));
+            self.advance(STEP_MS);
         }
         panic!("a request is not answered by its deadline");
+    }
+
+    /// Advances the clock and fires the timers that are due.
+    fn advance(&mut self, ms: u64) {
+        self.elapsed_ms += ms;
+        let now = at(self.elapsed_ms);
+        let keyspaces = self.nodes.iter_mut().flat_map(Spaces::keyspaces_mut);
+        keyspaces.for_each(|keyspace| keyspace.handle_timeout(now));
     }
 
     /// Delivers messages until there are none.
@@ -197,7 +230,8 @@ impl<S: StringPolicy> Backend for Stepped<S> {
     }
 
     fn submit_steps(&self, mut request: StepRequest) -> PendingSteps {
-        let (client, answer) = Client::of_steps(&mut request, NodeId(1));
+        let node = NodeId(self.world().front as u32 + 1);
+        let (client, answer) = Client::of_steps(&mut request, node);
         client.send(self.world().carry_out(Job::Steps(request)));
         answer
     }
@@ -213,14 +247,14 @@ impl<S: StringPolicy> Backend for Stepped<S> {
     fn placement(&self, space: Space) -> Placement {
         let world = self.world();
         match space {
-            Space::Strings => world.nodes[0].strings.placement(),
-            Space::Types => world.nodes[0].types.placement(),
+            Space::Strings => world.nodes[world.front].strings.placement(),
+            Space::Types => world.nodes[world.front].types.placement(),
         }
     }
 
     fn owns_everything(&self) -> bool {
         let world = self.world();
-        let config = world.nodes[0].strings.config();
+        let config = world.nodes[world.front].strings.config();
         config.replication_factor == config.nodes
     }
 
@@ -263,17 +297,17 @@ impl<S: StringPolicy> Backend for Stepped<S> {
     }
 
     fn key_count(&self) -> Result<usize, RequestError> {
-        Ok(self.world().nodes[0].key_count())
+        Ok(self.world().view().key_count())
     }
 
     fn info(&self) -> NodeInfo {
         let world = self.world();
-        let config = world.nodes[0].strings.config();
+        let config = world.nodes[world.front].strings.config();
         NodeInfo {
             node: config.node,
             port: 7001,
             state: NodeState::Up,
-            keys: world.nodes[0].key_count(),
+            keys: world.nodes[world.front].key_count(),
             nodes: config.nodes as usize,
             write_quorum: config.write_quorum as usize,
             read_quorum: config.read_quorum as usize,
