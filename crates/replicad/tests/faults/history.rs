@@ -15,9 +15,15 @@ use crate::talk::{Shown, Talk, delete, get, now, put};
 /// How many keys the clients of a kind share.
 const KEYS: u32 = 4;
 
+const LINEARIZABLE: &str = "LINEARIZABLE";
+
+/// The reply to each `DEL`, by session and time of invocation. A [`History`] has no place for it.
+pub(crate) type DelCounts = BTreeMap<(SessionId, u64), i64>;
+
 /// A client of one round.
 pub(crate) struct Recorder {
-    pub(crate) history: History,
+    history: History,
+    del_counts: DelCounts,
     session: SessionId,
     origin: Instant,
     prefix: String,
@@ -30,6 +36,7 @@ impl Recorder {
     pub(crate) fn new(origin: Instant, prefix: String, session: u64) -> Self {
         Self {
             history: History::default(),
+            del_counts: DelCounts::new(),
             session: SessionId(session),
             origin,
             prefix,
@@ -59,7 +66,6 @@ impl Recorder {
 
     /// A request at the linearizable level.
     pub(crate) fn linearizable_step(&mut self, talk: &mut Talk) {
-        const LEVEL: &str = "LINEARIZABLE";
         let key = self.key(talk);
         let (node, version) = (talk.node, None);
         if talk.rng.random_bool(0.5) {
@@ -68,27 +74,48 @@ impl Recorder {
                 version,
             };
             let id = self.invoke(node, &key, call);
-            let Ok(shown) = talk.ask(&get(&key, LEVEL)).and_then(Shown::read) else {
+            let Ok(shown) = talk.ask(&get(&key, LINEARIZABLE)).and_then(Shown::read) else {
                 return;
             };
             let value = shown.values.into_iter().next().map(Bytes::from);
             self.complete(id, Call::Read { value, version });
             return;
         }
-        let value = talk.rng.random_bool(0.8).then(|| self.value());
+        if talk.rng.random_bool(0.2) {
+            return self.del(talk, &key);
+        }
+        let value = talk.rng.random_bool(0.85).then(|| self.value());
+        self.write(talk, &key, value);
+    }
+
+    /// Sends a linearizable `R.PUT`, or `R.DEL` if there is no value.
+    pub(crate) fn write(&mut self, talk: &mut Talk, key: &str, value: Option<String>) {
+        let (node, version) = (talk.node, None);
         let command = match &value {
-            Some(value) => put(&key, value, LEVEL),
-            None => delete(&key, LEVEL),
+            Some(value) => put(key, value, LINEARIZABLE),
+            None => delete(key, LINEARIZABLE),
         };
         let call = Call::Write {
             value: value.map(Bytes::from),
             version,
         };
-        let id = self.invoke(node, &key, call.clone());
+        let id = self.invoke(node, key, call.clone());
         let written: RedisResult<i64> = talk.ask(&command);
         // Overwritten at once by a concurrent write, if it is 0: it took effect before that.
         if written.is_ok() {
             self.complete(id, call);
+        }
+    }
+
+    /// Sends `DEL` and records its count. The connection needs the [`linearizable_greeting`].
+    pub(crate) fn del(&mut self, talk: &mut Talk, key: &str) {
+        let (value, version) = (None, None);
+        let call = Call::Write { value, version };
+        let id = self.invoke(talk.node, key, call.clone());
+        if let Ok(count) = talk.ask(cmd("DEL").arg(key)) {
+            self.complete(id, call);
+            let del = self.history.witness(id).expect("it was invoked").operation;
+            self.del_counts.insert((del.session, del.invoked), count);
         }
     }
 
@@ -173,6 +200,21 @@ impl Recorder {
             self.complete(id, call);
         }
     }
+}
+
+/// Returns the commands that make a connection linearizable.
+pub(crate) fn linearizable_greeting() -> Vec<redis::Cmd> {
+    vec![cmd("R.LEVEL").arg(LINEARIZABLE).clone()]
+}
+
+/// Combines the records of several clients.
+pub(crate) fn combined(recorders: impl IntoIterator<Item = Recorder>) -> (History, DelCounts) {
+    let (mut history, mut del_counts) = (History::default(), DelCounts::new());
+    for recorder in recorders {
+        history.extend(recorder.history);
+        del_counts.extend(recorder.del_counts);
+    }
+    (history, del_counts)
 }
 
 /// What nodes show of the keys of the siblings at the end.

@@ -11,8 +11,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::cluster::Cluster;
-use crate::history::{Recorder, finals, with_times};
+use crate::history::{DelCounts, Recorder, combined, finals, linearizable_greeting, with_times};
 use crate::ledger::Ledger;
+use crate::porcupine;
 use crate::talk::Talk;
 
 /// Clients of each kind.
@@ -45,9 +46,9 @@ pub(crate) struct Load {
     prefix: String,
     stop: Arc<AtomicBool>,
     writers: Vec<JoinHandle<Ledger>>,
-    linearizable: Vec<JoinHandle<History>>,
-    sessions: Vec<JoinHandle<History>>,
-    siblings: Vec<JoinHandle<History>>,
+    linearizable: Vec<JoinHandle<Recorder>>,
+    sessions: Vec<JoinHandle<Recorder>>,
+    siblings: Vec<JoinHandle<Recorder>>,
 }
 
 /// What was seen in a round.
@@ -125,7 +126,7 @@ impl Load {
             .into_iter()
             .map(|thread| thread.join().expect("no panic"))
             .collect();
-        let [linearizable, sessions, mut siblings] =
+        let [(linearizable, del_counts), (sessions, _), (mut siblings, _)] =
             [self.linearizable, self.sessions, self.siblings].map(joined);
         cluster.until_equal();
         if self.work == Work::Siblings {
@@ -151,6 +152,8 @@ impl Load {
                 .err()
                 .map(|e| text(&e)),
         );
+        let checked = porcupine::check(&linearizable, &del_counts, porcupine::SERVER_DEL);
+        found.extend(checked.err().map(|e| text(&e)));
         found.extend(
             sessions::check_only(&with_times(&sessions), &PROMISED)
                 .err()
@@ -189,17 +192,18 @@ impl Kind {
                 on.arg("ON");
                 vec![on]
             }
-            Self::Linearizable | Self::Sibling => Vec::new(),
+            Self::Linearizable => linearizable_greeting(),
+            Self::Sibling => Vec::new(),
         }
     }
 
-    fn run(self, mut recorder: Recorder, mut talk: Talk, stop: &AtomicBool) -> History {
+    fn run(self, mut recorder: Recorder, mut talk: Talk, stop: &AtomicBool) -> Recorder {
         while_running(stop, &mut talk, |talk| match self {
             Self::Linearizable => recorder.linearizable_step(talk),
             Self::Session => recorder.session_step(talk),
             Self::Sibling => recorder.sibling_step(talk),
         });
-        recorder.history
+        recorder
     }
 }
 
@@ -212,10 +216,6 @@ fn while_running(stop: &AtomicBool, talk: &mut Talk, mut step: impl FnMut(&mut T
     }
 }
 
-fn joined(threads: Vec<JoinHandle<History>>) -> History {
-    let mut all = History::default();
-    for thread in threads {
-        all.extend(thread.join().expect("no panic"));
-    }
-    all
+fn joined(threads: Vec<JoinHandle<Recorder>>) -> (History, DelCounts) {
+    combined(threads.into_iter().map(|it| it.join().expect("no panic")))
 }

@@ -6,11 +6,19 @@
 //! equal. On every commit a slice of this runs: kills, restarts, a scenario, partitioned keys, tokens, garbage of a peer. `tests/faults`
 //! runs the rest, and as much of it as it is told. A seed is printed with
 //! the command that draws the same faults again; what the machine does between them differs from run to run.
+//!
+//! `porcupine-rs` checks the registers a second time, together with the counts that `DEL` returns.
+
+/// Lists functions with their names.
+macro_rules! tests {
+    ($($test:ident,)*) => { &[$((stringify!($test), $test)),*] };
+}
 
 mod bites;
 mod causal;
 mod cluster;
 mod crowd;
+mod deletes;
 mod faults;
 mod history;
 mod ledger;
@@ -19,6 +27,7 @@ mod load;
 mod metrics;
 #[path = "../common/needs.rs"]
 mod needs;
+mod porcupine;
 mod races;
 mod raw;
 mod relay;
@@ -29,6 +38,7 @@ mod talk;
 mod world;
 
 use cluster::{Plan, STORAGE};
+use deletes::concurrent_dels_count_a_key_as_the_model_expects;
 use faults::Fault;
 use load::Work;
 use races::set_nx_never_has_two_winners;
@@ -37,11 +47,6 @@ use rounds::play;
 use scenarios::{play_on_processes, play_with};
 use system_tests::scenario::config;
 use system_tests::scenarios as data;
-
-/// Lists functions with their names.
-macro_rules! tests {
-    ($($test:ident,)*) => { &[$((stringify!($test), $test)),*] };
-}
 
 /// `cargo test` runs these.
 const SHORT: &[(&str, fn())] = tests![
@@ -55,6 +60,7 @@ const SHORT: &[(&str, fn())] = tests![
     garbage_of_a_peer_harms_nobody,
     c7_a_node_that_comes_back_gets_what_it_missed,
     set_nx_never_has_two_winners,
+    concurrent_dels_count_a_key_as_the_model_expects,
 ];
 
 /// `tests/faults` also runs these.
@@ -95,10 +101,17 @@ fn main() {
         })
     };
     let long = LONG.iter().map(|test| trial(test).with_ignored_flag(true));
+    let of_model = porcupine::tests::ALL.iter().map(|&(name, test)| {
+        needs::trial(name, move || {
+            test();
+            Ok(())
+        })
+    });
+    let trials = of_model.chain(SHORT.iter().map(trial)).chain(long);
     let mut arguments = libtest_mimic::Arguments::from_args();
     // Two clusters at once would only slow each other down.
     arguments.test_threads = Some(1);
-    libtest_mimic::run(&arguments, SHORT.iter().map(trial).chain(long).collect()).exit()
+    libtest_mimic::run(&arguments, trials.collect()).exit()
 }
 
 /// C2, among all else that is judged.

@@ -57,6 +57,13 @@ impl Talk {
         true
     }
 
+    /// Connects to `node`, and returns whether that succeeded.
+    pub(crate) fn connect_to(&mut self, node: u32) -> bool {
+        self.node = node;
+        self.connection = self.greet().ok();
+        self.connection.is_some()
+    }
+
     fn greet(&self) -> RedisResult<Connection> {
         let mut connection = connect_briefly(self.node)?;
         for command in &self.greeting {

@@ -1,0 +1,69 @@
+//! Three clients race to delete each key at `LINEARIZABLE`, each through its own node.
+
+use rand::SeedableRng as _;
+use rand::rngs::ChaCha8Rng;
+use std::sync::Barrier;
+use std::thread;
+use std::time::Instant;
+
+use crate::cluster::{Cluster, Plan, until};
+use crate::history::{Recorder, combined, linearizable_greeting};
+use crate::porcupine::{Del, Failure, SERVER_DEL, check};
+use crate::talk::Talk;
+
+/// Nearly every race exposes a `DEL` that is not atomic, and one such race is enough.
+const RACES: u32 = 30;
+
+/// Delays the messages between nodes, so that each `DEL` starts before another reaches its node.
+const DELAY_MS: u64 = 20;
+
+/// Checks that [`SERVER_DEL`] is neither stricter nor weaker than the server.
+pub(crate) fn concurrent_dels_count_a_key_as_the_model_expects() {
+    let mut cluster = Cluster::begun(Plan {
+        has_relays: true,
+        ..Plan::default()
+    });
+    for node in cluster.nodes() {
+        cluster.relay(node).set_delay(DELAY_MS);
+    }
+    let violation = (0..RACES).find_map(|number| {
+        let (history, counts) = combined(race(&format!("k{number}")));
+        check(&history, &counts, SERVER_DEL).unwrap_or_else(|failure| panic!("{failure}"));
+        check(&history, &counts, Del::Atomic).err()
+    });
+    match violation {
+        Some(Failure::NotLinearizable(history)) => {
+            println!("expected failure: DEL is not atomic:\n{history}")
+        }
+        Some(undecided) => panic!("{undecided}"),
+        None => assert_eq!(
+            SERVER_DEL,
+            Del::Atomic,
+            "DEL was atomic in all {RACES} races; set SERVER_DEL to Del::Atomic"
+        ),
+    }
+    cluster.check_health();
+}
+
+/// Writes a key, then deletes it through all nodes at once.
+fn race(key: &str) -> [Recorder; 3] {
+    let origin = Instant::now();
+    let mut clients = [1, 2, 3].map(|node: u32| {
+        let rng = ChaCha8Rng::seed_from_u64(node.into());
+        let mut talk = Talk::new(3, rng, linearizable_greeting());
+        until("the client connects", || talk.connect_to(node));
+        (Recorder::new(origin, String::new(), node.into()), talk)
+    });
+    let (recorder, talk) = &mut clients[0];
+    recorder.write(talk, key, Some("v".into()));
+    let start = &Barrier::new(clients.len());
+    thread::scope(|scope| {
+        for (recorder, talk) in &mut clients {
+            scope.spawn(move || {
+                start.wait();
+                recorder.del(talk, key);
+            });
+        }
+    });
+    clients.map(|(recorder, _)| recorder)
+}
