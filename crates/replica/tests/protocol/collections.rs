@@ -76,10 +76,10 @@ fn settle<P: Policy>(sites: &mut [Site<P>; 3]) -> P::Cell {
 /// A counter and a set under one key.
 type Record = (DotFun<Count>, AddWinsSet<u64>);
 
-type Records = ExpiringValue<RecordWrite>;
+pub(crate) type Records = ExpiringValue<RecordWrite>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-enum RecordWrite {
+pub(crate) enum RecordWrite {
     Increment(i64),
     Add(u64),
     Remove(u64),

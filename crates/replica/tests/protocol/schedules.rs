@@ -25,7 +25,7 @@ mod stable;
 mod timing;
 mod tombstones;
 
-use crate::support::{Bench, Flight};
+use crate::support::{Bench, Flight, Mode};
 
 const A: u32 = 1;
 const B: u32 = 2;
@@ -186,7 +186,8 @@ fn an_absence_that_one_node_knows_by_an_exception_reaches_the_others() {
 
 #[test]
 fn recovering_nodes_vouch_for_each_other() {
-    let mut bench = Bench::new(5, |_| ());
+    // Both reads must query B and C, whichever replicas have been the fastest.
+    let mut bench: Bench = Bench::in_mode(Mode::Unhedged, 5, |_| ());
     let write = bench.put(A, "k", "w");
     bench.run(|f| f.among(&[A, B, C]));
     assert!(bench.is_written(write));

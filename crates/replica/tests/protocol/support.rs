@@ -64,10 +64,23 @@ impl<C> Flight<C> {
 /// A node that the network does not reach, with its disk.
 pub(crate) type Twin<P = Lww> = (Partition<P>, MemoryStorage);
 
+/// The protocol features that every node turns on at every start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Upgraded and with hedged reads, as the runtime and the server run a new cluster.
+    Shipped,
+    /// Upgraded, and every read queries all replicas.
+    Unhedged,
+    /// Neither upgraded nor with hedged reads.
+    BeforeUpgrade,
+}
+
 /// The nodes, their disks, and the messages in flight in the order in which they were sent.
 #[derive(Debug)]
 pub(crate) struct Bench<P: Policy = Lww> {
     config: Config,
+    /// The mode of the nodes that start from now on.
+    pub(crate) mode: Mode,
     nodes: BTreeMap<u32, Partition<P>>,
     disks: BTreeMap<u32, MemoryStorage>,
     pub(crate) bag: Vec<Flight<P::Cell>>,
@@ -95,14 +108,20 @@ impl Bench {
 }
 
 impl<P: Policy> Bench<P> {
-    /// A new cluster. Nothing is sent again by itself: only what a schedule delivers happens.
+    /// Creates a cluster in the shipped mode.
     pub(crate) fn with_policy(nodes: u32, change: impl FnOnce(&mut Config)) -> Self {
+        Self::in_mode(Mode::Shipped, nodes, change)
+    }
+
+    /// A new cluster. Nothing is sent again by itself: only what a schedule delivers happens.
+    pub(crate) fn in_mode(mode: Mode, nodes: u32, change: impl FnOnce(&mut Config)) -> Self {
         let mut config = Config::new(NodeId(1), nodes);
         (config.resend_ms, config.request_timeout_ms) = (1 << 40, 1 << 40);
         config.restart_patience_ms = 0;
         change(&mut config);
         let mut bench = Self {
             config,
+            mode,
             nodes: BTreeMap::new(),
             disks: BTreeMap::new(),
             bag: Vec::new(),
@@ -120,22 +139,27 @@ impl<P: Policy> Bench<P> {
             let (config, random, now) = bench.start(node);
             let partition =
                 Partition::bootstrap(config, random, now).expect("a valid configuration");
-            bench.nodes.insert(node, partition);
-            bench.release(node);
+            bench.install(node, partition);
         }
         bench
     }
 
-    /// Creates durable nodes that know that all of them are upgraded.
-    pub(crate) fn upgraded(nodes: u32, change: impl FnOnce(&mut Config)) -> Self {
-        let mut bench = Self::with_policy(nodes, |config| {
+    /// Creates a cluster of durable nodes in the shipped mode.
+    pub(crate) fn durable(nodes: u32, change: impl FnOnce(&mut Config)) -> Self {
+        Self::with_policy(nodes, |config| {
             config.durable = true;
             change(config);
-        });
-        for node in bench.owners() {
-            bench.feed(node, |partition, _| partition.handle_upgraded());
+        })
+    }
+
+    /// Connects a node that has just started, in the cluster's mode.
+    fn install(&mut self, node: u32, mut partition: Partition<P>) {
+        if self.mode != Mode::BeforeUpgrade {
+            partition.handle_upgraded();
         }
-        bench
+        partition.hedge_reads(self.mode == Mode::Shipped);
+        self.nodes.insert(node, partition);
+        self.release(node);
     }
 
     fn start(&mut self, node: u32) -> (Config, u64, Now) {
@@ -390,8 +414,7 @@ impl<P: Policy> Bench<P> {
         let (config, random, now) = self.start(node);
         let recovered = Partition::recover(config, random, now).expect("a valid configuration");
         self.disks.remove(&node);
-        self.nodes.insert(node, recovered);
-        self.release(node);
+        self.install(node, recovered);
     }
 
     pub(crate) fn is_up(&self, node: u32) -> bool {
@@ -413,9 +436,7 @@ impl<P: Policy> Bench<P> {
         let (config, random, now) = self.start(node);
         let restored = Partition::restore(config, &disk, random, now).expect("a valid disk");
         self.disks.insert(node, disk);
-        self.nodes
-            .insert(node, restored.expect("a disk that is not empty"));
-        self.release(node);
+        self.install(node, restored.expect("a disk that is not empty"));
     }
 
     /// Starts a second node at a place whose first one lives on, with this disk. The network now reaches the
@@ -437,9 +458,7 @@ impl<P: Policy> Bench<P> {
         let (config, random, now) = self.start(node);
         let recovered = Partition::recover_with(config, &disk, random, now).expect("a valid disk");
         self.disks.insert(node, disk);
-        self.nodes
-            .insert(node, recovered.expect("a disk that is not empty"));
-        self.release(node);
+        self.install(node, recovered.expect("a disk that is not empty"));
     }
 
     /// The node learns the promises of all others by complete answers, and nothing else happens; then

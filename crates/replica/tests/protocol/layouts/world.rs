@@ -188,7 +188,10 @@ impl World {
         let random = self.next_id().0.wrapping_mul(0x2545_f491_4f6c_dd1d);
         let disk = |p| self.disks.get(&(name, p)).map(|d| d as &dyn Storage);
         let node = Node::open(config, start, disk, random, self.now);
-        self.nodes.insert(name, node.expect("the node starts"));
+        let mut node = node.expect("the node starts");
+        node.batch_writes(true);
+        node.hedge_reads(true);
+        self.nodes.insert(name, node);
         self.collect(name);
     }
 

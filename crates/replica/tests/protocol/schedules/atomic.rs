@@ -4,13 +4,13 @@ use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
 use replica::{ClockKind, Level, Message, RequestError};
 
 use crate::schedules::{A, B, C};
-use crate::support::{Bench, Flight};
+use crate::support::{Bench, Flight, Mode};
 
 type Registers = Bench<Register>;
 
 fn cluster() -> Registers {
     let drift_bound_ms = 1_000;
-    Bench::upgraded(3, |config| {
+    Bench::durable(3, |config| {
         config.clock = ClockKind::Hybrid { drift_bound_ms }
     })
 }
@@ -83,6 +83,8 @@ fn fence_outlives_a_restart_and_the_loss_of_a_disk() {
     for loses_disk in [false, true] {
         let mut bench = cluster();
         let (_, _, [write, _]) = put_below_a_ballot(&mut bench, Level::Quorum);
+        // C must learn of the upgrade from its disk or from its peers.
+        bench.mode = Mode::BeforeUpgrade;
         match loses_disk {
             true => bench.lose_data(C),
             false => bench.restart_with(C, bench.disk(C)),
@@ -177,7 +179,7 @@ fn interrupted_write_back_fails_and_leaves_one_winner() {
 #[test]
 fn contending_increments_all_succeed_with_unique_results() {
     for nodes in [3, 5] {
-        let mut bench: Registers = Bench::upgraded(nodes, |_| ());
+        let mut bench: Registers = Bench::durable(nodes, |_| ());
         let through = (1..=nodes).cycle().take(30);
         let start = |node| bench.start_write(node, steps(Step::increment(1)), Level::Quorum);
         let requests: Vec<u64> = through.map(start).collect();
@@ -214,7 +216,7 @@ fn deadline_that_races_with_a_false_condition_is_kept() {
 
 #[test]
 fn operation_is_refused_until_all_nodes_are_upgraded() {
-    let mut bench: Registers = Bench::with_policy(3, |_| ());
+    let mut bench: Registers = Bench::in_mode(Mode::BeforeUpgrade, 3, |_| ());
     let request = bench.start_write(A, lock("a"), Level::Quorum);
     assert_eq!(bench.failure(request), &RequestError::NotUpgraded);
     assert!(bench.bag.is_empty());

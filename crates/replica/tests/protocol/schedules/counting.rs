@@ -1,12 +1,9 @@
 //! What counts towards an answer, how often, and what the answer says of it.
 
 use bytes::Bytes;
-use crdt::{AddWinsSet, Edit};
-use replica::{
-    CausalValue, CausalWrite, Command, Level, OperationId, Outcome, Request, RequestError,
-};
-use serde::{Deserialize, Serialize};
+use replica::{CausalValue, Command, Level, OperationId, Outcome, Request, RequestError};
 
+use crate::schedules::deltas::Change;
 use crate::schedules::{A, B, C, D, E};
 use crate::support::{Bench, put};
 
@@ -123,33 +120,17 @@ fn a_failed_write_says_who_holds_it_and_who_has_something_later() {
     assert_eq!(bench.node(A).status().pending, 0);
 }
 
-/// A change of a set of letters. Removing one that is not there does nothing.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-enum Edited {
-    Add(char),
-    Remove(char),
+fn add(letter: char) -> Change {
+    Change::Add(letter.into()..u32::from(letter) + 1)
 }
 
-impl CausalWrite for Edited {
-    type Store = AddWinsSet<char>;
-
-    fn apply(&self, letters: &mut Edit<'_, Self::Store>) -> bool {
-        match *self {
-            Self::Add(letter) => letters.add(letter),
-            Self::Remove(letter) if !letters.contains(&letter) => return false,
-            Self::Remove(letter) => letters.remove(&letter),
-        }
-        true
-    }
-
-    fn size(&self) -> usize {
-        0
-    }
+fn remove(letter: char) -> Change {
+    Change::Remove(letter.into()..u32::from(letter) + 1)
 }
 
-type Letters = Bench<CausalValue<Edited>>;
+type Letters = Bench<CausalValue<Change>>;
 
-fn edit(change: Edited, level: Level) -> Request<Edited> {
+fn edit(change: Change, level: Level) -> Request<Change> {
     Request::new(
         Command::write(Bytes::from_static(K.as_bytes()), change),
         level,
@@ -168,18 +149,19 @@ fn answer(bench: &Letters, write: u64) -> (Option<u64>, bool) {
 
 fn letters(bench: &Letters, node: u32) -> String {
     let cell = bench.node(node).replica().map().get(K.as_bytes());
-    cell.map_or(String::new(), |letters| letters.iter().collect())
+    let letter = |member: &u32| char::from_u32(*member).expect("a letter");
+    cell.map_or(String::new(), |set| set.iter().map(letter).collect())
 }
 
 #[test]
 fn an_answer_names_its_event_if_there_is_one() {
     let mut bench = Letters::with_policy(3, |_| ());
     let steps = [
-        (Edited::Remove('x'), Level::One, (None, false)),
-        (Edited::Remove('x'), Level::Quorum, (Some(1), false)),
-        (Edited::Add('x'), Level::Quorum, (Some(2), true)),
-        (Edited::Remove('y'), Level::Quorum, (Some(3), false)),
-        (Edited::Add('y'), Level::Quorum, (Some(4), true)),
+        (remove('x'), Level::One, (None, false)),
+        (remove('x'), Level::Quorum, (Some(1), false)),
+        (add('x'), Level::Quorum, (Some(2), true)),
+        (remove('y'), Level::Quorum, (Some(3), false)),
+        (add('y'), Level::Quorum, (Some(4), true)),
     ];
     for (change, level, expected) in steps {
         let write = bench.ask(A, edit(change.clone(), level));
@@ -192,11 +174,11 @@ fn an_answer_names_its_event_if_there_is_one() {
 #[test]
 fn that_there_is_nothing_to_remove_is_known_to_as_many_owners_as_a_removal() {
     let mut bench = Letters::with_policy(3, |_| ());
-    bench.ask(A, edit(Edited::Add('x'), Level::Quorum));
+    bench.ask(A, edit(add('x'), Level::Quorum));
     bench.run(|_| true);
-    bench.ask(A, edit(Edited::Remove('x'), Level::One));
+    bench.ask(A, edit(remove('x'), Level::One));
     bench.lose_all();
-    let again = bench.ask(A, edit(Edited::Remove('x'), Level::Quorum));
+    let again = bench.ask(A, edit(remove('x'), Level::Quorum));
     assert_eq!(bench.reply(again), None, "A alone knows");
     bench.run(|f| f.among(&[A, B]));
     assert!(bench.is_written(again));
@@ -212,22 +194,22 @@ fn a_removal_with_a_name_that_did_nothing_is_not_carried_out_by_its_retry() {
     for there in [None, Some('y')] {
         let mut bench = Letters::with_policy(3, |_| ());
         if let Some(letter) = there {
-            bench.ask(A, edit(Edited::Add(letter), Level::Quorum));
+            bench.ask(A, edit(add(letter), Level::Quorum));
         }
         bench.run(|_| true);
         for (name, level) in [(1, Level::One), (2, Level::Quorum)] {
             let name = OperationId::new(name);
-            let removal = edit(Edited::Remove('x'), level);
+            let removal = edit(remove('x'), level);
             let first = bench.ask(A, removal.clone().named(name));
             bench.run(|_| true);
             assert!(!answer(&bench, first).1);
-            bench.ask(C, edit(Edited::Add('x'), Level::Quorum));
+            bench.ask(C, edit(add('x'), Level::Quorum));
             bench.run(|_| true);
             let again = bench.ask(B, removal.retry_of(name));
             bench.run(|_| true);
             assert!(bench.is_written(again));
             assert!(letters(&bench, B).contains('x'), "at {level:?}");
-            bench.ask(C, edit(Edited::Remove('x'), Level::Quorum));
+            bench.ask(C, edit(remove('x'), Level::Quorum));
             bench.run(|_| true);
         }
     }

@@ -6,8 +6,11 @@ use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
 use crate::schedules::{A, B, C};
-use crate::support::{Bench, Flight};
+use crate::support::{Bench, Flight, Mode};
 
+/// A change of a set. Removing absent members does nothing.
+///
+/// The schedules share this type, because each `CausalWrite` compiles the protocol again.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Change {
     Add(Range<u32>),
@@ -20,6 +23,7 @@ impl CausalWrite for Change {
     fn apply(&self, set: &mut Edit<'_, Self::Store>) -> bool {
         match self.clone() {
             Self::Add(members) => set.extend(members),
+            Self::Remove(members) if !members.clone().any(|it| set.contains(&it)) => return false,
             Self::Remove(members) => members.for_each(|member| set.remove(&member)),
         }
         true
@@ -48,7 +52,7 @@ fn add(bench: &mut Sets, node: u32, member: u32) -> u64 {
 }
 
 fn filled(members: u32) -> Sets {
-    let mut bench: Sets = Bench::upgraded(3, |_| ());
+    let mut bench: Sets = Bench::durable(3, |_| ());
     write(&mut bench, A, Change::Add(0..members));
     bench.run(|_| true);
     bench
@@ -169,7 +173,7 @@ fn every_state_is_restored_from_stored_deltas() {
 
 #[test]
 fn write_beyond_the_size_limit_changes_nothing_in_place() {
-    let mut bench: Sets = Bench::upgraded(3, |config| {
+    let mut bench: Sets = Bench::durable(3, |config| {
         (config.max_value_bytes, config.max_cell_bytes) = (1_000, 3_200);
     });
     write(&mut bench, A, Change::Add(0..199));
@@ -185,7 +189,7 @@ fn write_beyond_the_size_limit_changes_nothing_in_place() {
 
 #[test]
 fn whole_values_are_sent_until_all_nodes_are_upgraded() {
-    let mut bench: Sets = Bench::with_policy(3, |_| ());
+    let mut bench: Sets = Bench::in_mode(Mode::BeforeUpgrade, 3, |_| ());
     write(&mut bench, A, Change::Add(0..500));
     add(&mut bench, A, 500);
     bench.get_at(A, "k", Level::Quorum);

@@ -1,10 +1,10 @@
 //! Expiry: deadline changes that race with writes, and replicas that have missed one.
 
-use replica::policies::expiring::{self, ExpiringValue, KeyStep, Operation};
+use replica::policies::expiring::{self, KeyStep, Operation};
 use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
 use replica::{ClockKind, Command, Level, Mode, Request};
 
-use crate::schedules::deltas::Change;
+use crate::collections::{RecordWrite, Records};
 use crate::schedules::{A, B, C};
 use crate::support::Bench;
 
@@ -12,7 +12,7 @@ const HOUR_MS: u64 = 3_600_000;
 
 fn cluster() -> Bench<Register> {
     let drift_bound_ms = 1_000;
-    Bench::upgraded(3, |config| {
+    Bench::durable(3, |config| {
         config.clock = ClockKind::Hybrid { drift_bound_ms }
     })
 }
@@ -122,18 +122,18 @@ fn deadline_change_waits_for_an_earlier_put_that_is_reissued() {
 
 #[test]
 fn write_through_a_replica_that_missed_an_extension_keeps_the_set() {
-    let add = |members| Operation::from(expiring::Step::Apply(Change::Add(members)));
+    let add = |member| Operation::from(expiring::Step::Apply(RecordWrite::Add(member)));
     let expire = |ms| {
         let step = KeyStep::Expire(expiring::Expiry::AfterMs(ms), expiring::Condition::Always);
         Operation::from(expiring::Step::Key(step)).into_command("k")
     };
     for late in [
-        Command::write("k".into(), add(5..6)),
-        Command::execute("k".into(), add(5..6), Mode::Blind),
+        Command::write("k".into(), add(1)),
+        Command::execute("k".into(), add(1), Mode::Blind),
     ] {
-        let mut bench: Bench<ExpiringValue<Change>> = Bench::upgraded(3, |_| ());
+        let mut bench: Bench<Records> = Bench::durable(3, |_| ());
         for (command, nodes) in [
-            (add(0..5).into_command("k"), &[A, B, C][..]),
+            (add(0).into_command("k"), &[A, B, C][..]),
             (expire(100), &[A, B, C]),
             (expire(HOUR_MS), &[A, B]),
         ] {
@@ -145,6 +145,6 @@ fn write_through_a_replica_that_missed_an_extension_keeps_the_set() {
         bench.ask(C, Request::new(late, Level::Quorum));
         bench.settle();
         let cell = bench.node(A).replica().map().get(&b"k"[..]);
-        assert_eq!(cell.map(|cell| cell.store.len()), Some(6));
+        assert_eq!(cell.map(|cell| cell.store.1.len()), Some(2));
     }
 }

@@ -4,10 +4,9 @@ use replica::{Level, NodeId};
 
 use super::{A, B, Bench, C};
 
-/// Returns replicas of which A hedges its reads and has found C to be the fastest.
+/// Returns replicas of which A has found C to be the fastest.
 fn hedging() -> Bench {
     let mut bench = Bench::new(3, |_| ());
-    bench.feed(A, |partition, _| partition.hedge_reads(true));
     bench.get(A, "k");
     assert_eq!(queried(&bench), [B, C], "the first read queries all");
     bench.run(|f| f.among(&[A, C]));

@@ -4,13 +4,14 @@
 mod campaign;
 
 use bytes::Bytes;
-use crdt::{Dot, Edit, EnableWinsFlag, ResettableCounter, Timestamp};
+use crdt::{Dot, Edit, ResettableCounter, Timestamp};
 use replica::{
     CausalValue, CausalWrite, ClockKind, Command, Config, Extent, Level, Message, OperationId,
     Outcome, Policy, Request, RequestError, SyncAnswer,
 };
 use serde::{Deserialize, Serialize};
 
+use crate::schedules::deltas::Change;
 use crate::schedules::{A, B, C};
 use crate::support::{Bench, put};
 
@@ -696,35 +697,16 @@ fn a_write_at_level_one_is_sent_on_if_it_is_an_event_and_only_then() {
     }
 }
 
-/// Enables a flag, unless it is.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-struct Enable;
-
-impl CausalWrite for Enable {
-    type Store = EnableWinsFlag;
-
-    fn apply(&self, flag: &mut Edit<'_, EnableWinsFlag>) -> bool {
-        let changes = !flag.is_enabled();
-        if changes {
-            flag.enable();
-        }
-        changes
-    }
-
-    fn size(&self) -> usize {
-        0
-    }
-}
-
 #[test]
 fn what_changes_nothing_is_an_event_only_under_a_name_or_for_others_to_confirm() {
-    let mut bench = Bench::<CausalValue<Enable>>::with_policy(3, |_| ());
-    let enable = |level| Request::new(Command::write(K.into(), Enable), level);
+    let mut bench = Bench::<CausalValue<Change>>::with_policy(3, |_| ());
+    let write = |change, level| Request::new(Command::write(K.into(), change), level);
+    let remove_absent = |level| write(Change::Remove(1..2), level);
     for (request, events) in [
-        (enable(Level::One), 1),
-        (enable(Level::One), 1),
-        (enable(Level::One).named(ONE), 2),
-        (enable(Level::Quorum), 3),
+        (write(Change::Add(0..1), Level::One), 1),
+        (remove_absent(Level::One), 1),
+        (remove_absent(Level::One).named(ONE), 2),
+        (remove_absent(Level::Quorum), 3),
     ] {
         bench.ask(A, request);
         assert_eq!(bench.node(A).replica().own_counter(), events);
