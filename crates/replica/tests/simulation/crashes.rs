@@ -167,11 +167,11 @@ fn lose_tail(world: &mut World, node: u32, commits: usize) {
 }
 
 /// Runs scripts, and says what happened in all of them together.
-fn run(tails: Tails) -> Tally {
+fn run(new_world: fn() -> World, tails: Tails) -> Tally {
     let total = RefCell::new(Tally::default());
     let mut runner = TestRunner::new(Cases::default());
     let result = runner.run(&scripts(tails), |script| {
-        let mut world = World::new();
+        let mut world = new_world();
         for (number, step) in script.iter().enumerate() {
             take(&mut world, number, step);
         }
@@ -192,7 +192,16 @@ fn run(tails: Tails) -> Tally {
 
 #[test]
 fn nothing_acknowledged_is_lost_over_clean_crashes_of_any_nodes_and_failed_commits() {
-    let tally = run(Tails::Kept);
+    check_clean_crashes(World::new);
+}
+
+#[test]
+fn cluster_before_the_upgrade_keeps_acknowledged_writes_over_clean_crashes_and_failed_commits() {
+    check_clean_crashes(World::before_upgrade);
+}
+
+fn check_clean_crashes(new_world: fn() -> World) {
+    let tally = run(new_world, Tails::Kept);
     let happened = [
         tally.acknowledged,
         tally.values_read,
@@ -204,14 +213,14 @@ fn nothing_acknowledged_is_lost_over_clean_crashes_of_any_nodes_and_failed_commi
 
 #[test]
 fn a_node_that_lost_a_tail_notices_at_the_first_contact_and_nothing_acknowledged_is_lost() {
-    let tally = run(Tails::Lost);
+    let tally = run(World::new, Tails::Lost);
     let happened = [tally.acknowledged, tally.lost_commits, tally.noticed];
     assert!(happened.iter().all(|count| *count > 0), "{tally:?}");
 }
 
 #[test]
 fn a_node_that_gives_up_its_identity_may_have_lost_any_tail_at_any_moment() {
-    let tally = run(Tails::KnownToBeLost);
+    let tally = run(World::new, Tails::KnownToBeLost);
     let happened = [
         tally.acknowledged,
         tally.values_read,

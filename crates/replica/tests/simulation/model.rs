@@ -7,6 +7,9 @@
 //! recovery and an exchange of what two nodes know are one step each, undisturbed; the simulator
 //! interleaves these.
 //!
+//! The nodes are upgraded and hedge their reads, unless a scenario says otherwise. The timer of a
+//! hedged read may fire at any moment.
+//!
 //! Small models are searched to their end, shortest runs first. The others are searched in part: once in
 //! depth, and once along random runs from a fixed seed. `REPLICA_MODEL_STATES` sets how large a part.
 
@@ -237,10 +240,9 @@ fn sessions_while_a_node_loses_its_data() {
     });
 }
 
-#[test]
-fn a_session_goes_on_at_a_node_that_starts_again_with_its_disk() {
+fn session_across_a_restart() -> Scenario {
     let level = Consistency::One;
-    always_holds(Scenario {
+    Scenario {
         nodes: 3,
         clients: vec![vec![put(0, 'x', level), get(0, level), put(0, 'y', level)]],
         sessions: true,
@@ -248,6 +250,33 @@ fn a_session_goes_on_at_a_node_that_starts_again_with_its_disk() {
             restarts: 1,
             ..Budget::default()
         },
+        ..Scenario::default()
+    }
+}
+
+#[test]
+fn a_session_goes_on_at_a_node_that_starts_again_with_its_disk() {
+    always_holds(session_across_a_restart());
+}
+
+#[test]
+fn session_before_the_upgrade_continues_at_a_restarted_node() {
+    always_holds(Scenario {
+        is_before_upgrade: true,
+        ..session_across_a_restart()
+    });
+}
+
+/// The first read finds the fastest replica, and the second read queries that replica first.
+#[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn hedged_read_returns_an_acknowledged_write() {
+    let level = Consistency::Quorum;
+    always_holds(Scenario {
+        nodes: 3,
+        clients: vec![vec![get(0, level), put(1, 'x', level), get(0, level)]],
+        linearizable: true,
+        must_hedge: true,
         ..Scenario::default()
     });
 }

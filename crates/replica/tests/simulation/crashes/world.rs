@@ -38,6 +38,8 @@ struct Flight {
 /// Three nodes, their disks, what is in flight, and what clients have seen.
 pub(crate) struct World {
     config: Config,
+    /// Whether the nodes are upgraded and hedge their reads.
+    is_as_shipped: bool,
     /// `None` while the node is down.
     nodes: BTreeMap<u32, Option<Partition>>,
     disks: BTreeMap<u32, FaultyStorage>,
@@ -51,13 +53,24 @@ pub(crate) struct World {
 }
 
 impl World {
+    /// Creates nodes that are upgraded and hedge their reads, as in the runtime and the server.
     pub(crate) fn new() -> Self {
+        Self::bootstrap(true)
+    }
+
+    /// Creates nodes that are not upgraded and do not hedge their reads.
+    pub(crate) fn before_upgrade() -> Self {
+        Self::bootstrap(false)
+    }
+
+    fn bootstrap(is_as_shipped: bool) -> Self {
         let mut config = Config::new(NodeId(1), NODES);
         config.durable = true;
         // What these scripts show is what a node notices by itself.
         config.restart_patience_ms = 0;
         let mut world = Self {
             config,
+            is_as_shipped,
             nodes: BTreeMap::new(),
             disks: BTreeMap::new(),
             bag: Vec::new(),
@@ -73,11 +86,20 @@ impl World {
             world.disks.insert(node, disk);
             let (config, random, now) = world.start(node);
             let partition = Partition::bootstrap(config, random, now).expect("it is valid");
-            world.nodes.insert(node, Some(partition));
-            world.release(node);
+            world.install(node, partition);
             world.disk(node).flush().expect("memory takes everything");
         }
         world
+    }
+
+    /// Connects a node that has just started, in the cluster's mode.
+    fn install(&mut self, node: u32, mut partition: Partition) {
+        if self.is_as_shipped {
+            partition.handle_upgraded();
+            partition.hedge_reads(true);
+        }
+        self.nodes.insert(node, Some(partition));
+        self.release(node);
     }
 
     fn start(&mut self, node: u32) -> (Config, u64, Now) {
@@ -329,9 +351,8 @@ impl World {
             Some(restored) => restored,
             None => Partition::recover(config, random, now).expect("it is valid"),
         };
-        self.nodes.insert(node, Some(partition));
         self.tally.restarts += 1;
-        self.release(node);
+        self.install(node, partition);
         Ok(())
     }
 

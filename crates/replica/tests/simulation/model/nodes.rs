@@ -115,6 +115,7 @@ struct Sent {
 #[derive(Debug)]
 pub(crate) struct Nodes {
     config: Config,
+    is_before_upgrade: bool,
     states: Vec<Known>,
     states_by_text: BTreeMap<u128, NodeState>,
     parcels: Vec<Sent>,
@@ -148,7 +149,7 @@ impl Live {
 }
 
 impl Nodes {
-    pub(crate) fn new(nodes: u32, durable: bool) -> Self {
+    pub(crate) fn new(nodes: u32, durable: bool, is_before_upgrade: bool) -> Self {
         let mut config = Config::new(NodeId(1), nodes);
         // Nothing is sent again by itself and nothing times out: what is lost stays lost.
         (config.resend_ms, config.request_timeout_ms) = (1 << 40, 1 << 40);
@@ -156,6 +157,7 @@ impl Nodes {
         (config.durable, config.restart_patience_ms) = (durable, 0);
         Self {
             config,
+            is_before_upgrade,
             states: Vec::new(),
             states_by_text: BTreeMap::new(),
             parcels: Vec::new(),
@@ -210,6 +212,12 @@ impl Nodes {
             | Message::WrittenBack { .. } => Some(*to),
             _ => None,
         }
+    }
+
+    /// Returns whether a message is the query of a read.
+    pub(crate) fn is_query(&self, parcel: Parcel) -> bool {
+        let Sent { envelope, .. } = &self.parcels[parcel as usize];
+        matches!(envelope.message, Message::Read { .. })
     }
 
     /// A message in a few words.
@@ -304,21 +312,30 @@ impl Nodes {
             _ => Partition::recover(config, random, now),
         };
         Live {
-            partition: partition.expect("a valid configuration"),
+            partition: self.in_mode(partition.expect("a valid configuration")),
             now,
             disk: MemoryStorage::default(),
             restarts: 0,
         }
     }
 
+    /// Puts a partition that has just started into the scenario's mode.
+    fn in_mode(&self, mut partition: Partition) -> Partition {
+        if !self.is_before_upgrade {
+            partition.handle_upgraded();
+            partition.hedge_reads(true);
+        }
+        partition
+    }
+
     /// Starts a node again with its disk. What it had not answered is forgotten.
-    fn restart(live: &mut Live) {
+    fn restart(&self, live: &mut Live) {
         live.restarts += 1;
         let config = live.partition.config().clone();
         let random = (u64::from(config.node.0) << 16 | live.restarts) << 40;
         let restored = Partition::restore(config, &live.disk, random, live.now);
         let restored = restored.expect("a valid disk");
-        live.partition = restored.expect("a disk that is not empty");
+        live.partition = self.in_mode(restored.expect("a disk that is not empty"));
     }
 
     fn replay(&self, state: NodeState) -> Live {
@@ -357,7 +374,7 @@ impl Nodes {
                 now.elapsed_ms = partition.deadline().expect("storage cannot fail");
                 partition.handle_timeout(*now);
             }
-            Input::Restarts => Self::restart(live),
+            Input::Restarts => self.restart(live),
         }
         let invariants = live.partition.replica().check_invariants();
         assert_eq!(invariants, Ok(()), "after {input:?}");

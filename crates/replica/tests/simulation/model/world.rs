@@ -43,6 +43,10 @@ pub(crate) struct Scenario {
     /// Whether the key must stay absent once a delete was acknowledged: nothing is written beside it or
     /// after.
     pub(crate) deletes_for_good: bool,
+    /// Whether the nodes run without the upgrade and without hedged reads.
+    pub(crate) is_before_upgrade: bool,
+    /// Whether the search must reach a hedged read that queries the remaining replicas.
+    pub(crate) must_hedge: bool,
     pub(crate) budget: Budget,
 }
 
@@ -66,6 +70,8 @@ pub(crate) struct WorldState {
     deleted: bool,
     /// Whether a node has forgotten a tombstone.
     has_purged: bool,
+    /// Whether a hedged read has queried the remaining replicas.
+    has_hedged: bool,
     /// What went wrong.
     pub(crate) wrong: Option<Wrong>,
 }
@@ -89,6 +95,8 @@ struct Client {
     waits: bool,
     /// Whether it will never be answered, and nothing more be asked.
     is_gone: bool,
+    /// Whether its operation has queried only some of the replicas.
+    may_hedge: bool,
     began_after_delete: bool,
     seen: Seen,
 }
@@ -98,6 +106,8 @@ struct Client {
 pub(crate) enum Action {
     /// A client asks.
     Asks(usize),
+    /// The timer of a client's hedged read fires.
+    Hedges(usize),
     /// A message arrives.
     Arrives(Parcel),
     /// A copy of a message arrives, and the message stays in flight.
@@ -117,7 +127,11 @@ pub(crate) enum Action {
 impl World {
     pub(crate) fn new(scenario: Scenario) -> Self {
         let are_durable = scenario.budget.restarts > 0;
-        let nodes = Mutex::new(Nodes::new(scenario.nodes as u32, are_durable));
+        let nodes = Mutex::new(Nodes::new(
+            scenario.nodes as u32,
+            are_durable,
+            scenario.is_before_upgrade,
+        ));
         Self { scenario, nodes }
     }
 
@@ -170,6 +184,7 @@ impl World {
         let Some(operation) = self.operation(state, client) else {
             return;
         };
+        state.clients[client].may_hedge = false;
         let (result, time, seen) = match answer {
             // It may still take effect: its author never knows.
             Answer::Failed => {
@@ -224,6 +239,18 @@ impl World {
         (this.waits, this.began_after_delete) = (true, deleted);
         let input = Input::Asks(client as u64, operation, this.seen);
         let sent = self.feed(state, operation.node, input);
+        let queries = sent.iter().filter(|p| self.nodes().is_query(**p)).count();
+        state.clients[client].may_hedge = (1..self.scenario.nodes - 1).contains(&queries);
+        state.network.extend(sent);
+    }
+
+    /// Fires the next timer of a client's coordinator. Messages other than queries are lost.
+    fn hedge(&self, state: &mut WorldState, client: usize) {
+        let operation = self.operation(state, client).expect("the client waits");
+        state.clients[client].may_hedge = false;
+        let mut sent = self.feed(state, operation.node, Input::Ticks);
+        sent.retain(|parcel| self.nodes().is_query(*parcel));
+        state.has_hedged |= !sent.is_empty();
         state.network.extend(sent);
     }
 
@@ -291,6 +318,7 @@ impl Model for World {
             done: 0,
             waits: false,
             is_gone: false,
+            may_hedge: false,
             began_after_delete: false,
             seen: NOTHING,
         };
@@ -304,6 +332,7 @@ impl Model for World {
             left: self.scenario.budget,
             deleted: false,
             has_purged: false,
+            has_hedged: false,
             wrong: None,
         }]
     }
@@ -318,6 +347,9 @@ impl Model for World {
             let next = self.operation(state, client);
             if !state.clients[client].waits && next.is_some_and(|o| is_up(o.node)) {
                 actions.push(Action::Asks(client));
+            }
+            if state.clients[client].may_hedge && next.is_some() {
+                actions.push(Action::Hedges(client));
             }
         }
         let mut parcels = state.network.clone();
@@ -355,6 +387,7 @@ impl Model for World {
         let mut state = last.clone();
         match action {
             Action::Asks(client) => self.ask(&mut state, client),
+            Action::Hedges(client) => self.hedge(&mut state, client),
             Action::Arrives(parcel) | Action::CopyArrives(parcel) => {
                 match action {
                     Action::CopyArrives(_) => state.left.copies -= 1,
@@ -421,6 +454,10 @@ impl Model for World {
         if self.scenario.budget.purges > 0 && self.scenario.budget.exchanges > 0 {
             let has_purged = |_: &Self, state: &WorldState| state.has_purged;
             properties.push(Property::sometimes("a tombstone is forgotten", has_purged));
+        }
+        if self.scenario.must_hedge {
+            let has_hedged = |_: &Self, state: &WorldState| state.has_hedged;
+            properties.push(Property::sometimes("a read is hedged", has_hedged));
         }
         properties
     }
