@@ -21,7 +21,7 @@
 use clap::Parser;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use replica::sim::{
-    Campaign, Feature, Report, Schedule, System, record_layout_seed, record_seed, shrink,
+    Campaign, Feature, Report, Schedule, Shipped, System, record_layout_seed, record_seed, shrink,
 };
 use std::fmt::Display;
 use std::io::{self, Write as _};
@@ -47,6 +47,10 @@ struct Options {
     /// them.
     #[arg(long)]
     layouts: bool,
+    /// Start the nodes as in a rolling upgrade from version 0.1.0. By default, they run as a new
+    /// cluster does: upgraded, with batched writes and hedged reads.
+    #[arg(long)]
+    legacy: bool,
     /// The range of seeds to run, as FROM..TO. TO is excluded.
     #[arg(long, default_value = "0..100", value_parser = parse_range)]
     seeds: std::ops::Range<u64>,
@@ -167,22 +171,24 @@ fn summarise(campaign: &Campaign, options: &Options, reports: &[Report], violati
 }
 
 fn record(seed: u64, campaign: &Campaign, options: &Options) -> (Report, Option<Schedule>) {
-    if options.layouts {
-        let (system, feature) = match (options.system, options.feature) {
-            (None, None) => workload_of(seed),
-            (_, feature) => (campaign.system, feature),
-        };
-        let campaign = Campaign {
-            system,
-            ..campaign.clone()
-        };
-        let (report, schedule) = record_layout_seed(seed, &campaign, feature);
-        return (report, Some(schedule));
-    }
-    let Some(feature) = options.feature else {
-        return record_seed(seed, campaign);
+    let (system, feature) = match (options.system, options.feature) {
+        (None, None) if options.layouts => workload_of(seed),
+        (_, feature) => (campaign.system, feature),
     };
-    let (report, schedule) = feature.record_seed(seed, campaign);
+    let campaign = Campaign {
+        system,
+        ..campaign.clone()
+    };
+    if !options.legacy {
+        let mut shipped = Shipped::new(campaign);
+        (shipped.feature, shipped.layouts) = (feature, options.layouts);
+        return shipped.record_seed(seed);
+    }
+    let (report, schedule) = match feature {
+        _ if options.layouts => record_layout_seed(seed, &campaign, feature),
+        Some(feature) => feature.record_seed(seed, &campaign),
+        None => return record_seed(seed, &campaign),
+    };
     (report, Some(schedule))
 }
 

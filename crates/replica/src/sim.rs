@@ -12,9 +12,12 @@
 //!   consistency level, and the replicas must converge within a time limit. Without this check, a
 //!   cluster that does nothing would pass.
 //!
-//! [`run_seed`] simulates a [`System`] on nodes that are not
-//! [upgraded](crate::Node::handle_upgraded). [`Feature`] simulates atomic operations, expiry, deltas
-//! and tables under the same faults. [`record_layout_seed`] adds layout changes to either.
+//! [`Shipped`] simulates a [`System`] or a [`Feature`], with or without layout changes, on nodes
+//! that run as they are deployed. [`Simulation::shipped`] gives you such nodes for a test of your own.
+//!
+//! The other entry points cover a rolling upgrade from version 0.1.0. The nodes of [`run_seed`] are
+//! not [upgraded](crate::Node::handle_upgraded). [`Feature::record_seed`] and
+//! [`record_layout_seed`] upgrade theirs at the start or during the run.
 //!
 //! ```
 //! use replica::sim::{Campaign, run_seed};
@@ -36,6 +39,7 @@ mod player;
 mod probes;
 mod report;
 mod schedule;
+mod shipped;
 mod shrink;
 mod simulation;
 mod swarm;
@@ -51,6 +55,7 @@ pub use oracle::{CausalOracle, LwwOracle, Oracle, RegisterOracle, Simulated};
 pub use probes::Probes;
 pub use report::{Course, DiskFaults, LayoutChanges, NamedWrites, Report};
 pub use schedule::{Edit, Schedule, Step};
+pub use shipped::Shipped;
 pub use shrink::shrink;
 pub use simulation::{Disk, Lag, Round, SimConfig, Simulation, Ticket};
 pub use system::System;

@@ -8,7 +8,7 @@ use super::player::Player;
 use super::report::{Course, DiskFaults, NamedWrites, Report};
 use super::schedule::{Schedule, Step};
 use super::simulation::{SimConfig, Simulation};
-use super::swarm::{act, bring_back, configure, draw};
+use super::swarm::{Faults, act, bring_back, configure, draw};
 use super::system::System;
 use super::workload::{
     Gossips, Linearizable, Majority, Operation, Sessions, Siblings, Timestamped, Workload,
@@ -72,6 +72,8 @@ impl Default for Campaign {
 ///
 /// The run builds a random cluster, applies random operations and faults, ends all faults, and then
 /// checks the store's guarantees. A panic during the run is reported as a violation.
+///
+/// The nodes are not upgraded. [`Shipped`](super::Shipped) runs them as they are deployed.
 pub fn run_seed(seed: u64, campaign: &Campaign) -> Report {
     record_seed(seed, campaign).0
 }
@@ -81,19 +83,31 @@ pub fn run_seed(seed: u64, campaign: &Campaign) -> Report {
 /// The schedule is `None` for a gossip run that only measures the spread of one write
 /// ([`Campaign::spread`]).
 pub fn record_seed(seed: u64, campaign: &Campaign) -> (Report, Option<Schedule>) {
+    record(seed, campaign, false)
+}
+
+/// Runs the clients of a store on a layout that does not change.
+pub(super) fn record(
+    seed: u64,
+    campaign: &Campaign,
+    is_shipped: bool,
+) -> (Report, Option<Schedule>) {
+    if campaign.system == System::Gossip && campaign.spread {
+        let mode = if is_shipped { "shipped, " } else { "" };
+        let (nodes, fanout) = (campaign.nodes.unwrap_or(GOSSIPING), campaign.fanout);
+        let setting = format!("{mode}{nodes} nodes, fanout {fanout}, one write");
+        let run = || spread(seed, campaign, &setting, is_shipped);
+        return (Report::of_run(seed, campaign.system, &setting, run), None);
+    }
+    let (mut drawn, actions) = (draw(seed, campaign), campaign.actions);
+    drawn.0.shipped = is_shipped;
     let (report, schedule) = match campaign.system {
-        System::Majority => run(seed, campaign, Majority::default()),
-        System::Timestamped => run(seed, campaign, Timestamped::default()),
-        System::Causal => run(seed, campaign, Sessions::default()),
-        System::Siblings => run(seed, campaign, Siblings::default()),
-        System::Gossip if campaign.spread => {
-            let report = Report::of_run(seed, campaign.system, "one write", || {
-                spread(seed, campaign)
-            });
-            return (report, None);
-        }
-        System::Gossip => run(seed, campaign, Gossips::default()),
-        System::Linearizable => run(seed, campaign, Linearizable::default()),
+        System::Majority => run(drawn, actions, Majority::default()),
+        System::Timestamped => run(drawn, actions, Timestamped::default()),
+        System::Causal => run(drawn, actions, Sessions::default()),
+        System::Siblings => run(drawn, actions, Siblings::default()),
+        System::Gossip => run(drawn, actions, Gossips::default()),
+        System::Linearizable => run(drawn, actions, Linearizable::default()),
     };
     (report, Some(schedule))
 }
@@ -102,14 +116,17 @@ pub fn record_seed(seed: u64, campaign: &Campaign) -> (Report, Option<Schedule>)
 pub(super) const GOSSIPING: u32 = 30;
 
 /// One write in a large cluster whose network loses messages throughout: how it spreads.
-fn spread(seed: u64, campaign: &Campaign) -> Report {
+fn spread(seed: u64, campaign: &Campaign, setting: &str, is_shipped: bool) -> Report {
     let mut config = Config::new(NodeId(1), campaign.nodes.unwrap_or(GOSSIPING));
     configure(&mut config, campaign, seed);
     config.max_log_events = 10_000;
     let nodes = config.nodes;
     let mut sim_config = SimConfig::new(config, seed);
     sim_config.checks_every_step = false;
-    let mut simulation = Simulation::<Lww>::new(sim_config);
+    let mut simulation = match is_shipped {
+        true => Simulation::<Lww>::shipped(sim_config),
+        false => Simulation::new(sim_config),
+    };
     simulation.network.loss = campaign.loss.unwrap_or(0.1);
     let mut workload = Gossips::default();
     // Nodes gossip at moments of their own, and the write comes at any of them.
@@ -128,7 +145,7 @@ fn spread(seed: u64, campaign: &Campaign) -> Report {
     }
     Report {
         seed,
-        setting: format!("{nodes} nodes, fanout {}, one write", campaign.fanout),
+        setting: setting.to_owned(),
         violations,
         counters: simulation.counters(),
         disk_faults: DiskFaults::default(),
@@ -151,14 +168,13 @@ fn spread(seed: u64, campaign: &Campaign) -> Report {
 }
 
 fn run<P: Simulated>(
-    seed: u64,
-    campaign: &Campaign,
+    (schedule, faults): (Schedule, Faults),
+    actions: usize,
     workload: impl Workload<P>,
 ) -> (Report, Schedule) {
-    let (schedule, faults) = draw(seed, campaign);
     let setting = format!("{}, {faults:?}", schedule.setting());
     Player::new(schedule, workload).play(&setting, |player| {
-        for action in 0..campaign.actions {
+        for action in 0..actions {
             act(player, &faults, action);
         }
         player.take(Step::Calm);

@@ -171,10 +171,10 @@ pub(super) fn run<P: Simulated>(
     let setting = format!("{}, {faults:?}", schedule.setting());
     let (nodes, interval_ms) = (schedule.node.nodes, schedule.node.sync_interval_ms);
     let has_leases = schedule.feature == Some(Feature::Expiry) && faults.has_partitions();
-    let has_layouts = schedule.layouts;
+    let (has_layouts, is_shipped) = (schedule.layouts, schedule.shipped);
     Player::new(schedule, workload).play(&setting, |player| {
         let rng = player.simulation.rng();
-        let is_gradual = rng.random_ratio(1, 3);
+        let is_gradual = rng.random_ratio(1, 3) && !is_shipped;
         // Bursts provoke races. Pauses order the operations, so that the history proves more.
         let pauses = [0.0, 0.1, 0.4][rng.random_range(0..3)];
         if !is_gradual {
@@ -187,7 +187,9 @@ pub(super) fn run<P: Simulated>(
             if has_layouts && is_gradual && action == actions / 5 {
                 player.take(Step::UpgradeAll);
             }
-            layouts::operate(player, &faults);
+            if has_layouts {
+                layouts::operate(player, &faults);
+            }
             let rng = player.simulation.rng();
             let (node, ms) = (
                 rng.random_range(1..=nodes),

@@ -52,12 +52,25 @@ pub fn record_layout_seed(
     campaign: &Campaign,
     feature: Option<Feature>,
 ) -> (Report, Schedule) {
-    let actions = campaign.actions;
+    record(seed, campaign, feature, false)
+}
+
+#[inline]
+pub(super) fn record(
+    seed: u64,
+    campaign: &Campaign,
+    feature: Option<Feature>,
+    is_shipped: bool,
+) -> (Report, Schedule) {
+    let drawn = match feature {
+        Some(feature) => feature.draw(seed, campaign),
+        None => draw(seed, campaign),
+    };
+    let (mut drawn, actions) = (with_layouts(drawn, campaign), campaign.actions);
+    drawn.0.shipped = is_shipped;
     if let Some(feature) = feature {
-        let drawn = with_layouts(feature.draw(seed, campaign), campaign);
         return feature.run(drawn, actions);
     }
-    let drawn = with_layouts(draw(seed, campaign), campaign);
     match campaign.system {
         System::Majority => run(drawn, actions, Majority::default()),
         System::Timestamped => run(drawn, actions, Timestamped::default()),

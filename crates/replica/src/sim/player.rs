@@ -121,7 +121,10 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         workload.set_up(&schedule);
         let mut config = SimConfig::new(schedule.node.clone(), schedule.seed);
         config.checks_every_step = schedule.node.replication_factor <= CHECKED_OWNERS;
-        let mut simulation = Simulation::create(config, schedule.layouts);
+        let mut simulation = match schedule.shipped {
+            true => Simulation::shipped(config),
+            false => Simulation::create(config, schedule.layouts),
+        };
         simulation.network = schedule.network.clone();
         Self {
             simulation,
@@ -384,7 +387,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         if config.gossip.is_some() {
             return true;
         }
-        if self.schedule.layouts {
+        if self.schedule.manages_layout() {
             return self.tolerates_loss(node);
         }
         let nodes = self.simulation.node_ids();
@@ -410,7 +413,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
     /// theirs.
     pub(super) fn may_fail(&self, node: NodeId) -> bool {
         let is_there = self.simulation.node(node).is_some();
-        let has_data = self.schedule.layouts || self.has_data(node);
+        let has_data = self.schedule.manages_layout() || self.has_data(node);
         let keeps_data = self.simulation.config().durable || !has_data;
         is_there && (keeps_data || self.may_lose_data(node))
     }
@@ -426,7 +429,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             return;
         }
         // In a run with layouts, `tolerates_loss` knows which partitions lack data.
-        let was_up = self.schedule.layouts || self.has_data(node);
+        let was_up = self.schedule.manages_layout() || self.has_data(node);
         if !self.simulation.config().durable {
             self.note_loss(node);
         }
@@ -450,7 +453,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             self.simulation.recover(node);
         } else if self.simulation.try_restart(node).is_err() {
             // The commit that failed was torn. Its data counted as lost since then.
-            if self.schedule.layouts && !self.has_lost_data(node) {
+            if self.schedule.manages_layout() && !self.has_lost_data(node) {
                 self.violation(&format!("{node} refuses a disk without a torn commit"));
             }
             self.disk_faults.torn_stores_refused += 1;

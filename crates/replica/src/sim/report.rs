@@ -172,8 +172,8 @@ pub struct Course {
     pub live_retries: u64,
     /// Counts of the events of layout changes.
     pub layouts: LayoutChanges,
-    /// Number of writes and acknowledgements that travelled in a batch with an earlier one. Only
-    /// upgraded nodes batch, and only in runs with a seed of 1,000,000 or more.
+    /// Number of writes and acknowledgements that travelled in a batch with an earlier one. Nodes
+    /// batch in the [shipped mode](super::Shipped), and once upgraded from seed 1,000,000 on.
     pub batched: u64,
 }
 
@@ -269,12 +269,13 @@ impl fmt::Display for Report {
             Some(feature) => format!("--feature {feature}"),
             None => format!("--system {}", self.system.letter()),
         };
-        let has_layouts = self.setting.split(", ").any(|part| part == "layouts");
-        let layouts = if has_layouts { " --layouts" } else { "" };
+        let has = |option| self.setting.split(", ").any(|part| part == option);
+        let layouts = if has("layouts") { " --layouts" } else { "" };
+        let mode = if has("shipped") { "" } else { "--legacy " };
         write!(
             f,
-            "  replay with: cargo run --release -p replica --example simulate -- {workload}{layouts} \
-             --seeds {}..{} (--shrink prints it as a small test)",
+            "  replay with: cargo run --release -p replica --example simulate -- \
+             {mode}{workload}{layouts} --seeds {}..{} (--shrink prints it as a small test)",
             self.seed,
             self.seed + 1
         )

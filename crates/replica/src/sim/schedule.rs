@@ -207,7 +207,7 @@ pub enum Step {
     UpgradeAll,
     /// A new machine starts without data, and forwards requests until a plan gives it partitions.
     ///
-    /// This step and all later ones are skipped unless [`Schedule::layouts`] is set.
+    /// This step and all later ones are skipped unless the nodes manage a layout.
     Boot(NodeId),
     /// A current or former member stops for good. Skipped if the cluster could not remove it
     /// afterwards.
@@ -288,6 +288,8 @@ pub struct Schedule {
     pub mixes: bool,
     /// Whether the nodes manage a [layout](crate::layout). `node` then describes layout 0.
     pub layouts: bool,
+    /// Whether the nodes run as in [`Simulation::shipped`](super::Simulation::shipped).
+    pub shipped: bool,
     /// The steps, each paired with the position in the random number stream at which the step
     /// starts.
     ///
@@ -308,6 +310,7 @@ impl Schedule {
             settle_ms: 120_000,
             mixes: false,
             layouts: false,
+            shipped: false,
             steps: Vec::new(),
         }
     }
@@ -322,6 +325,11 @@ impl Schedule {
             Some(feature) => feature.replay(self),
             None => player::replay(self),
         }
+    }
+
+    /// Returns whether the nodes manage a layout, even if no operator changes it.
+    pub(super) const fn manages_layout(&self) -> bool {
+        self.layouts || (self.shipped && self.node.gossip.is_none())
     }
 
     /// Returns whether the network is reliable, and only clients and operators act on upgraded nodes.
@@ -343,9 +351,10 @@ impl Schedule {
         let (config, network) = (&self.node, &self.network);
         let feature = self.feature.map(|feature| format!("{feature}, "));
         format!(
-            "{}{}{} nodes, K {}, W {}, R {}, P {}, {:?}, loss {}, duplication {}, latency {} ms, stragglers {}",
+            "{}{}{}{} nodes, K {}, W {}, R {}, P {}, {:?}, loss {}, duplication {}, latency {} ms, stragglers {}",
             feature.unwrap_or_default(),
             if self.layouts { "layouts, " } else { "" },
+            if self.shipped { "shipped, " } else { "" },
             config.nodes,
             config.replication_factor,
             config.write_quorum,

@@ -127,6 +127,7 @@ pub struct Simulation<P: Simulated = Lww> {
     /// Whether any node has been upgraded, and whether every node is upgraded when it starts.
     is_ever_upgraded: bool,
     starts_upgraded: bool,
+    is_shipped: bool,
 }
 
 /// The node that was asked, and what it has answered.
@@ -147,10 +148,28 @@ enum Queued<P: Simulated> {
 impl<P: Simulated> Simulation<P> {
     /// Creates a new cluster in which every node is up and empty.
     ///
+    /// The nodes have a fixed layout and are not [upgraded](Self::upgrade_all). To test what a
+    /// deployed cluster runs, use [`shipped`](Self::shipped).
+    ///
     /// # Panics
     /// Panics if the configuration is invalid.
     pub fn new(config: SimConfig) -> Self {
         Self::create(config, false)
+    }
+
+    /// Creates a new cluster whose nodes run as those of `replica-runtime` and `replicad` do.
+    ///
+    /// The nodes are [upgraded](Node::handle_upgraded), batch their writes and hedge their reads.
+    /// Unless they gossip, they also manage a [layout](crate::layout).
+    ///
+    /// # Panics
+    /// Panics if the configuration is invalid.
+    pub fn shipped(config: SimConfig) -> Self {
+        let has_layouts = config.node.gossip.is_none();
+        let mut simulation = Self::create(config, has_layouts);
+        simulation.is_shipped = true;
+        simulation.upgrade_all();
+        simulation
     }
 
     /// Creates a cluster whose nodes have a fixed layout, or manage one.
@@ -189,6 +208,7 @@ impl<P: Simulated> Simulation<P> {
             batched: 0,
             is_ever_upgraded: false,
             starts_upgraded: false,
+            is_shipped: false,
             config,
         };
         for node in (1..=nodes).map(NodeId) {

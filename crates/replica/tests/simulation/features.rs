@@ -1,6 +1,6 @@
 //! Atomic operations, expiry, deltas and tables under faults.
 
-use replica::sim::{Campaign, Feature, Probes, Report, Step};
+use replica::sim::{Campaign, Feature, Probes, Report, Shipped, Step};
 use std::ops::Range;
 
 fn run(feature: Feature, seed: u64) -> Report {
@@ -12,7 +12,10 @@ fn run(feature: Feature, seed: u64) -> Report {
 /// Checks that the seeds break no guarantee and prove something, and returns their probes.
 fn run_seeds(feature: Feature, seeds: Range<u64>) -> Probes {
     let (mut probes, mut succeeded, mut failed, mut unjudged) = (Probes::default(), 0, 0, 0);
-    for report in seeds.clone().map(|seed| run(feature, seed)) {
+    let mut shipped = Shipped::new(Campaign::default());
+    shipped.feature = Some(feature);
+    for (report, _) in seeds.clone().map(|seed| shipped.record_seed(seed)) {
+        assert!(report.violations.is_empty(), "{report}");
         probes.note(&report);
         (succeeded, failed) = (succeeded + report.succeeded.0, failed + report.refused);
         unjudged += report.unjudged;
@@ -35,6 +38,16 @@ fn many_seeds_of_every_feature_pass_and_take_its_paths() {
     for feature in Feature::ALL {
         let missing = run_seeds(*feature, 0..200).missing_of(*feature);
         assert!(missing.is_empty(), "{feature} has not reached {missing:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow without optimisation: tests/full runs it"]
+fn seeds_of_every_feature_pass_during_a_rolling_upgrade() {
+    for feature in Feature::ALL {
+        for seed in 0..60 {
+            run(*feature, seed);
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Layout changes under faults, with the clients of every store and feature.
 
 use replica::sim::{
-    Campaign, Feature, Probes, Report, Schedule, System, record_layout_seed, shrink,
+    Campaign, Feature, Probes, Report, Schedule, Shipped, System, record_layout_seed, shrink,
 };
 
 /// The clients of a store, or those of a feature.
@@ -28,9 +28,23 @@ fn run(workload: Workload, seed: u64) -> Report {
     record(workload, seed, Campaign::default().actions).0
 }
 
+fn run_shipped((system, feature): Workload, seed: u64, actions: usize) -> Report {
+    let mut shipped = Shipped::new(Campaign {
+        system,
+        actions,
+        ..Campaign::default()
+    });
+    (shipped.feature, shipped.layouts) = (feature, true);
+    let (report, _) = shipped.record_seed(seed);
+    assert!(report.violations.is_empty(), "{report}");
+    report
+}
+
 #[test]
 fn one_seed_of_every_workload_passes_and_partitions_switch_under_requests() {
-    let reports = workloads().zip(1..).map(|(w, seed)| record(w, seed, 80).0);
+    let reports = workloads()
+        .zip(1..)
+        .map(|(w, seed)| run_shipped(w, seed, 80));
     let switches = reports.map(|report| report.course.layouts.switches_with_requests);
     assert!(switches.sum::<u64>() > 0);
 }
@@ -44,7 +58,8 @@ fn many_seeds_of_every_workload_pass_and_take_the_paths_of_layout_changes() {
     let workloads: Vec<Workload> = workloads().collect();
     let each = seeds / workloads.len() as u64;
     for (workload, first) in workloads.into_iter().zip((0..).map(|n| n * each)) {
-        for report in (first..first + each).map(|seed| run(workload, seed)) {
+        for seed in first..first + each {
+            let report = run_shipped(workload, seed, Campaign::default().actions);
             probes.note(&report);
             (succeeded, failed) = (succeeded + report.succeeded.0, failed + report.refused);
         }
@@ -56,7 +71,7 @@ fn many_seeds_of_every_workload_pass_and_take_the_paths_of_layout_changes() {
 /// From this seed on, upgraded nodes batch writes and hedge reads.
 #[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
-fn seeds_with_batches_and_hedged_reads_pass_and_form_batches() {
+fn seeds_with_a_rolling_upgrade_pass_and_form_batches() {
     let seeds = (0..6).flat_map(|_| workloads()).zip(1_000_000..);
     let batched = seeds.map(|(workload, seed)| run(workload, seed).course.batched);
     assert!(batched.sum::<u64>() > 0);

@@ -1,7 +1,10 @@
 //! A fixed list of simulator seeds, and probes that show that the runs were not vacuous.
+//!
+//! Campaigns run in the shipped mode. A recorded or named seed keeps the mode that it was found in.
 
 use replica::sim::{
-    Campaign, Probes, Schedule, SimConfig, Simulation, Step, System, record_seed, run_seed, shrink,
+    Campaign, Probes, Report, Schedule, Shipped, SimConfig, Simulation, Step, System, record_seed,
+    run_seed, shrink,
 };
 use replica::storage::CommitFault;
 use replica::{Command, Config, NodeId};
@@ -13,6 +16,7 @@ mod found;
 mod layouts;
 mod model;
 mod printing;
+mod shipped;
 mod sloppy;
 mod traces;
 
@@ -20,6 +24,11 @@ mod traces;
 fn say(what: &str) {
     let mut out = std::io::stderr().lock();
     writeln!(out, "{what}").expect("standard error takes a line");
+}
+
+/// Runs a seed of a store in the shipped mode.
+fn record_shipped(seed: u64, campaign: &Campaign) -> (Report, Option<Schedule>) {
+    Shipped::new(campaign.clone()).record_seed(seed)
 }
 
 /// A campaign of runs as they were drawn before there were named writes, pauses, mixed levels and mishaps.
@@ -181,7 +190,7 @@ fn every_node_is_asked_at_every_level_after_the_faults() {
             actions: 20,
             ..Campaign::default()
         };
-        let report = run_seed(1, &campaign);
+        let report = record_shipped(1, &campaign).0;
         assert!(report.violations.is_empty(), "{report}");
         assert_eq!(report.course.live_requests, 5 * 2 * levels, "{system:?}");
     }
@@ -198,7 +207,7 @@ fn large_clusters_of_the_causal_and_the_gossip_store_pass() {
             nodes: Some(nodes),
             ..Campaign::default()
         };
-        let (report, schedule) = record_seed(3, &campaign);
+        let (report, schedule) = record_shipped(3, &campaign);
         assert!(report.violations.is_empty(), "{report}");
         let schedule = schedule.expect("a run of single steps");
         assert!(
@@ -213,7 +222,7 @@ fn large_clusters_of_the_causal_and_the_gossip_store_pass() {
 fn after_accepted_loss_the_nodes_agree_and_go_on() {
     for seed in 0..20 {
         let node = Config::new(NodeId(1), 3);
-        let mut simulation = Simulation::new(SimConfig::new(node, seed));
+        let mut simulation = Simulation::shipped(SimConfig::new(node, seed));
         let put = |value: &'static str| Command::put("k".into(), value.into());
         let ticket = simulation.request(NodeId(1 + (seed % 3) as u32), put("first"));
         assert!(simulation.wait(ticket).is_ok());
@@ -261,12 +270,12 @@ fn a_short_random_batch_of_every_system_passes() {
             ..Campaign::default()
         };
         for seed in first..first + BATCH {
-            let report = run_seed(seed, &campaign);
+            let report = record_shipped(seed, &campaign).0;
             assert!(
                 report.violations.is_empty(),
                 "REPLICA_SEED={first}: {report}"
             );
-            let again = run_seed(seed, &campaign).trace_hash;
+            let again = record_shipped(seed, &campaign).0.trace_hash;
             assert_eq!(report.trace_hash, again, "two runs differ: {report}");
         }
     }
@@ -280,7 +289,7 @@ fn a_seed_and_its_schedule_are_the_same_run() {
             ..Campaign::default()
         };
         for seed in 0..2 {
-            let (report, schedule) = record_seed(seed, &campaign);
+            let (report, schedule) = record_shipped(seed, &campaign);
             let schedule = schedule.expect("a run of single steps");
             let again = schedule.run();
             assert_eq!(again.trace_hash, report.trace_hash, "{report}");
@@ -333,7 +342,8 @@ fn a_run_that_panics_is_reported_with_its_seed_and_reduced() {
     };
     let (report, schedule) = record_seed(7, &campaign);
     assert_eq!(report.seed, 7);
-    let panics = |report: &replica::sim::Report| matches!(&report.violations[..], [only] if only.starts_with("a panic: "));
+    let panics =
+        |report: &Report| matches!(&report.violations[..], [only] if only.starts_with("a panic: "));
     assert!(panics(&report), "2 is no probability: {report}");
     let schedule = schedule.expect("a run of single steps");
     let small = shrink(&schedule, 200, panics).expect("it fails again");
@@ -341,7 +351,7 @@ fn a_run_that_panics_is_reported_with_its_seed_and_reduced() {
 }
 
 /// The oracle of this test alone: a store breaks if a read has to repair an owner and a node loses its data.
-fn is_broken(report: &replica::sim::Report) -> bool {
+fn is_broken(report: &Report) -> bool {
     report.counters.incarnations > 0 && report.counters.read_repairs > 0
 }
 

@@ -39,7 +39,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         self.simulation.run_for(network.longest_ms());
         may_go_on &= self.run_until(limit_ms, is_safe);
         self.follow_layout();
-        if may_go_on && (!self.schedule.layouts || self.tolerates_loss(node)) {
+        if may_go_on && (!self.schedule.manages_layout() || self.tolerates_loss(node)) {
             fault(self);
         }
         self.simulation.network = network;
@@ -57,7 +57,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             let Some(id) = own.incarnation() else {
                 return true;
             };
-            if self.schedule.layouts && state.owners(partition).len() == 1 {
+            if self.schedule.manages_layout() && state.owners(partition).len() == 1 {
                 return true;
             }
             let others = || self.others(node).filter(|(p, _)| *p == partition);

@@ -71,7 +71,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             ..self.simulation.config().clone()
         };
         let stored = |partition| Some(image.get(&partition)? as &dyn crate::Storage);
-        let restored = match self.schedule.layouts {
+        let restored = match self.schedule.manages_layout() {
             true if !self.is_layout_at_rest() => return false,
             true => open((config, Start::Restore), image, 0, crate::Now::default()),
             false => crate::Node::<P>::restore(config, stored, 0, crate::Now::default()),

@@ -110,6 +110,7 @@ fn option_lines(schedule: &Schedule) -> Vec<String> {
         lines.push(format!("schedule.feature = Some({path}::{feature:?});"));
     }
     lines.extend(schedule.layouts.then(|| "schedule.layouts = true;".into()));
+    lines.extend(schedule.shipped.then(|| "schedule.shipped = true;".into()));
     lines.extend(schedule.mixes.then(|| "schedule.mixes = true;".into()));
     lines
 }

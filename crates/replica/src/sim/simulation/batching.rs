@@ -8,13 +8,13 @@ use super::{Queued, Simulated, Simulation};
 use crate::protocol::message::{batch_kind, extend_batch};
 use crate::{MessageOf, NodeId, NodeMessage};
 
-/// The lowest seed at which upgraded nodes batch writes and hedge reads. Both change the timing of
-/// messages, which the lower seeds that are kept as regression tests depend on.
+/// The lowest seed at which upgraded nodes batch writes and hedge reads outside the shipped mode.
+/// Both change the timing of messages, on which the recorded seeds on either side depend.
 const FIRST_SEED: u64 = 1_000_000;
 
 impl<P: Simulated> Simulation<P> {
     pub(super) const fn batches_and_hedges(&self) -> bool {
-        self.is_ever_upgraded && self.config.seed >= FIRST_SEED
+        self.is_shipped || (self.is_ever_upgraded && self.config.seed >= FIRST_SEED)
     }
 
     /// Returns the number of messages that became part of an earlier message.

@@ -1,0 +1,63 @@
+//! Random runs of nodes as they are deployed.
+
+use super::campaign::{self, Campaign};
+use super::feature::Feature;
+use super::layouts;
+use super::report::Report;
+use super::schedule::Schedule;
+
+/// A campaign whose nodes run as those of `replica-runtime` and `replicad` do. See
+/// [`Simulation::shipped`](super::Simulation::shipped).
+///
+/// ```no_run
+/// use replica::sim::{Campaign, Feature, Shipped};
+///
+/// let mut shipped = Shipped::new(Campaign::default());
+/// shipped.feature = Some(Feature::Atomic);
+/// shipped.layouts = true;
+/// for seed in 0..1_000 {
+///     let (report, _schedule) = shipped.record_seed(seed);
+///     assert!(report.violations.is_empty(), "{report}");
+/// }
+/// ```
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct Shipped {
+    /// The store, and the settings that all runs share.
+    pub campaign: Campaign,
+    /// The feature to simulate. If set, it replaces the clients and the guarantees of the store.
+    pub feature: Option<Feature>,
+    /// Whether operators change the layout, as in [`record_layout_seed`](super::record_layout_seed).
+    pub layouts: bool,
+}
+
+impl Shipped {
+    /// Creates a campaign of [`Campaign::system`] without layout changes.
+    pub const fn new(campaign: Campaign) -> Self {
+        Self {
+            campaign,
+            feature: None,
+            layouts: false,
+        }
+    }
+
+    /// Runs the simulation that `seed` determines, and returns its report and its schedule.
+    ///
+    /// The schedule is `None` for a run that only measures the [spread](Campaign::spread) of a write.
+    ///
+    /// # Panics
+    /// Panics if `layouts` is set for the gossip store, which has no layout.
+    #[inline]
+    pub fn record_seed(&self, seed: u64) -> (Report, Option<Schedule>) {
+        let (report, schedule) = match self.feature {
+            feature if self.layouts => layouts::record(seed, &self.campaign, feature, true),
+            Some(feature) => {
+                let (mut schedule, faults) = feature.draw(seed, &self.campaign);
+                schedule.shipped = true;
+                feature.run((schedule, faults), self.campaign.actions)
+            }
+            None => return campaign::record(seed, &self.campaign, true),
+        };
+        (report, Some(schedule))
+    }
+}
