@@ -168,7 +168,7 @@
 //! });
 //! ```
 //!
-//! Run the target with `cargo +nightly fuzz run board -s none`.
+//! Run the target with `cargo fuzz run board -s none`. Without a sanitizer, stable Rust is enough.
 //!
 //! The repository has a larger example in `crates/crdt/tests/properties/law_kit.rs`. Its deliberate
 //! bug is found in the same three ways, and by the fuzz target

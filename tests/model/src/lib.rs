@@ -14,16 +14,20 @@
 
 mod check;
 mod copy;
+#[cfg(feature = "built-in-types")]
 mod fuzz;
 mod kind;
 mod own_type;
 mod script;
 mod settle;
+#[cfg(feature = "built-in-types")]
 pub mod subjects;
 mod world;
 
 pub use copy::copy_of;
+#[cfg(feature = "built-in-types")]
 pub use fuzz::{application, causal_decoded, causal_script, envelope, join_decoded};
+#[cfg(feature = "built-in-types")]
 pub use fuzz::{laws, map_script, plain_decoded, upkeep};
 pub use kind::{Content, Counters, Event, KEYS, Key, Kind, Lww, Mv, Sets, Value};
 pub use own_type::{GameResult, HighScores, Machine, own_type, own_type_planted};

@@ -1,4 +1,4 @@
-//! Replays the committed corpora of the fuzz targets through the same functions, without a nightly.
+//! Replays the committed corpora of the fuzz targets through the same functions.
 
 #[path = "../../../../fuzz/replay.rs"]
 mod replay;
