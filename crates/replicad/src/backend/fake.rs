@@ -56,6 +56,16 @@ fn send((to, answer, _share, allowance): Held) -> bool {
     }
 }
 
+/// The mode of the fake node's cluster.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum ClusterMode {
+    /// The mode of every new cluster: the node executes steps and reports to probes.
+    #[default]
+    Upgraded,
+    /// Node 3 runs an old version, so counters and sets use `commands::legacy`.
+    Legacy,
+}
+
 /// The node. It is one of three; the other two hold nothing.
 #[derive(Debug, Default)]
 pub(crate) struct Fake {
@@ -76,8 +86,8 @@ pub(crate) struct State {
     pub(crate) deadlines: BTreeMap<(Space, Bytes), u64>,
     /// Its clock, which only tests advance.
     pub(crate) unix_ms: u64,
-    /// Whether it executes steps and reports to probes. If not, node 3 is old.
-    pub(crate) is_upgraded: bool,
+    /// Whether its cluster is upgraded.
+    pub(crate) mode: ClusterMode,
     /// Every list of steps submitted.
     pub(crate) submitted_steps: Vec<StepRequest>,
     /// Concurrent values beside those in `values`.
@@ -194,6 +204,11 @@ impl Fake {
 }
 
 impl State {
+    /// Returns the number of requests submitted, including lists of steps.
+    pub(crate) fn request_count(&self) -> usize {
+        self.submitted.len() + self.submitted_steps.len()
+    }
+
     fn apply(&mut self, request: StoreRequest) -> Answer {
         let StoreRequest {
             key,
@@ -272,7 +287,7 @@ impl State {
 
     /// Returns the error of the next request, if that is the one that fails.
     fn next_failure(&mut self) -> Option<RequestError> {
-        let number = self.submitted.len() + self.submitted_steps.len();
+        let number = self.request_count();
         let failing = self.failing.take_if(|(failing, _)| *failing == number);
         failing.map(|(_, error)| error)
     }
@@ -286,7 +301,9 @@ impl State {
     }
 
     fn report_absence(&self, key: &Bytes, probe: Option<&RecordProbe>) {
-        if let Some(probe) = probe.filter(|_| self.is_upgraded && !self.kinds(key).has_record()) {
+        if let Some(probe) =
+            probe.filter(|_| self.mode == ClusterMode::Upgraded && !self.kinds(key).has_record())
+        {
             probe.report(Absence {
                 seen: self.seen.clone(),
                 stable: Arc::default(),

@@ -1,3 +1,8 @@
+//! Tests of the commands, in an upgraded cluster unless a test names [`Legacy`].
+//!
+//! A test that needs only replies runs on the real protocol, through [`Real`]. A test that
+//! inspects requests, holds answers back, or injects state or failures runs on [`Fake`].
+
 mod access;
 mod collections;
 mod conditions;
@@ -13,16 +18,18 @@ mod types;
 
 use super::*;
 use crate::backend::BoxFuture;
+use crate::backend::fake::ClusterMode::{self, Legacy, Upgraded};
 use crate::backend::fake::Fake;
 use crate::limits::Limits;
 use crate::model::store::{Operation, StoreRequest};
 use crdt::{Dot, ReplicaId, Timestamp};
 use replica::{Floor, NodeId, PartitionId, RequestError};
+use script::{Real, START_MS, real_and_legacy};
 use std::collections::BTreeSet;
 use std::task::{Context, Waker};
 
-struct Connection {
-    fake: Arc<Fake>,
+struct Connection<B: ?Sized = Fake> {
+    node: Arc<B>,
     session: Session,
 }
 
@@ -36,12 +43,15 @@ impl Connection {
     }
 
     fn guarded(limits: Limits, password: Option<Password>) -> Self {
-        let fake = Arc::new(Fake::new(limits));
-        let shared = Shared::new(Arc::clone(&fake) as Arc<dyn Backend>, password);
-        Self {
-            fake,
-            session: Session::new(Arc::new(shared), Queue::default()),
-        }
+        let fake = Fake::new(limits);
+        fake.state().unix_ms = START_MS;
+        Self::to(fake, password, ClientOptions::default())
+    }
+
+    fn in_mode(mode: ClusterMode) -> Self {
+        let connection = Self::new();
+        connection.node.state().mode = mode;
+        connection
     }
 
     fn filled(keys: usize) -> Self {
@@ -53,9 +63,20 @@ impl Connection {
     }
 
     fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
-        self.fake.state().values.insert(key.into(), value.into());
+        self.node.state().values.insert(key.into(), value.into());
     }
+}
 
+impl<B: Backend> Connection<B> {
+    fn to(node: B, password: Option<Password>, options: ClientOptions) -> Self {
+        let node = Arc::new(node);
+        let shared = Shared::new(Arc::clone(&node) as Arc<dyn Backend>, password);
+        let session = Session::new(Arc::new(shared.with_options(options)), Queue::default());
+        Self { node, session }
+    }
+}
+
+impl<B: ?Sized> Connection<B> {
     fn start(&mut self, line: &str) -> Started {
         let words: Vec<_> = line
             .split(' ')
@@ -64,7 +85,7 @@ impl Connection {
         start(&mut self.session, &words)
     }
 
-    /// The reply to a command that the fake answers at once.
+    /// The reply to a command that the node answers at once.
     fn run(&mut self, line: &str) -> Reply {
         let mut started = self.start(line);
         loop {
@@ -100,28 +121,29 @@ fn poll<T>(future: &mut BoxFuture<T>) -> Option<T> {
 }
 
 fn ready<T>(future: &mut BoxFuture<T>) -> T {
-    poll(future).expect("the fake answers at once")
+    poll(future).expect("the node answers at once")
 }
 
 #[test]
 fn values_are_written_read_and_deleted() {
-    let mut c = Connection::new();
-    c.expect("GET a", &Reply::Null);
-    c.expect("set a 1", &Reply::OK);
-    c.expect("GET a", &Reply::text("1"));
-    c.expect("MSET b 2 c 3", &Reply::OK);
-    c.expect(
-        "MGET c x a c",
-        &Reply::Array(vec![
-            Reply::text("3"),
-            Reply::Null,
-            Reply::text("1"),
-            Reply::text("3"),
-        ]),
-    );
-    c.expect("EXISTS a a x b", &Reply::Integer(3));
-    c.expect("DEL a a x", &Reply::Integer(1));
-    c.expect("EXISTS a", &Reply::Integer(0));
+    for mut c in real_and_legacy() {
+        c.expect("GET a", &Reply::Null);
+        c.expect("set a 1", &Reply::OK);
+        c.expect("GET a", &Reply::text("1"));
+        c.expect("MSET b 2 c 3", &Reply::OK);
+        c.expect(
+            "MGET c x a c",
+            &Reply::Array(vec![
+                Reply::text("3"),
+                Reply::Null,
+                Reply::text("1"),
+                Reply::text("3"),
+            ]),
+        );
+        c.expect("EXISTS a a x b", &Reply::Integer(3));
+        c.expect("DEL a a x", &Reply::Integer(1));
+        c.expect("EXISTS a", &Reply::Integer(0));
+    }
 }
 
 #[test]
@@ -133,22 +155,22 @@ fn answers_without_room_are_asked_for_again_at_their_turn_and_never_go_back_in_t
     ));
     let (old, new) = ("1".repeat(2_000), "2".repeat(2_000));
     c.put("k", old.clone());
-    c.fake.state().holding = true;
+    c.node.state().holding = true;
     let mut reads = ["GET k"; 3].map(|get| match c.start(get) {
         Started::Waiting(reply) => reply,
         _ => panic!("it is asked for"),
     });
-    assert!(c.fake.release() && c.fake.release());
+    assert!(c.node.release() && c.node.release());
     assert_eq!(ready(&mut reads[0]), Reply::text(old));
-    assert!(c.fake.release(), "there is room for this one");
-    c.fake.state().holding = false;
+    assert!(c.node.release(), "there is room for this one");
+    c.node.state().holding = false;
     c.put("k", new.clone());
     for read in &mut reads[1..] {
         assert_eq!(ready(read), Reply::text(new.clone()));
     }
-    assert_eq!(c.fake.state().submitted.len(), 5);
+    assert_eq!(c.request_count(), 5);
     c.expect("GET k", &Reply::text(new));
-    assert_eq!(c.fake.state().submitted.len(), 6, "answers wait again");
+    assert_eq!(c.request_count(), 6, "answers wait again");
 }
 
 #[test]
@@ -162,7 +184,7 @@ fn answers_are_asked_for_again_where_all_is_known_that_they_had_seen() {
         context: [Dot::new(ReplicaId(1), 5)].into_iter().collect(),
         time: Timestamp(7),
     };
-    c.fake.state().seen = seen.clone();
+    c.node.state().seen = seen.clone();
     let levels = [
         ("ONE", Level::One),
         ("QUORUM", Level::One),
@@ -171,10 +193,10 @@ fn answers_are_asked_for_again_where_all_is_known_that_they_had_seen() {
     ];
     for (asked, again) in levels {
         c.expect(&format!("R.LEVEL {asked}"), &Reply::OK);
-        c.fake.state().holding = true;
+        c.node.state().holding = true;
         let (first, second) = (c.start("GET k"), c.start("GET k"));
-        assert!(c.fake.release() && c.fake.release());
-        c.fake.state().holding = false;
+        assert!(c.node.release() && c.node.release());
+        c.node.state().holding = false;
         for started in [first, second] {
             let Started::Waiting(mut reply) = started else {
                 panic!("it is asked for")
@@ -183,48 +205,60 @@ fn answers_are_asked_for_again_where_all_is_known_that_they_had_seen() {
         }
         let expected = StoreRequest::new("k".into(), Operation::Get);
         let expected = expected.at(again).after(seen.clone());
-        assert_eq!(c.fake.state().submitted.last(), Some(&expected), "{asked}");
+        assert_eq!(c.node.state().submitted.last(), Some(&expected), "{asked}");
     }
 }
 
 #[test]
 fn absent_keys_are_deleted_too() {
-    let mut c = Connection::new();
-    c.expect("DEL a", &Reply::Integer(0));
-    let key = Bytes::from("a");
-    let expected = [Operation::Get, Operation::Look, Operation::delete()]
-        .map(|operation| StoreRequest::new(key.clone(), operation));
-    assert_eq!(c.fake.state().submitted, expected);
+    for (mode, operations) in [
+        (Upgraded, vec![Operation::Get, Operation::delete()]),
+        (
+            Legacy,
+            vec![Operation::Get, Operation::Look, Operation::delete()],
+        ),
+    ] {
+        let mut c = Connection::in_mode(mode);
+        c.expect("DEL a", &Reply::Integer(0));
+        let key = Bytes::from("a");
+        let expected = operations
+            .into_iter()
+            .map(|operation| StoreRequest::new(key.clone(), operation));
+        assert_eq!(c.node.state().submitted, expected.collect::<Vec<_>>());
+        assert!(c.node.state().submitted_steps.is_empty());
+    }
 }
 
 #[test]
 fn deletions_are_submitted_once_every_read_is_answered() {
-    let mut c = Connection::new();
-    c.put("a", "1");
-    c.fake.state().holding = true;
-    let Started::Held(mut held) = c.start("DEL a b") else {
-        panic!("DEL holds the pipeline")
-    };
-    assert!(poll(&mut held).is_none());
-    for _ in 0..3 {
-        assert!(c.fake.release());
+    for (mode, reads) in [(Upgraded, 2), (Legacy, 4)] {
+        let mut c = Connection::in_mode(mode);
+        c.put("a", "1");
+        c.node.state().holding = true;
+        let Started::Held(mut held) = c.start("DEL a b") else {
+            panic!("DEL holds the pipeline")
+        };
         assert!(poll(&mut held).is_none());
-        assert_eq!(c.fake.state().submitted.len(), 4, "two reads of each key");
+        for _ in 1..reads {
+            assert!(c.node.release());
+            assert!(poll(&mut held).is_none());
+            assert_eq!(c.request_count(), reads);
+        }
+        assert!(c.node.release());
+        let Some(Started::Waiting(mut reply)) = poll(&mut held) else {
+            panic!("the deletions are under way")
+        };
+        assert_eq!(c.request_count(), reads + 2);
+        while c.node.release() {}
+        assert_eq!(ready(&mut reply), Reply::Integer(1));
     }
-    assert!(c.fake.release());
-    let Some(Started::Waiting(mut reply)) = poll(&mut held) else {
-        panic!("the deletions are under way")
-    };
-    assert_eq!(c.fake.state().submitted.len(), 6);
-    while c.fake.release() {}
-    assert_eq!(ready(&mut reply), Reply::Integer(1));
 }
 
 #[test]
 fn a_failed_read_deletes_nothing() {
     let mut c = Connection::new();
     c.put("a", "1");
-    c.fake
+    c.node
         .state()
         .failures
         .insert(b'b', RequestError::NodeFailed(NodeId(1)));
@@ -235,28 +269,34 @@ fn a_failed_read_deletes_nothing() {
 
 #[test]
 fn several_keys_are_submitted_before_the_first_answer() {
-    for (line, submitted) in [("MGET a b c", 6), ("EXISTS a a", 4), ("MSET a 1 b 2", 2)] {
-        let mut c = Connection::new();
-        c.fake.state().holding = true;
-        assert!(matches!(c.start(line), Started::Waiting(_)));
-        assert_eq!(c.fake.state().submitted.len(), submitted, "{line}");
+    for (mode, reads) in [(Upgraded, 1), (Legacy, 2)] {
+        for (line, submitted) in [
+            ("MGET a b c", 3 * reads),
+            ("EXISTS a a", 2 * reads),
+            ("MSET a 1 b 2", 2),
+        ] {
+            let mut c = Connection::in_mode(mode);
+            c.node.state().holding = true;
+            assert!(matches!(c.start(line), Started::Waiting(_)));
+            assert_eq!(c.request_count(), submitted, "{line}");
+        }
     }
 }
 
 /// Of a key that is asked for something, and of all before it.
 const MANY: usize = 3 * ask::KEYS_AT_A_TIME;
 
-/// A command with very many keys, whose answers are held back, and how many requests each key makes.
-fn with_many_keys(name: &str) -> (Connection, Started, usize) {
+/// A command with very many keys, whose answers are held back.
+fn with_many_keys(name: &str) -> (Connection, Started) {
     let mut c = Connection::new();
-    c.fake.state().holding = true;
-    let (more, requests) = match name {
-        "MSET" => (" v", 1),
-        _ => ("", 2),
+    c.node.state().holding = true;
+    let more = match name {
+        "MSET" => " v",
+        _ => "",
     };
     let keys: String = (0..MANY).map(|key| format!(" k{key:05}{more}")).collect();
     let started = c.start(&format!("{name}{keys}"));
-    (c, started, requests)
+    (c, started)
 }
 
 #[test]
@@ -267,11 +307,11 @@ fn a_command_with_very_many_keys_asks_for_some_at_a_time() {
         ("MSET", Reply::OK),
         ("DEL", Reply::Integer(0)),
     ] {
-        let (c, mut started, requests) = with_many_keys(name);
+        let (c, mut started) = with_many_keys(name);
         assert!(matches!(started, Started::Held(_)), "{name} is overtaken");
-        let most = requests * (ask::KEYS_AT_A_TIME + 1);
+        let most = ask::KEYS_AT_A_TIME + 1;
         let answered = loop {
-            assert!(c.fake.state().held.len() <= most, "{name}");
+            assert!(c.node.state().held.len() <= most, "{name}");
             let polled = match &mut started {
                 Started::Ready(reply) => break reply.clone(),
                 Started::Waiting(reply) => poll(reply).map(Started::Ready),
@@ -280,7 +320,7 @@ fn a_command_with_very_many_keys_asks_for_some_at_a_time() {
             };
             match polled {
                 Some(next) => started = next,
-                None => assert!(c.fake.release(), "{name} waits for nothing"),
+                None => assert!(c.node.release(), "{name} waits for nothing"),
             }
         };
         assert_eq!(answered, reply, "{name}");
@@ -289,16 +329,16 @@ fn a_command_with_very_many_keys_asks_for_some_at_a_time() {
 
 #[test]
 fn what_is_sent_behind_very_many_writes_waits_for_the_last() {
-    let (c, started, _) = with_many_keys("MSET");
+    let (c, started) = with_many_keys("MSET");
     let Started::Held(mut rest) = started else {
         panic!("a read behind it would not see the last keys")
     };
-    c.fake
+    c.node
         .state()
         .failures
         .insert(b'k', RequestError::NodeFailed(NodeId(1)));
-    while poll(&mut rest).is_none() && c.fake.release() {}
-    let tried = c.fake.state().submitted.len();
+    while poll(&mut rest).is_none() && c.node.release() {}
+    let tried = c.request_count();
     assert!(tried < MANY, "the last keys are tried after a failure");
 }
 
@@ -310,7 +350,7 @@ fn mset_says_how_many_keys_were_written() {
         needed: 2,
         may_take_effect: true,
     };
-    c.fake.state().failures.insert(b'x', error);
+    c.node.state().failures.insert(b'x', error);
     assert_eq!(
         c.error("MSET a 1 x 2 b 3"),
         "UNCERTAIN no majority: 1 of the 2 needed nodes answered; the write may still take effect \
@@ -396,7 +436,7 @@ fn every_failure_has_a_code_of_its_own() {
             "the documentation lacks {word}"
         );
         let mut c = Connection::new();
-        c.fake.state().failures.insert(b'k', error);
+        c.node.state().failures.insert(b'k', error);
         for line in [
             "GET k", "SET k v", "DEL k", "MGET k", "EXISTS k", "MSET k v",
         ] {
@@ -409,25 +449,25 @@ fn every_failure_has_a_code_of_its_own() {
 #[test]
 fn a_node_without_a_cluster_says_how_one_begins() {
     let mut c = Connection::new();
-    c.fake.state().waits = true;
+    c.node.state().waits = true;
     for line in ["GET k", "SET k v", "SCAN 0", "DBSIZE", "R.EXPLAIN k"] {
         let expected = "LOADING node 1 does not belong to a cluster yet; to create a new \
                         cluster, start all nodes and run `replicad bootstrap`";
         let error = c.error(line);
         assert!(error.starts_with(expected), "{line}: {error}");
     }
-    assert!(c.fake.state().submitted.is_empty());
+    assert_eq!(c.request_count(), 0);
     c.expect("PING", &Reply::Simple("PONG"));
 }
 
 #[test]
 fn a_node_that_stops_is_reported() {
     let mut c = Connection::new();
-    c.fake.state().holding = true;
+    c.node.state().holding = true;
     let Started::Waiting(mut reply) = c.start("GET a") else {
         panic!("a read waits")
     };
-    c.fake.state().held.clear();
+    c.node.state().held.clear();
     let Reply::Error(message) = ready(&mut reply) else {
         panic!("the read fails")
     };
@@ -444,11 +484,6 @@ fn what_is_not_supported_is_refused_with_a_reason() {
         (
             "FOO a b",
             "ERR unknown command 'FOO', with args beginning with: 'a' 'b'",
-        ),
-        (
-            "set a 1 ex 10",
-            "ERR SET EX is not supported yet: this command needs every node to run a version \
-             later than 0.1.0; node 3 must be upgraded",
         ),
         (
             "SET a 1 FOO",
@@ -677,7 +712,7 @@ fn keys_there_for_the_whole_scan_are_returned_once_whatever_else_changes() {
         }
         // Also the very key at which the scan stands.
         if let Some(Reply::Bulk(last)) = items.last() {
-            c.fake.state().values.remove(last);
+            c.node.state().values.remove(last);
         }
         c.put(format!("a{round}"), "new");
         c.put(format!("z{round:04}"), "new");
@@ -916,12 +951,9 @@ fn new_and_reset_connections_use_the_configured_default_level() {
         ..Default::default()
     };
     let (_, options) = arguments.load_all().expect("valid settings");
-    let fake = Arc::new(Fake::default());
-    let shared = Shared::new(Arc::clone(&fake) as Arc<dyn Backend>, None).with_options(options);
-    let session = Session::new(Arc::new(shared), Queue::default());
-    let mut c = Connection { fake, session };
+    let mut c = Connection::to(Fake::default(), None, options);
     c.expect("SET k v", &Reply::OK);
-    assert_eq!(c.fake.state().submitted[0].level, Level::All);
+    assert_eq!(c.node.state().submitted[0].level, Level::All);
     c.expect("R.LEVEL ONE", &Reply::OK);
     c.run("RESET");
     c.expect("R.LEVEL", &Reply::Simple("ALL"));

@@ -7,7 +7,7 @@ use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
 use replica::{Command, Execution, Level, Mode, Policy, RequestError};
 use std::sync::Arc;
 
-use super::{State, Typed};
+use super::{ClusterMode, State, Typed};
 use crate::backpressure::share::Share;
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordWrite, Records};
 use crate::model::store::{
@@ -99,10 +99,12 @@ impl State {
     }
 
     pub(super) fn check_upgraded(&self) -> Result<(), NotUpgraded> {
-        self.is_upgraded.then_some(()).ok_or_else(|| NotUpgraded {
-            old: vec![replica::NodeId(3)],
-            unseen: Vec::new(),
-        })
+        (self.mode == ClusterMode::Upgraded)
+            .then_some(())
+            .ok_or_else(|| NotUpgraded {
+                old: vec![replica::NodeId(3)],
+                unseen: Vec::new(),
+            })
     }
 
     /// Removes the keys whose deadlines have passed.

@@ -50,7 +50,7 @@ fn nothing_is_done_for_a_client_without_the_password() {
             .starts_with("NOAUTH HELLO must be called")
     );
     assert_eq!(not_admitted(&c.session, &Refusal::Frame), auth::required());
-    assert!(c.fake.state().submitted.is_empty());
+    assert_eq!(c.request_count(), 0);
     assert_eq!(c.session.protocol(), Protocol::Resp2);
 }
 

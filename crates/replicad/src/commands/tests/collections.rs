@@ -50,7 +50,7 @@ fn a_scan_of_a_large_collection_returns_each_lasting_element_once() {
         ("SADD", "SREM", "SSCAN k CURSOR COUNT 200", ""),
         ("HSET", "HDEL", "HSCAN k CURSOR COUNT 200 NOVALUES", " v"),
     ] {
-        let mut c = Connection::upgraded();
+        let mut c = Real::replica();
         let all: String = (0..600).map(|n| format!(" m{n:03}{value}")).collect();
         c.script(&format!("{add} k{all} => 600"));
         let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
@@ -78,14 +78,14 @@ fn limits_on_collections_and_their_replies_are_named() {
         max_value_bytes: 8,
         ..Limits::default()
     };
-    let mut c = Connection::upgraded_with(limits, ClientOptions::default());
+    let mut c = Connection::with(limits);
     c.script(
         "HSET h a 12345678 b 12345678 => 2; HGETALL h => -ERR the reply is over the limit of 10
          HSET h a 123456789 => -ERR value of 9 bytes; SETEX k 1 123456789 => -ERR value of 9 bytes",
     );
     let (size, limit) = (11, 10);
     let error = RequestError::CellTooLarge { size, limit };
-    c.fake.state().failures.insert(b'h', error);
+    c.node.state().failures.insert(b'h', error);
     let error = c.error("HSET h c v");
     assert!(error.starts_with("ERR the set or hash would grow to 11 bytes, over the limit of 10"));
     assert!(error.contains("limits.peer_frame_bytes"), "{error}");
@@ -93,7 +93,7 @@ fn limits_on_collections_and_their_replies_are_named() {
 
 #[test]
 fn a_reply_without_budget_is_read_again_at_its_turn() {
-    let mut c = Connection::upgraded();
+    let mut c = Connection::new();
     let value = "v".repeat(2_000);
     c.script(&format!("HSET h f {value} => 1"));
     let unread = Unread::new(usize::MAX).of_connection();

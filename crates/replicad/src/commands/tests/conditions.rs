@@ -40,16 +40,12 @@ fn a_counter_is_a_string_to_conditional_writes() {
         ("GETDEL n => '5'; EXISTS n => 0", false),
         ("DELEX n IFEQ 5 => 1; EXISTS n => 0", false),
     ] {
-        let mut c = Connection::upgraded();
+        let mut c = Real::replica();
         c.script("INCRBY n 5 => 5; EXPIRE n 9 => 1");
         c.script(script);
-        let state = c.fake.state();
-        assert_eq!(
-            state.records.len(),
-            usize::from(stays_a_counter),
-            "{script}"
-        );
-        assert!(state.values.is_empty() || !stays_a_counter, "{script}");
+        let kinds = c.node.kinds(&"n".into());
+        assert_eq!(kinds.has_record(), stays_a_counter, "{script}");
+        assert!(!kinds.string || !stays_a_counter, "{script}");
     }
 }
 
@@ -90,12 +86,12 @@ fn conditional_writes_are_atomic_steps_at_level_one() {
         "GETDEL k",
         "GETDEL k",
     ];
-    let mut c = Connection::upgraded();
+    let mut c = Connection::new();
     c.script("R.LEVEL ONE => OK");
     for line in lines {
         c.forget_requests();
         c.run(line);
-        let last = c.fake.state().submitted_steps.pop();
+        let last = c.node.state().submitted_steps.pop();
         let Some(Steps::String(steps)) = last.map(|it| it.steps) else {
             panic!("{line} ends with steps on the string");
         };
@@ -107,7 +103,7 @@ fn conditional_writes_are_atomic_steps_at_level_one() {
 fn a_new_record_is_created_only_after_a_read_unless_the_level_is_one() {
     for line in ["INCR k", "SADD k a", "HSET k f v"] {
         for (level, first) in [("QUORUM", 2), ("ONE", 1)] {
-            let mut c = Connection::upgraded();
+            let mut c = Connection::new();
             c.script(&format!("R.LEVEL {level} => OK; {line} => 1"));
             assert_eq!(c.request_count(), first, "{line} at {level}");
             c.run(line);
@@ -118,34 +114,35 @@ fn a_new_record_is_created_only_after_a_read_unless_the_level_is_one() {
 
 #[test]
 fn an_increment_whose_string_expires_after_the_read_creates_a_counter() {
-    let mut c = Connection::upgraded();
+    let mut c = Connection::new();
     c.script("SET n 5 PX 1 => OK");
     let Started::Waiting(mut reply) = c.start("INCR n") else {
         panic!("a write waits")
     };
     c.advance(1);
     assert_eq!(ready(&mut reply), Reply::Integer(1));
-    let state = c.fake.state();
+    let state = c.node.state();
     assert!(state.values.is_empty() && state.records.len() == 1);
 }
 
 #[test]
 fn linearizable_increments_create_strings_and_refuse_counters() {
-    let mut c = Connection::upgraded();
+    let mut c = Real::replica();
     c.script(
         "INCR c => 1; HSET h f v => 1; R.LEVEL LINEARIZABLE => OK; INCR n => 1; INCR n => 2
          INCR c => -ERR level Linearizable; GETDEL c => -ERR level Linearizable
          HGET h f => -ERR level Linearizable; SADD s a => -ERR level Linearizable
          INCR h => -WRONGTYPE; SET c v NX => nil; EXPIRE h 9 => 1; TTL h => 9; DEL c => 1",
     );
-    assert_eq!(c.fake.state().values["n".as_bytes()], "2");
+    assert!(c.node.kinds(&"n".into()).string);
+    c.script("GET n => '2'");
 }
 
 #[test]
 fn stores_without_node_timestamps_explain_what_their_strings_lack() {
     for conflict in [ConflictPolicy::Caller, ConflictPolicy::Siblings] {
-        let mut c = Connection::upgraded();
-        c.fake.state().conflict = conflict;
+        let mut c = Connection::new();
+        c.node.state().conflict = conflict;
         c.put("k", "1");
         for line in [
             "SET x v NX",
@@ -176,8 +173,8 @@ fn stores_without_node_timestamps_explain_what_their_strings_lack() {
 fn a_miss_and_a_plain_write_take_one_request() {
     for forwards in [false, true] {
         for line in ["GET k", "EXISTS k", "SET k v"] {
-            let mut c = Connection::upgraded();
-            c.fake.state().forwards = forwards;
+            let mut c = Connection::new();
+            c.node.state().forwards = forwards;
             c.run(line);
             assert_eq!(c.request_count(), 1, "{line}");
         }
@@ -186,8 +183,8 @@ fn a_miss_and_a_plain_write_take_one_request() {
 
 #[test]
 fn a_local_read_at_level_one_finds_a_hash() {
-    let mut c = Connection::upgraded();
-    c.fake.state().reads_here = true;
+    let mut c = Connection::new();
+    c.node.state().reads_here = true;
     c.script("R.LEVEL ONE => OK; HSET h f v => 1; GET h => -WRONGTYPE");
     assert_eq!(c.request_count(), 1);
 }

@@ -7,17 +7,18 @@ const CREATIONS: [&str; 4] = ["SET k 1", "INCR k", "SADD k a", "HSET k f v"];
 
 #[test]
 fn every_type_expires_at_its_deadline_unless_it_is_persisted() {
-    for (creation, forwards) in CREATIONS.iter().flat_map(|it| [(it, false), (it, true)]) {
-        let mut c = Connection::upgraded();
-        c.fake.state().forwards = forwards;
+    for (creation, mut c) in CREATIONS
+        .iter()
+        .flat_map(|it| Real::both_kinds().map(|c| (it, c)))
+    {
         c.script("TTL k => -2; PEXPIRETIME k => -2; EXPIRE k 10 => 0; PERSIST k => 0");
         c.run(creation);
         c.script(
             "TTL k => -1; EXPIRETIME k => -1; PERSIST k => 0
-             EXPIRE k 10 => 1; TTL k => 10; PTTL k => 10000; EXPIRETIME k => 1010
+             EXPIRE k 10 => 1; TTL k => 10; PTTL k => 10000; EXPIRETIME k => 1700000010
              PERSIST k => 1; PTTL k => -1
-             EXPIREAT k 2000 => 1; PEXPIRETIME k => 2000000
-             PEXPIREAT k 1001499 => 1; TTL k => 1; PEXPIRE k 1500 => 1; TTL k => 2",
+             EXPIREAT k 1700001000 => 1; PEXPIRETIME k => 1700001000000
+             PEXPIREAT k 1700000001499 => 1; TTL k => 1; PEXPIRE k 1500 => 1; TTL k => 2",
         );
         c.advance(1_499);
         c.script("EXISTS k => 1; PTTL k => 1");
@@ -35,7 +36,7 @@ fn a_deadline_in_the_past_deletes_every_type() {
             "EXPIREAT k 1",
             "PEXPIREAT k -1",
         ] {
-            let mut c = Connection::upgraded();
+            let mut c = Real::replica();
             c.run(creation);
             c.script(&format!("{line} => 1; EXISTS k => 0"));
         }
@@ -45,7 +46,7 @@ fn a_deadline_in_the_past_deletes_every_type() {
 #[test]
 fn conditions_of_expire_treat_no_deadline_as_the_latest() {
     for creation in CREATIONS {
-        let mut c = Connection::upgraded();
+        let mut c = Real::replica();
         c.run(creation);
         c.script(
             "EXPIRE k 10 XX => 0; EXPIRE k 10 GT => 0; EXPIRE k 10 XX LT => 0; EXPIRE k 50 lt => 1
@@ -58,7 +59,7 @@ fn conditions_of_expire_treat_no_deadline_as_the_latest() {
 
 #[test]
 fn invalid_times_and_options_get_the_errors_of_redis_and_make_no_request() {
-    let mut c = Connection::upgraded();
+    let mut c = Connection::new();
     c.script(
         "EXPIRE k x => -ERR value is not an integer or out of range
          EXPIRE k x FOO => -ERR Unsupported option FOO
@@ -86,7 +87,8 @@ fn writes_of_strings_set_keep_or_clear_the_deadline() {
         "SET k 1 EX 1 EX 10 => OK; TTL k => 10; SET k 2 KEEPTTL => OK; INCR k => 3; TTL k => 10
          SET k v => OK; TTL k => -1; SET k v PX 50 => OK; PTTL k => 50
          GETSET k w => 'v'; TTL k => -1
-         SET k v EXAT 2000 => OK; TTL k => 1000; SET k v PXAT 1000001 => OK; PTTL k => 1
+         SET k v EXAT 1700001000 => OK; TTL k => 1000
+         SET k v PXAT 1700000000001 => OK; PTTL k => 1
          SET k v PXAT 9223372036854775807 => OK; EXPIRETIME k => 9223372036854776
          SETEX k 7 a => OK; TTL k => 7; PSETEX k 7 b => OK; GETEX k => 'b'; PTTL k => 7
          GETEX k EX 9 => 'b'; TTL k => 9; GETEX k PERSIST => 'b'; TTL k => -1
@@ -116,10 +118,10 @@ fn a_hidden_record_does_not_reappear_when_its_string_expires_or_is_deleted() {
         "DEL k",
     ];
     for (line, forwards) in lines.iter().flat_map(|it| [(it, false), (it, true)]) {
-        let mut c = Connection::upgraded();
+        let mut c = Connection::new();
         c.script("HSET k f v => 1");
         c.put("k", "v");
-        c.fake.state().forwards = forwards;
+        c.node.state().forwards = forwards;
         c.script("TYPE k => string; HGET k f => -WRONGTYPE");
         c.run(line);
         c.advance(1_000);
@@ -130,9 +132,9 @@ fn a_hidden_record_does_not_reappear_when_its_string_expires_or_is_deleted() {
 #[test]
 fn a_string_with_a_deadline_reads_the_record_unless_the_level_is_one() {
     for (level, requests) in [("QUORUM", 2), ("ONE", 1)] {
-        let mut c = Connection::upgraded();
+        let mut c = Connection::new();
         c.script(&format!("R.LEVEL {level} => OK"));
-        c.fake.state().holding = true;
+        c.node.state().holding = true;
         let _reply = c.start("SET k v EX 10");
         assert_eq!(c.request_count(), requests, "both are in the same round");
     }

@@ -7,7 +7,7 @@ use replica::{Floor, Level};
 
 fn store(conflict: ConflictPolicy) -> Connection {
     let c = Connection::new();
-    c.fake.state().conflict = conflict;
+    c.node.state().conflict = conflict;
     c
 }
 
@@ -19,7 +19,7 @@ fn seen(counter: u64) -> Floor {
 }
 
 /// The fields of the reply to R.GET.
-fn fields(c: &mut Connection, line: &str) -> (Vec<Reply>, Reply, String) {
+pub(super) fn fields<B>(c: &mut Connection<B>, line: &str) -> (Vec<Reply>, Reply, String) {
     let Reply::Map(fields) = c.run(line) else {
         panic!("{line} answers a map")
     };
@@ -36,8 +36,17 @@ fn fields(c: &mut Connection, line: &str) -> (Vec<Reply>, Reply, String) {
 }
 
 fn last(c: &Connection) -> StoreRequest {
-    let state = c.fake.state();
+    let state = c.node.state();
     state.submitted.last().expect("a request").clone()
+}
+
+/// Returns the floor of the latest read of a set.
+fn last_record_floor(c: &Connection) -> Floor {
+    if !c.node.is_upgraded() {
+        return last(c).floor;
+    }
+    let state = c.node.state();
+    state.submitted_steps.last().expect("steps").floor.clone()
 }
 
 #[test]
@@ -75,7 +84,7 @@ fn a_store_by_the_callers_time_names_the_command_that_brings_one() {
     c.expect("SADD s a", &Reply::Integer(1));
     c.expect("DEL s x", &Reply::Integer(1));
     assert!(
-        c.fake.state().records.is_empty(),
+        c.node.state().records.is_empty(),
         "types need no timestamps"
     );
 }
@@ -101,11 +110,11 @@ fn other_stores_take_no_timestamps() {
 fn siblings_are_shown_and_replaced_by_their_context() {
     let mut c = store(ConflictPolicy::Siblings);
     c.put("k", "a");
-    c.fake
+    c.node
         .state()
         .siblings
         .insert("k".into(), vec!["b".into(), "c".into()]);
-    c.fake.state().seen = seen(7);
+    c.node.state().seen = seen(7);
     for line in ["GET k", "MGET x k", "STRLEN k"] {
         let message = c.error(line);
         assert!(
@@ -133,7 +142,7 @@ fn siblings_are_shown_and_replaced_by_their_context() {
 #[test]
 fn a_write_by_time_comes_above_what_was_read() {
     let mut c = store(ConflictPolicy::Lamport);
-    c.fake.state().seen = seen(7);
+    c.node.state().seen = seen(7);
     let (_, _, context) = fields(&mut c, "R.GET k");
     c.expect(&format!("R.SET k d CONTEXT {context}"), &Reply::Integer(1));
     let floor = last(&c).floor;
@@ -155,100 +164,105 @@ fn a_context_is_what_a_read_of_its_key_has_answered() {
     ] {
         assert!(c.error(&line).starts_with("ERR "), "{line}");
     }
-    assert!(c.fake.state().values.is_empty());
+    assert!(c.node.state().values.is_empty());
 }
 
 #[test]
 fn a_level_is_chosen_for_the_connection_or_a_command() {
-    let mut c = Connection::new();
-    c.expect("R.LEVEL", &Reply::Simple("QUORUM"));
-    c.run("GET k");
-    assert_eq!(last(&c).level, Level::Quorum);
-    c.expect("R.LEVEL one", &Reply::OK);
-    for line in [
-        "GET k", "SET k v", "DEL k", "INCR n", "SADD s a", "SREM s a", "SCARD s", "TYPE k",
-    ] {
-        c.fake.state().submitted.clear();
-        c.run(line);
-        let state = c.fake.state();
-        assert!(
-            state.submitted.iter().all(|r| r.level == Level::One),
-            "{line}"
+    for mode in [Upgraded, Legacy] {
+        let mut c = Connection::in_mode(mode);
+        c.expect("R.LEVEL", &Reply::Simple("QUORUM"));
+        c.run("GET k");
+        assert_eq!(last(&c).level, Level::Quorum);
+        c.expect("R.LEVEL one", &Reply::OK);
+        for line in [
+            "GET k", "SET k v", "DEL k", "INCR n", "SADD s a", "SREM s a", "SCARD s", "TYPE k",
+        ] {
+            c.forget_requests();
+            c.run(line);
+            let state = c.node.state();
+            let steps = state.submitted_steps.iter().map(|r| r.level);
+            let mut levels = state.submitted.iter().map(|r| r.level).chain(steps);
+            assert!(levels.all(|level| level == Level::One), "{line}");
+        }
+        c.run("R.GET k LEVEL LINEARIZABLE TIMEOUT 250");
+        assert_eq!(
+            (last(&c).level, last(&c).timeout_ms),
+            (Level::Linearizable, Some(250))
         );
+        c.run("R.PUT k v LEVEL ALL");
+        assert_eq!(last(&c).level, Level::All);
+        c.run("R.DEL k");
+        assert_eq!(last(&c).level, Level::One);
+        assert_eq!(
+            c.error("R.LEVEL TWO"),
+            "ERR unknown consistency level; use ONE, QUORUM, ALL or LINEARIZABLE"
+        );
+        c.expect("RESET", &Reply::Simple("RESET"));
+        c.expect("R.LEVEL", &Reply::Simple("QUORUM"));
     }
-    c.run("R.GET k LEVEL LINEARIZABLE TIMEOUT 250");
-    assert_eq!(
-        (last(&c).level, last(&c).timeout_ms),
-        (Level::Linearizable, Some(250))
-    );
-    c.run("R.PUT k v LEVEL ALL");
-    assert_eq!(last(&c).level, Level::All);
-    c.run("R.DEL k");
-    assert_eq!(last(&c).level, Level::One);
-    assert_eq!(
-        c.error("R.LEVEL TWO"),
-        "ERR unknown consistency level; use ONE, QUORUM, ALL or LINEARIZABLE"
-    );
-    c.expect("RESET", &Reply::Simple("RESET"));
-    c.expect("R.LEVEL", &Reply::Simple("QUORUM"));
 }
 
 #[test]
 fn a_session_asks_for_what_it_has_seen() {
-    let mut c = Connection::new();
-    c.expect("R.SESSION", &Reply::Simple("OFF"));
-    c.fake.state().seen = seen(3);
-    c.run("SET k v");
-    c.expect("R.SESSION ON", &Reply::OK);
-    c.run("GET k");
-    assert!(last(&c).floor.is_bottom(), "a session begins with nothing");
-    c.run("SET k v");
-    c.fake.state().seen = seen(5);
-    c.run("GET k");
-    assert_eq!(last(&c).floor.context, seen(3).context);
-    c.run("GET k");
-    assert!(last(&c).floor.context.includes(&seen(5).context));
-    c.run("R.GET k");
-    assert!(last(&c).floor.context.includes(&seen(5).context));
-    c.run("SCARD k2");
-    assert!(
-        last(&c).floor.context.is_empty(),
-        "spaces do not share events"
-    );
-    c.expect("R.SESSION OFF", &Reply::OK);
-    c.run("GET k");
-    assert!(last(&c).floor.is_bottom());
+    for mode in [Upgraded, Legacy] {
+        let mut c = Connection::in_mode(mode);
+        c.expect("R.SESSION", &Reply::Simple("OFF"));
+        c.node.state().seen = seen(3);
+        c.run("SET k v");
+        c.expect("R.SESSION ON", &Reply::OK);
+        c.run("GET k");
+        assert!(last(&c).floor.is_bottom(), "a session begins with nothing");
+        c.run("SET k v");
+        c.node.state().seen = seen(5);
+        c.run("GET k");
+        assert_eq!(last(&c).floor.context, seen(3).context);
+        c.run("GET k");
+        assert!(last(&c).floor.context.includes(&seen(5).context));
+        c.run("R.GET k");
+        assert!(last(&c).floor.context.includes(&seen(5).context));
+        c.run("SCARD k2");
+        assert!(
+            last_record_floor(&c).context.is_empty(),
+            "spaces do not share events"
+        );
+        c.expect("R.SESSION OFF", &Reply::OK);
+        c.run("GET k");
+        assert!(last(&c).floor.is_bottom());
+    }
 }
 
 #[test]
 fn a_token_carries_a_session_to_another_connection() {
-    let mut first = Connection::new();
-    assert_eq!(
-        first.error("R.SESSION TOKEN"),
-        "ERR this connection has no session; start one with R.SESSION ON"
-    );
-    first.run("R.SESSION ON");
-    first.fake.state().seen = seen(9);
-    first.run("SET k v");
-    first.run("SADD s a");
-    let Reply::Bulk(token) = first.run("R.SESSION TOKEN") else {
-        panic!("a token")
-    };
-    let token = String::from_utf8(token.to_vec()).expect("text");
-    let mut second = Connection::new();
-    second.expect(&format!("R.SESSION TOKEN {token}"), &Reply::OK);
-    second.expect("R.SESSION", &Reply::Simple("ON"));
-    second.run("GET k");
-    assert_eq!(last(&second).floor.context, seen(9).context);
-    second.run("SMEMBERS s");
-    assert_eq!(last(&second).floor.context, seen(9).context);
-    for line in [
-        "R.SESSION TOKEN nonsense",
-        "R.SESSION TOKEN a.b",
-        "R.SESSION x",
-        "R.SESSION ON x",
-    ] {
-        assert!(second.error(line).starts_with("ERR "), "{line}");
+    for mode in [Upgraded, Legacy] {
+        let mut first = Connection::in_mode(mode);
+        assert_eq!(
+            first.error("R.SESSION TOKEN"),
+            "ERR this connection has no session; start one with R.SESSION ON"
+        );
+        first.run("R.SESSION ON");
+        first.node.state().seen = seen(9);
+        first.run("SET k v");
+        first.run("SADD s a");
+        let Reply::Bulk(token) = first.run("R.SESSION TOKEN") else {
+            panic!("a token")
+        };
+        let token = String::from_utf8(token.to_vec()).expect("text");
+        let mut second = Connection::in_mode(mode);
+        second.expect(&format!("R.SESSION TOKEN {token}"), &Reply::OK);
+        second.expect("R.SESSION", &Reply::Simple("ON"));
+        second.run("GET k");
+        assert_eq!(last(&second).floor.context, seen(9).context);
+        second.run("SMEMBERS s");
+        assert_eq!(last_record_floor(&second).context, seen(9).context);
+        for line in [
+            "R.SESSION TOKEN nonsense",
+            "R.SESSION TOKEN a.b",
+            "R.SESSION x",
+            "R.SESSION ON x",
+        ] {
+            assert!(second.error(line).starts_with("ERR "), "{line}");
+        }
     }
 }
 
@@ -259,15 +273,15 @@ fn the_token_has_the_commands_that_were_sent_before_it() {
     let Reply::Bulk(empty) = c.run("R.SESSION TOKEN") else {
         panic!("a token")
     };
-    c.fake.state().seen = seen(9);
-    c.fake.state().holding = true;
+    c.node.state().seen = seen(9);
+    c.node.state().holding = true;
     let Started::Waiting(mut write) = c.start("SET k v") else {
         panic!("a write waits")
     };
     let Started::Waiting(mut token) = c.start("R.SESSION TOKEN") else {
         panic!("the token waits for the write")
     };
-    assert!(c.fake.release());
+    assert!(c.node.release());
     // As the connection does: in order.
     assert_eq!(ready(&mut write), Reply::OK);
     let Reply::Bulk(token) = ready(&mut token) else {
@@ -282,14 +296,14 @@ fn a_session_that_has_seen_too_much_says_so_before_it_does_anything() {
     c.run("R.SESSION ON");
     // Every other event: a range for each.
     let dots = (0..20_000).map(|n| Dot::new(ReplicaId(1), 2 * n + 1));
-    c.fake.state().seen.context = dots.collect();
+    c.node.state().seen.context = dots.collect();
     c.run("GET k");
-    c.fake.state().submitted.clear();
+    c.forget_requests();
     for line in ["GET k", "SET k v", "DEL k", "INCR n", "R.PUT k v"] {
         assert!(c.error(line).starts_with("SESSIONFULL "), "{line}");
     }
-    assert!(c.fake.state().submitted.is_empty());
-    c.fake.state().seen = seen(1);
+    assert_eq!(c.request_count(), 0);
+    c.node.state().seen = seen(1);
     c.run("R.SESSION ON");
     c.expect("GET k", &Reply::Null);
 }
@@ -309,7 +323,7 @@ fn a_value_that_is_put_replaces_another_type() {
     let mut c = Connection::new();
     c.run("SADD k a");
     c.expect("R.PUT k v", &Reply::Integer(1));
-    assert!(c.fake.state().records.is_empty());
+    assert!(c.node.state().records.is_empty());
     c.expect("GET k", &Reply::text("v"));
 }
 

@@ -8,7 +8,7 @@ const EACH_TYPE: &str = "SET t v => OK; INCR n => 1; SADD s a => 1; HSET h f v =
 
 #[test]
 fn keys_and_scan_list_every_type() {
-    let mut c = Connection::upgraded();
+    let mut c = Real::replica();
     c.script(EACH_TYPE);
     c.script(
         "KEYS * => ['h' 'n' 's' 't']; KEYS [nt] => ['n' 't']; KEYS x* => []
@@ -22,7 +22,7 @@ fn keys_over_the_limit_fail_and_recommend_scan() {
         max_reply_bytes: 5 * 1_500,
         ..Limits::default()
     };
-    let mut c = Connection::upgraded_with(limits, ClientOptions::default());
+    let mut c = Connection::with(limits);
     for key in 0..1_501 {
         c.put(format!("k{key:04}"), "v");
     }
@@ -38,7 +38,7 @@ fn keys_over_the_limit_fail_and_recommend_scan() {
 #[test]
 fn flush_deletes_every_type_on_every_page() {
     for line in ["FLUSHDB", "FLUSHDB async", "FLUSHALL SYNC"] {
-        let mut c = Connection::upgraded();
+        let mut c = Connection::new();
         c.script(EACH_TYPE);
         for key in 0..1_100 {
             c.put(format!("k{key:04}"), "v");
@@ -53,13 +53,13 @@ fn flush_and_keys_are_refused_where_they_are_forbidden_or_would_be_incomplete() 
         allow_flush: false,
         ..ClientOptions::default()
     };
-    let mut c = Connection::upgraded_with(Limits::default(), options);
+    let mut c = Real::replica_with(Limits::default(), options);
     c.script("FLUSHALL => -ERR FLUSHALL is not allowed, because limits.allow_flush is false");
-    let mut c = Connection::upgraded();
+    let mut c = Connection::new();
     c.script("SET k v => OK; FLUSHDB x => -ERR syntax error; FLUSHDB SYNC SYNC => -ERR syntax");
-    c.fake.state().conflict = ConflictPolicy::Caller;
+    c.node.state().conflict = ConflictPolicy::Caller;
     c.script("FLUSHDB => -ERR FLUSHDB cannot delete strings");
-    c.fake.state().forwards = true;
+    c.node.state().forwards = true;
     c.script(
         "FLUSHDB => -ERR FLUSHDB needs a node that stores every key
          KEYS * => -ERR KEYS needs a node that stores every key; GET k => 'v'

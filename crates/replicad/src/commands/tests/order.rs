@@ -5,10 +5,10 @@ use crate::model::store::Space;
 
 /// Starts `first` with its replies held back, and returns whether `second` starts beside it.
 fn overlaps(first: &str, second: &str, forwards: bool) -> bool {
-    let mut c = Connection::upgraded();
+    let mut c = Connection::new();
     c.script("HSET h f v => 1; SADD s a => 1; SET t 1 => OK");
-    c.fake.state().forwards = forwards;
-    c.fake.state().holding = true;
+    c.node.state().forwards = forwards;
+    c.node.state().holding = true;
     let Started::Waiting(mut earlier) = c.start(first) else {
         panic!("{first} does not hold the connection");
     };
@@ -17,8 +17,8 @@ fn overlaps(first: &str, second: &str, forwards: bool) -> bool {
         return true;
     };
     assert!(poll(&mut later).is_none() && c.request_count() == requests);
-    c.fake.state().holding = false;
-    while c.fake.release() {}
+    c.node.state().holding = false;
+    while c.node.release() {}
     ready(&mut earlier);
     assert!(poll(&mut later).is_some(), "{second} continues");
     false
@@ -72,7 +72,7 @@ fn a_command_waits_for_an_earlier_one_that_it_could_overtake() {
 
 #[test]
 fn steps_and_probes_carry_and_extend_the_session() {
-    let mut c = Connection::upgraded();
+    let mut c = Connection::new();
     let seen = Floor {
         context: [Dot::new(ReplicaId(1), 5)].into_iter().collect(),
         time: Timestamp(7),
@@ -82,12 +82,12 @@ fn steps_and_probes_carry_and_extend_the_session() {
         ("HSET h f v", "HGET h f", Space::Types),
         ("GET absent", "HGET h f", Space::Types),
     ] {
-        c.fake.state().seen = seen.clone();
+        c.node.state().seen = seen.clone();
         c.script("R.SESSION ON => OK");
         c.run(first);
         c.forget_requests();
         c.run(second);
-        let request = c.fake.state().submitted_steps.remove(0);
+        let request = c.node.state().submitted_steps.remove(0);
         assert_eq!(request.steps.space(), space);
         assert_eq!(request.floor.context, seen.context, "{first}");
     }
@@ -95,7 +95,7 @@ fn steps_and_probes_carry_and_extend_the_session() {
 
 #[test]
 fn removals_do_not_start_early_as_steps_or_inside_a_transaction() {
-    let mut c = Connection::upgraded();
+    let mut c = Connection::new();
     c.script("PING => PONG");
     let accepts = |c: &Connection, words: [&'static str; 3]| {
         Lookahead::<()>::default().accepts(&c.session, &words.map(Bytes::from))
@@ -107,8 +107,8 @@ fn removals_do_not_start_early_as_steps_or_inside_a_transaction() {
 
 #[tokio::test]
 async fn a_write_follows_its_read_without_waiting_for_earlier_replies() {
-    let mut c = Connection::upgraded();
+    let mut c = Connection::new();
     let _unpolled = [c.start("INCR a"), c.start("INCR b")];
     c.session.under_way.idle().await;
-    assert_eq!(c.fake.state().records.len(), 2);
+    assert_eq!(c.node.state().records.len(), 2);
 }

@@ -4,9 +4,9 @@ use super::*;
 use crate::backend::Impairment;
 
 #[test]
-fn no_command_of_a_transaction_runs_however_the_transaction_ends() {
+fn before_the_upgrade_no_command_of_a_transaction_runs_however_the_transaction_ends() {
     for end in ["EXEC", "DISCARD", "RESET"] {
-        let mut c = Connection::new();
+        let mut c = Connection::in_mode(Legacy);
         c.expect("MULTI", &Reply::OK);
         for line in ["DECRBY n 10", "SET k v", "GET k", "R.LEVEL ONE", "MULTI"] {
             let error = c.error(line);
@@ -16,7 +16,7 @@ fn no_command_of_a_transaction_runs_however_the_transaction_ends() {
             Reply::Error(error) => assert!(end == "EXEC" && error.starts_with("EXECABORT ")),
             reply => assert_ne!(end, "EXEC", "{reply:?}"),
         }
-        assert!(c.fake.state().submitted.is_empty(), "{end}");
+        assert_eq!(c.request_count(), 0, "{end}");
         c.expect("R.LEVEL", &Reply::Simple("QUORUM"));
         c.expect("SET k v", &Reply::OK);
         assert_eq!(c.error("EXEC"), "ERR EXEC without MULTI");
@@ -32,7 +32,7 @@ fn data_commands_are_rejected_after_a_failed_select_until_database_0_is_selected
         for line in ["SET k v", "GET k", "DEL k", "R.PUT k v", "SCAN 0", "DBSIZE"] {
             assert!(c.error(line).contains("SELECT 0"), "{line}");
         }
-        assert!(c.fake.state().submitted.is_empty());
+        assert_eq!(c.request_count(), 0);
         c.expect("PING", &Reply::Simple("PONG"));
         c.run(remedy);
         c.expect("SET k v", &Reply::OK);
@@ -45,12 +45,12 @@ fn a_node_that_forwards_deletes_a_key_over_the_limit_only_if_the_key_exists() {
         max_key_bytes: 3,
         ..Limits::default()
     });
-    c.fake.state().forwards = true;
+    c.node.state().forwards = true;
     c.put("stored", "v");
     c.expect("GET stored", &Reply::text("v"));
     c.expect("DEL stored absent", &Reply::Integer(1));
     assert!(c.error("R.DEL absent").contains("over the limit"));
-    let state = c.fake.state();
+    let state = c.node.state();
     let writes = state.submitted.iter().filter(|r| r.operation.is_write());
     assert_eq!(writes.map(|r| &r.key).collect::<Vec<_>>(), ["stored"]);
 }
@@ -62,17 +62,22 @@ fn ping_fails_on_a_node_that_has_failed_or_rejects_writes() {
         (Impairment::DiskFull, "NOROOM "),
         (Impairment::ClockAhead, "CLOCKAHEAD "),
     ] {
-        c.fake.state().impairments = vec![impairment];
+        c.node.state().impairments = vec![impairment];
         assert!(c.error("PING").starts_with(code), "{impairment:?}");
     }
-    c.fake.state().failed.push(NodeId(1));
+    c.node.state().failed.push(NodeId(1));
     assert!(c.error("PING").starts_with("NODEFAILED "));
     c.expect("ECHO alive", &Reply::text("alive"));
 }
 
 #[test]
 fn commands_with_steps_name_the_old_node_until_the_cluster_is_upgraded() {
-    let mut c = Connection::new();
+    let mut c = Connection::in_mode(Legacy);
+    assert_eq!(
+        c.error("set a 1 ex 10"),
+        "ERR SET EX is not supported yet: this command needs every node to run a version \
+         later than 0.1.0; node 3 must be upgraded"
+    );
     let lines = [
         "HSET h f 1",
         "TTL k",
@@ -86,8 +91,8 @@ fn commands_with_steps_name_the_old_node_until_the_cluster_is_upgraded() {
         assert!(error.ends_with("node 3 must be upgraded"), "{error}");
     }
     c.script("SADD s a => 1; INCR n => 1; SET t 1 => OK; INCR t => -WRONGTYPE");
-    assert!(c.fake.state().submitted_steps.is_empty());
-    c.fake.state().is_upgraded = true;
+    assert!(c.node.state().submitted_steps.is_empty());
+    c.node.state().mode = Upgraded;
     c.script("SADD s a b => 1; INCR n => 2; INCR t => 2");
     for line in lines {
         assert!(!matches!(c.run(line), Reply::Error(_)), "{line}");

@@ -104,27 +104,32 @@ fn node_errors(may_take_effect: bool) -> Vec<(RequestError, &'static str)> {
     ]
 }
 
+/// Gives the `CONTEXT` option of a command its value.
+fn with_context(line: &str) -> String {
+    let context = context_text(b"k", &Floor::default());
+    line.replace("CONTEXT", &format!("CONTEXT {context}"))
+}
+
 /// Runs a command whose request number `failing` fails. Returns the reply and the requests.
 fn run_failing(
     line: &str,
     forwards: bool,
     (failing, error): (usize, &RequestError),
 ) -> (Reply, Vec<StoreRequest>) {
-    let mut c = Connection::new();
+    let mut c = Connection::in_mode(Legacy);
     c.run("SADD s a");
-    let mut state = c.fake.state();
+    let mut state = c.node.state();
     state.submitted.clear();
     state.forwards = forwards;
     state.failing = Some((failing, error.clone()));
     drop(state);
-    let context = context_text(b"k", &Floor::default());
-    let reply = c.run(&line.replace("CONTEXT", &format!("CONTEXT {context}")));
-    let requests = c.fake.state().submitted.clone();
+    let reply = c.run(&with_context(line));
+    let requests = c.node.state().submitted.clone();
     (reply, requests)
 }
 
 #[test]
-fn a_failed_command_replies_uncertain_exactly_if_it_may_have_changed_data() {
+fn before_the_upgrade_a_failed_command_replies_uncertain_exactly_if_it_may_have_changed_data() {
     let writes = table::all().filter(|spec| spec.is_write());
     let tested = WRITES.iter().chain(&UPGRADED_WRITES);
     let tested = tested.map(|line| line.split(' ').next().expect("a name"));
@@ -159,7 +164,7 @@ fn a_failed_command_replies_uncertain_exactly_if_it_may_have_changed_data() {
 
 /// Returns a connection to an upgraded node with a key of each type.
 fn with_each_type() -> Connection {
-    let mut c = Connection::upgraded();
+    let mut c = Connection::new();
     c.script("SADD s a => 1; SET t 1 EX 100 => OK; INCR n => 1; HSET h f v => 1");
     c.forget_requests();
     c
@@ -169,11 +174,11 @@ fn with_each_type() -> Connection {
 fn a_failed_command_with_steps_replies_uncertain_if_it_may_have_changed_data() {
     let (pending, limit) = (1, 1);
     let contents = |c: &Connection| {
-        let state = c.fake.state();
+        let state = c.node.state();
         let records = (state.records.clone(), state.hashes.clone());
         (state.values.clone(), records, state.deadlines.clone())
     };
-    let lines = WRITES[..10].iter().chain(&UPGRADED_WRITES);
+    let lines = WRITES.iter().chain(&UPGRADED_WRITES);
     for (line, forwards) in lines.flat_map(|line| [(line, false), (line, true)]) {
         if forwards && line.starts_with("FLUSH") {
             continue;
@@ -186,11 +191,11 @@ fn a_failed_command_with_steps_replies_uncertain_if_it_may_have_changed_data() {
             for failing in 0.. {
                 let mut c = with_each_type();
                 let before = contents(&c);
-                c.fake.state().forwards = forwards;
-                c.fake.state().failing = Some((failing, error.clone()));
-                let reply = c.run(line);
+                c.node.state().forwards = forwards;
+                c.node.state().failing = Some((failing, error.clone()));
+                let reply = c.run(&with_context(line));
                 let (is_error, reply) = (matches!(reply, Reply::Error(_)), script::text(&reply));
-                if c.fake.state().failing.is_some() {
+                if c.node.state().failing.is_some() {
                     assert!(failing > 0 && !is_error, "{line}: {reply}");
                     break;
                 }
@@ -208,7 +213,7 @@ fn a_failed_command_with_steps_replies_uncertain_if_it_may_have_changed_data() {
 fn an_unknown_outcome_of_a_later_key_makes_the_whole_command_uncertain() {
     let mut c = Connection::new();
     let (pending, limit) = (1, 1);
-    c.fake.state().failures.extend([
+    c.node.state().failures.extend([
         (b'a', RequestError::Overloaded { pending, limit }),
         (b'b', RequestError::NodeFailedUnderWrite(NodeId(2))),
     ]);
@@ -217,13 +222,17 @@ fn an_unknown_outcome_of_a_later_key_makes_the_whole_command_uncertain() {
 
 #[test]
 fn a_write_is_uncertain_if_the_node_stops_before_replying() {
-    let mut c = Connection::new();
-    c.fake.state().holding = true;
-    let Started::Waiting(mut reply) = c.start("INCR n") else {
-        panic!("a write waits")
-    };
-    c.fake.state().held.clear();
-    assert!(matches!(ready(&mut reply), Reply::Error(e) if e.starts_with("UNCERTAIN ")));
+    for mode in [Upgraded, Legacy] {
+        let mut c = Connection::in_mode(mode);
+        // With an existing counter, the first request is the write.
+        c.run("INCR n");
+        c.node.state().holding = true;
+        let Started::Waiting(mut reply) = c.start("INCR n") else {
+            panic!("a write waits")
+        };
+        c.node.state().held.clear();
+        assert!(matches!(ready(&mut reply), Reply::Error(e) if e.starts_with("UNCERTAIN ")));
+    }
 }
 
 #[test]
@@ -231,7 +240,7 @@ fn a_write_to_a_node_whose_storage_had_already_failed_is_not_uncertain() {
     let mut c = Connection::new();
     let (node, cause) = (NodeId(1), "EIO".into());
     let error = RequestError::StorageFailed { node, cause };
-    c.fake.state().failures.insert(b'k', error);
-    c.fake.state().failed.push(node);
+    c.node.state().failures.insert(b'k', error);
+    c.node.state().failed.push(node);
     assert!(c.error("SET k v").starts_with("STORAGEFAILED "));
 }

@@ -1,9 +1,12 @@
 //! A compact notation for commands and their expected replies.
 
 use super::*;
+use crate::model::store::{ConflictPolicy, Space};
+use crate::node::stepped::Stepped;
+use replica::policies::register::Register;
 
-/// The fake node's clock at the start of a test, in milliseconds since the Unix epoch.
-pub(super) const START_MS: u64 = 1_000_000;
+/// A node's clock at the start of a test, in milliseconds since the Unix epoch.
+pub(super) const START_MS: u64 = 1_700_000_000_000;
 
 /// Writes a reply on one line. An error starts with `-`.
 pub(super) fn text(reply: &Reply) -> String {
@@ -22,20 +25,45 @@ pub(super) fn text(reply: &Reply) -> String {
     }
 }
 
-impl Connection {
-    pub(super) fn upgraded() -> Self {
-        Self::upgraded_with(Limits::default(), ClientOptions::default())
+/// A connection to one of three nodes that run the real protocol. Their clocks start at
+/// [`START_MS`], and only `advance` moves them.
+pub(super) type Real = Connection<Stepped<Register>>;
+
+impl Real {
+    /// Connects to a replica of every key.
+    pub(super) fn replica() -> Self {
+        Self::replica_with(Limits::default(), ClientOptions::default())
     }
 
-    pub(super) fn upgraded_with(limits: Limits, options: ClientOptions) -> Self {
-        let fake = Arc::new(Fake::new(limits));
-        fake.state().is_upgraded = true;
-        fake.state().unix_ms = START_MS;
-        let shared = Shared::new(Arc::clone(&fake) as Arc<dyn Backend>, None).with_options(options);
-        let session = Session::new(Arc::new(shared), Queue::default());
-        Self { fake, session }
+    pub(super) fn replica_with(limits: Limits, options: ClientOptions) -> Self {
+        let node = Stepped::new(ConflictPolicy::Hybrid, 3, limits);
+        Self::to(node.with_stopped_clock(), None, options)
     }
 
+    /// Connects to a node that stores no key and forwards every command.
+    pub(super) fn forwarder() -> Self {
+        let id = NodeId(2);
+        let node = Stepped::new(ConflictPolicy::Hybrid, 2, Limits::default()).through(id);
+        let placement = node.placement(Space::Strings);
+        assert!(
+            placement
+                .partitions()
+                .all(|it| !placement.owners(it).contains(&id))
+        );
+        Self::to(node.with_stopped_clock(), None, ClientOptions::default())
+    }
+
+    /// Connects to a replica and to a forwarder, each in its own cluster.
+    pub(super) fn both_kinds() -> [Self; 2] {
+        [Self::replica(), Self::forwarder()]
+    }
+
+    pub(super) fn advance(&self, ms: u64) {
+        self.node.advance(ms);
+    }
+}
+
+impl<B: ?Sized> Connection<B> {
     /// Runs `command => reply` pairs, separated by semicolons or line breaks. An expected error is
     /// a prefix of the actual one.
     #[track_caller]
@@ -57,29 +85,44 @@ impl Connection {
         }
         self.run("EXEC")
     }
+}
 
+impl Connection {
     pub(super) fn advance(&self, ms: u64) {
-        self.fake.state().unix_ms += ms;
+        self.node.state().unix_ms += ms;
     }
 
     pub(super) fn forget_requests(&self) {
-        let mut state = self.fake.state();
+        let mut state = self.node.state();
         state.submitted.clear();
         state.submitted_steps.clear();
     }
 
     pub(super) fn request_count(&self) -> usize {
-        let state = self.fake.state();
-        state.submitted.len() + state.submitted_steps.len()
+        self.node.state().request_count()
     }
 }
 
 /// Runs a script on a replica of every key, and on a node that forwards every command.
 #[track_caller]
 pub(super) fn on_both_kinds_of_node(script: &str) {
-    for forwards in [false, true] {
-        let mut c = Connection::upgraded();
-        c.fake.state().forwards = forwards;
+    for mut c in Real::both_kinds() {
         c.script(script);
+        c.node.check_invariants();
     }
+}
+
+/// Connects to both kinds of real node, and to a fake node whose cluster is not upgraded.
+pub(super) fn real_and_legacy() -> [Connection<dyn Backend>; 3] {
+    fn erased<B: Backend>(c: Connection<B>) -> Connection<dyn Backend> {
+        Connection {
+            node: c.node,
+            session: c.session,
+        }
+    }
+    [
+        erased(Real::replica()),
+        erased(Real::forwarder()),
+        erased(Connection::in_mode(Legacy)),
+    ]
 }

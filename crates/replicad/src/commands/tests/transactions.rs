@@ -9,7 +9,7 @@ use crate::model::store::Space;
 
 /// Returns the keyspace of each list of steps that may have written.
 fn writes(c: &Connection) -> Vec<Space> {
-    let state = c.fake.state();
+    let state = c.node.state();
     let writes = state
         .submitted_steps
         .iter()
@@ -33,7 +33,7 @@ fn commands_are_queued_and_run_in_order_with_errors_inside_the_reply() {
 #[test]
 fn a_command_that_cannot_be_queued_aborts_the_transaction() {
     for line in ["FOO", "GET", "WATCH k", "LPUSH k v"] {
-        let mut c = Connection::upgraded();
+        let mut c = Connection::new();
         c.script(&format!(
             "MULTI => OK; SET a 1 => QUEUED; {line} => -ERR; SET b 2 => QUEUED
              EXEC => -EXECABORT Transaction discarded because of previous errors."
@@ -53,7 +53,7 @@ fn a_transaction_is_bounded_in_commands_and_bytes() {
         (Limits { max_unfinished_bytes: 100_000, ..limits() }, &large, "-TRYAGAIN"),
     ];
     for (limits, line, error) in cases {
-        let mut c = Connection::upgraded_with(limits, ClientOptions::default());
+        let mut c = Real::replica_with(limits, ClientOptions::default());
         let script =
             format!("MULTI => OK; {line} => QUEUED; {line} => {error}; EXEC => -EXECABORT");
         c.script(&script);
@@ -68,7 +68,7 @@ fn the_reply_of_a_transaction_is_bounded() {
         max_reply_bytes: 5,
         ..Limits::default()
     };
-    let mut c = Connection::upgraded_with(limits, ClientOptions::default());
+    let mut c = Real::replica_with(limits, ClientOptions::default());
     c.script("MSET a 123 b 456 => OK");
     let reply = text(&c.transaction(&["GET a", "GET b"]));
     assert!(
@@ -83,7 +83,7 @@ fn a_setting_refuses_transactions_that_span_keys() {
         allow_multi_key_transactions: false,
         ..ClientOptions::default()
     };
-    let mut c = Connection::upgraded_with(Limits::default(), options);
+    let mut c = Real::replica_with(Limits::default(), options);
     for line in ["GET b", "MSET a 1 b 2", "FLUSHDB"] {
         c.script(&format!(
             "MULTI => OK; INCR a => QUEUED; {line} => -ERR a transaction may use only one key
@@ -98,7 +98,7 @@ fn a_setting_refuses_transactions_that_span_keys() {
 
 #[test]
 fn a_barrier_runs_in_order_and_may_not_separate_the_commands_on_a_key() {
-    let mut c = Connection::upgraded();
+    let mut c = Real::replica();
     let lines = [
         "SET a 1",
         "FLUSHDB",
@@ -121,7 +121,7 @@ fn a_barrier_runs_in_order_and_may_not_separate_the_commands_on_a_key() {
 
 #[test]
 fn each_key_gets_its_value_and_its_deadline_in_one_write() {
-    let mut c = Connection::upgraded();
+    let mut c = Connection::new();
     let reply = c.transaction(&["MSET a 1 b 2", "EXPIRE a 9", "EXPIRE b 9"]);
     assert_eq!(text(&reply), "[OK 1 1]");
     assert_eq!(writes(&c), [Space::Strings; 2]);
@@ -137,25 +137,25 @@ fn each_key_gets_its_value_and_its_deadline_in_one_write() {
         c.transaction(lines);
         assert_eq!(writes(&c).len(), 1, "{lines:?}");
     }
-    assert!(c.fake.state().submitted.is_empty());
+    assert!(c.node.state().submitted.is_empty());
 }
 
 #[test]
 fn a_change_of_type_writes_the_record_while_the_string_hides_it() {
-    let mut c = Connection::upgraded();
+    let mut c = Connection::new();
     c.script("SET k v => OK");
     assert_eq!(text(&c.transaction(&["DEL k", "HSET k f v"])), "[1 1]");
     assert_eq!(writes(&c), [Space::Types, Space::Strings]);
     c.forget_requests();
     assert_eq!(text(&c.transaction(&["HSET k g v", "SET k v"])), "[1 OK]");
     assert_eq!(writes(&c), [Space::Strings, Space::Types]);
-    assert!(c.fake.state().hashes.is_empty());
+    assert!(c.node.state().hashes.is_empty());
 }
 
 #[test]
 fn a_failed_key_fails_only_its_own_commands() {
-    let mut c = Connection::upgraded();
-    c.fake
+    let mut c = Connection::new();
+    c.node
         .state()
         .failures
         .insert(b'b', RequestError::Preempted);
@@ -192,8 +192,7 @@ proptest! {
         forwards: bool,
     ) {
         let outcome = |is_transaction| {
-            let mut c = Connection::upgraded();
-            c.fake.state().forwards = forwards;
+            let mut c = if forwards { Real::forwarder() } else { Real::replica() };
             for line in &before {
                 c.run(line);
             }
@@ -202,8 +201,10 @@ proptest! {
                 false => Reply::Array(lines.iter().map(|line| c.run(line)).collect()),
             }];
             replies.extend(["GET k", "PTTL k", "SMEMBERS k", "HGETALL k"].map(|it| c.run(it)));
-            // A hidden record would count as a second key.
-            let keys = c.fake.key_count().expect("the fake counts");
+            // A hidden record would count as a second key. R.GET and R.DEL see only the string.
+            let (strings, ..) = extensions::fields(&mut c, "R.GET k");
+            c.run("R.DEL k");
+            let keys = strings.len() + usize::from(c.run("EXISTS k") == Reply::Integer(1));
             (text(&without_messages(Reply::Array(replies))), keys)
         };
         prop_assert_eq!(outcome(true), outcome(false));
