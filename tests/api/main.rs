@@ -1,8 +1,8 @@
 //! Compares the public API of each crate with its snapshot in this directory.
 //!
 //! ```sh
-//! cargo test -p system-tests --features api --test api                # compare; `.ci/run` does this
-//! UPDATE_API=1 cargo test -p system-tests --features api --test api   # record additions
+//! cargo test --workspace --test api                # compare; `.ci/run` does this
+//! UPDATE_API=1 cargo test --workspace --test api   # record additions
 //! ```
 //!
 //! `UPDATE_API` never records a breaking change.
@@ -10,31 +10,36 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Once;
 
-/// Returns one line for each public item of a crate.
-fn listing(package: &str) -> String {
-    // `RUSTC_BOOTSTRAP` would make build scripts in the usual target directory run again.
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("api");
+/// Writes the JSON documentation of all crates. The arguments are those of the rustdoc step in
+/// `.ci/run`, so that the two share their dependencies.
+fn document() {
     let status = Command::new(env!("CARGO"))
-        // Rustdoc's JSON output is unstable.
-        .env("RUSTC_BOOTSTRAP", "1")
-        .env("CARGO_TARGET_DIR", &target)
+        .env(
+            "RUSTDOC",
+            concat!(env!("CARGO_MANIFEST_DIR"), "/api/rustdoc"),
+        )
+        .env(
+            "RUSTDOCFLAGS",
+            "-Zunstable-options --output-format=json --cap-lints=allow",
+        )
         .args([
-            "rustdoc",
+            "doc",
             "--quiet",
-            "--lib",
+            "--workspace",
+            "--no-deps",
             "--all-features",
-            "-p",
-            package,
-        ])
-        .args([
-            "--",
-            "-Zunstable-options",
-            "--output-format=json",
-            "--cap-lints=allow",
         ])
         .status();
     assert!(status.expect("cargo runs").success(), "rustdoc failed");
+}
+
+/// Returns one line for each public item of a crate.
+fn listing(package: &str) -> String {
+    static DOCUMENTED: Once = Once::new();
+    DOCUMENTED.call_once(document);
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("..");
     public_api::Builder::from_rustdoc_json(
         target.join(format!("doc/{}.json", package.replace('-', "_"))),
     )
