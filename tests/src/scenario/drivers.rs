@@ -222,7 +222,7 @@ impl Simulated {
     pub fn new(config: &Config, seed: u64) -> Self {
         let node = config.clone();
         Self {
-            simulation: Simulation::new(SimConfig::new(node, seed)),
+            simulation: Simulation::shipped(SimConfig::new(node, seed)),
             down: BTreeSet::new(),
             parted: BTreeSet::new(),
             sessions: Sessions::new(config),

@@ -211,7 +211,7 @@ impl Simulated {
     /// # Panics
     /// If there cannot be a cluster of that many nodes.
     pub fn new(nodes: u32, seed: u64) -> Self {
-        let simulation = Simulation::new(SimConfig::new(config(nodes), seed));
+        let simulation = Simulation::shipped(SimConfig::new(config(nodes), seed));
         Self { simulation }
     }
 

@@ -64,7 +64,7 @@ fn simulate(seed: u64) {
         request_timeout_ms: 300,
         ..Config::new(NodeId(1), 3)
     };
-    let mut simulation = Simulation::<CausalValue<Mark>>::new(SimConfig {
+    let mut simulation = Simulation::<CausalValue<Mark>>::shipped(SimConfig {
         checks_every_step: false,
         ..SimConfig::new(config, seed)
     });

@@ -33,7 +33,7 @@ fn simulation(nodes: u32, owners: u32, seed: u64) -> Simulation {
     config.request_timeout_ms = 400;
     config.resend_ms = 20;
     config.sync_interval_ms = 100;
-    Simulation::new(SimConfig::new(config, seed))
+    Simulation::shipped(SimConfig::new(config, seed))
 }
 
 /// C1: keys are partitioned over 100 nodes, each on three of them; put, get and delete through any node.
@@ -440,7 +440,7 @@ fn a_node_that_comes_back_gets_what_it_missed() {
     let mut config = Config::new(NodeId(1), 3);
     config.durable = true;
     config.sync_interval_ms = 50;
-    let mut simulation = Simulation::<replica::Lww>::new(SimConfig::new(config, 5));
+    let mut simulation = Simulation::<replica::Lww>::shipped(SimConfig::new(config, 5));
     let put = |simulation: &mut Simulation, i: u32| {
         let put = Command::put(text(&format!("k{i}")), Bytes::from(vec![b'v'; 1_000]));
         let ticket = simulation.ask(NodeId(1), Request::new(put, Level::Quorum));

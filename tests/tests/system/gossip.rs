@@ -30,7 +30,7 @@ fn config(nodes: u32, fanout: u32) -> Config {
 fn simulation<P: Simulated>(nodes: u32, fanout: u32, loss: f64, seed: u64) -> Simulation<P> {
     let mut config = SimConfig::new(config(nodes, fanout), seed);
     config.checks_every_step = nodes <= 30;
-    let mut simulation = Simulation::new(config);
+    let mut simulation = Simulation::shipped(config);
     simulation.network.loss = loss;
     simulation
 }
@@ -175,7 +175,7 @@ fn quiet_cost(keys: u32) -> QuietCost {
     let mut config = SimConfig::new(config(10, 5), 3);
     // The checks look at every key.
     config.checks_every_step = false;
-    let mut simulation = Simulation::<Lww>::new(config);
+    let mut simulation = Simulation::<Lww>::shipped(config);
     for i in 0..keys {
         put(&mut simulation, 1 + i % 10, &format!("key {i}"), "value");
     }
@@ -221,7 +221,7 @@ fn partial_peer_lists_and_short_logs_are_enough() {
     // Everyone knows three nodes; nobody knows the membership.
     let peers = vec![NodeId(1), NodeId(7), NodeId(20)];
     config.gossip = Some(Gossip { fanout: 2, peers });
-    let mut simulation = Simulation::<Lww>::new(SimConfig::new(config, 4));
+    let mut simulation = Simulation::<Lww>::shipped(SimConfig::new(config, 4));
     simulation.network.loss = 0.1;
     for i in 0..100 {
         put(&mut simulation, 1 + (i * 11) % 30, &format!("k{i}"), "v");
@@ -261,7 +261,7 @@ fn nodes_that_have_heard_of_one_other_each_end_with_the_same() {
         let mut config = SimConfig::new(config(40, 2), seed);
         config.peers = sparse_lists(seed);
         config.checks_every_step = false;
-        let mut simulation = Simulation::<Lww>::new(config);
+        let mut simulation = Simulation::<Lww>::shipped(config);
         simulation.network.loss = 0.1;
         simulation.network.partition(&[NodeId(1)], &[NodeId(21)]);
         for node in 1..=40 {

@@ -316,7 +316,11 @@ fn a9_the_smaller_value_wins_the_worked_conflict() {
         put(2, "key1", "value2"),
         Step::Heal,
         get(1, "key1", "value1"),
+        // Only node 1 is sure to have the write that failed, so it must be in each quorum.
+        Step::CutOff(3),
         get(2, "key1", "value1"),
+        Step::Heal,
+        Step::CutOff(2),
         get(3, "key1", "value1"),
     ];
     play(&mut simulated, &steps).unwrap_or_else(|error| panic!("{error}"));

@@ -30,7 +30,7 @@ impl World {
             request_timeout_ms: 300,
             ..Config::new(NodeId(1), 3)
         };
-        let simulation = Simulation::new(SimConfig {
+        let simulation = Simulation::shipped(SimConfig {
             checks_every_step: false,
             ..SimConfig::new(config, seed)
         });
