@@ -1,5 +1,6 @@
 //! What the tests that cross the crates share.
 
+pub mod mixed;
 pub mod scenario;
 pub mod scenarios;
 pub mod siblings;

@@ -8,5 +8,6 @@ mod design;
 mod examples;
 mod gossip;
 mod majority;
+mod mixed;
 mod siblings;
 mod timestamped;

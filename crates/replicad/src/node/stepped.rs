@@ -1,15 +1,15 @@
-//! A cluster in memory without threads, clocks and losses: a request is answered before `submit` returns. For fuzzing.
+//! Nodes in memory, in virtual time and without threads, for fuzzing and tests.
 
 use bytes::Bytes;
-use replica::{Config, Node, NodeId, Now, Placement, RequestError, RequestId, Start};
+use replica::{Config, Node, NodeId, Now, PartitionId, Placement, RequestError, RequestId, Start};
 use replica_runtime::host::{Admission, Machine as _, Output};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::requests::{Client, Done, Job};
+use super::requests::{Client, Job};
 use super::spaces::{Spaces, Traced};
 use super::upgrade::Upgraded;
 use super::view::{Clock, View};
@@ -33,7 +33,12 @@ const STEPS: u64 = 100;
 /// How far the clock goes in a step, in milliseconds.
 const STEP_MS: u64 = 100;
 
-/// One of three nodes, by default the first, as its front end sees it.
+const START: Now = Now {
+    elapsed_ms: 0,
+    unix_ms: 1_700_000_000_000,
+};
+
+/// A node as its front end sees it.
 pub(crate) struct Stepped<S: StringPolicy> {
     conflict: ConflictPolicy,
     limits: Limits,
@@ -41,11 +46,12 @@ pub(crate) struct Stepped<S: StringPolicy> {
 }
 
 struct World<S: StringPolicy> {
+    /// A whole cluster, or one node whose messages a test delivers.
     nodes: Vec<Spaces<S>>,
-    messages: VecDeque<(NodeId, NodeId, Traced<S>)>,
-    answers: BTreeMap<RequestId, Result<Done, RequestError>>,
+    /// The clients that wait for a reply.
+    clients: BTreeMap<RequestId, Client>,
     next_request: u64,
-    elapsed_ms: u64,
+    now: Now,
     /// The index of the node that receives the requests.
     front: usize,
     /// How far each request advances the clock, in milliseconds.
@@ -53,7 +59,8 @@ struct World<S: StringPolicy> {
 }
 
 impl<S: StringPolicy> Stepped<S> {
-    /// A new cluster. Each key is on `replication_factor` of its nodes.
+    /// Creates three nodes that reply to each request before `submit` returns. Each key is on
+    /// `replication_factor` of them.
     ///
     /// # Panics
     /// If there are fewer nodes than that.
@@ -70,22 +77,22 @@ impl<S: StringPolicy> Stepped<S> {
                 },
                 ConflictPolicy::Lamport | ConflictPolicy::Siblings => replica::ClockKind::Lamport,
             };
-            let types = Config {
-                clock: replica::ClockKind::Lamport,
-                ..strings.clone()
-            };
-            let (now, random) = (at(0), u64::from(id));
-            let (start, valid) = (Start::Bootstrap, "a valid configuration");
-            let strings = Node::open(strings, start, |_| None, random, now).expect(valid);
-            let types = Node::open_following(&strings, types, start, |_| None, random, now);
-            Spaces::new(strings, types.expect(valid), Upgraded::always())
+            open(strings, Start::Bootstrap, id.into(), START)
         });
+        Self::with_nodes(conflict, limits, nodes.collect(), START)
+    }
+
+    fn with_nodes(
+        conflict: ConflictPolicy,
+        limits: Limits,
+        nodes: Vec<Spaces<S>>,
+        now: Now,
+    ) -> Self {
         let world = World {
-            nodes: nodes.collect(),
-            messages: VecDeque::new(),
-            answers: BTreeMap::new(),
+            nodes,
+            clients: BTreeMap::new(),
             next_request: 0,
-            elapsed_ms: 0,
+            now,
             front: 0,
             request_ms: 1,
         };
@@ -102,7 +109,7 @@ impl<S: StringPolicy> Stepped<S> {
 
     fn submit_with(&self, mut request: StoreRequest, probe: Option<RecordProbe>) -> PendingAnswer {
         let (client, answer) = Client::of_operation(&mut request);
-        client.send(self.world().carry_out(Job::Operation(request, probe)));
+        self.world().submit(Job::Operation(request, probe), client);
         answer
     }
 
@@ -144,71 +151,101 @@ impl<S: StringPolicy> Stepped<S> {
     }
 }
 
-const fn at(elapsed_ms: u64) -> Now {
-    Now {
-        elapsed_ms,
-        unix_ms: 1_700_000_000_000 + elapsed_ms,
-    }
+/// Starts both keyspaces of a node without data. `strings` is the configuration of the first.
+fn open<S: StringPolicy>(strings: Config, start: Start, random: u64, now: Now) -> Spaces<S> {
+    let types = Config {
+        clock: replica::ClockKind::Lamport,
+        ..strings.clone()
+    };
+    let valid = "a valid configuration";
+    let strings = Node::open(strings, start, |_| None, random, now).expect(valid);
+    let types = Node::open_following(&strings, types, start, |_| None, random, now);
+    Spaces::new(strings, types.expect(valid), Upgraded::always())
 }
 
 impl<S: StringPolicy> World<S> {
     /// Returns the local replica of the front node, at the current virtual time.
     fn view(&self) -> View<'_> {
         View {
-            clock: Clock::At(at(self.elapsed_ms).unix_ms),
+            clock: Clock::At(self.now.unix_ms),
             ..self.nodes[self.front].view()
         }
     }
 
-    /// Carries a request out at the front node.
-    fn carry_out(&mut self, job: Job) -> Result<Done, RequestError> {
+    fn owns(&self, partition: PartitionId) -> bool {
+        let front = &self.nodes[self.front].strings;
+        front.owners(partition).contains(&front.config().node)
+    }
+
+    /// Starts a request at the front node. If its peers are here too, runs until it has a reply.
+    fn submit(&mut self, job: Job, client: Client) {
         self.next_request += 1;
-        self.elapsed_ms += self.request_ms;
-        let id = RequestId(self.next_request);
-        self.nodes[self.front].handle_request(id, job, Admission::at(at(self.elapsed_ms)))?;
+        self.move_clock(self.request_ms);
+        let (id, admission) = (RequestId(self.next_request), Admission::at(self.now));
+        if let Err(error) = self.nodes[self.front].handle_request(id, job, admission) {
+            client.send(Err(error));
+            return;
+        }
+        self.clients.insert(id, client);
+        if self.nodes.len() == 1 {
+            return;
+        }
         for _ in 0..STEPS {
             self.deliver();
-            if let Some(answer) = self.answers.remove(&id) {
-                return answer;
+            if self.clients.is_empty() {
+                return;
             }
             self.advance(STEP_MS);
         }
         panic!("a request is not answered by its deadline");
     }
 
+    const fn move_clock(&mut self, ms: u64) {
+        self.now.elapsed_ms += ms;
+        self.now.unix_ms += ms;
+    }
+
     /// Advances the clock and fires the timers that are due.
     fn advance(&mut self, ms: u64) {
-        self.elapsed_ms += ms;
-        let now = at(self.elapsed_ms);
+        self.move_clock(ms);
         let keyspaces = self.nodes.iter_mut().flat_map(Spaces::keyspaces_mut);
-        keyspaces.for_each(|keyspace| keyspace.handle_timeout(now));
+        keyspaces.for_each(|keyspace| keyspace.handle_timeout(self.now));
+    }
+
+    /// Passes the nodes' replies to the clients, and returns each message with its sender and its
+    /// recipient.
+    fn take_messages(&mut self) -> Vec<(NodeId, NodeId, Traced<S>)> {
+        let (mut messages, mut outputs) = (Vec::new(), Vec::new());
+        for spaces in &mut self.nodes {
+            let from = spaces.strings.config().node;
+            spaces.lead(self.now);
+            spaces.take_outputs(&mut outputs);
+            for output in outputs.drain(..) {
+                match output {
+                    Output::Send(to, message) => messages.push((from, to, message)),
+                    Output::Reply(request, result) => {
+                        let client = self.clients.remove(&request);
+                        client.expect("a request is answered once").send(result);
+                    }
+                }
+            }
+        }
+        messages
     }
 
     /// Delivers messages until there are none.
     fn deliver(&mut self) {
         loop {
-            for (node, spaces) in (1..).map(NodeId).zip(&mut self.nodes) {
-                let mut outputs = Vec::new();
-                spaces.lead(at(self.elapsed_ms));
-                spaces.take_outputs(&mut outputs);
-                for output in outputs {
-                    match output {
-                        Output::Send(to, message) => {
-                            self.messages.push_back((node, to, message));
-                        }
-                        Output::Reply(request, result) => {
-                            let twice = self.answers.insert(request, result);
-                            assert!(twice.is_none(), "{request} is answered twice");
-                        }
-                    }
-                }
-            }
-            if self.messages.is_empty() {
+            let messages = self.take_messages();
+            if messages.is_empty() {
                 return;
             }
-            for (from, to, message) in std::mem::take(&mut self.messages) {
-                let now = at(self.elapsed_ms);
-                self.nodes[to.0 as usize - 1].handle_message(from, message, Admission::at(now));
+            for (from, to, message) in messages {
+                self.nodes[to.0 as usize - 1].handle_message(
+                    from,
+                    message,
+                    Admission::at(self.now),
+                );
             }
         }
     }
@@ -230,9 +267,10 @@ impl<S: StringPolicy> Backend for Stepped<S> {
     }
 
     fn submit_steps(&self, mut request: StepRequest) -> PendingSteps {
-        let node = NodeId(self.world().front as u32 + 1);
+        let mut world = self.world();
+        let node = world.nodes[world.front].strings.config().node;
         let (client, answer) = Client::of_steps(&mut request, node);
-        client.send(self.world().carry_out(Job::Steps(request)));
+        world.submit(Job::Steps(request), client);
         answer
     }
 
@@ -253,9 +291,13 @@ impl<S: StringPolicy> Backend for Stepped<S> {
     }
 
     fn owns_everything(&self) -> bool {
-        let world = self.world();
-        let config = world.nodes[world.front].strings.config();
-        config.replication_factor == config.nodes
+        let mut partitions = self.placement(Space::Strings).partitions();
+        partitions.all(|partition| self.world().owns(partition))
+    }
+
+    fn owns(&self, key: &Bytes) -> bool {
+        let partition = self.placement(Space::Strings).partition_of(key);
+        self.world().owns(partition)
     }
 
     fn conflict(&self) -> ConflictPolicy {
@@ -311,7 +353,7 @@ impl<S: StringPolicy> Backend for Stepped<S> {
             nodes: config.nodes as usize,
             write_quorum: config.write_quorum as usize,
             read_quorum: config.read_quorum as usize,
-            uptime: Duration::from_millis(world.elapsed_ms),
+            uptime: Duration::from_millis(world.now.elapsed_ms),
         }
     }
 
@@ -340,3 +382,6 @@ impl<S: StringPolicy> Backend for Stepped<S> {
         not_here()
     }
 }
+
+#[cfg(test)]
+mod mixed_tests;

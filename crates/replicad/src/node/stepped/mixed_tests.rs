@@ -1,0 +1,194 @@
+//! The mixed workload through the server's commands, plans and keyspaces.
+
+use bytes::Bytes;
+use replica::policies::register::Register;
+use replica::{ClockKind, Config, Node, NodeId, Now, RequestId, Start};
+use replica_runtime::host::{Admission, Keyspace, Machine as _, Signal};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use system_tests::mixed::{self, Failure, KnownFault, Outputs, Request, Response, Rule, Subject};
+
+use super::{Stepped, Traced, open};
+use crate::backend::BoxFuture;
+use crate::commands::{self, Session, Shared, Started};
+use crate::limits::Limits;
+use crate::model::password::Queue;
+use crate::model::store::ConflictPolicy;
+use crate::resp::reply::Reply;
+
+struct Server {
+    backend: Arc<Stepped<Register>>,
+    shared: Arc<Shared>,
+    connections: Vec<(RequestId, BoxFuture<Response>)>,
+}
+
+impl Server {
+    fn deadline_ms(&self) -> Option<u64> {
+        let world = self.backend.world();
+        world.nodes[0]
+            .keyspaces()
+            .filter_map(Keyspace::deadline)
+            .min()
+    }
+
+    /// Lets every command proceed, and returns whether one has made a new request to the node.
+    fn poll_connections(&mut self, responses: &mut Vec<(RequestId, Response)>) -> bool {
+        let before = self.backend.world().next_request;
+        self.connections.retain_mut(|(id, connection)| {
+            let mut context = Context::from_waker(Waker::noop());
+            let Poll::Ready(response) = connection.as_mut().poll(&mut context) else {
+                return true;
+            };
+            responses.push((*id, response));
+            false
+        });
+        self.backend.world().next_request > before
+    }
+}
+
+impl Subject for Server {
+    const HAS_TYPES: bool = true;
+
+    type Message = Traced<Register>;
+
+    fn start(config: Config, start: Start, random: u64, now: Now) -> Self {
+        let conflict = match config.clock {
+            ClockKind::Lamport => ConflictPolicy::Lamport,
+            _ => ConflictPolicy::Hybrid,
+        };
+        let nodes = vec![open(config, start, random, now)];
+        let backend = Stepped::with_nodes(conflict, Limits::default(), nodes, now);
+        let backend = Arc::new(backend.with_stopped_clock());
+        Self {
+            shared: Arc::new(Shared::new(backend.clone(), None)),
+            backend,
+            connections: Vec::new(),
+        }
+    }
+
+    fn connect(&mut self, peer: NodeId, now: Now) {
+        for keyspace in self.backend.world().nodes[0].keyspaces_mut() {
+            keyspace.handle_signal(Signal::Reachable(peer, true), now);
+        }
+    }
+
+    fn handle_request(&mut self, id: RequestId, request: Request<'_>, _: Now) {
+        let mut session = Session::new(Arc::clone(&self.shared), Queue::default());
+        let level = format!("R.LEVEL {:?}", request.level);
+        let lines: Vec<_> = request
+            .commands
+            .iter()
+            .map(|it| it.line(request.key))
+            .collect();
+        let connection = async move {
+            assert_eq!(run(&mut session, &level).await, Reply::OK);
+            let replies = match &lines[..] {
+                [line] => vec![run(&mut session, line).await],
+                _ => transact(&mut session, &lines).await,
+            };
+            // A transaction that fails in a later command may have executed the earlier ones.
+            let converted = replies.into_iter().map(convert).enumerate();
+            let converted = converted.map(|(at, reply)| {
+                reply.map_err(|message| Failure {
+                    may_take_effect: at > 0 || message.starts_with("UNCERTAIN"),
+                    message,
+                })
+            });
+            converted.collect()
+        };
+        self.connections.push((id, Box::pin(connection)));
+    }
+
+    fn handle_message(&mut self, from: NodeId, message: Self::Message, now: Now) {
+        let node = &mut self.backend.world().nodes[0];
+        node.handle_message(from, message, Admission::at(now));
+        node.lead(now);
+    }
+
+    fn poll(&mut self, now: Now) -> Outputs<Self::Message> {
+        self.backend.world().now = now;
+        if self.deadline_ms().is_some_and(|due| due <= now.elapsed_ms) {
+            self.backend.world().advance(0);
+        }
+        let (mut sent, mut responses) = (self.backend.world().take_messages(), Vec::new());
+        while self.poll_connections(&mut responses) {
+            sent.extend(self.backend.world().take_messages());
+        }
+        Outputs {
+            messages: sent.into_iter().map(|(_, to, it)| (to, it)).collect(),
+            responses,
+            deadline_ms: self.deadline_ms(),
+        }
+    }
+
+    fn with_leader<T>(&mut self, access: impl FnOnce(&mut Node<Register>) -> T) -> T {
+        access(&mut self.backend.world().nodes[0].strings)
+    }
+
+    fn check_invariants(&self) {
+        self.backend.check_invariants();
+    }
+}
+
+async fn run(session: &mut Session, line: &str) -> Reply {
+    let words: Vec<Bytes> = line.split(' ').map(|it| it.to_owned().into()).collect();
+    let mut started = commands::start(session, &words);
+    loop {
+        started = match started {
+            Started::Ready(reply) | Started::Last(reply) => return reply,
+            Started::Waiting(reply) => return reply.await,
+            Started::Held(rest) => rest.await,
+            Started::Resumed(rest) => rest.await(session),
+        };
+    }
+}
+
+async fn transact(session: &mut Session, lines: &[String]) -> Vec<Reply> {
+    assert_eq!(run(session, "MULTI").await, Reply::OK);
+    for line in lines {
+        assert_eq!(run(session, line).await, Reply::Simple("QUEUED"), "{line}");
+    }
+    match run(session, "EXEC").await {
+        Reply::Array(replies) => replies,
+        other => panic!("EXEC of {lines:?} returns {other:?}"),
+    }
+}
+
+fn convert(reply: Reply) -> Result<mixed::Reply, String> {
+    Ok(match reply {
+        Reply::Simple("OK") => mixed::Reply::Ok,
+        Reply::Null => mixed::Reply::Null,
+        Reply::Error(message) if message.starts_with("WRONGTYPE") => mixed::Reply::WrongType,
+        Reply::Error(message) => return Err(message),
+        Reply::Set(members) => mixed::Reply::List(members.iter().map(number).collect()),
+        Reply::Map(fields) => {
+            let items = fields.iter().flat_map(|(field, value)| [field, value]);
+            mixed::Reply::List(items.map(number).collect())
+        }
+        other => mixed::Reply::Number(number(&other)),
+    })
+}
+
+fn number(reply: &Reply) -> i64 {
+    let number = match reply {
+        Reply::Integer(number) => Some(*number),
+        Reply::Bulk(text) => String::from_utf8_lossy(text).parse().ok(),
+        _ => None,
+    };
+    number.unwrap_or_else(|| panic!("no client has written {reply:?}"))
+}
+
+#[test]
+fn mixed_workload_finds_only_known_faults() {
+    mixed::campaign::<Server>(0..20);
+}
+
+#[test]
+fn recorded_seeds_still_show_their_faults() {
+    mixed::expect_failures::<Server>(&[(0, Rule::OneHolder, KnownFault::WriteRepeats)]);
+}
+
+#[test]
+fn two_runs_of_a_seed_are_equal() {
+    assert_eq!(mixed::run::<Server>(0..3), mixed::run::<Server>(0..3));
+}

@@ -1,0 +1,180 @@
+//! The mixed workload: plain and conditional writes, deletes, expiry, type changes, transactions and
+//! layout changes meet on three keys, with one node slow.
+//!
+//! A seed determines a run. `docs/design/mixed-workload.md` describes the rounds and the checks.
+
+mod check;
+#[cfg(test)]
+mod check_tests;
+mod clients;
+mod cluster;
+mod history;
+mod known;
+mod model;
+mod script;
+mod search;
+
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt as _, SeedableRng as _};
+use replica::Level;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Range;
+
+pub use check::Rule;
+use clients::Clients;
+use cluster::Cluster;
+pub use cluster::{Outputs, Request, Subject};
+pub use history::{Failure, Response};
+pub use known::KnownFault;
+pub use model::{Command, Reply};
+
+const KEYS: [(&str, Level); 3] = [
+    ("a", Level::Quorum),
+    ("b", Level::Quorum),
+    ("c", Level::Linearizable),
+];
+
+/// The number of rounds in a run, on all keys together.
+const ROUNDS: usize = 45;
+
+/// A round that has broken a rule.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Violation {
+    /// The seed of the run.
+    pub seed: u64,
+    /// The rule that the round has broken.
+    pub rule: Rule,
+    /// The fault that explains the violation, if it is an expected failure.
+    pub fault: Option<KnownFault>,
+    /// The requests and replies of the round and of the one before it.
+    pub history: String,
+}
+
+/// The results of some runs.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Report {
+    /// The violations, in the order of their seeds.
+    pub violations: Vec<Violation>,
+    /// The number of commands and transactions.
+    pub requests: usize,
+    /// The number of requests that got an error other than `WRONGTYPE`.
+    pub failures: usize,
+    /// The number of layouts that followed the first ones.
+    pub layouts: u32,
+}
+
+/// Runs the workload once for each seed.
+pub fn run<S: Subject>(seeds: Range<u64>) -> Report {
+    let mut report = Report::default();
+    for seed in seeds {
+        let run = std::panic::AssertUnwindSafe(|| run_seed::<S>(seed, &mut report));
+        let has_ended = std::panic::catch_unwind(run).is_ok();
+        assert!(has_ended, "MIXED_SEEDS={seed}..{} panics", seed + 1);
+    }
+    report
+}
+
+/// Runs the seeds in `MIXED_SEEDS`, or else `seeds`, and prints the report.
+///
+/// # Panics
+/// Panics on a violation that no [`KnownFault`] explains, or if the runs prove too little.
+pub fn campaign<S: Subject>(seeds: Range<u64>) {
+    let seeds = std::env::var("MIXED_SEEDS").map_or(seeds, |text| {
+        let range = text.split_once("..");
+        let range = range.and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
+        range
+            .filter(|it| !it.is_empty())
+            .expect("MIXED_SEEDS is FROM..TO, with FROM below TO")
+    });
+    let report = run::<S>(seeds.clone());
+    println!("seeds {seeds:?}: {report}");
+    let unexpected = report.violations.iter().filter(|it| it.fault.is_none());
+    assert_eq!(unexpected.count(), 0, "violations without a known fault");
+    if seeds.count() >= 20 {
+        assert!(
+            100 * report.failures < report.requests,
+            "too many requests fail"
+        );
+        assert!(report.layouts > 0, "the layout never changes");
+    }
+}
+
+/// Checks that each seed still breaks its rule because of its fault.
+///
+/// # Panics
+/// Panics if a seed does not, so that a fix must also remove the expected failure.
+pub fn expect_failures<S: Subject>(expected: &[(u64, Rule, KnownFault)]) {
+    for &(seed, rule, fault) in expected {
+        let report = run::<S>(seed..seed + 1);
+        let mut found = report.violations.iter().map(|it| (it.rule, it.fault));
+        assert!(
+            found.any(|it| it == (rule, Some(fault))),
+            "seed {seed} no longer shows {fault:?}: {report}"
+        );
+    }
+}
+
+fn run_seed<S: Subject>(seed: u64, report: &mut Report) {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let mut fork = || ChaCha8Rng::seed_from_u64(rng.random());
+    let mut cluster = Cluster::<S>::new(fork());
+    let mut keys =
+        KEYS.map(|(key, level)| (Clients::new(key, level, fork(), &cluster), String::new()));
+    let mut rounds = 0;
+    while rounds < ROUNDS {
+        cluster.tick();
+        for (clients, previous) in &mut keys {
+            let Some(round) = clients.poll(&mut cluster) else {
+                continue;
+            };
+            rounds += 1;
+            report.requests += round.calls.len();
+            report.failures += round.calls.iter().filter(|it| it.response.is_err()).count();
+            let broken = check::broken_rule(round);
+            report.violations.extend(broken.map(|rule| Violation {
+                seed,
+                rule,
+                fault: KnownFault::of(round, rule),
+                history: format!("{previous}{round}"),
+            }));
+            *previous = round.to_string();
+            clients.next_round(broken.is_none(), cluster.now_ms);
+        }
+    }
+    cluster.check_invariants();
+    report.layouts += cluster.layout().version();
+}
+
+impl fmt::Display for Report {
+    /// Writes every unexpected violation, and the shortest example of each expected one.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            requests,
+            failures,
+            layouts,
+            ..
+        } = self;
+        writeln!(
+            f,
+            "{requests} requests, {failures} errors, {layouts} new layouts"
+        )?;
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for violation in &self.violations {
+            groups
+                .entry((violation.fault, violation.rule))
+                .or_default()
+                .push(violation);
+        }
+        for ((fault, rule), mut group) in groups {
+            let cause = fault.map_or("UNEXPECTED".into(), |fault| format!("{fault:?}"));
+            writeln!(f, "\n{cause}: {} violations of {rule:?}", group.len())?;
+            group.sort_by_key(|violation| violation.history.len());
+            group.truncate(if fault.is_some() { 1 } else { usize::MAX });
+            for Violation { seed, history, .. } in group {
+                write!(f, "MIXED_SEEDS={seed}..{}\n{history}", seed + 1)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,145 @@
+//! The rules that the replies of a round must follow.
+
+use replica::Level;
+use std::collections::BTreeSet;
+
+use super::history::{Call, Pattern, Round};
+use super::model::{Command, Reply, STRING_UNIT, State};
+use super::search::{Event, Expected, has_order};
+
+/// A guarantee that the workload checks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rule {
+    /// Commands that overlap no other behave as on one server.
+    OneServer,
+    /// A key that no client writes has one type.
+    OneType,
+    /// A lock has one holder.
+    OneHolder,
+    /// A string that was written once is taken once.
+    TakenOnce,
+    /// Concurrent writes to a string take effect in one order, which explains the replies of the
+    /// conditional ones. At `Linearizable`, the order explains the other replies too.
+    OneOrder,
+    /// Concurrent commands on a counter, set or hash leave what some interleaving of them leaves.
+    Merge,
+}
+
+/// Returns the rule that a round breaks. The last call of the round is its inspection.
+pub(super) fn broken_rule(round: &Round) -> Option<Rule> {
+    let inspection = round.calls.last()?;
+    if let Ok(replies) = &inspection.response
+        && State::inspected(&inspection.commands, replies).is_none()
+    {
+        return Some(Rule::OneType);
+    }
+    let (rule, events) = match round.pattern {
+        Pattern::Sequence => (
+            Rule::OneServer,
+            round.calls.iter().filter_map(Event::of).collect(),
+        ),
+        Pattern::Lock if has_two_holders(round) => return Some(Rule::OneHolder),
+        _ if is_taken_twice(round) => return Some(Rule::TakenOnce),
+        _ if round.has_only_strings() => (Rule::OneOrder, ordered_events(round)),
+        // Of concurrent writes of different types, the manual does not say which one stays.
+        _ if round.written_kinds().len() > 1 => return None,
+        _ => (Rule::Merge, merged_events(round)),
+    };
+    (!has_order(&round.before, &events)).then_some(rule)
+}
+
+/// Returns the events of concurrent calls on a string.
+pub(super) fn ordered_events(round: &Round) -> Vec<Event> {
+    let event = |(at, call): (usize, &Call)| {
+        let mut event = Event::of(call)?;
+        if overlaps_write(round, at) && !call.has(Command::is_conditional) {
+            event
+                .ignore(|command| round.level != Level::Linearizable || command.changes_deadline());
+        }
+        Some(event)
+    };
+    round.calls.iter().enumerate().filter_map(event).collect()
+}
+
+/// Returns whether a call overlaps another that writes. A write with an unknown outcome never ends.
+fn overlaps_write(round: &Round, at: usize) -> bool {
+    let (start, end) = round.calls[at].span;
+    let others = round.calls[..at].iter().chain(&round.calls[at + 1..]);
+    let mut writes = others.filter(|other| other.is_write());
+    writes.any(|other| other.span.0 <= end && (start <= other.span.1 || other.is_unknown()))
+}
+
+/// Returns an event for each command of concurrent calls, whose transactions are not isolated.
+fn merged_events(round: &Round) -> Vec<Event> {
+    let mut events = Vec::new();
+    for (at, call) in round.calls.iter().enumerate() {
+        let Some(whole) = Event::of(call) else {
+            continue;
+        };
+        if !overlaps_write(round, at) {
+            events.push(whole);
+            continue;
+        }
+        let steps = whole.steps.iter().filter_map(effect);
+        events.extend(steps.enumerate().map(|(at, step)| Event {
+            steps: vec![step],
+            follows: at > 0,
+            ..whole
+        }));
+    }
+    events
+}
+
+/// Returns the change that a command has made beside concurrent ones, according to its reply.
+fn effect((command, expected): &(Command, Expected)) -> Option<(Command, Expected)> {
+    let Expected::Exactly(reply) = expected else {
+        return Some((*command, Expected::Anything));
+    };
+    // A counter is never locked, so a condition holds for the sum that its command has read.
+    let command = match (*command, reply) {
+        (_, Reply::WrongType)
+        | (Command::SetNx(_) | Command::SetIfEq(..), Reply::Null)
+        | (Command::DelIfEq(_), Reply::Number(0)) => return None,
+        (Command::SetNx(value) | Command::SetIfEq(value, _), _) => Command::Set(value),
+        (Command::DelIfEq(_), _) => Command::Del,
+        (command, _) => command,
+    };
+    // A command that adds no data can find a key absent while its type changes.
+    Some(match command.creates() {
+        Some(_) => (command, Expected::Accepted),
+        None => (command, Expected::Anything),
+    })
+}
+
+/// Returns whether a client got the lock before another had begun to release it.
+fn has_two_holders(round: &Round) -> bool {
+    let acquisitions = round.calls.iter().enumerate();
+    let acquisitions = acquisitions.filter(|(_, call)| call.response == Ok(vec![Reply::Ok]));
+    let tenures = acquisitions.map(|(at, call)| {
+        let release = round.calls[at + 1..]
+            .iter()
+            .find(|it| it.client == call.client);
+        (
+            call.span.1,
+            release.map_or(u64::MAX, |release| release.span.0),
+        )
+    });
+    let mut tenures: Vec<_> = tenures.collect();
+    tenures.sort_unstable();
+    tenures.windows(2).any(|pair| pair[1].0 < pair[0].1)
+}
+
+/// Returns whether two conditional writes have replaced or deleted the same string.
+fn is_taken_twice(round: &Round) -> bool {
+    let taken = round.calls.iter().flat_map(Call::replies);
+    let taken = taken.filter_map(|step| match step {
+        (Command::GetDel | Command::GetSet(_), &Reply::Number(value))
+        | (Command::DelIfEq(value), Reply::Number(1))
+        | (Command::SetIfEq(_, value), Reply::Ok) => Some(value),
+        _ => None,
+    });
+    let mut seen = BTreeSet::new();
+    taken
+        .filter(|value| *value >= STRING_UNIT)
+        .any(|value| !seen.insert(value))
+}

@@ -1,0 +1,217 @@
+//! The checks accept right histories, and reject and attribute wrong ones.
+
+use replica::{Level, NodeId};
+
+use super::check::{Rule, broken_rule};
+use super::history::{Call, Failure, Pattern, Round};
+use super::known::KnownFault;
+use super::model::Command::{self, *};
+use super::model::Reply::{self, List, Null, Number};
+use super::model::{STRING_UNIT, Span, State, Value};
+
+const OLD: i64 = STRING_UNIT;
+const NEW: i64 = 2 * STRING_UNIT;
+
+type Line<'a> = (Span, &'a [(Command, Reply)]);
+
+/// Builds a round whose inspection finds `after`.
+fn round(pattern: Pattern, before: Value, lines: &[Line<'_>], after: Value) -> Round {
+    let state = |value| State {
+        value,
+        deadline: None,
+    };
+    let mut after = state(after);
+    let inspection = [Get, Members, Fields].map(|read| (read, after.execute(read, (0, 0))));
+    let lines = lines
+        .iter()
+        .copied()
+        .chain([((5_000, 5_010), &inspection[..])]);
+    let calls = lines
+        .enumerate()
+        .map(|(client, ((start, end), steps))| Call {
+            client,
+            node: NodeId(1),
+            commands: steps.iter().map(|step| step.0).collect(),
+            span: (start, end),
+            response: Ok(steps.iter().map(|step| step.1.clone()).collect()),
+        });
+    Round {
+        key: "k".into(),
+        level: Level::Quorum,
+        has_types: true,
+        pattern,
+        before: state(before),
+        calls: calls.collect(),
+    }
+}
+
+fn race(before: Value, calls: [&[(Command, Reply)]; 2], after: Value) -> Round {
+    round(
+        Pattern::Race,
+        before,
+        &calls.map(|steps| ((0, 10), steps)),
+        after,
+    )
+}
+
+fn verdict(round: &Round) -> Option<(Rule, Option<KnownFault>)> {
+    broken_rule(round).map(|rule| (rule, KnownFault::of(round, rule)))
+}
+
+fn hash(value: i64) -> Value {
+    Value::Hash([(1, value)].into())
+}
+
+#[test]
+fn stale_sum_is_a_known_fault_only_directly_after_another_write() {
+    let check = |start, sum| {
+        let lines: [Line<'_>; 2] = [
+            ((0, 10), &[(Del, Number(1))]),
+            ((start, start + 10), &[(IncrBy(1), Number(sum))]),
+        ];
+        verdict(&round(
+            Pattern::Sequence,
+            Value::Number(100),
+            &lines,
+            Value::Number(1),
+        ))
+    };
+    assert_eq!(check(11, 1), None);
+    assert_eq!(
+        check(11, 101),
+        Some((Rule::OneServer, Some(KnownFault::StaleCopy)))
+    );
+    assert_eq!(check(900, 101), Some((Rule::OneServer, None)));
+}
+
+#[test]
+fn value_must_expire_at_its_deadline_and_not_before() {
+    let check = |ttl_ms, after| {
+        let set: Line<'_> = ((0, 10), &[(SetPx(NEW, ttl_ms), Reply::Ok)]);
+        broken_rule(&round(Pattern::Sequence, Value::Absent, &[set], after))
+    };
+    assert_eq!(check(4_000, Value::Absent), None);
+    assert_eq!(check(4_000, Value::Number(NEW)), Some(Rule::OneServer));
+    assert_eq!(check(6_000, Value::Number(NEW)), None);
+    assert_eq!(check(6_000, Value::Absent), Some(Rule::OneServer));
+}
+
+#[test]
+fn failed_write_may_take_effect_only_if_its_outcome_is_unknown() {
+    let check = |may_take_effect, after| {
+        let set: Line<'_> = ((0, 10), &[(Set(NEW), Reply::Ok)]);
+        let mut round = round(Pattern::Sequence, Value::Absent, &[set], after);
+        let message = String::new();
+        round.calls[0].response = Err(Failure {
+            message,
+            may_take_effect,
+        });
+        broken_rule(&round)
+    };
+    assert_eq!(check(true, Value::Absent), None);
+    assert_eq!(check(true, Value::Number(NEW)), None);
+    assert_eq!(check(false, Value::Number(NEW)), Some(Rule::OneServer));
+}
+
+#[test]
+fn two_holders_without_a_plain_delete_are_unexpected() {
+    let mut round = race(
+        Value::Absent,
+        [&[(SetNx(OLD), Reply::Ok)], &[(SetNx(NEW), Reply::Ok)]],
+        Value::Number(NEW),
+    );
+    round.pattern = Pattern::Lock;
+    assert_eq!(verdict(&round), Some((Rule::OneHolder, None)));
+    round.calls[0].response = Ok(vec![Null]);
+    assert_eq!(verdict(&round), None);
+}
+
+#[test]
+fn string_is_taken_once() {
+    let check = |second| {
+        verdict(&race(
+            Value::Number(OLD),
+            [&[(GetDel, Number(OLD))], &[(GetDel, second)]],
+            Value::Absent,
+        ))
+    };
+    assert_eq!(check(Null), None);
+    assert_eq!(check(Number(OLD)), Some((Rule::TakenOnce, None)));
+}
+
+#[test]
+fn write_must_not_return_after_it_was_taken() {
+    let check = |after| {
+        verdict(&race(
+            Value::Absent,
+            [&[(Set(NEW), Reply::Ok)], &[(GetDel, Number(NEW))]],
+            after,
+        ))
+    };
+    assert_eq!(check(Value::Absent), None);
+    assert_eq!(
+        check(Value::Number(NEW)),
+        Some((Rule::OneOrder, Some(KnownFault::WriteRepeats)))
+    );
+    assert_eq!(check(Value::Number(OLD)), Some((Rule::OneOrder, None)));
+}
+
+#[test]
+fn concurrent_deletes_may_both_count_a_key_except_at_linearizable() {
+    let mut round = race(Value::Number(OLD), [&[(Del, Number(1))]; 2], Value::Absent);
+    assert_eq!(verdict(&round), None);
+    round.level = Level::Linearizable;
+    assert_eq!(
+        verdict(&round),
+        Some((Rule::OneOrder, Some(KnownFault::DeleteMiscounts)))
+    );
+}
+
+#[test]
+fn delete_removes_the_earlier_increments_of_a_field() {
+    let check = |after| {
+        verdict(&race(
+            hash(100),
+            [&[(HIncrBy(1, 1), Number(101))], &[(Del, Number(1))]],
+            after,
+        ))
+    };
+    assert_eq!(check(hash(1)), None);
+    assert_eq!(check(Value::Absent), None);
+    assert_eq!(
+        check(hash(101)),
+        Some((Rule::Merge, Some(KnownFault::FieldReturns)))
+    );
+}
+
+#[test]
+fn deadline_change_keeps_the_hash_that_replaces_a_string() {
+    let replace = [(Del, Number(1)), (HSet(1, NEW), Number(1))];
+    let check = |after| {
+        verdict(&race(
+            Value::Number(OLD),
+            [&replace, &[(Expire(60_000), Number(1))]],
+            after,
+        ))
+    };
+    assert_eq!(check(hash(NEW)), None);
+    assert_eq!(
+        check(Value::Absent),
+        Some((Rule::Merge, Some(KnownFault::ReplacementLost)))
+    );
+}
+
+#[test]
+fn key_has_one_type_after_concurrent_writes_of_two() {
+    let mut round = race(
+        Value::Absent,
+        [&[(SAdd(1), Number(1))], &[(HSet(1, NEW), Number(1))]],
+        hash(NEW),
+    );
+    assert_eq!(broken_rule(&round), None);
+    round.calls[2].response = Ok(vec![Reply::WrongType, List(vec![1]), List(vec![1, NEW])]);
+    assert_eq!(
+        verdict(&round),
+        Some((Rule::OneType, Some(KnownFault::TwoTypes)))
+    );
+}

@@ -1,0 +1,115 @@
+//! Searches for an order of events in which one server gives the same replies.
+
+use std::collections::BTreeSet;
+
+use super::history::Call;
+use super::model::{Command, Reply, Span, State};
+
+/// Commands that take effect together.
+#[derive(Debug, Clone)]
+pub(super) struct Event {
+    pub(super) steps: Vec<(Command, Expected)>,
+    /// When the commands may have taken effect. An event precedes those that start after its end.
+    pub(super) span: Span,
+    /// Whether the event must follow the one before it in the list.
+    pub(super) follows: bool,
+    /// Whether the event may never have happened.
+    pub(super) is_optional: bool,
+}
+
+/// What the model must reply to a command.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Expected {
+    Exactly(Reply),
+    /// Any reply but `WRONGTYPE`.
+    Accepted,
+    Anything,
+}
+
+impl Event {
+    /// Returns the event of a call, with all its replies, unless the call had no effect.
+    pub(super) fn of(call: &Call) -> Option<Self> {
+        let (expected, end) = match &call.response {
+            Ok(replies) => (
+                replies.iter().cloned().map(Expected::Exactly).collect(),
+                call.span.1,
+            ),
+            Err(failure) if failure.may_take_effect => {
+                (vec![Expected::Anything; call.commands.len()], u64::MAX)
+            }
+            Err(_) => return None,
+        };
+        Some(Self {
+            steps: call.commands.iter().copied().zip(expected).collect(),
+            span: (call.span.0, end),
+            follows: false,
+            is_optional: call.is_unknown(),
+        })
+    }
+
+    /// Stops checking the replies to some commands.
+    pub(super) fn ignore(&mut self, is_ignored: impl Fn(Command) -> bool) {
+        let ignored = self.steps.iter_mut().filter(|step| is_ignored(step.0));
+        ignored.for_each(|step| step.1 = Expected::Anything);
+    }
+
+    /// Returns the states in which the event can leave the key.
+    fn outcomes(&self, state: &State) -> Vec<State> {
+        let (first, last) = state.deadline.unwrap_or((u64::MAX, u64::MAX));
+        let (may_live, may_expire) = (
+            self.span.0 < last,
+            state.deadline.is_some() && first <= self.span.1,
+        );
+        let alive = may_live.then(|| self.execute(state.clone())).flatten();
+        let expired = may_expire.then(|| self.execute(State::default())).flatten();
+        // An extension holds only if it is acknowledged before the old deadline.
+        let extends = self.steps.iter().any(|step| step.0.changes_deadline());
+        let overwrites = self.steps.iter().any(|step| step.0.overwrites());
+        let is_late = may_expire && alive.is_some() && extends && !overwrites;
+        [alive, expired, is_late.then(State::default)]
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    fn execute(&self, mut state: State) -> Option<State> {
+        let agrees = self.steps.iter().all(|(command, expected)| {
+            if let (Command::Deadline, Expected::Exactly(Reply::Number(at))) = (command, expected) {
+                state.learn_deadline(*at);
+            }
+            let reply = state.execute(*command, self.span);
+            match expected {
+                Expected::Exactly(expected) => reply == *expected,
+                Expected::Accepted => reply != Reply::WrongType,
+                Expected::Anything => true,
+            }
+        });
+        agrees.then_some(state)
+    }
+}
+
+/// Returns whether one server that starts in `before` can execute the events in some order.
+pub(super) fn has_order(before: &State, events: &[Event]) -> bool {
+    let mut open = vec![(vec![false; events.len()], before.clone())];
+    let mut seen = BTreeSet::new();
+    while let Some((done, state)) = open.pop() {
+        let pending = || events.iter().enumerate().filter(|(at, _)| !done[*at]);
+        let Some(first_end) = pending().map(|(_, event)| event.span.1).min() else {
+            return true;
+        };
+        for (at, event) in pending() {
+            if event.span.0 > first_end || (event.follows && !done[at - 1]) {
+                continue;
+            }
+            let skipped = event.is_optional.then(|| state.clone());
+            for state in event.outcomes(&state).into_iter().chain(skipped) {
+                let mut next = (done.clone(), state);
+                next.0[at] = true;
+                if seen.insert(next.clone()) {
+                    open.push(next);
+                }
+            }
+        }
+    }
+    false
+}
