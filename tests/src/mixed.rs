@@ -58,8 +58,8 @@ pub struct Report {
     pub violations: Vec<Violation>,
     /// The number of commands and transactions.
     pub requests: usize,
-    /// The number of requests that got an error other than `WRONGTYPE`.
-    pub failures: usize,
+    /// How many requests got each error other than `WRONGTYPE`.
+    pub failures: BTreeMap<String, usize>,
     /// The number of layouts that followed the first ones.
     pub layouts: u32,
 }
@@ -79,7 +79,7 @@ pub fn run<S: Subject>(seeds: Range<u64>) -> Report {
 ///
 /// # Panics
 /// Panics on a violation that no [`KnownFault`] explains, or if the runs prove too little.
-pub fn campaign<S: Subject>(seeds: Range<u64>) {
+pub fn campaign<S: Subject>(seeds: Range<u64>) -> Report {
     let seeds = std::env::var("MIXED_SEEDS").map_or(seeds, |text| {
         let range = text.split_once("..");
         let range = range.and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
@@ -93,11 +93,12 @@ pub fn campaign<S: Subject>(seeds: Range<u64>) {
     assert_eq!(unexpected.count(), 0, "violations without a known fault");
     if seeds.count() >= 20 {
         assert!(
-            100 * report.failures < report.requests,
+            100 * report.failures.values().sum::<usize>() < report.requests,
             "too many requests fail"
         );
         assert!(report.layouts > 0, "the layout never changes");
     }
+    report
 }
 
 /// Checks that each seed still breaks its rule because of its fault.
@@ -130,7 +131,13 @@ fn run_seed<S: Subject>(seed: u64, report: &mut Report) {
             };
             rounds += 1;
             report.requests += round.calls.len();
-            report.failures += round.calls.iter().filter(|it| it.response.is_err()).count();
+            for failure in round
+                .calls
+                .iter()
+                .filter_map(|it| it.response.as_ref().err())
+            {
+                *report.failures.entry(failure.message.clone()).or_default() += 1;
+            }
             let broken = check::broken_rule(round);
             report.violations.extend(broken.map(|rule| Violation {
                 seed,
@@ -142,7 +149,7 @@ fn run_seed<S: Subject>(seed: u64, report: &mut Report) {
             clients.next_round(broken.is_none(), cluster.now_ms);
         }
     }
-    cluster.check_invariants();
+    cluster.finish();
     report.layouts += cluster.layout().version();
 }
 
@@ -155,10 +162,10 @@ impl fmt::Display for Report {
             layouts,
             ..
         } = self;
-        writeln!(
-            f,
-            "{requests} requests, {failures} errors, {layouts} new layouts"
-        )?;
+        writeln!(f, "{requests} requests, {layouts} new layouts")?;
+        for (message, count) in failures {
+            writeln!(f, "{count} times: {message}")?;
+        }
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for violation in &self.violations {
             groups
@@ -168,7 +175,12 @@ impl fmt::Display for Report {
         }
         for ((fault, rule), mut group) in groups {
             let cause = fault.map_or("UNEXPECTED".into(), |fault| format!("{fault:?}"));
-            writeln!(f, "\n{cause}: {} violations of {rule:?}", group.len())?;
+            let (count, first) = (group.len(), group.iter().take(20));
+            let seeds: Vec<_> = first.map(|violation| violation.seed).collect();
+            writeln!(
+                f,
+                "\n{cause}: {count} violations of {rule:?}, first in seeds {seeds:?}"
+            )?;
             group.sort_by_key(|violation| violation.history.len());
             group.truncate(if fault.is_some() { 1 } else { usize::MAX });
             for Violation { seed, history, .. } in group {

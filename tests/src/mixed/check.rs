@@ -4,7 +4,7 @@ use replica::Level;
 use std::collections::BTreeSet;
 
 use super::history::{Call, Pattern, Round};
-use super::model::{Command, Reply, STRING_UNIT, State};
+use super::model::{Command, Kind, Reply, STRING_UNIT};
 use super::search::{Event, Expected, has_order};
 
 /// A guarantee that the workload checks.
@@ -27,10 +27,7 @@ pub enum Rule {
 
 /// Returns the rule that a round breaks. The last call of the round is its inspection.
 pub(super) fn broken_rule(round: &Round) -> Option<Rule> {
-    let inspection = round.calls.last()?;
-    if let Ok(replies) = &inspection.response
-        && State::inspected(&inspection.commands, replies).is_none()
-    {
+    if round.calls.last()?.response.is_ok() && round.after().is_none() {
         return Some(Rule::OneType);
     }
     let (rule, events) = match round.pattern {
@@ -41,9 +38,7 @@ pub(super) fn broken_rule(round: &Round) -> Option<Rule> {
         Pattern::Lock if has_two_holders(round) => return Some(Rule::OneHolder),
         _ if is_taken_twice(round) => return Some(Rule::TakenOnce),
         _ if round.has_only_strings() => (Rule::OneOrder, ordered_events(round)),
-        // Of concurrent writes of different types, the manual does not say which one stays.
-        _ if round.written_kinds().len() > 1 => return None,
-        _ => (Rule::Merge, merged_events(round)),
+        _ => return (!merges(round)).then_some(Rule::Merge),
     };
     (!has_order(&round.before, &events)).then_some(rule)
 }
@@ -61,16 +56,26 @@ pub(super) fn ordered_events(round: &Round) -> Vec<Event> {
     round.calls.iter().enumerate().filter_map(event).collect()
 }
 
-/// Returns whether a call overlaps another that writes. A write with an unknown outcome never ends.
+/// Returns whether a call overlaps another that writes.
 fn overlaps_write(round: &Round, at: usize) -> bool {
-    let (start, end) = round.calls[at].span;
     let others = round.calls[..at].iter().chain(&round.calls[at + 1..]);
     let mut writes = others.filter(|other| other.is_write());
-    writes.any(|other| other.span.0 <= end && (start <= other.span.1 || other.is_unknown()))
+    writes.any(|other| other.overlaps(&round.calls[at]))
 }
 
-/// Returns an event for each command of concurrent calls, whose transactions are not isolated.
-fn merged_events(round: &Round) -> Vec<Event> {
+/// Returns whether the calls interleave. Of concurrent writes of several types, one type must stay.
+fn merges(round: &Round) -> bool {
+    let keeps = |winner| has_order(&round.before, &merged_events(round, |kind| kind != winner));
+    let kinds = round.written_kinds();
+    match kinds.len() {
+        0 | 1 => has_order(&round.before, &merged_events(round, |_| false)),
+        _ => kinds.into_iter().any(keeps),
+    }
+}
+
+/// Returns an event for each command of concurrent calls, whose transactions are not isolated. Such
+/// a command is optional if its call writes a type that `may_lose`.
+pub(super) fn merged_events(round: &Round, may_lose: impl Fn(Kind) -> bool) -> Vec<Event> {
     let mut events = Vec::new();
     for (at, call) in round.calls.iter().enumerate() {
         let Some(whole) = Event::of(call) else {
@@ -84,6 +89,7 @@ fn merged_events(round: &Round) -> Vec<Event> {
         events.extend(steps.enumerate().map(|(at, step)| Event {
             steps: vec![step],
             follows: at > 0,
+            is_optional: whole.is_optional || call.has(|it| it.creates().is_some_and(&may_lose)),
             ..whole
         }));
     }
@@ -106,7 +112,7 @@ fn effect((command, expected): &(Command, Expected)) -> Option<(Command, Expecte
     };
     // A command that adds no data can find a key absent while its type changes.
     Some(match command.creates() {
-        Some(_) => (command, Expected::Accepted),
+        Some(_) => (command, Expected::Not(Reply::WrongType)),
         None => (command, Expected::Anything),
     })
 }

@@ -39,6 +39,7 @@ fn round(pattern: Pattern, before: Value, lines: &[Line<'_>], after: Value) -> R
         key: "k".into(),
         level: Level::Quorum,
         has_types: true,
+        lag_ms: 100,
         pattern,
         before: state(before),
         calls: calls.collect(),
@@ -177,6 +178,7 @@ fn delete_removes_the_earlier_increments_of_a_field() {
         ))
     };
     assert_eq!(check(hash(1)), None);
+    assert_eq!(check(hash(0)), Some((Rule::Merge, None)));
     assert_eq!(check(Value::Absent), None);
     assert_eq!(
         check(hash(101)),
@@ -195,6 +197,7 @@ fn deadline_change_keeps_the_hash_that_replaces_a_string() {
         ))
     };
     assert_eq!(check(hash(NEW)), None);
+    assert_eq!(check(hash(OLD)), Some((Rule::Merge, None)));
     assert_eq!(
         check(Value::Absent),
         Some((Rule::Merge, Some(KnownFault::ReplacementLost)))
@@ -214,4 +217,18 @@ fn key_has_one_type_after_concurrent_writes_of_two() {
         verdict(&round),
         Some((Rule::OneType, Some(KnownFault::TwoTypes)))
     );
+}
+
+#[test]
+fn one_of_two_concurrent_types_must_stay() {
+    let check = |after| {
+        verdict(&race(
+            Value::Absent,
+            [&[(Set(NEW), Reply::Ok)], &[(HSet(1, OLD), Number(1))]],
+            after,
+        ))
+    };
+    assert_eq!(check(Value::Number(NEW)), None);
+    assert_eq!(check(hash(OLD)), None);
+    assert_eq!(check(Value::Absent), Some((Rule::Merge, None)));
 }

@@ -40,6 +40,7 @@ impl Clients {
                 key: key.to_owned(),
                 level,
                 has_types,
+                lag_ms: 2 * cluster.delay_ms + 10,
                 pattern: Pattern::Sequence,
                 before: State::default(),
                 calls: Vec::new(),
@@ -71,11 +72,9 @@ impl Clients {
     /// Starts the next round. The clients move to a new key if the state of theirs is in doubt.
     pub(super) fn next_round(&mut self, has_passed: bool, now_ms: u64) {
         let round = &mut self.round;
-        let calls = std::mem::take(&mut round.calls);
-        let is_certain = has_passed && !calls.iter().any(Call::is_unknown);
-        let inspection = calls.last().filter(|_| is_certain);
-        let state =
-            inspection.and_then(|it| State::inspected(&it.commands, it.response.as_ref().ok()?));
+        let is_certain = has_passed && !round.calls.iter().any(Call::is_unknown);
+        let state = round.after().filter(|_| is_certain);
+        round.calls.clear();
         if state.is_none() {
             round.key.push('+');
         }

@@ -19,6 +19,9 @@ const MAX_NODES: usize = 5;
 /// How often the operator considers a change.
 const CHANGE_INTERVAL_MS: u64 = 1_500;
 
+/// The longest time for a change once the clients have stopped.
+const CHANGE_LIMIT_MS: u64 = 30_000;
+
 /// A node under test, which does no I/O.
 pub trait Subject {
     /// Whether a key can hold counters, sets and hashes as well as strings.
@@ -157,7 +160,18 @@ impl<S: Subject> Cluster<S> {
             .expect("nodes manage a layout")
     }
 
-    pub(super) fn check_invariants(&self) {
+    /// Lets the running layout change end, and checks the replicas.
+    pub(super) fn finish(&mut self) {
+        self.changes_layout = false;
+        let limit_ms = self.now_ms + CHANGE_LIMIT_MS;
+        while self.layout().is_changing() {
+            assert!(
+                self.now_ms < limit_ms,
+                "the change never ends: {:?}",
+                self.layout()
+            );
+            self.tick();
+        }
         self.nodes
             .values()
             .for_each(|(node, _)| node.check_invariants());

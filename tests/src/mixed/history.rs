@@ -46,6 +46,8 @@ pub(super) struct Round {
     pub(super) level: Level,
     /// Whether the key can hold counters, sets and hashes.
     pub(super) has_types: bool,
+    /// How long after its reply a write can still be on its way to a replica.
+    pub(super) lag_ms: u64,
     pub(super) pattern: Pattern,
     pub(super) before: State,
     pub(super) calls: Vec<Call>,
@@ -58,6 +60,12 @@ impl Call {
 
     pub(super) fn is_unknown(&self) -> bool {
         self.response.as_ref().is_err_and(|it| it.may_take_effect)
+    }
+
+    /// Returns whether two calls ran at the same time. A write with an unknown outcome never ends.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let precedes = |a: &Self, b: &Self| a.span.1 < b.span.0 && !a.is_unknown();
+        !precedes(self, other) && !precedes(other, self)
     }
 
     pub(super) fn has(&self, is_wanted: impl Fn(Command) -> bool) -> bool {
@@ -74,6 +82,12 @@ impl Call {
 }
 
 impl Round {
+    /// Returns the state that the inspection, which is the last call, has found.
+    pub(super) fn after(&self) -> Option<State> {
+        let inspection = self.calls.last()?;
+        State::inspected(&inspection.commands, inspection.response.as_ref().ok()?)
+    }
+
     pub(super) fn has(&self, is_wanted: impl Fn(Command) -> bool) -> bool {
         self.calls.iter().any(|call| call.has(&is_wanted))
     }

@@ -2,11 +2,10 @@
 
 use replica::Level;
 
-use super::check::{Rule, ordered_events};
-use super::history::{Pattern, Round};
-use super::model::{Command, Kind};
-use super::script::SETTLE_MS;
-use super::search::{Event, has_order};
+use super::check::{Rule, merged_events, ordered_events};
+use super::history::{Call, Pattern, Round};
+use super::model::{Command, Kind, Reply, STRING_UNIT, State, Value};
+use super::search::{Event, Expected, has_order};
 
 /// A fault of the store that is not fixed yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,36 +27,41 @@ pub enum KnownFault {
 impl KnownFault {
     /// Returns the fault that explains why `round` breaks `rule`.
     pub(super) fn of(round: &Round, rule: Rule) -> Option<Self> {
-        if rule == Rule::OneType && round.pattern == Pattern::Race {
-            return (round.written_kinds().len() > 1).then_some(Self::TwoTypes);
-        }
-        if rule != Rule::OneServer && round.has_only_strings() {
-            let (fault, events) = match round.level {
-                Level::Linearizable => (Self::DeleteMiscounts, without_counts(round)),
+        if round.has_only_strings() {
+            let (fault, events) = match (rule, round.level) {
+                (Rule::OneServer | Rule::OneType, _) => return None,
+                (_, Level::Linearizable) => (Self::DeleteMiscounts, with_split_deletes(round)),
                 _ => (Self::WriteRepeats, with_repeats(round)),
             };
             return has_order(&round.before, &events).then_some(fault);
         }
-        if !round.has_only_strings() && has_early_call(round) {
-            return Some(Self::StaleCopy);
-        }
-        let increments = round.has(|it| matches!(it, Command::HIncrBy(..)));
-        let removes = round.has(|it| matches!(it, Command::Del | Command::HDel(_)));
-        match (rule, round.before.kind()) {
-            (Rule::Merge, Some(Kind::Hash)) if increments && removes => Some(Self::FieldReturns),
-            (Rule::Merge, Some(Kind::String)) if round.has(Command::deletes) => {
-                Some(Self::ReplacementLost)
+        match rule {
+            Rule::OneType if has_two_records(round) => Some(Self::TwoTypes),
+            Rule::Merge if restores_field(round) => Some(Self::FieldReturns),
+            Rule::Merge if loses_replacement(round) => Some(Self::ReplacementLost),
+            Rule::Merge | Rule::OneServer | Rule::OneType if follows_closely(round) => {
+                Some(Self::StaleCopy)
             }
             _ => None,
         }
     }
 }
 
-/// Returns the events of a round without the replies to `DEL`.
-fn without_counts(round: &Round) -> Vec<Event> {
-    let mut events = ordered_events(round);
-    for event in &mut events {
-        event.ignore(|command| command == Command::Del);
+/// Returns the events of a round in which `DEL` counts the key first and deletes it later.
+fn with_split_deletes(round: &Round) -> Vec<Event> {
+    let mut events = Vec::new();
+    for mut event in ordered_events(round) {
+        if let [(Command::Del, Expected::Exactly(count))] = &event.steps[..] {
+            let found = match count {
+                Reply::Number(0) => Expected::Exactly(Reply::Null),
+                _ => Expected::Not(Reply::Null),
+            };
+            let steps = vec![(Command::Get, found)];
+            events.push(Event { steps, ..event });
+            event.ignore(|_| true);
+            event.follows = true;
+        }
+        events.push(event);
     }
     events
 }
@@ -76,14 +80,59 @@ fn with_repeats(round: &Round) -> Vec<Event> {
     events
 }
 
-/// Returns whether a call began before an acknowledged write was sure to have reached all replicas.
-fn has_early_call(round: &Round) -> bool {
-    let mut writes = round.calls.iter().filter(|call| call.is_write());
-    writes.any(|write| {
-        let unsettled = write.span.1 + 1..write.span.1 + SETTLE_MS;
-        round
-            .calls
-            .iter()
-            .any(|call| unsettled.contains(&call.span.0))
+/// Returns whether a race of several types has left two of a counter, a set and a hash.
+fn has_two_records(round: &Round) -> bool {
+    let inspection = round.calls.last().into_iter().flat_map(Call::replies);
+    let records = inspection.filter(|step| match step {
+        (Command::Get, Reply::Number(sum)) => *sum < STRING_UNIT,
+        (_, Reply::List(items)) => !items.is_empty(),
+        _ => false,
+    });
+    round.pattern == Pattern::Race && round.written_kinds().len() > 1 && records.count() > 1
+}
+
+/// Returns whether a field holds more than an increment that raced with its removal.
+fn restores_field(round: &Round) -> bool {
+    let Some(State {
+        value: Value::Hash(fields),
+        ..
+    }) = round.after()
+    else {
+        return false;
+    };
+    let calls = || round.calls.iter();
+    calls().any(|call| {
+        call.has(|command| {
+            let Command::HIncrBy(field, by) = command else {
+                return false;
+            };
+            let removes = |it| it == Command::Del || it == Command::HDel(field);
+            let mut rivals = calls().filter(|it| it.client != call.client && it.overlaps(call));
+            fields.get(&field) > Some(&by) && rivals.any(|it| it.has(removes))
+        })
+    })
+}
+
+/// Returns whether a string was deleted, and only writes to its replacement are missing.
+fn loses_replacement(round: &Round) -> bool {
+    let had_string =
+        round.before.kind() == Some(Kind::String) || round.written_kinds().contains(&Kind::String);
+    let mut events = merged_events(round, |kind| kind != Kind::String);
+    for event in events.iter_mut().filter(|event| event.span.1 < u64::MAX) {
+        event.is_optional &= !event.steps[0].0.deletes();
+    }
+    had_string && round.has(Command::deletes) && has_order(&round.before, &events)
+}
+
+/// Returns whether a call began while an acknowledged write may not have reached all replicas. In a
+/// sequence, the replies before that call must be right.
+fn follows_closely(round: &Round) -> bool {
+    let is_early = |call: &Call| {
+        let mut writes = round.calls.iter().filter(|it| it.is_write());
+        writes.any(|it| (it.span.1 + 1..=it.span.1 + round.lag_ms).contains(&call.span.0))
+    };
+    round.calls.iter().position(is_early).is_some_and(|at| {
+        let earlier: Vec<_> = round.calls[..at].iter().filter_map(Event::of).collect();
+        round.pattern != Pattern::Sequence || has_order(&round.before, &earlier)
     })
 }

@@ -8,7 +8,7 @@ use super::history::Pattern;
 use super::model::{Command, Kind, STRING_UNIT, State, Value};
 
 /// The time within which an acknowledged write reaches all replicas.
-pub(super) const SETTLE_MS: u64 = 300;
+const SETTLE_MS: u64 = 300;
 
 /// A command or a transaction that a client will send.
 #[derive(Debug)]
@@ -78,7 +78,7 @@ impl Scripts {
         if self.has_types {
             commands.extend([Command::Members, Command::Fields]);
         }
-        // The next round relies on the result, and a node can take the type from its stale copy.
+        // The next round relies on the result, which `KnownFault::StaleCopy` could falsify.
         let pause_ms = if self.has_types {
             SETTLE_MS
         } else {

@@ -21,8 +21,7 @@ pub(super) struct Event {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Expected {
     Exactly(Reply),
-    /// Any reply but `WRONGTYPE`.
-    Accepted,
+    Not(Reply),
     Anything,
 }
 
@@ -53,34 +52,44 @@ impl Event {
         ignored.for_each(|step| step.1 = Expected::Anything);
     }
 
-    /// Returns the states in which the event can leave the key.
-    fn outcomes(&self, state: &State) -> Vec<State> {
-        let (first, last) = state.deadline.unwrap_or((u64::MAX, u64::MAX));
-        let (may_live, may_expire) = (
-            self.span.0 < last,
-            state.deadline.is_some() && first <= self.span.1,
-        );
-        let alive = may_live.then(|| self.execute(state.clone())).flatten();
-        let expired = may_expire.then(|| self.execute(State::default())).flatten();
-        // An extension holds only if it is acknowledged before the old deadline.
-        let extends = self.steps.iter().any(|step| step.0.changes_deadline());
-        let overwrites = self.steps.iter().any(|step| step.0.overwrites());
-        let is_late = may_expire && alive.is_some() && extends && !overwrites;
-        [alive, expired, is_late.then(State::default)]
-            .into_iter()
-            .flatten()
-            .collect()
+    /// Returns the states in which the event can leave the key, if it happens by `latest_ms`.
+    fn outcomes(&self, state: &State, latest_ms: u64) -> Vec<State> {
+        let Some((_, last)) = state.deadline.filter(|at| at.0 <= latest_ms) else {
+            return self
+                .execute(&self.steps, state.clone())
+                .into_iter()
+                .collect();
+        };
+        // The deadline is like a concurrent delete. It can also pass after a command has found the
+        // value, and an extension holds only if it is acknowledged in time.
+        let keeps_value = |(command, expected): &&(Command, Expected)| {
+            command.is_read()
+                || command.changes_deadline()
+                || *expected == Expected::Exactly(Reply::WrongType)
+        };
+        let may_live = self.span.0 < last;
+        let early = self
+            .steps
+            .iter()
+            .take_while(|it| may_live && keeps_value(it))
+            .count();
+        let expired = (0..=early).filter_map(|at| {
+            self.execute(&self.steps[..at], state.clone())?;
+            self.execute(&self.steps[at..], State::default())
+        });
+        let alive = may_live.then(|| self.execute(&self.steps, state.clone()));
+        expired.chain(alive.flatten()).collect()
     }
 
-    fn execute(&self, mut state: State) -> Option<State> {
-        let agrees = self.steps.iter().all(|(command, expected)| {
+    fn execute(&self, steps: &[(Command, Expected)], mut state: State) -> Option<State> {
+        let agrees = steps.iter().all(|(command, expected)| {
             if let (Command::Deadline, Expected::Exactly(Reply::Number(at))) = (command, expected) {
                 state.learn_deadline(*at);
             }
             let reply = state.execute(*command, self.span);
             match expected {
                 Expected::Exactly(expected) => reply == *expected,
-                Expected::Accepted => reply != Reply::WrongType,
+                Expected::Not(excluded) => reply != *excluded,
                 Expected::Anything => true,
             }
         });
@@ -102,7 +111,7 @@ pub(super) fn has_order(before: &State, events: &[Event]) -> bool {
                 continue;
             }
             let skipped = event.is_optional.then(|| state.clone());
-            for state in event.outcomes(&state).into_iter().chain(skipped) {
+            for state in event.outcomes(&state, first_end).into_iter().chain(skipped) {
                 let mut next = (done.clone(), state);
                 next.0[at] = true;
                 if seen.insert(next.clone()) {

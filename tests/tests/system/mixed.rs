@@ -146,10 +146,21 @@ fn reply(command: Command, result: &StepResult) -> Reply {
 
 #[test]
 fn mixed_workload_finds_only_known_faults() {
-    mixed::campaign::<Library>(0..20);
+    for violation in mixed::campaign::<Library>(0..20).violations {
+        // The other faults are in the server.
+        assert_eq!(
+            violation.fault,
+            Some(KnownFault::WriteRepeats),
+            "{}",
+            violation.history
+        );
+    }
 }
 
 #[test]
 fn recorded_seeds_still_show_their_faults() {
-    mixed::expect_failures::<Library>(&[(0, Rule::OneHolder, KnownFault::WriteRepeats)]);
+    mixed::expect_failures::<Library>(&[
+        (90, Rule::OneHolder, KnownFault::WriteRepeats),
+        (39, Rule::TakenOnce, KnownFault::WriteRepeats),
+    ]);
 }

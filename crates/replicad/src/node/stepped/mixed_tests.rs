@@ -86,15 +86,7 @@ impl Subject for Server {
                 [line] => vec![run(&mut session, line).await],
                 _ => transact(&mut session, &lines).await,
             };
-            // A transaction that fails in a later command may have executed the earlier ones.
-            let converted = replies.into_iter().map(convert).enumerate();
-            let converted = converted.map(|(at, reply)| {
-                reply.map_err(|message| Failure {
-                    may_take_effect: at > 0 || message.starts_with("UNCERTAIN"),
-                    message,
-                })
-            });
-            converted.collect()
+            response(replies)
         };
         self.connections.push((id, Box::pin(connection)));
     }
@@ -154,6 +146,24 @@ async fn transact(session: &mut Session, lines: &[String]) -> Vec<Reply> {
     }
 }
 
+/// Converts the replies to a request. It had no effect only if every command was refused.
+fn response(replies: Vec<Reply>) -> Response {
+    let is_refusal =
+        |it: &Reply| matches!(it, Reply::Error(text) if !text.starts_with("UNCERTAIN"));
+    let may_take_effect = !replies.iter().all(is_refusal);
+    let replies: Result<_, _> = replies.into_iter().map(convert).collect();
+    replies.map_err(|message| {
+        assert!(
+            !message.starts_with("ERR"),
+            "a valid command gets {message}"
+        );
+        Failure {
+            message,
+            may_take_effect,
+        }
+    })
+}
+
 fn convert(reply: Reply) -> Result<mixed::Reply, String> {
     Ok(match reply {
         Reply::Simple("OK") => mixed::Reply::Ok,
@@ -185,7 +195,14 @@ fn mixed_workload_finds_only_known_faults() {
 
 #[test]
 fn recorded_seeds_still_show_their_faults() {
-    mixed::expect_failures::<Server>(&[(0, Rule::OneHolder, KnownFault::WriteRepeats)]);
+    mixed::expect_failures::<Server>(&[
+        (144, Rule::OneHolder, KnownFault::WriteRepeats),
+        (395, Rule::OneServer, KnownFault::StaleCopy),
+        (183, Rule::Merge, KnownFault::FieldReturns),
+        (423, Rule::OneOrder, KnownFault::DeleteMiscounts),
+        (12, Rule::Merge, KnownFault::ReplacementLost),
+        (301, Rule::OneType, KnownFault::TwoTypes),
+    ]);
 }
 
 #[test]
