@@ -15,7 +15,7 @@ fn cluster() -> (Simulation, NodeId, NodeId) {
     config.request_timeout_ms = 1_000;
     let owner = config.placement().owners(PartitionId(0))[0];
     let asked = NodeId(owner.0 % 3 + 1);
-    let simulation = Simulation::new(SimConfig::new(config, 1));
+    let simulation = Simulation::shipped(SimConfig::new(config, 1));
     (simulation, owner, asked)
 }
 
@@ -104,7 +104,7 @@ fn a_read_is_answered_by_another_owner_when_the_first_is_silent() {
         .map(NodeId)
         .find(|n| !owners.contains(n))
         .expect("one node owns nothing");
-    let mut simulation = Simulation::<replica::Lww>::new(SimConfig::new(config, 1));
+    let mut simulation = Simulation::<replica::Lww>::shipped(SimConfig::new(config, 1));
     let ticket = put(&mut simulation, asked, "v");
     assert!(simulation.wait(ticket).is_ok());
     assert!(simulation.settle(60_000));

@@ -15,7 +15,7 @@ const OPERATIONS: usize = 60;
 /// closely. With `one_by_one` each operation is answered before the next.
 fn run(seed: u64, one_by_one: bool) -> Simulation {
     let node = Config::new(NodeId(1), NODES);
-    let mut simulation = Simulation::new(SimConfig::new(node, seed));
+    let mut simulation = Simulation::shipped(SimConfig::new(node, seed));
     simulation.network = Network {
         loss: 0.1,
         duplication: 0.05,

@@ -1,6 +1,6 @@
 //! The stores on nodes that run as they are deployed.
 
-use replica::sim::{Campaign, Report, System, run_seed};
+use replica::sim::{Campaign, Probes, Report, System, run_seed};
 use std::ops::Range;
 
 use super::record_shipped;
@@ -15,29 +15,46 @@ fn run(system: System, seed: u64) -> Report {
     report
 }
 
-fn run_every_store(seeds: Range<u64>) {
-    for system in System::ALL {
-        let reports: Vec<Report> = seeds.clone().map(|seed| run(system, seed)).collect();
-        let succeeded: usize = reports.iter().map(|report| report.succeeded.0).sum();
-        assert!(
-            succeeded > 10 * reports.len(),
-            "{system:?}: {succeeded} succeeded"
-        );
-        // Gossip nodes send no single writes.
-        let has_batches = reports.iter().any(|report| report.course.batched > 0);
-        assert_eq!(has_batches, system != System::Gossip, "{system:?}");
+/// Paths that some store takes only in a campaign of thousands of seeds.
+const TOO_RARE: [&str; 5] = [
+    "audits failed",
+    "damages given up",
+    "lost tails",
+    "names forgotten",
+    "old disks given up",
+];
+
+/// Checks that the seeds break no guarantee and prove something, and returns their probes.
+fn run_seeds(system: System, seeds: Range<u64>) -> Probes {
+    let (mut probes, mut succeeded, mut batched) = (Probes::default(), 0, 0);
+    for report in seeds.clone().map(|seed| run(system, seed)) {
+        assert_eq!(report.unjudged, 0, "{report}");
+        probes.note(&report);
+        succeeded += report.succeeded.0;
+        batched += report.course.batched;
     }
+    assert!(succeeded > 10 * seeds.count(), "{system:?}: {succeeded}");
+    // Gossip nodes send no single writes.
+    assert_eq!(batched > 0, system != System::Gossip, "{system:?}");
+    probes
 }
 
 #[test]
 fn first_seeds_of_every_store_pass_and_form_batches() {
-    run_every_store(0..4);
+    for system in System::ALL {
+        run_seeds(system, 0..4);
+    }
 }
 
 #[test]
 #[ignore = "slow without optimisation: tests/full runs it"]
-fn many_seeds_of_every_store_pass() {
-    run_every_store(4..150);
+fn many_seeds_of_every_store_pass_and_take_its_paths() {
+    for system in System::ALL {
+        let end = if system == System::Gossip { 20 } else { 150 };
+        let mut missing = run_seeds(system, 0..end).missing(system);
+        missing.retain(|path| !TOO_RARE.contains(path));
+        assert!(missing.is_empty(), "{system:?} has not reached {missing:?}");
+    }
 }
 
 #[test]

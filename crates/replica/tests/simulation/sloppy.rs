@@ -32,7 +32,7 @@ impl World {
         let others = (1..=5).map(NodeId).filter(|node| !owners.contains(node));
         Self {
             others: others.collect::<Vec<_>>().try_into().expect("two others"),
-            sim: Simulation::new(SimConfig::new(config, 1)),
+            sim: Simulation::shipped(SimConfig::new(config, 1)),
             a: owners[0],
             b: owners[1],
             c: owners[2],

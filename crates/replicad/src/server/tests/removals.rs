@@ -79,6 +79,20 @@ async fn removals_do_not_repeat_reads_that_exceed_the_reply_budget() {
     }
 }
 
+#[tokio::test]
+async fn pipelined_srems_of_existing_sets_take_one_round() {
+    for (setup, removal) in [("SADD s m# n#", "SREM s m#"), ("SADD s# a", "SREM s# a")] {
+        let rounds = rounds(
+            Upgraded,
+            Limits::default(),
+            &repeated(setup),
+            &repeated(removal),
+        )
+        .await;
+        assert_eq!(rounds, [100], "{removal}");
+    }
+}
+
 /// EXPECTED FAILURE: the order should be `a`, `b`. The first `SREM` reads its key before it writes,
 /// and the second overtakes it.
 #[tokio::test]
