@@ -14,8 +14,9 @@ use std::sync::Once;
 
 /// Writes the JSON documentation of all crates. The arguments are those of the rustdoc step in
 /// `.ci/run`, so that the two share their dependencies.
-fn document() {
+fn document(target: &Path) {
     let status = Command::new(env!("CARGO"))
+        .env("CARGO_TARGET_DIR", target)
         .env(
             "RUSTDOC",
             concat!(env!("CARGO_MANIFEST_DIR"), "/api/rustdoc"),
@@ -38,8 +39,9 @@ fn document() {
 /// Returns one line for each public item of a crate.
 fn listing(package: &str) -> String {
     static DOCUMENTED: Once = Once::new();
-    DOCUMENTED.call_once(document);
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("..");
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent();
+    let target = target.expect("the directory is in the target directory");
+    DOCUMENTED.call_once(|| document(target));
     public_api::Builder::from_rustdoc_json(
         target.join(format!("doc/{}.json", package.replace('-', "_"))),
     )
