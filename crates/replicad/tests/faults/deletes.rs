@@ -33,7 +33,7 @@ pub(crate) fn concurrent_dels_count_a_key_as_the_model_expects() {
     });
     match violation {
         Some(Failure::NotLinearizable(history)) => {
-            println!("expected failure: DEL is not atomic:\n{history}")
+            println!("expected failure: DEL is not atomic:\n{history}");
         }
         Some(undecided) => panic!("{undecided}"),
         None => assert_eq!(

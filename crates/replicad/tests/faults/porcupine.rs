@@ -100,10 +100,10 @@ impl Register {
         match step {
             Step::Read(None) => self.observe_count(0)?,
             Step::Read(Some(value)) => {
-                (self.content == Content::Value(value.clone())).then_some(())?
+                (self.content == Content::Value(value.clone())).then_some(())?;
             }
             Step::Write(value) => {
-                self.content = value.clone().map_or(Content::Absent, Content::Value)
+                self.content = value.clone().map_or(Content::Absent, Content::Value);
             }
             Step::Del(count) => {
                 self.observe_count(*count)?;
