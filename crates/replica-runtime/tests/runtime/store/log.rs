@@ -111,6 +111,20 @@ fn power_loss_at_any_stage_of_a_checkpoint_leaves_every_commit() {
     assert!(contents(&without_log).expect("it is read") == expected);
 }
 
+/// The tables stop at a chosen sync, so the result does not depend on the checkpoint thread's timing.
+#[test]
+fn power_loss_after_each_sync_of_a_checkpoint_leaves_every_commit() {
+    for syncs in 0..6 {
+        let (media, mut expected) = (Media::default(), Contents::new());
+        let mut store = media.start(SyncPolicy::Always);
+        media.tables.fail_after(syncs);
+        let failed = (0..300).find(|number| commit(&mut store, *number, &mut expected).is_err());
+        assert!(failed.is_some(), "the tables reach sync {syncs}");
+        let survived = media.after_power_loss().contents();
+        assert!(survived == expected, "after {syncs} syncs");
+    }
+}
+
 #[test]
 fn power_loss_under_a_weak_policy_leaves_the_state_after_some_commit_since_the_last_sync() {
     for policy in [NEVER, SyncPolicy::None] {

@@ -25,8 +25,8 @@ struct State {
     synced: Vec<u8>,
     /// Where the two may differ.
     changed: Vec<Range<usize>>,
-    /// Whether the medium refuses to sync.
-    fails: bool,
+    /// The number of syncs after which the medium refuses to sync.
+    max_syncs: Option<u64>,
     /// Bytes beyond which the medium refuses to grow.
     capacity: Option<usize>,
     /// Syncs so far.
@@ -79,7 +79,13 @@ impl Medium {
 
     /// Makes every sync fail from now on.
     pub(crate) fn fail(&self) {
-        self.state.lock().expect("not poisoned").fails = true;
+        self.fail_after(0);
+    }
+
+    /// Allows `syncs` more syncs, and makes all later ones fail.
+    pub(crate) fn fail_after(&self, syncs: u64) {
+        let mut state = self.state.lock().expect("not poisoned");
+        state.max_syncs = Some(state.syncs + syncs);
     }
 
     /// Whether syncs wait.
@@ -137,7 +143,7 @@ impl StorageBackend for Medium {
             std::thread::sleep(Duration::from_millis(1));
         }
         let mut state = self.state.lock().expect("not poisoned");
-        if state.fails {
+        if state.max_syncs == Some(state.syncs) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         state.sync();
