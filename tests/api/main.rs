@@ -15,7 +15,15 @@ use std::sync::Once;
 /// Writes the JSON documentation of all crates. The arguments are those of the rustdoc step in
 /// `.ci/run`, so that the two share their dependencies.
 fn document(target: &Path) {
-    let status = Command::new(env!("CARGO"))
+    let mut cargo = Command::new(env!("CARGO"));
+    // The build script of `ring` would run again if it saw the variables of this test's package.
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(&name);
+        }
+    }
+    let status = cargo
         .env("CARGO_TARGET_DIR", target)
         .env(
             "RUSTDOC",
