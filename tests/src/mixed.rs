@@ -17,7 +17,7 @@ mod search;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
 use replica::Level;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
@@ -85,7 +85,7 @@ pub fn campaign<S: Subject>(seeds: Range<u64>) -> Report {
         let range = range.and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
         range
             .filter(|it| !it.is_empty())
-            .expect("MIXED_SEEDS is FROM..TO, with FROM below TO")
+            .unwrap_or_else(|| panic!("the seeds {text:?} are not FROM..TO, with FROM below TO"))
     });
     let report = run::<S>(seeds.clone());
     println!("seeds {seeds:?}: {report}");
@@ -174,9 +174,11 @@ impl fmt::Display for Report {
                 .push(violation);
         }
         for ((fault, rule), mut group) in groups {
-            let cause = fault.map_or("UNEXPECTED".into(), |fault| format!("{fault:?}"));
+            let cause = fault.map_or("UNEXPECTED".into(), |fault| {
+                format!("Known fault {fault:?}")
+            });
             let (count, first) = (group.len(), group.iter().take(20));
-            let seeds: Vec<_> = first.map(|violation| violation.seed).collect();
+            let seeds: BTreeSet<_> = first.map(|violation| violation.seed).collect();
             writeln!(
                 f,
                 "\n{cause}: {count} violations of {rule:?}, first in seeds {seeds:?}"
@@ -184,7 +186,7 @@ impl fmt::Display for Report {
             group.sort_by_key(|violation| violation.history.len());
             group.truncate(if fault.is_some() { 1 } else { usize::MAX });
             for Violation { seed, history, .. } in group {
-                write!(f, "MIXED_SEEDS={seed}..{}\n{history}", seed + 1)?;
+                write!(f, "SEEDS={seed}..{} .ci/full mixed\n{history}", seed + 1)?;
             }
         }
         Ok(())

@@ -47,8 +47,9 @@ struct Options {
     /// them.
     #[arg(long)]
     layouts: bool,
-    /// Start the nodes as in a rolling upgrade from version 0.1.0. By default, they run as a new
-    /// cluster does: upgraded, with batched writes and hedged reads.
+    /// Start the nodes in the mode of version 0.1.0. Only runs with --feature or --layouts upgrade
+    /// them. By default, nodes run as those of a new cluster do:
+    /// upgraded, with batched writes and hedged reads.
     #[arg(long)]
     legacy: bool,
     /// The range of seeds to run, as FROM..TO. TO is excluded.
@@ -164,9 +165,12 @@ fn summarise(campaign: &Campaign, options: &Options, reports: &[Report], violati
     } else {
         ""
     };
-    let seeds = &options.seeds;
+    let (seeds, mode) = (
+        &options.seeds,
+        if options.legacy { " (legacy)" } else { "" },
+    );
     say(&format_args!(
-        "{workload}{layouts}, seeds {seeds:?}: {violations} violations"
+        "{workload}{layouts}{mode}, seeds {seeds:?}: {violations} violations"
     ));
 }
 

@@ -20,10 +20,14 @@
 //! [`record_layout_seed`] upgrade theirs at the start or during the run.
 //!
 //! ```
-//! use replica::sim::{Campaign, run_seed};
+//! use replica::sim::{SimConfig, Simulation};
+//! use replica::{Command, Config, NodeId};
 //!
-//! let report = run_seed(7, &Campaign::default());
-//! assert_eq!(report.violations, Vec::<String>::new());
+//! let mut simulation = Simulation::shipped(SimConfig::new(Config::new(NodeId(1), 3), 7));
+//! simulation.fail(NodeId(3));
+//! let put = simulation.request(NodeId(1), Command::put("key".into(), "value".into()));
+//! assert!(simulation.wait(put).is_ok());
+//! assert_eq!(simulation.violations(), Vec::<String>::new());
 //! ```
 
 #![doc(alias = "deterministic simulation")]

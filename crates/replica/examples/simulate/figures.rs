@@ -12,6 +12,8 @@ pub(crate) fn of_seed(report: &Report) -> Value {
     json!({
         "system": report.system.letter().to_string(),
         "seed": report.seed,
+        "setting": report.setting,
+        "batched": report.course.batched,
         "nodes": report.nodes,
         "converged": report.converged,
         "rounds": report.rounds.len(),

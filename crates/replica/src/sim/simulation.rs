@@ -160,7 +160,8 @@ impl<P: Simulated> Simulation<P> {
     /// Creates a new cluster whose nodes run as those of `replica-runtime` and `replicad` do.
     ///
     /// The nodes are [upgraded](Node::handle_upgraded), batch their writes and hedge their reads.
-    /// Unless they gossip, they also manage a [layout](crate::layout).
+    /// Unless they gossip, they also manage a [layout](crate::layout). They keep their data over a
+    /// restart only if [`Config::durable`] is set.
     ///
     /// # Panics
     /// Panics if the configuration is invalid.
