@@ -19,8 +19,8 @@ use crate::cluster::{StoreTerms, TermsDifference};
 /// The wire protocol versions that this program supports.
 ///
 /// A version covers the messages and all layers below them. Versions before 4 were never released.
-/// Release 0.1.0 supports versions 4 and 5.
-pub const VERSIONS: Versions = Versions { min: 4, max: 6 };
+/// Release 0.1.0 supports versions 4 and 5, and release 0.1.1 adds version 6.
+pub const VERSIONS: Versions = Versions { min: 4, max: 7 };
 
 /// The maximum size of a handshake frame.
 pub(super) const MAX_BYTES: usize = 1024;
