@@ -35,7 +35,7 @@ const KEYS: [(&str, Level); 3] = [
     ("c", Level::Linearizable),
 ];
 
-/// The number of rounds in a run, on all keys together.
+/// The number of rounds, on all keys together, after which no further round starts.
 const ROUNDS: usize = 45;
 
 /// A round that has broken a rule.
@@ -120,14 +120,13 @@ fn run_seed<S: Subject>(seed: u64, report: &mut Report) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut fork = || ChaCha8Rng::seed_from_u64(rng.random());
     let mut cluster = Cluster::<S>::new(fork());
-    let mut keys =
-        KEYS.map(|(key, level)| (Clients::new(key, level, fork(), &cluster), String::new()));
-    let mut rounds = 0;
-    while rounds < ROUNDS {
+    let keys = KEYS.map(|(key, level)| (Clients::new(key, level, fork(), &cluster), String::new()));
+    let (mut keys, mut rounds) = (Vec::from(keys), 0);
+    while !keys.is_empty() {
         cluster.tick();
-        for (clients, previous) in &mut keys {
+        keys.retain_mut(|(clients, previous)| {
             let Some(round) = clients.poll(&mut cluster) else {
-                continue;
+                return true;
             };
             rounds += 1;
             report.requests += round.calls.len();
@@ -147,7 +146,8 @@ fn run_seed<S: Subject>(seed: u64, report: &mut Report) {
             }));
             *previous = round.to_string();
             clients.next_round(broken.is_none(), cluster.now_ms);
-        }
+            rounds < ROUNDS
+        });
     }
     cluster.finish();
     report.layouts += cluster.layout().version();

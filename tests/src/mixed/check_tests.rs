@@ -232,3 +232,14 @@ fn one_of_two_concurrent_types_must_stay() {
     assert_eq!(check(hash(OLD)), None);
     assert_eq!(check(Value::Absent), Some((Rule::Merge, None)));
 }
+
+#[test]
+fn false_condition_does_not_excuse_the_loss_of_a_hash() {
+    let calls = [
+        &[(SetIfEq(NEW, OLD), Null)][..],
+        &[(HSet(1, OLD), Number(1))],
+    ];
+    let check = |after| broken_rule(&race(Value::Absent, calls, after));
+    assert_eq!(check(hash(OLD)), None);
+    assert_eq!(check(Value::Absent), Some(Rule::Merge));
+}

@@ -100,11 +100,15 @@ impl Round {
         let mut kinds = BTreeSet::new();
         for call in &self.calls {
             for (at, command) in call.commands.iter().enumerate() {
-                if call
-                    .response
-                    .as_ref()
-                    .is_ok_and(|it| it[at] == Reply::WrongType)
-                {
+                let is_refused = match &call.response {
+                    Ok(replies) => matches!(
+                        (command, &replies[at]),
+                        (_, Reply::WrongType)
+                            | (Command::SetNx(_) | Command::SetIfEq(..), Reply::Null)
+                    ),
+                    Err(failure) => !failure.may_take_effect,
+                };
+                if is_refused {
                     continue;
                 }
                 kinds.extend(match command.creates() {

@@ -15,7 +15,7 @@ fn run(system: System, seed: u64) -> Report {
     report
 }
 
-/// Paths that some store takes only in a campaign of thousands of seeds.
+/// Paths that these seeds need not take, because some store needs thousands of seeds for them.
 const TOO_RARE: [&str; 5] = [
     "audits failed",
     "damages given up",
@@ -50,6 +50,7 @@ fn first_seeds_of_every_store_pass_and_form_batches() {
 #[ignore = "slow without optimisation: tests/full runs it"]
 fn many_seeds_of_every_store_pass_and_take_its_paths() {
     for system in System::ALL {
+        // A gossip seed has many more nodes, and takes as long as eight others.
         let end = if system == System::Gossip { 20 } else { 150 };
         let mut missing = run_seeds(system, 0..end).missing(system);
         missing.retain(|path| !TOO_RARE.contains(path));
