@@ -83,7 +83,7 @@ pub enum Message<C = StoredCell> {
         listing: Arc<StoreListing<C>>,
     },
     /// Acknowledges a [`Message::Write`]. The replica stores either that write, or a later write by
-    /// the same coordinator that replaced it.
+    /// the same coordinator that replaced it, or knows of an atomic operation that has seen it.
     Acknowledged {
         /// The dot of the acknowledged write.
         dot: Dot,
@@ -278,9 +278,10 @@ pub enum Message<C = StoredCell> {
     Fenced {
         /// The dot of the write.
         dot: Dot,
-        /// The highest ballot that may apply to the key.
+        /// The highest ballot that may apply to the key. It is the greatest timestamp if the
+        /// replica cannot rule out that an atomic operation has seen the write.
         fence: Timestamp,
-        /// The greatest of `fence`, the key's timestamp and the replica's clock.
+        /// The greatest of the key's fence, its timestamp and the replica's clock.
         time: Timestamp,
     },
     /// A [`Message::SyncAnswer`] in a store with expiry or atomic operations.

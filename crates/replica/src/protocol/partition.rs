@@ -22,6 +22,7 @@
 
 mod anti_entropy;
 mod backoff;
+mod ballot_log;
 mod clock_skew;
 mod context;
 mod coordinator;

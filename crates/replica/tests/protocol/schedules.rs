@@ -18,6 +18,7 @@ mod levels;
 mod lies;
 mod limits;
 mod places;
+mod reissuing;
 mod retries;
 mod returning;
 mod returns;

@@ -4,6 +4,7 @@
 //! a query phase, and a retry queries the replicas before it writes. An operation with a reply
 //! ([`Command::Execute`]) waits in the queue of its key, and then becomes a read or a write.
 
+mod attempt;
 mod ballots;
 mod epochs;
 mod executions;
@@ -15,6 +16,7 @@ mod operations;
 mod pending_reads;
 mod pending_writes;
 mod reads;
+mod reissuing;
 mod responder;
 mod retries;
 mod sending;
@@ -46,7 +48,7 @@ use writes::NewWrite;
 /// The requests in flight at this node, and the idempotency keys that the node remembers.
 #[derive(Debug)]
 pub(super) struct Coordinator<P: Policy> {
-    writes: PendingWrites<P::Write>,
+    writes: PendingWrites<P::Write, P::Cell>,
     reads: PendingReads<P>,
     jobs: Jobs<P>,
     catch_ups: CatchUps,
@@ -161,6 +163,7 @@ impl<P: Policy> Coordinator<P> {
                     floor,
                     timer,
                     first_reply: None,
+                    doubted: None,
                 };
                 self.enqueue(cx, &key, job);
             }

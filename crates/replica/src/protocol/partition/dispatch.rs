@@ -158,6 +158,7 @@ impl<P: Policy> Partition<P> {
                 self.join(&listing);
                 if self.lifecycle.is_ready() {
                     coordinator::answer_write_back(&mut self.cx, from, read, &listing);
+                    self.coordinator.note_issued(&mut self.cx, &listing);
                 }
             }
             (Message::WrittenBack { read }, Some(id)) => {
@@ -209,6 +210,7 @@ impl<P: Policy> Partition<P> {
         let cx = &mut self.cx;
         self.anti_entropy.tick(cx);
         self.coordinator.sweep(cx);
+        (cx.fences).forget_outcomes(cx.now.elapsed_ms, cx.config.request_timeout_ms);
         // A leaver may still bring events of any previous incarnation.
         if cx.is_gossip() || cx.members.former().is_some() {
             return;

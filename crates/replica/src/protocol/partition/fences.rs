@@ -10,6 +10,7 @@ use bytes::Bytes;
 use crdt::{ReplicaId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::ballot_log::BallotLog;
 use crate::protocol::message::KeyFence;
 
 /// The number of keys with a fence of their own. Beyond it, the older half share one fence.
@@ -37,6 +38,7 @@ pub(super) struct Fences {
     open: BTreeSet<Timestamp>,
     withdrawn: VecDeque<(Timestamp, ReplicaId)>,
     is_unsaved: bool,
+    pub(super) log: BallotLog,
 }
 
 /// The latest ballot that was promised for a key.
@@ -139,6 +141,7 @@ impl Fences {
 
     /// Raises the fence of every key to `ballot`.
     pub(super) fn raise_all(&mut self, ballot: Timestamp) {
+        self.log.lose_until(ballot);
         if ballot > self.shared {
             self.shared = ballot;
             self.by_key.retain(|_, fence| fence.ballot > ballot);
@@ -166,6 +169,7 @@ impl Fences {
 
     /// Takes over a fence of another replica.
     pub(super) fn take_over(&mut self, (key, ballot, owner): &KeyFence) {
+        self.log.take_over(key, *ballot);
         let fence = Fence {
             ballot: *ballot,
             owner: *owner,
@@ -184,6 +188,11 @@ impl Fences {
             self.shared = Timestamp::default();
         }
         self.passed = self.passed.max(horizon.min(self.highest));
+    }
+
+    /// Drops the outcomes of ballots that no write with a timeout of `timeout_ms` can ask about.
+    pub(super) fn forget_outcomes(&mut self, now_ms: u64, timeout_ms: u64) {
+        self.log.forget(self.passed, now_ms, timeout_ms);
     }
 
     /// Records that this node may issue an event at `ballot`, which is not zero.

@@ -179,7 +179,10 @@ impl<P: Policy> Partition<P> {
         self.note_surroundings(placing);
         let transition = match self.epoch() == epoch {
             true => None,
-            false => self.lifecycle.seal(&mut self.cx),
+            false => {
+                self.cx.fences.log.drop_waiters();
+                self.lifecycle.seal(&mut self.cx)
+            }
         };
         if self.cx.members.end_unlisted_seats() {
             self.apply_admission(Admission::ViewChanged);

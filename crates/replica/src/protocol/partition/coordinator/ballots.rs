@@ -10,16 +10,19 @@
 //! Refusing is always safe.
 
 use bytes::Bytes;
-use crdt::{ReplicaId, Timestamp};
+use crdt::{Cell, Dot, DotStore, Edit, KeyListing, Listing, ReplicaId, Timestamp};
 use std::sync::Arc;
 
-use super::jobs::Executed;
+use super::jobs::{Executed, Job};
 use super::pending_reads::{PendingRead, Purpose};
+use super::responder::judge_below_fence;
 use super::write_backs::WriteBack;
+use super::writes::reply_written;
 use super::{Context, Coordinator, Query, sessions};
-use crate::protocol::message::Message;
+use crate::protocol::message::{Message, StoreListing};
+use crate::protocol::partition::ballot_log::{Ballot, Waiter};
 use crate::protocol::partition::fences::Fence;
-use crate::{Execution, Mode, NodeId, Outcome, Policy, RequestError};
+use crate::{Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict};
 
 /// A replica waits for the event of a promised ballot for this part of the request timeout.
 const PATIENCE_DIVISOR: u64 = 4;
@@ -60,6 +63,9 @@ impl<P: Policy> Coordinator<P> {
                     },
                 );
                 cx.fences.open(ballot);
+                cx.fences
+                    .log
+                    .open((key.clone(), ballot, owner), held, u64::MAX);
                 Some(ballot)
             }
             Err(error) => {
@@ -87,20 +93,51 @@ impl<P: Policy> Coordinator<P> {
         }
         // The clock has not adopted a ballot beyond the drift bound. Its fence would stop writes.
         let is_acceptable = P::OFFERS_ATOMIC && ballot <= cx.local.clock().last();
-        // The write-back may have overtaken this message.
-        let awaits_event = cx.local.cell(key).and_then(P::time_of) < Some(ballot);
+        let shown = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
         let patience_ms = cx.config.request_timeout_ms / PATIENCE_DIVISOR;
+        let until_ms = cx.now.elapsed_ms.saturating_add(patience_ms);
         let fence = Fence {
             ballot,
             owner,
-            reserved_until_ms: awaits_event
-                .then_some(cx.now.elapsed_ms.saturating_add(patience_ms)),
+            // The write-back may have overtaken this message.
+            reserved_until_ms: (shown < ballot).then_some(until_ms),
         };
+        let is_new = ballot > cx.fences.bound(key);
         if is_acceptable && !is_reserved(cx, key, owner) && cx.fences.promise(key, fence) {
+            if is_new {
+                cx.fences
+                    .log
+                    .open((key.clone(), ballot, owner), shown, until_ms);
+            }
             return self.answer_read(cx, from, query);
         }
         let (read, fence) = (query.read, cx.fences.bound(key));
         cx.send(from, Message::Refused { read, fence });
+    }
+
+    /// Records the outcome of a ballot if `listing` is the write-back of its event.
+    pub(crate) fn note_issued(&mut self, cx: &mut Context<P>, listing: &StoreListing<P::Cell>) {
+        // The write-back of a read covers no event.
+        if let Listing::Key(written) = listing
+            && let Some((event, time)) =
+                written.cell().dots().next().zip(P::time_of(written.cell()))
+            && written.covered().contains(&event)
+        {
+            let (key, covered) = (written.key(), written.covered());
+            let waiting = cx
+                .fences
+                .log
+                .issue((key.clone(), time, event.replica), event, covered);
+            answer_waiting(cx, key, waiting);
+            self.review_writes(cx, key, cx.local.id());
+        }
+    }
+
+    /// Records that another coordinator will issue no event at `ballot`.
+    pub(crate) fn note_withdrawn(&mut self, cx: &mut Context<P>, ballot: &Ballot) {
+        let waiting = cx.fences.log.withdraw(ballot);
+        answer_waiting(cx, &ballot.0, waiting);
+        self.review_writes(cx, &ballot.0, cx.local.id());
     }
 
     /// Handles a replica's refusal of a ballot or of a write-back.
@@ -161,25 +198,21 @@ impl<P: Policy> Coordinator<P> {
         {
             return self.restart_round(cx, read);
         }
+        // A promise from before the entry existed does not show that the entry wins over the writes
+        // that were complete by then. Such an entry may have to be reissued.
+        let live = cx.local.live_digest(&key);
+        let holders = pending.replies.values().filter(|it| **it == live).count() + 1;
+        if live != pending.queried_digest && live != 0 && holders < needed {
+            return self.prepare_again(cx, read, live);
+        }
         self.reads.remove(read);
         let Some(queue) = self.jobs.get_mut(&key) else {
             return;
         };
-        let (unix_ms, mut results) = (cx.now.unix_ms, Vec::new());
+        let (unix_ms, mut results, seen) = (cx.now.unix_ms, Vec::new(), live_writes(cx, &key));
         let written = cx.local.change(&key, None, |edit| {
             for job in queue.in_round() {
-                let mut execution = Execution::new(ballot, unix_ms);
-                results.push(match &job.write {
-                    None => Executed::Cell(sessions::visible::<P>(edit, unix_ms)),
-                    Some(query) if job.mode == Mode::Read => Executed::Reply {
-                        reply: P::query(edit, query, unix_ms),
-                        took_effect: false,
-                    },
-                    Some(write) => Executed::Reply {
-                        took_effect: P::execute(edit, write, &mut execution),
-                        reply: execution.reply,
-                    },
-                });
+                results.push(execute::<P>(edit, job, Execution::new(ballot, unix_ms)));
             }
             if P::time_of(edit) != Some(ballot) {
                 P::rewrite(edit, ballot);
@@ -191,12 +224,27 @@ impl<P: Policy> Coordinator<P> {
             return;
         };
         (round.ballot, round.results) = (None, results.into());
+        let listing = covering(update.listing, seen);
         // A new number keeps late refusals of the ballot apart from refusals of the event.
-        let purpose = Purpose::WriteBack(Box::new(WriteBack::new(first, update.listing)));
+        let purpose = Purpose::WriteBack(Box::new(WriteBack::new(first, Arc::clone(&listing))));
         let (read, _) = self
             .reads
             .insert(PendingRead::new(purpose, key, needed, timer));
         self.send_write_back(cx, read);
+        self.note_issued(cx, &listing);
+    }
+
+    /// Collects the promises for a ballot again, now that the key has the digest `live`.
+    fn prepare_again(&mut self, cx: &mut Context<P>, read: u64, live: u128) {
+        if let Some(mut pending) = self.reads.remove(read) {
+            pending.replies.clear();
+            pending.refusals.clear();
+            pending.queried_digest = live;
+            let (_, query) = self.reads.insert(pending);
+            cx.peers()
+                .all()
+                .for_each(|peer| cx.send(peer, query.clone()));
+        }
     }
 
     /// Replies to the operations of a round whose event a quorum has confirmed.
@@ -208,6 +256,13 @@ impl<P: Policy> Coordinator<P> {
             let Some((job, Some(result))) = self.jobs.remove(key, 0) else {
                 break;
             };
+            if let (Some(write), Executed::Cell(cell)) = (&job.doubted, &result) {
+                match P::verdict(Some(cell), write.dot) {
+                    Verdict::Holds(_) => reply_written(cx, key, write, time, write.needed),
+                    Verdict::Lost(_) => cx.reply(job.request, Err(RequestError::Preempted)),
+                }
+                continue;
+            }
             let (seen, stable) = (
                 sessions::observed(cx, key, time),
                 Arc::clone(cx.members.stable()),
@@ -289,9 +344,73 @@ impl<P: Policy> Coordinator<P> {
     }
 }
 
+/// Executes one operation of a round.
+fn execute<P: Policy>(
+    edit: &mut Edit<'_, P::Cell>,
+    job: &Job<P::Write>,
+    mut execution: Execution,
+) -> Executed<P::Cell> {
+    match &job.write {
+        None => Executed::Cell(sessions::visible::<P>(edit, execution.unix_ms)),
+        Some(query) if job.mode == Mode::Read => Executed::Reply {
+            reply: P::query(edit, query, execution.unix_ms),
+            took_effect: false,
+        },
+        Some(write) => Executed::Reply {
+            took_effect: P::execute(edit, write, &mut execution),
+            reply: execution.reply,
+        },
+    }
+}
+
+/// Returns the events that an operation on `key` sees and that their writers may still repeat: the
+/// live event, and the write that it amends.
+fn live_writes<P: Policy>(cx: &Context<P>, key: &Bytes) -> Vec<Dot> {
+    let (cell, mut dots) = (cx.local.cell(key), Vec::new());
+    for (_, writer) in cx.members.view().currents() {
+        let live = cell.into_iter().flat_map(DotStore::dots);
+        dots.extend(live.filter(|dot| dot.replica == writer));
+        match P::verdict(cell, Dot::new(writer, 0)) {
+            Verdict::Holds(amended) if amended.counter > 0 => dots.push(amended),
+            _ => {}
+        }
+    }
+    dots
+}
+
+/// Makes the delta of a ballot's event cover the events that the ballot has `seen`.
+fn covering<C: Cell>(listing: Arc<StoreListing<C>>, mut seen: Vec<Dot>) -> Arc<StoreListing<C>> {
+    let Listing::Key(delta) = &*listing else {
+        return listing;
+    };
+    seen.extend(delta.covered());
+    seen.sort_unstable();
+    seen.dedup();
+    let (key, cell, claim) = (
+        delta.key().clone(),
+        delta.cell().clone(),
+        delta.claim().clone(),
+    );
+    KeyListing::new(key, cell, claim, seen).map_or(listing, |it| Arc::new(Listing::Key(it)))
+}
+
+/// Replies to the writes that have waited for the outcome of a ballot.
+fn answer_waiting<P: Policy>(cx: &mut Context<P>, key: &Bytes, waiting: Vec<Waiter>) {
+    for write in waiting {
+        if let Some(answer) = judge_below_fence(cx, key, write) {
+            cx.send(write.from, answer);
+        }
+    }
+}
+
 /// Abandons a ballot that has no event, so that the replicas accept other ballots again.
 pub(super) fn withdraw<P: Policy>(cx: &mut Context<P>, key: &Bytes, ballot: Timestamp) {
     cx.fences.close(ballot);
+    let waiting = cx
+        .fences
+        .log
+        .withdraw(&(key.clone(), ballot, cx.local.id()));
+    answer_waiting(cx, key, waiting);
     let message = Message::Prepare {
         read: 0,
         key: key.clone(),

@@ -79,11 +79,19 @@ impl<P: Policy> Coordinator<P> {
     /// Judges a pending event as any other replica would. This node may have learnt of a later
     /// write or of a fence while it entered the epoch.
     fn reply_to_own_write(&mut self, cx: &mut Context<P>, key: &Bytes, dot: Dot) {
-        let Listing::Key(listing) = cx.local.replica().list_key(key.clone()) else {
+        let original = self
+            .writes
+            .attempt_mut(dot)
+            .and_then(|(_, it)| it.original.clone());
+        let listing = original.unwrap_or_else(|| cx.local.replica().list_key(key.clone()).into());
+        let Listing::Key(listing) = &*listing else {
             return;
         };
         let (own, verdict) = (cx.local.id(), P::verdict(cx.local.cell(key), dot));
-        match judge_write(cx, dot, &listing, verdict) {
+        let Some(reply) = judge_write(cx, cx.config.node, dot, listing, verdict) else {
+            return;
+        };
+        match reply {
             Message::Acknowledged { dot, held } => self.handle_acknowledged(cx, own, dot, held),
             Message::Superseded { dot, time } => self.handle_superseded(cx, own, dot, time),
             Message::Fenced { dot, fence, time } => self.handle_fenced(cx, own, dot, (fence, time)),

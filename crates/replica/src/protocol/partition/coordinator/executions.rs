@@ -82,6 +82,7 @@ impl<P: Policy> Coordinator<P> {
         self.jobs.due_ms = None;
         for key in self.jobs.keys() {
             self.fail_expired_jobs(cx, &key);
+            self.review_writes(cx, &key, cx.local.id());
             self.advance(cx, &key);
         }
     }
@@ -124,6 +125,8 @@ impl<P: Policy> Coordinator<P> {
         let round = self.jobs.get_mut(key).and_then(|queue| queue.round.take());
         if let Some(ballot) = round.and_then(|round| round.ballot) {
             ballots::withdraw(cx, key, ballot);
+            // The caller may be aborting all requests, so its own writes go on from the timer.
+            self.jobs.wake_at(cx.now.elapsed_ms);
         }
     }
 

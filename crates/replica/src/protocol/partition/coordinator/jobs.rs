@@ -5,6 +5,7 @@ use crdt::Timestamp;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::pending_reads::Reader;
+use super::pending_writes::PendingWrite;
 use super::{NewWrite, Timer};
 use crate::{Floor, Met, Mode, Policy, RequestId};
 
@@ -22,6 +23,8 @@ pub(super) struct Job<W> {
     /// The reply of an execution that has changed the key. The operation may then take effect even
     /// if it fails.
     pub(super) first_reply: Option<Bytes>,
+    /// The write whose event this operation looks for, instead of reading the cell.
+    pub(super) doubted: Option<Box<PendingWrite<W>>>,
 }
 
 /// The queues of all keys that have operations.
@@ -84,6 +87,7 @@ impl<W: Clone> Job<W> {
             met,
             timer,
             first_reply: None,
+            doubted: None,
         }
     }
 
@@ -98,6 +102,18 @@ impl<W: Clone> Job<W> {
             met: write.met,
             timer: write.timer,
             first_reply: Some(reply),
+            doubted: None,
+        }
+    }
+
+    /// Creates an atomic operation that completes `write` if its event is the latest of the key.
+    pub(super) fn of_doubted(write: PendingWrite<W>) -> Self {
+        let (request, query) = (write.id, None);
+        let read = Self::of_read(Reader { request, query }, write.met, write.timer);
+        Self {
+            first_reply: Some(Bytes::new()),
+            doubted: Some(Box::new(write)),
+            ..read
         }
     }
 }

@@ -5,8 +5,9 @@ use crdt::{Dot, ReplicaId, Timestamp};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::attempt::{Attempt, EventStatus};
 use super::jobs::Job;
 use super::{NewWrite, Timer};
 use crate::protocol::partition::membership::Membership;
@@ -24,9 +25,9 @@ use crate::{Level, Met, Mode, NodeId, Now, OperationId, RequestId};
 /// Otherwise the coordinator reissues the write, and only the new event can complete it. Only the
 /// latest pending write is reissued, and never a completed one.
 #[derive(Debug)]
-pub(super) struct PendingWrites<W> {
+pub(super) struct PendingWrites<W, C> {
     /// Methods sort what they collect from this map, so that no output depends on the hash.
-    by_key: HashMap<Bytes, Box<KeyWrites<W>>, FixedState>,
+    by_key: HashMap<Bytes, Box<KeyWrites<W, C>>, FixedState>,
     /// The key of each event that may complete requests.
     keys: BTreeMap<Dot, Bytes>,
     count: usize,
@@ -36,11 +37,11 @@ pub(super) struct PendingWrites<W> {
 
 /// The pending writes of one key.
 #[derive(Debug)]
-struct KeyWrites<W> {
+struct KeyWrites<W, C> {
     /// In the order of arrival, which is usually the order of completion. There may be thousands.
     /// Never empty: a key without requests is removed.
     requests: VecDeque<PendingWrite<W>>,
-    attempts: SmallVec<[Attempt; 1]>,
+    attempts: SmallVec<[Attempt<C>; 1]>,
 }
 
 /// A write that waits until enough replicas hold an event.
@@ -65,37 +66,6 @@ pub(super) struct PendingWrite<W> {
     pub(super) timer: Timer,
 }
 
-/// An event that may complete requests, and the replies to it.
-#[derive(Debug, Clone)]
-pub(super) struct Attempt {
-    pub(super) dot: Dot,
-    /// If set, the event is ordered after every write that was complete when this node issued its
-    /// event with this counter. A query phase before the event proves that, and so do enough
-    /// replicas that hold the event.
-    ///
-    /// A write that wins over the event was then not complete when the requests up to this counter
-    /// arrived.
-    ordered_after: Option<u64>,
-    replies: SmallVec<[(ReplicaId, EventStatus); 4]>,
-    /// Nodes that keep the write as a hint. They count only at [`Level::Sloppy`].
-    stand_ins: Vec<NodeId>,
-    /// The timestamp of the event. Zero if it is unknown.
-    pub(super) time: Timestamp,
-    /// The replicas that do not confirm the event because of a fence.
-    fenced_at: Vec<NodeId>,
-}
-
-/// The status of an event at a replica that has joined it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum EventStatus {
-    /// The event is live.
-    Held,
-    /// A later event of the same writer has replaced it.
-    Replaced,
-    /// Another write has won over it.
-    Lost,
-}
-
 /// The requests that an event has completed.
 pub(super) struct Completed<W> {
     pub(super) key: Bytes,
@@ -103,6 +73,8 @@ pub(super) struct Completed<W> {
     pub(super) requests: SmallVec<[(PendingWrite<W>, usize); 1]>,
     /// Whether the event has lost at any replica.
     pub(super) has_lost: bool,
+    /// Whether a replica has objected to any event of the key.
+    pub(super) is_contested: bool,
 }
 
 /// Returns whether `event` can complete a request that waits for `awaited`. It must be the same
@@ -111,46 +83,35 @@ const fn completes(event: Dot, awaited: Dot) -> bool {
     event.replica.0 == awaited.replica.0 && event.counter >= awaited.counter
 }
 
-impl Attempt {
-    /// Creates an attempt with the status of the event at this node.
-    pub(super) fn new(dot: Dot, own: (ReplicaId, EventStatus), ordered_after: Option<u64>) -> Self {
-        Self {
-            dot,
-            ordered_after,
-            replies: SmallVec::from_slice(&[own]),
-            stand_ins: Vec::new(),
-            time: Timestamp::default(),
-            fenced_at: Vec::new(),
+impl<W> PendingWrite<W> {
+    /// Returns how many nodes count for this request under an event that can complete it.
+    fn counted<C>(&self, attempt: &Attempt<C>) -> usize {
+        match self.may_lose(attempt) {
+            true if self.met.level == Level::Sloppy => {
+                attempt.reply_count() + attempt.stand_ins.len()
+            }
+            true => attempt.reply_count(),
+            false => attempt.with_status(EventStatus::Held),
         }
     }
 
-    pub(super) fn has_reply_from(&self, node: NodeId) -> bool {
-        let mut replies = self.replies.iter();
-        replies.any(|(id, _)| crate::node_of(*id) == node)
-    }
-
-    fn with_status(&self, status: EventStatus) -> usize {
-        self.replies.iter().filter(|(_, s)| *s == status).count()
-    }
-
-    /// Returns how many nodes count for a request that this event can complete.
-    fn counted<W>(&self, request: &PendingWrite<W>) -> usize {
-        match self.may_lose(request) {
-            true if request.met.level == Level::Sloppy => self.replies.len() + self.stand_ins.len(),
-            true => self.replies.len(),
-            false => self.with_status(EventStatus::Held),
-        }
-    }
-
-    /// Returns whether a replica at which this event has lost counts for `request`.
-    fn may_lose<W>(&self, request: &PendingWrite<W>) -> bool {
-        let is_ordered = |counter| request.dot.counter <= counter;
-        request.reissue.is_none()
-            || (self.fenced_at.is_empty() && self.ordered_after.is_some_and(is_ordered))
+    /// Returns whether a replica at which an event has lost counts for this request.
+    fn may_lose<C>(&self, attempt: &Attempt<C>) -> bool {
+        let is_ordered = |counter| self.dot.counter <= counter;
+        self.reissue.is_none()
+            || (attempt.skipped_count() == 0 && attempt.ordered_after.is_some_and(is_ordered))
     }
 }
 
-impl<W> KeyWrites<W> {
+impl<W, C> KeyWrites<W, C> {
+    fn attempt(&self, dot: Dot) -> Option<&Attempt<C>> {
+        self.attempts.iter().find(|attempt| attempt.dot == dot)
+    }
+
+    fn is_contested(&self) -> bool {
+        self.attempts.iter().any(|it| it.lost_to.is_some())
+    }
+
     /// Returns whether no later event of the same writer is pending.
     ///
     /// If clients supply the timestamps, requests may wait for events of several writers.
@@ -160,7 +121,7 @@ impl<W> KeyWrites<W> {
     }
 }
 
-impl<W> Default for KeyWrites<W> {
+impl<W, C> Default for KeyWrites<W, C> {
     fn default() -> Self {
         Self {
             requests: VecDeque::with_capacity(1),
@@ -169,7 +130,7 @@ impl<W> Default for KeyWrites<W> {
     }
 }
 
-impl<W> PendingWrites<W> {
+impl<W, C: Clone> PendingWrites<W, C> {
     /// Creates an empty table. Clients choose the keys, so they must not know `hash_seed`.
     pub(super) fn new(hash_seed: u64) -> Self {
         Self {
@@ -202,9 +163,35 @@ impl<W> PendingWrites<W> {
     }
 
     /// Returns the newest pending event of each writer of `key`.
-    pub(super) fn newest_attempts(&self, key: &Bytes) -> impl Iterator<Item = &Attempt> {
+    pub(super) fn newest_attempts(&self, key: &Bytes) -> impl Iterator<Item = &Attempt<C>> {
         let writes = self.by_key.get(key).into_iter();
         writes.flat_map(|w| w.attempts.iter().filter(|a| w.is_newest(a.dot)))
+    }
+
+    pub(super) fn newest_of(&self, key: &Bytes, writer: ReplicaId) -> Option<&Attempt<C>> {
+        let attempts = self.by_key.get(key)?.attempts.iter();
+        attempts
+            .filter(|a| a.dot.replica == writer)
+            .max_by_key(|a| a.dot)
+    }
+
+    /// Returns the events on which a contested key depends: the last one, and those of the writes
+    /// that would be reissued or repeated.
+    pub(super) fn decisive_attempts(&self, key: &Bytes) -> impl Iterator<Item = &Attempt<C>> {
+        let writes = self.by_key.get(key).filter(|writes| writes.is_contested());
+        writes.into_iter().flat_map(|writes| {
+            let requests = || writes.requests.iter();
+            let reissued = requests()
+                .filter(|r| r.reissue.is_some())
+                .max_by_key(|r| r.dot);
+            let repeated = requests().filter(|r| r.fallback.is_some()).chain(reissued);
+            let mut dots: BTreeSet<Dot> = repeated.map(|request| request.dot).collect();
+            dots.extend(writes.attempts.last().map(|attempt| attempt.dot));
+            writes
+                .attempts
+                .iter()
+                .filter(move |a| dots.contains(&a.dot))
+        })
     }
 
     /// Returns the request that the event `dot` was issued for.
@@ -229,22 +216,20 @@ impl<W> PendingWrites<W> {
         operations.iter().any(|(_, event)| !completes(dot, *event))
     }
 
-    /// Returns the write to reissue now that `dot` has lost, with the event that it waits for.
-    ///
-    /// That is the latest write that `dot` would have completed and that has to win. There is none
-    /// while a later event may still complete it.
-    pub(super) fn to_reissue(&self, dot: Dot) -> Option<(Dot, &NewWrite<W>)> {
+    /// Returns the write to reissue now that the newest event `dot` has lost, with the event that
+    /// it waits for. That is the latest write that `dot` would have completed and that has to win.
+    pub(super) fn to_reissue(&self, dot: Dot) -> Option<(&Attempt<C>, &NewWrite<W>)> {
         let writes = self.of_event(dot)?;
-        let attempt = writes.attempts.iter().find(|a| a.dot == dot)?;
+        let attempt = writes.attempt(dot)?;
         let waiting = writes.requests.iter().filter(|r| completes(dot, r.dot));
         let latest = waiting
-            .filter(|r| writes.is_newest(dot) && !attempt.may_lose(r))
+            .filter(|r| !r.may_lose(attempt))
             .max_by_key(|r| r.dot.counter)?;
-        Some((latest.dot, latest.reissue.as_ref()?))
+        Some((writes.attempt(latest.dot)?, latest.reissue.as_ref()?))
     }
 
     /// Adds a request that waits for the event of `attempt`.
-    pub(super) fn insert(&mut self, key: &Bytes, request: PendingWrite<W>, attempt: Attempt) {
+    pub(super) fn insert(&mut self, key: &Bytes, request: PendingWrite<W>, attempt: Attempt<C>) {
         request.timer.schedule(&mut self.due_ms);
         self.count += 1;
         self.keys.insert(attempt.dot, key.clone());
@@ -256,7 +241,7 @@ impl<W> PendingWrites<W> {
     }
 
     /// Records a new event of `key`, if the key has pending requests.
-    pub(super) fn note_attempt(&mut self, key: &Bytes, attempt: &Attempt) {
+    pub(super) fn note_attempt(&mut self, key: &Bytes, attempt: &Attempt<C>) {
         if let Some(writes) = self.by_key.get_mut(key) {
             self.keys.insert(attempt.dot, key.clone());
             writes.attempts.push(attempt.clone());
@@ -290,58 +275,51 @@ impl<W> PendingWrites<W> {
         dot: Dot,
         intersecting: usize,
     ) -> Option<Completed<W>> {
-        let key = self.keys.get(&dot)?.clone();
-        let writes = self.by_key.get_mut(&key)?;
-        let attempt = writes.attempts.iter_mut().find(|a| a.dot == dot)?;
-        if !attempt.replies.iter().any(|(id, _)| *id == from) {
-            attempt.replies.push((from, status));
-        }
+        let (key, attempt) = self.attempt_mut(dot)?;
+        attempt.note_status(from, status);
         if attempt.with_status(EventStatus::Held) >= intersecting {
             attempt.ordered_after = Some(dot.counter);
         }
         self.take_completed(key, dot)
     }
 
-    /// Records that a replica with this `fence` has not confirmed `dot`. Returns `false` and records
-    /// nothing if the event is known to be above the fence.
-    pub(super) fn note_fenced(&mut self, from: NodeId, dot: Dot, fence: Timestamp) -> bool {
-        let writes = self.keys.get(&dot).and_then(|key| self.by_key.get_mut(key));
-        let attempt = writes.and_then(|w| w.attempts.iter_mut().find(|a| a.dot == dot));
-        let Some(attempt) = attempt.filter(|attempt| attempt.time <= fence) else {
-            return false;
-        };
-        if !attempt.fenced_at.contains(&from) {
-            attempt.fenced_at.push(from);
-        }
-        true
+    /// Returns the attempt of the event `dot`, and its key.
+    pub(super) fn attempt_mut(&mut self, dot: Dot) -> Option<(Bytes, &mut Attempt<C>)> {
+        let key = self.keys.get(&dot)?;
+        let mut attempts = self.by_key.get_mut(key)?.attempts.iter_mut();
+        Some((key.clone(), attempts.find(|a| a.dot == dot)?))
     }
 
-    /// Removes the requests that fences keep `dot` from completing and that are not reissued, and
-    /// returns them with their key. Requests stay while a later event may still complete them.
+    /// Removes the requests that fences keep the newest event `dot` from completing and that are
+    /// not reissued. Those with a fallback stay until `may_repeat` holds for all their events.
     pub(super) fn take_fenced(
         &mut self,
         dot: Dot,
         reachable: usize,
-    ) -> Option<(Bytes, Vec<PendingWrite<W>>)> {
-        let writes = self.of_event(dot).filter(|writes| writes.is_newest(dot))?;
-        let attempt = writes.attempts.iter().find(|a| a.dot == dot)?;
-        let possible = reachable.saturating_sub(attempt.fenced_at.len());
-        let key = self.keys.get(&dot)?.clone();
+        may_repeat: impl Fn(&Attempt<C>) -> bool,
+    ) -> Vec<PendingWrite<W>> {
+        let (Some(key), Some(writes)) = (self.keys.get(&dot).cloned(), self.of_event(dot)) else {
+            return Vec::new();
+        };
+        let skipped = writes.attempt(dot).map_or(0, Attempt::skipped_count);
+        if skipped == 0 {
+            return Vec::new();
+        }
+        let mut repeatable = writes.requests.iter().filter(|r| r.fallback.is_some());
+        let repeats = repeatable.all(|r| writes.attempt(r.dot).is_some_and(&may_repeat));
         let stopped = self.remove(&key, |r| {
-            let is_stopped = r.fallback.is_some() || r.needed > possible;
+            let is_stopped = match r.fallback {
+                Some(_) => repeats,
+                None => r.needed + skipped > reachable,
+            };
             completes(dot, r.dot) && r.reissue.is_none() && is_stopped
         });
-        Some((
-            key,
-            stopped.into_iter().map(|(request, _)| request).collect(),
-        ))
+        stopped.into_iter().map(|(request, _)| request).collect()
     }
 
     /// Records that a stand-in keeps the write `dot`, and removes the requests that this completes.
     pub(super) fn note_kept(&mut self, from: NodeId, dot: Dot) -> Option<Completed<W>> {
-        let key = self.keys.get(&dot)?.clone();
-        let writes = self.by_key.get_mut(&key)?;
-        let attempt = writes.attempts.iter_mut().find(|a| a.dot == dot)?;
+        let (key, attempt) = self.attempt_mut(dot)?;
         if !attempt.stand_ins.contains(&from) {
             attempt.stand_ins.push(from);
         }
@@ -384,7 +362,7 @@ impl<W> PendingWrites<W> {
         let attempts = &writes.attempts;
         let with_count = |request: PendingWrite<W>| {
             let completing = attempts.iter().filter(|a| completes(a.dot, request.dot));
-            let most = completing.map(|a| a.counted(&request)).max();
+            let most = completing.map(|a| request.counted(a)).max();
             (request, most.unwrap_or(0))
         };
         let all = std::mem::take(&mut writes.requests).into_iter();
@@ -397,7 +375,7 @@ impl<W> PendingWrites<W> {
     }
 
     /// Removes all requests, and returns their IDs.
-    pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<W> {
+    pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<W, C> {
         let mut all: Vec<_> = self.by_key.drain().collect();
         all.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         (self.keys, self.count, self.due_ms) = (BTreeMap::new(), 0, None);
@@ -409,9 +387,7 @@ impl<W> PendingWrites<W> {
     pub(super) fn forget_fenced(&mut self, members: &Membership) -> u64 {
         let mut dropped = 0;
         for attempt in self.by_key.values_mut().flat_map(|w| &mut w.attempts) {
-            let before = attempt.replies.len();
-            attempt.replies.retain(|(id, _)| !members.is_fenced(*id));
-            dropped += (before - attempt.replies.len()) as u64;
+            dropped += attempt.forget(|id| members.is_fenced(id)) as u64;
         }
         dropped
     }
@@ -423,13 +399,12 @@ impl<W> PendingWrites<W> {
                 request.needed = needed(request.met.level);
             }
             for attempt in &mut writes.attempts {
-                attempt.replies.clear();
-                attempt.fenced_at.clear();
+                attempt.forget(|_| true);
             }
         }
     }
 
-    fn of_event(&self, dot: Dot) -> Option<&KeyWrites<W>> {
+    fn of_event(&self, dot: Dot) -> Option<&KeyWrites<W, C>> {
         self.by_key.get(self.keys.get(&dot)?).map(Box::as_ref)
     }
 
@@ -437,12 +412,13 @@ impl<W> PendingWrites<W> {
         let writes = self.by_key.get_mut(&key)?;
         let attempt = writes.attempts.iter().find(|a| a.dot == dot)?;
         let has_lost = attempt.with_status(EventStatus::Lost) > 0;
+        let is_contested = writes.is_contested();
         let waiting = &mut writes.requests;
         let mut requests = SmallVec::new();
         let is_complete =
-            |r: &PendingWrite<W>| completes(dot, r.dot) && r.needed <= attempt.counted(r);
-        let with_count = |request| {
-            let counted = attempt.counted(&request);
+            |r: &PendingWrite<W>| completes(dot, r.dot) && r.needed <= r.counted(attempt);
+        let with_count = |request: PendingWrite<W>| {
+            let counted = request.counted(attempt);
             (request, counted)
         };
         while waiting.front().is_some_and(is_complete) {
@@ -460,6 +436,7 @@ impl<W> PendingWrites<W> {
             key,
             requests,
             has_lost,
+            is_contested,
         })
     }
 

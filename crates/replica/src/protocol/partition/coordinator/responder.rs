@@ -7,7 +7,11 @@ use std::sync::Arc;
 use super::write_backs::confirms_cell;
 use super::{Context, Coordinator};
 use crate::protocol::message::Message;
+use crate::protocol::partition::ballot_log::{Fate, Waiter};
 use crate::{NodeId, OperationId, Policy, Verdict};
+
+/// The fence that a replica reports if it cannot tell whether a ballot has seen a write.
+pub(super) const ANY_FENCE: Timestamp = Timestamp(u64::MAX);
 
 /// The fields of a [`Message::Read`].
 pub(crate) struct Query {
@@ -54,8 +58,7 @@ impl<P: Policy> Coordinator<P> {
 /// Tells the coordinator `from` whether its event `dot` took effect here or lost to another.
 ///
 /// If a later event of the same writer has replaced `dot`, the acknowledgement names that event. An
-/// event that has lost stays superseded even after the winner has been purged. An event that may be
-/// below a fence is not confirmed at all.
+/// event that has lost stays superseded even after the winner has been purged.
 pub(crate) fn answer_write<P: Policy>(
     cx: &mut Context<P>,
     from: NodeId,
@@ -63,32 +66,95 @@ pub(crate) fn answer_write<P: Policy>(
     listing: &KeyListing<Bytes, P::Cell>,
     verdict: Verdict,
 ) {
-    let answer = judge_write(cx, dot, listing, verdict);
-    cx.send(from, answer);
+    if let Some(answer) = judge_write(cx, from, dot, listing, verdict) {
+        cx.send(from, answer);
+    }
 }
 
-/// Returns this replica's reply to the event `dot`, which it has joined with `listing`.
+/// Returns this replica's reply to the event `dot`, which it has joined with `listing`. Returns
+/// `None` if the reply waits for the outcome of a ballot.
 pub(super) fn judge_write<P: Policy>(
     cx: &mut Context<P>,
+    from: NodeId,
     dot: Dot,
     listing: &KeyListing<Bytes, P::Cell>,
     verdict: Verdict,
-) -> Message<P::Cell> {
+) -> Option<Message<P::Cell>> {
     let (key, cell) = (listing.key(), listing.cell());
     let fence = cx.fences.bound(key);
-    // A retransmission may carry a later entry, which does not show the timestamp of `dot`.
-    if fence > Timestamp::default() && !(cell.is_live(dot) && confirms_cell(cx, key, cell)) {
-        cx.counters.fenced_writes += 1;
-        let held = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
-        let time = held.max(fence).max(cx.local.clock().last());
-        return Message::Fenced { dot, fence, time };
-    }
-    match verdict {
-        Verdict::Holds(held) => Message::Acknowledged { dot, held },
-        Verdict::Lost(winner) => {
-            cx.counters.superseded_answers += 1;
-            let time = winner.unwrap_or_default().max(cx.local.clock().last());
-            Message::Superseded { dot, time }
+    if fence > Timestamp::default() {
+        // A later entry does not show the timestamp of `dot`.
+        if !cell.is_live(dot) {
+            return Some(fenced(cx, key, dot, fence));
+        }
+        if !confirms_cell(cx, key, cell) {
+            let time = P::time_of(cell).unwrap_or_default();
+            return judge_below_fence(cx, key, Waiter { from, dot, time });
         }
     }
+    Some(match verdict {
+        Verdict::Holds(held) => Message::Acknowledged { dot, held },
+        Verdict::Lost(winner) => superseded(cx, dot, winner),
+    })
+}
+
+/// Returns the reply to a write below the fence of `key`, or makes the write wait for a ballot.
+pub(super) fn judge_below_fence<P: Policy>(
+    cx: &mut Context<P>,
+    key: &Bytes,
+    write: Waiter,
+) -> Option<Message<P::Cell>> {
+    let dot = write.dot;
+    Some(match fate(cx, key, (dot, write.time)) {
+        Fate::Untouched if !is_live(cx, key, dot) => {
+            superseded(cx, dot, cx.local.cell(key).and_then(P::time_of))
+        }
+        Fate::Untouched | Fate::Seen => Message::Acknowledged { dot, held: dot },
+        Fate::Skipped => fenced(cx, key, dot, cx.fences.bound(key)),
+        Fate::Open(ballot, _) if write.from != cx.config.node => {
+            cx.fences.log.wait_for(&ballot, write);
+            return None;
+        }
+        Fate::Open(..) | Fate::Unknown => fenced(cx, key, dot, ANY_FENCE),
+    })
+}
+
+/// Returns the fate of an event here. It is unknown if a ballot's outcome is overdue.
+pub(super) fn fate<P: Policy>(cx: &Context<P>, key: &Bytes, event: (Dot, Timestamp)) -> Fate {
+    let is_reachable = |node| node == cx.config.node || cx.peers().reachable().any(|it| it == node);
+    match cx.fences.log.fate(key, event, is_live(cx, key, event.0)) {
+        Fate::Open((.., owner), until_ms)
+            if until_ms <= cx.now.elapsed_ms || !is_reachable(crate::node_of(owner)) =>
+        {
+            Fate::Unknown
+        }
+        fate => fate,
+    }
+}
+
+/// Returns whether `key` holds the event `dot`, or an amendment of it.
+pub(super) fn is_live<P: Policy>(cx: &Context<P>, key: &Bytes, dot: Dot) -> bool {
+    P::verdict(cx.local.cell(key), dot) == Verdict::Holds(dot)
+}
+
+fn superseded<P: Policy>(
+    cx: &mut Context<P>,
+    dot: Dot,
+    winner: Option<Timestamp>,
+) -> Message<P::Cell> {
+    cx.counters.superseded_answers += 1;
+    let time = winner.unwrap_or_default().max(cx.local.clock().last());
+    Message::Superseded { dot, time }
+}
+
+fn fenced<P: Policy>(
+    cx: &mut Context<P>,
+    key: &Bytes,
+    dot: Dot,
+    fence: Timestamp,
+) -> Message<P::Cell> {
+    cx.counters.fenced_writes += 1;
+    let held = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
+    let time = held.max(cx.fences.bound(key)).max(cx.local.clock().last());
+    Message::Fenced { dot, fence, time }
 }

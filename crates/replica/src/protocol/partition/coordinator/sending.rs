@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use crdt::{CausalContext, Dot};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::attempt::Attempt;
 use super::{Context, Coordinator, sloppy};
 use crate::protocol::message::Message;
 use crate::protocol::partition::local_state::Update;
@@ -77,11 +78,22 @@ impl<P: Policy> Coordinator<P> {
     }
 
     /// Sends each writer's newest pending event of `key` to the replicas that have not replied.
+    ///
+    /// If a write waits to be repeated, all replicas are asked again. One that has acknowledged the
+    /// event may have become a witness that no ballot can see it.
     pub(super) fn resend_writes(&self, cx: &mut Context<P>, key: &Bytes) {
         let is_sloppy = self.writes.has_sloppy(key);
-        for attempt in self.writes.newest_attempts(key) {
+        let mut to_all = BTreeSet::new();
+        for attempt in self.writes.decisive_attempts(key) {
+            if let Some(update) = original(attempt).filter(|_| !is_sloppy) {
+                to_all.insert(attempt.dot);
+                self.send_pending(cx, attempt.dot, &update);
+            }
+        }
+        let newest = self.writes.newest_attempts(key);
+        for attempt in newest.filter(|attempt| !to_all.contains(&attempt.dot)) {
             let dot = attempt.dot;
-            let delta = cx.local.empty_delta(key);
+            let delta = original(attempt).or_else(|| cx.local.empty_delta(key));
             let update = delta.unwrap_or_else(|| whole_value(cx, key, dot));
             if is_sloppy {
                 sloppy::send_hints(cx, dot, &update.listing, usize::MAX);
@@ -92,6 +104,11 @@ impl<P: Policy> Coordinator<P> {
             }
         }
     }
+}
+
+fn original<C>(attempt: &Attempt<C>) -> Option<Update<C>> {
+    let (listing, requires) = (attempt.original.clone()?, None);
+    Some(Update { listing, requires })
 }
 
 /// Sends a write that needs no acknowledgement.

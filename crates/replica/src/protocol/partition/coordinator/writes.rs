@@ -4,10 +4,11 @@ use bytes::Bytes;
 use crdt::{CausalContext, Dot, DotStore, ReplicaId, Timestamp};
 use std::sync::Arc;
 
+use super::attempt::{Attempt, EventStatus};
 use super::expiry::removes_expired;
 use super::jobs::Job;
 use super::pending_reads::Purpose;
-use super::pending_writes::{Attempt, Completed, EventStatus, PendingWrite};
+use super::pending_writes::{Completed, PendingWrite};
 use super::sending::{broadcast, send_to_all};
 use super::write_backs::confirms_cell;
 use super::{Context, Coordinator, Timer, check_reachable, replicas_needed, sessions, sloppy};
@@ -66,11 +67,11 @@ impl<W> NewWrite<W> {
 }
 
 /// The event that represents a write: a new one, or an existing one if the write changed nothing.
-struct Issued<C> {
-    attempt: Attempt,
-    timestamp: Timestamp,
+pub(super) struct Issued<C> {
+    pub(super) attempt: Attempt<C>,
+    pub(super) timestamp: Timestamp,
     /// The change, or `None` if an existing event represents the write.
-    update: Option<Update<C>>,
+    pub(super) update: Option<Update<C>>,
     /// The latest timestamp of the key, which is at least `timestamp`.
     held: Timestamp,
     took_effect: bool,
@@ -251,74 +252,6 @@ impl<P: Policy> Coordinator<P> {
         }
     }
 
-    /// Handles a replica's report that `dot` has lost to a write with a timestamp up to `time`.
-    ///
-    /// The report counts for the writes that may lose. Of the others, the latest is reissued with a
-    /// timestamp above `time`.
-    pub(crate) fn handle_superseded(
-        &mut self,
-        cx: &mut Context<P>,
-        from: ReplicaId,
-        dot: Dot,
-        time: Timestamp,
-    ) {
-        self.note_status(cx, from, dot, EventStatus::Lost);
-        self.reissue(cx, dot, time);
-    }
-
-    /// Handles a replica's report that `dot` may be below its `fence`.
-    ///
-    /// The replica does not count. A write that has to win is reissued above `time`, and an
-    /// operation that has read the key is repeated atomically. Any other write fails once too few
-    /// replicas remain.
-    pub(crate) fn handle_fenced(
-        &mut self,
-        cx: &mut Context<P>,
-        from: ReplicaId,
-        dot: Dot,
-        (fence, time): (Timestamp, Timestamp),
-    ) {
-        if !self.writes.note_fenced(crate::node_of(from), dot, fence) {
-            return self.handle_superseded(cx, from, dot, time);
-        }
-        if let Some((key, stopped)) = self.writes.take_fenced(dot, cx.reachable_replicas()) {
-            for request in stopped.into_iter().rev() {
-                match request.fallback {
-                    Some(job) => self.jobs.push_front(&key, *job),
-                    None => cx.reply(request.id, Err(RequestError::Preempted)),
-                }
-            }
-            self.reissue(cx, dot, time);
-            self.advance(cx, &key);
-        }
-    }
-
-    /// Reissues the latest write that `dot` would have completed, with a timestamp above `time`.
-    fn reissue(&mut self, cx: &mut Context<P>, dot: Dot, time: Timestamp) {
-        let Some((lost, write)) = self.writes.to_reissue(dot) else {
-            return;
-        };
-        let mut write = write.clone();
-        write.above = write.above.max(time);
-        match self.issue(cx, &write, 2) {
-            Ok(issued) => {
-                cx.counters.writes_minted_again += 1;
-                let dot = issued.attempt.dot;
-                self.writes
-                    .move_requests(&write.key, lost, dot, issued.timestamp);
-                let existing = || Update::whole(cx.local.replica().list_key(write.key.clone()));
-                let update = issued.update.unwrap_or_else(existing);
-                self.send_pending(cx, dot, &update);
-            }
-            Err(error) => {
-                let error = error.of_a_write_made_before();
-                for (request, _) in self.writes.remove(&write.key, |r| r.reissue.is_some()) {
-                    cx.reply(request.id, Err(error.clone()));
-                }
-            }
-        }
-    }
-
     pub(super) fn reply_completed(
         &mut self,
         cx: &mut Context<P>,
@@ -335,18 +268,29 @@ impl<P: Policy> Coordinator<P> {
         self.advance(cx, &completed.key);
     }
 
-    fn note_status(&mut self, cx: &mut Context<P>, from: ReplicaId, dot: Dot, status: EventStatus) {
+    pub(super) fn note_status(
+        &mut self,
+        cx: &mut Context<P>,
+        from: ReplicaId,
+        dot: Dot,
+        status: EventStatus,
+    ) {
         // A leaver counts itself, but is in no write quorum.
         let is_leaver = cx.members.has_role(Role::Leaver);
         let intersecting = cx.config.owners_that_meet_writes() + usize::from(is_leaver);
         let completed = self.writes.note_status((from, status), dot, intersecting);
+        let contested = completed.as_ref().filter(|it| it.is_contested);
+        let contested = contested.map(|it| it.key.clone());
         self.reply_completed(cx, completed);
+        if let Some(key) = contested {
+            self.review_writes(cx, &key, dot.replica);
+        }
     }
 
     /// Applies a write to the local map, and returns the event that represents it.
     ///
     /// If the write changes nothing or loses, a live event of the key represents it, if any exists.
-    fn issue(
+    pub(super) fn issue(
         &mut self,
         cx: &mut Context<P>,
         write: &NewWrite<P::Write>,
@@ -383,6 +327,7 @@ impl<P: Policy> Coordinator<P> {
         let ordered_after = write.queried_after.filter(|_| is_ordered);
         let mut attempt = Attempt::new(dot, own, ordered_after);
         attempt.time = applied.held.unwrap_or_default();
+        attempt.original = P::OFFERS_ATOMIC.then(|| Arc::clone(&update.listing));
         // No request waits for a write at level `One`, but its event may complete an earlier write.
         self.writes.note_attempt(key, &attempt);
         if let Some(id) = write.operation_id() {
@@ -399,7 +344,7 @@ impl<P: Policy> Coordinator<P> {
     }
 
     /// Sends a pending event to all peers, with the idempotency keys of the writes it can complete.
-    fn send_pending(&self, cx: &mut Context<P>, dot: Dot, update: &Update<P::Cell>) {
+    pub(super) fn send_pending(&self, cx: &mut Context<P>, dot: Dot, update: &Update<P::Cell>) {
         send_to_all(cx, dot, update, &self.writes.operations_completed_by(dot));
     }
 
@@ -436,7 +381,7 @@ impl<P: Policy> Coordinator<P> {
 }
 
 /// Replies to a completed write. `held` is the latest timestamp of `key`.
-fn reply_written<P: Policy>(
+pub(super) fn reply_written<P: Policy>(
     cx: &mut Context<P>,
     key: &Bytes,
     request: &PendingWrite<P::Write>,

@@ -95,7 +95,10 @@ impl<P: Policy> Partition<P> {
                 ballot,
                 is_withdrawn: true,
                 ..
-            } => cx.fences.withdraw(&key, ballot, sender),
+            } => {
+                cx.fences.withdraw(&key, ballot, sender);
+                self.coordinator.note_withdrawn(cx, &(key, ballot, sender));
+            }
             Message::Prepare {
                 read,
                 key,

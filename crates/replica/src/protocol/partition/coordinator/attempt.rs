@@ -1,0 +1,152 @@
+//! One event of a pending write, and the replies to it.
+
+use crdt::{Dot, ReplicaId, Timestamp};
+use smallvec::SmallVec;
+use std::sync::Arc;
+
+use crate::NodeId;
+use crate::protocol::message::StoreListing;
+
+/// An event that may complete requests, and the replies to it.
+#[derive(Debug, Clone)]
+pub(super) struct Attempt<C> {
+    pub(super) dot: Dot,
+    /// The timestamp of the event. Zero if it is unknown.
+    pub(super) time: Timestamp,
+    /// The delta of the event, if the policy has fences. A fence must judge the event itself, so a
+    /// retransmission cannot carry a later state of the key.
+    pub(super) original: Option<Arc<StoreListing<C>>>,
+    /// If set, the event is ordered after every write that was complete when this node issued its
+    /// event with this counter. A query phase before the event proves that, and so do enough
+    /// replicas that hold the event.
+    ///
+    /// A write that wins over the event was then not complete when the requests up to this counter
+    /// arrived.
+    pub(super) ordered_after: Option<u64>,
+    /// The highest timestamp that a replica has reported instead of acknowledging the event.
+    pub(super) lost_to: Option<Timestamp>,
+    /// Nodes that keep the write as a hint. They count only at level `Sloppy`.
+    pub(super) stand_ins: Vec<NodeId>,
+    /// The replies that can count towards a quorum.
+    replies: SmallVec<[(ReplicaId, EventStatus); 4]>,
+    /// The replicas at which the event is no longer live or is below a fence.
+    objections: SmallVec<[(ReplicaId, Objection); 2]>,
+}
+
+/// The status of an event at a replica that has joined it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum EventStatus {
+    /// The event is live, or was live until an atomic operation saw it.
+    Held,
+    /// A later event of the same writer has replaced it.
+    Replaced,
+    /// Another write has won over it.
+    Lost,
+}
+
+/// Why a replica does not hold an event. A greater objection replaces a lesser one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Objection {
+    /// The replica cannot tell whether an atomic operation has seen the event.
+    Doubt,
+    /// An atomic operation may have skipped the event.
+    Skipped,
+    /// The event is replaced or lost.
+    Gone,
+}
+
+impl<C> Attempt<C> {
+    /// Creates an attempt with the status of the event at this node.
+    pub(super) fn new(dot: Dot, own: (ReplicaId, EventStatus), ordered_after: Option<u64>) -> Self {
+        Self {
+            dot,
+            time: Timestamp::default(),
+            original: None,
+            ordered_after,
+            lost_to: None,
+            stand_ins: Vec::new(),
+            replies: SmallVec::from_slice(&[own]),
+            objections: SmallVec::new(),
+        }
+    }
+
+    /// Returns the number of replicas whose replies can count towards a quorum.
+    pub(super) fn reply_count(&self) -> usize {
+        self.replies.len()
+    }
+
+    pub(super) fn with_status(&self, status: EventStatus) -> usize {
+        self.replies.iter().filter(|(_, s)| *s == status).count()
+    }
+
+    pub(super) fn has_reply_from(&self, node: NodeId) -> bool {
+        let mut replies = self.replies.iter();
+        replies.any(|(id, _)| crate::node_of(*id) == node)
+    }
+
+    /// Returns whether `node` has replied in any way.
+    pub(super) fn has_heard_from(&self, node: NodeId) -> bool {
+        let mut objections = self.objections.iter();
+        self.has_reply_from(node) || objections.any(|(id, _)| crate::node_of(*id) == node)
+    }
+
+    /// Returns the number of replicas that do not confirm the event because of a fence.
+    pub(super) fn skipped_count(&self) -> usize {
+        let is_skipped = |(id, objection): &&(ReplicaId, Objection)| {
+            *objection == Objection::Skipped && !self.has_reply_from(crate::node_of(*id))
+        };
+        self.objections.iter().filter(is_skipped).count()
+    }
+
+    pub(super) fn has_doubts(&self) -> bool {
+        self.objections
+            .iter()
+            .any(|(_, it)| *it == Objection::Doubt)
+    }
+
+    /// Iterates over the replicas with whose promises no ballot has seen the event or will see it.
+    pub(super) fn witnesses(&self) -> impl Iterator<Item = ReplicaId> {
+        let objections = self.objections.iter();
+        objections.filter_map(|(id, it)| (*it != Objection::Doubt).then_some(*id))
+    }
+
+    /// Records a reply. The first reply of a replica counts, or else one that holds the event.
+    pub(super) fn note_status(&mut self, from: ReplicaId, status: EventStatus) {
+        match self.replies.iter_mut().find(|(id, _)| *id == from) {
+            None => self.replies.push((from, status)),
+            Some(reply) if status == EventStatus::Held && self.original.is_some() => {
+                reply.1 = status;
+            }
+            Some(_) => {}
+        }
+        if status != EventStatus::Held {
+            self.object(from, Objection::Gone);
+        }
+    }
+
+    pub(super) fn note_skipped(&mut self, from: ReplicaId) {
+        self.object(from, Objection::Skipped);
+    }
+
+    pub(super) fn note_doubt(&mut self, from: ReplicaId) {
+        self.object(from, Objection::Doubt);
+    }
+
+    /// Discards what some replicas have replied, and returns how many of them had counted.
+    pub(super) fn forget(&mut self, is_void: impl Fn(ReplicaId) -> bool) -> usize {
+        let before = self.replies.len();
+        self.replies.retain(|(id, _)| !is_void(*id));
+        self.objections.retain(|(id, _)| !is_void(*id));
+        if self.objections.is_empty() {
+            self.lost_to = None;
+        }
+        before - self.replies.len()
+    }
+
+    fn object(&mut self, from: ReplicaId, objection: Objection) {
+        match self.objections.iter_mut().find(|(id, _)| *id == from) {
+            Some((_, earlier)) => *earlier = objection.max(*earlier),
+            None => self.objections.push((from, objection)),
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Writes that a replica has not confirmed: reissuing, repeating or failing them.
+//!
+//! A write that an atomic operation has seen must not take effect again. The coordinator therefore
+//! repeats a write only once `K - W + 1` replicas rule that out. Every ballot needs the promise of
+//! one of them.
+
+use bytes::Bytes;
+use crdt::{Dot, ReplicaId, Timestamp};
+
+use super::attempt::{Attempt, EventStatus};
+use super::jobs::Job;
+use super::responder::{ANY_FENCE, fate, is_live};
+use super::{Context, Coordinator};
+use crate::protocol::partition::ballot_log::Fate;
+use crate::protocol::partition::local_state::Update;
+use crate::protocol::partition::membership::Role;
+use crate::{Policy, RequestError};
+
+impl<P: Policy> Coordinator<P> {
+    /// Handles a replica's report that `dot` has lost to a write with a timestamp up to `time`.
+    ///
+    /// The report counts for the writes that may lose. Of the others, the latest is reissued with a
+    /// timestamp above `time`.
+    pub(crate) fn handle_superseded(
+        &mut self,
+        cx: &mut Context<P>,
+        from: ReplicaId,
+        dot: Dot,
+        time: Timestamp,
+    ) {
+        if let Some((_, attempt)) = self.writes.attempt_mut(dot) {
+            attempt.lost_to = attempt.lost_to.max(Some(time));
+        }
+        self.note_status(cx, from, dot, EventStatus::Lost);
+    }
+
+    /// Handles a replica's report that `dot` may be below its `fence`. The replica does not count.
+    pub(crate) fn handle_fenced(
+        &mut self,
+        cx: &mut Context<P>,
+        from: ReplicaId,
+        dot: Dot,
+        (fence, time): (Timestamp, Timestamp),
+    ) {
+        let Some((key, attempt)) = self.writes.attempt_mut(dot) else {
+            return;
+        };
+        if attempt.time > fence {
+            return self.handle_superseded(cx, from, dot, time);
+        }
+        attempt.lost_to = attempt.lost_to.max(Some(time));
+        match fence {
+            ANY_FENCE => attempt.note_doubt(from),
+            _ => attempt.note_skipped(from),
+        }
+        self.review_writes(cx, &key, dot.replica);
+    }
+
+    /// Decides on the writes that wait for the newest event of `writer`, if a replica has not
+    /// confirmed that event.
+    ///
+    /// A write that has to win is reissued, and an operation that has read the key is repeated
+    /// atomically. Any other write fails once too few replicas remain.
+    pub(super) fn review_writes(&mut self, cx: &mut Context<P>, key: &Bytes, writer: ReplicaId) {
+        let newest = self.writes.newest_of(key, writer);
+        let Some((dot, Some(time))) = newest.map(|attempt| (attempt.dot, attempt.lost_to)) else {
+            return;
+        };
+        if P::OFFERS_ATOMIC {
+            // A replica remembers a ballot only for as long as a write can be pending.
+            self.fail_expired_writes(cx, key);
+        }
+        let may_repeat = |attempt: &_| is_unseen(cx, key, attempt, false);
+        let stopped = (self.writes).take_fenced(dot, cx.reachable_replicas(), may_repeat);
+        for request in stopped.into_iter().rev() {
+            match request.fallback {
+                Some(job) => self.jobs.push_front(key, *job),
+                None => cx.reply(request.id, Err(RequestError::Preempted)),
+            }
+        }
+        if !self.reissue(cx, dot, time) && self.is_in_doubt(cx, key) {
+            self.look_up_atomically(cx, key);
+        }
+        self.advance(cx, key);
+    }
+
+    /// Reissues the latest write that `dot` would have completed, with a timestamp above `time`.
+    /// Returns `false` if no write can be reissued now.
+    fn reissue(&mut self, cx: &mut Context<P>, dot: Dot, time: Timestamp) -> bool {
+        let candidate = self.writes.to_reissue(dot);
+        let candidate = candidate.filter(|(lost, write)| is_unseen(cx, &write.key, lost, true));
+        let Some((lost, mut write)) = candidate.map(|(lost, write)| (lost.dot, write.clone()))
+        else {
+            return false;
+        };
+        write.above = write.above.max(time);
+        match self.issue(cx, &write, 2) {
+            Ok(issued) => {
+                cx.counters.writes_minted_again += 1;
+                let dot = issued.attempt.dot;
+                self.writes
+                    .move_requests(&write.key, lost, dot, issued.timestamp);
+                let existing = || Update::whole(cx.local.replica().list_key(write.key.clone()));
+                let update = issued.update.unwrap_or_else(existing);
+                self.send_pending(cx, dot, &update);
+            }
+            Err(error) => {
+                let error = error.of_a_write_made_before();
+                for (request, _) in self.writes.remove(&write.key, |r| r.reissue.is_some()) {
+                    cx.reply(request.id, Err(error.clone()));
+                }
+            }
+        }
+        true
+    }
+
+    /// Returns whether a replica cannot tell if a pending event of `key` was seen, and the others
+    /// have had their time to settle that.
+    fn is_in_doubt(&self, cx: &Context<P>, key: &Bytes) -> bool {
+        let first = self.writes.requests(key).next();
+        let is_late = first.is_some_and(|it| it.timer.elapsed_ms(cx.now) >= cx.config.resend_ms);
+        let is_doubted = |attempt: &Attempt<P::Cell>| {
+            let is_unknown = || fate(cx, key, (attempt.dot, attempt.time)) == Fate::Unknown;
+            (is_late || cx.peers().reachable().all(|it| attempt.has_heard_from(it)))
+                && (attempt.has_doubts() || attempt.original.is_some() && is_unknown())
+        };
+        P::OFFERS_ATOMIC && self.writes.decisive_attempts(key).any(is_doubted)
+    }
+
+    /// Replaces the pending writes of `key` with atomic operations that look for their events. A
+    /// write succeeds if its event is still the latest. Otherwise its outcome is unknown.
+    fn look_up_atomically(&mut self, cx: &mut Context<P>, key: &Bytes) {
+        for (request, _) in self.writes.remove(key, |_| true).into_iter().rev() {
+            match request.operation {
+                // A round would not tell the replicas of the idempotency key.
+                Some(_) => cx.reply(request.id, Err(RequestError::Preempted)),
+                None => self.jobs.push_front(key, Job::of_doubted(request)),
+            }
+        }
+    }
+}
+
+/// Returns whether no atomic operation has seen an event, and none can any more. `replaces` says
+/// whether this node would replace the event before it promises another ballot.
+fn is_unseen<P: Policy>(
+    cx: &Context<P>,
+    key: &Bytes,
+    attempt: &Attempt<P::Cell>,
+    replaces: bool,
+) -> bool {
+    let config = &cx.config;
+    if !P::OFFERS_ATOMIC || 2 * config.write_quorum <= config.replication_factor {
+        return true;
+    }
+    let own_fate = fate(cx, key, (attempt.dot, attempt.time));
+    let is_witness = matches!(own_fate, Fate::Untouched | Fate::Skipped)
+        && (replaces || !is_live(cx, key, attempt.dot))
+        && !cx.members.has_role(Role::Leaver);
+    let others = attempt.witnesses().filter(|id| *id != cx.local.id());
+    others.count() + usize::from(is_witness) >= config.owners_that_meet_writes()
+}
