@@ -6,8 +6,13 @@
 //! bound. A node with a wrong clock therefore stops only itself. Gossip nodes cannot count the
 //! replicas, so they never stop.
 
+use bytes::Bytes;
+
 use super::context::Context;
 use crate::{ClockKind, NodeId, Policy, RequestError};
+
+/// The drift bound for deadlines in a store whose clock has none.
+const DEADLINE_DRIFT_MS: u64 = 60_000;
 
 /// An estimate of a peer's clock.
 ///
@@ -29,9 +34,9 @@ impl PeerClock {
     }
 
     /// Records the time in a reply. The reply may have been delayed, so the time is taken to be the
-    /// peer's time at the moment of the request.
+    /// peer's time at the moment of the request. Zero means that the reply has no time.
     pub(super) fn note_reply(&mut self, unix_ms: u64) {
-        if let Some(requested_ms) = self.requested_ms.take() {
+        if let Some(requested_ms) = self.requested_ms.take_if(|_| unix_ms > 0) {
             self.start_ms = Some(unix_ms.saturating_sub(requested_ms));
         }
     }
@@ -48,22 +53,36 @@ pub(super) fn nodes_ahead<P: Policy>(cx: &Context<P>) -> Vec<(NodeId, u64)> {
     };
     let leads = peer_clocks(cx).map(|(node, theirs)| (node, theirs.saturating_sub(own)));
     let mut ahead: Vec<_> = leads.filter(|(_, lead)| *lead > bound_ms).collect();
-    ahead.extend(own_lead_ms(cx).map(|lead| (cx.config.node, lead)));
+    ahead.extend(own_lead_ms(cx, own, bound_ms).map(|lead| (cx.config.node, lead)));
     ahead
 }
 
-/// Rejects a write whose timestamp a majority of the replicas would find too far ahead.
+/// Rejects a write whose timestamp or deadline a majority of the replicas would find too far ahead.
 pub(super) fn check<P: Policy>(cx: &Context<P>) -> Result<(), RequestError> {
-    match (own_lead_ms(cx), cx.config.clock) {
-        (Some(ahead_ms), ClockKind::Hybrid { drift_bound_ms }) if P::BY_TIME => {
-            Err(RequestError::ClockAhead {
-                node: cx.config.node,
-                ahead_ms,
-                bound_ms: drift_bound_ms,
-            })
-        }
+    let clock = own_clock_and_bound(cx).filter(|_| P::BY_TIME || P::EXPIRES);
+    clock.map_or(Ok(()), |clock| check_lead(cx, clock))
+}
+
+/// Rejects a write that takes the value of `key` for expired, if this node's clock is too far ahead.
+///
+/// Deadlines depend on the wall clock even if the timestamps do not.
+pub(super) fn check_deadline<P: Policy>(cx: &Context<P>, key: &Bytes) -> Result<(), RequestError> {
+    let clock = own_clock_and_bound(cx).unwrap_or((cx.now.unix_ms, DEADLINE_DRIFT_MS));
+    let deadline = || cx.local.cell(key).and_then(P::deadline);
+    match check_lead(cx, clock) {
+        Err(error) if deadline().is_some_and(|ms| ms <= cx.now.unix_ms) => Err(error),
         _ => Ok(()),
     }
+}
+
+fn check_lead<P: Policy>(cx: &Context<P>, (own, bound_ms): (u64, u64)) -> Result<(), RequestError> {
+    own_lead_ms(cx, own, bound_ms).map_or(Ok(()), |ahead_ms| {
+        Err(RequestError::ClockAhead {
+            node: cx.config.node,
+            ahead_ms,
+            bound_ms,
+        })
+    })
 }
 
 /// Queries the peers' clocks after a rejected write, because they may have been corrected since.
@@ -85,11 +104,10 @@ pub(super) fn refresh<P: Policy>(cx: &mut Context<P>, bound_ms: u64) {
 
 /// Returns this node's smallest lead over the peers that it leads by more than the drift bound, if
 /// those peers are a majority of the replicas.
-fn own_lead_ms<P: Policy>(cx: &Context<P>) -> Option<u64> {
+fn own_lead_ms<P: Policy>(cx: &Context<P>, own: u64, bound_ms: u64) -> Option<u64> {
     if cx.is_gossip() {
         return None;
     }
-    let (own, bound_ms) = own_clock_and_bound(cx)?;
     let (count, least) = peer_clocks(cx)
         .map(|(_, theirs)| own.saturating_sub(theirs))
         .filter(|lead| *lead > bound_ms)

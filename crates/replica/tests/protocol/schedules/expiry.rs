@@ -2,7 +2,7 @@
 
 use replica::policies::expiring::{self, KeyStep, Operation};
 use replica::policies::register::{Expiry, Register, RegisterWrite, Step};
-use replica::{ClockKind, Command, Level, Mode, Request};
+use replica::{ClockKind, Command, Level, Mode, Request, RequestError};
 
 use crate::collections::{RecordWrite, Records};
 use crate::schedules::{A, B, C};
@@ -147,4 +147,47 @@ fn write_through_a_replica_that_missed_an_extension_keeps_the_set() {
         let cell = bench.node(A).replica().map().get(&b"k"[..]);
         assert_eq!(cell.map(|cell| cell.store.1.len()), Some(2));
     }
+}
+
+#[test]
+fn node_whose_clock_is_ahead_does_not_remove_a_set_before_its_deadline() {
+    let add = |member| expiring::Step::Apply(RecordWrite::Add(member));
+    let expire = KeyStep::Expire(
+        expiring::Expiry::AfterMs(HOUR_MS),
+        expiring::Condition::Always,
+    );
+    let request = |step| Request::new(Operation::from(step).into_command("k"), Level::Quorum);
+    let drift_bound_ms = 1_000;
+    for clock in [ClockKind::Lamport, ClockKind::Hybrid { drift_bound_ms }] {
+        let mut bench: Bench<Records> = Bench::durable(3, |config| config.clock = clock);
+        bench.ask(A, request(add(0)));
+        bench.ask(A, request(expiring::Step::Key(expire)));
+        bench.settle();
+        let cell = |bench: &Bench<Records>| bench.node(A).replica().map().get(&b"k"[..]).cloned();
+        let before = cell(&bench).expect("the set exists");
+        bench.set_clock(C, 2 * HOUR_MS.cast_signed());
+        let late = bench.ask(C, request(add(1)));
+        bench.settle();
+        assert!(matches!(
+            bench.failure(late),
+            RequestError::ClockAhead { .. }
+        ));
+        assert_eq!(cell(&bench), Some(before));
+    }
+}
+
+#[test]
+fn node_whose_wall_clock_is_ahead_does_not_take_a_lock_under_lamport_time() {
+    let lock = |owner| RegisterWrite::put_if_absent(owner, Expiry::After(HOUR_MS));
+    let mut bench: Bench<Register> = Bench::durable(3, |_| ());
+    bench.write_among(&[A, B, C], lock("a"));
+    bench.settle();
+    bench.set_clock(C, 2 * HOUR_MS.cast_signed());
+    let second = bench.start_write(C, lock("c"), Level::Quorum);
+    bench.settle();
+    assert!(matches!(
+        bench.failure(second),
+        RequestError::ClockAhead { .. }
+    ));
+    assert_eq!(bench.stored(A), Some("a".into()));
 }

@@ -18,7 +18,7 @@ use super::pending_reads::{PendingRead, Purpose};
 use super::responder::judge_below_fence;
 use super::write_backs::WriteBack;
 use super::writes::reply_written;
-use super::{Context, Coordinator, Query, sessions};
+use super::{Context, Coordinator, Query, clock_skew, sessions};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::ballot_log::{Ballot, Waiter};
 use crate::protocol::partition::fences::Fence;
@@ -206,6 +206,9 @@ impl<P: Policy> Coordinator<P> {
             return self.prepare_again(cx, read, live);
         }
         self.reads.remove(read);
+        if let Err(error) = clock_skew::check_deadline(cx, &key) {
+            return self.fail_round(cx, &key, &error);
+        }
         let Some(queue) = self.jobs.get_mut(&key) else {
             return;
         };

@@ -12,6 +12,7 @@ use super::pending_writes::{Completed, PendingWrite};
 use super::sending::{broadcast, send_to_all};
 use super::write_backs::confirms_cell;
 use super::{Context, Coordinator, Timer, check_reachable, replicas_needed, sessions, sloppy};
+use crate::protocol::partition::clock_skew;
 use crate::protocol::partition::local_state::{LocalWrite, Update};
 use crate::protocol::partition::membership::Role;
 use crate::{
@@ -297,6 +298,9 @@ impl<P: Policy> Coordinator<P> {
         needed: usize,
     ) -> Result<Issued<P::Cell>, RequestError> {
         let key = &write.key;
+        if P::EXPIRES && !P::BY_TIME {
+            clock_skew::check_deadline(cx, key)?;
+        }
         let local = LocalWrite {
             key,
             write: &write.write,

@@ -148,7 +148,7 @@ impl<P: Policy> Partition<P> {
             return;
         }
         if let Some(clock) = cx.members.peers_mut().clock_mut(from) {
-            clock.note_reply(answer.unix_ms);
+            clock.note_reply(answer.unix_ms.max(origin.unix_ms));
         }
         if cx.local.lacks_own_events_of(&answer.knowledge) {
             return self.give_up_identity();
