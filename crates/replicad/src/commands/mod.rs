@@ -139,6 +139,8 @@ pub(crate) struct Session {
     is_upgraded: bool,
     /// Whether the latest SELECT failed. The client may believe that it uses another database.
     has_failed_select: bool,
+    /// Whether WATCH was refused. The client may believe that its next transaction is guarded.
+    has_failed_watch: bool,
     /// Where clients of its address wait until their passwords are checked.
     auth_queue: Queue,
     /// How many owners must agree, unless a command says otherwise.
@@ -174,6 +176,7 @@ impl Session {
             transaction: None,
             is_upgraded: false,
             has_failed_select: false,
+            has_failed_watch: false,
             auth_queue,
             level,
             guarantees: None,
@@ -220,10 +223,13 @@ impl Session {
         self.protocol
     }
 
-    /// Makes the open transaction fail, if there is one, because a command was rejected.
-    pub(crate) fn abort_transaction(&mut self) {
-        if let Some(transaction) = &mut self.transaction {
-            transaction.abort();
+    /// Makes the transaction fail that a rejected command belongs to, or would have guarded.
+    fn note_rejected(&mut self, name: &[u8]) {
+        match &mut self.transaction {
+            Some(transaction) => transaction.abort(),
+            None if is(name, "WATCH") => self.has_failed_watch = true,
+            None if is(name, "UNWATCH") => self.has_failed_watch = false,
+            None => {}
         }
     }
 
@@ -262,7 +268,7 @@ fn dispatch(session: &mut Session, words: &[Bytes]) -> Started {
             None => run(session, spec, words),
         },
         Err(error) => {
-            session.abort_transaction();
+            session.note_rejected(words.first().map_or(b"", |name| name));
             error.into()
         }
     }
@@ -349,8 +355,12 @@ pub(crate) fn many_keys(words: &[Bytes]) -> usize {
     keys.unwrap_or(0).min(ask::KEYS_AT_A_TIME)
 }
 
-/// The reply to a command that was not admitted.
-pub(crate) fn not_admitted(session: &Session, refusal: &Refusal) -> Reply {
+/// Rejects a command that was not admitted.
+pub(crate) fn not_admitted(session: &mut Session, refusal: &Refusal) -> Reply {
+    session.note_rejected(match refusal {
+        Refusal::Argument { name, .. } => name,
+        Refusal::Frame | Refusal::Crowded => b"",
+    });
     if session.is_stranger {
         return auth::required();
     }

@@ -589,10 +589,10 @@ fn keys_and_values_over_their_limits_are_told_apart() {
         "ERR value of 6 bytes is over the limit of 5"
     );
     c.expect("SET abc 12345", &Reply::OK);
-    let refusal = |name: &str, index| {
+    let mut refusal = |name: &str, index| {
         let name = Bytes::copy_from_slice(name.as_bytes());
         not_admitted(
-            &c.session,
+            &mut c.session,
             &Refusal::Argument {
                 name,
                 index,
@@ -613,7 +613,7 @@ fn keys_and_values_over_their_limits_are_told_apart() {
         Reply::error("unknown command with a name of 9 bytes")
     );
     assert_eq!(
-        not_admitted(&c.session, &Refusal::Frame),
+        not_admitted(&mut c.session, &Refusal::Frame),
         Reply::error("command is over the limit of 67108864 bytes and 100000 arguments")
     );
 }

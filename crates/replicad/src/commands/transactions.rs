@@ -65,8 +65,8 @@ pub(super) enum Transaction {
     Open(Block),
     /// A command could not be queued, so EXEC will fail.
     Aborted,
-    /// The cluster is not upgraded. Clients send a whole transaction before they read a reply, so
-    /// MULTI succeeds, and each command fails with this reason.
+    /// The cluster is not upgraded, or WATCH was refused. Clients send a whole transaction before
+    /// they read a reply, so MULTI succeeds, and each command fails with this reason.
     Rejected(String),
 }
 
@@ -160,7 +160,13 @@ fn is_barrier(spec: &Spec) -> bool {
 }
 
 fn multi(session: &mut Session, _: &[Bytes]) -> Started {
+    let has_failed_watch = std::mem::take(&mut session.has_failed_watch);
     session.transaction = Some(match session.backend().check_upgraded() {
+        Ok(()) if has_failed_watch => Transaction::Rejected(
+            "WATCH is not supported, so the transaction that follows it is not executed; use SET \
+             IFEQ or DELEX IFEQ, or send the transaction without WATCH"
+                .into(),
+        ),
         Ok(()) => Transaction::Open(Block::default()),
         Err(reason) => Transaction::Rejected(format!(
             "MULTI is not supported yet: {reason}; no command between MULTI and EXEC or DISCARD \

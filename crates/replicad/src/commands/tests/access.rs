@@ -49,7 +49,10 @@ fn nothing_is_done_for_a_client_without_the_password() {
         c.error("HELLO 3")
             .starts_with("NOAUTH HELLO must be called")
     );
-    assert_eq!(not_admitted(&c.session, &Refusal::Frame), auth::required());
+    assert_eq!(
+        not_admitted(&mut c.session, &Refusal::Frame),
+        auth::required()
+    );
     assert_eq!(c.request_count(), 0);
     assert_eq!(c.session.protocol(), Protocol::Resp2);
 }

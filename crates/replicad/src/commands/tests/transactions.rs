@@ -43,6 +43,24 @@ fn a_command_that_cannot_be_queued_aborts_the_transaction() {
 }
 
 #[test]
+fn a_refused_watch_aborts_the_transaction_that_it_would_have_guarded() {
+    let mut c = Real::replica();
+    c.script("watch w => -ERR WATCH is not supported; GET w => nil; MULTI => OK");
+    c.run("SET w 1");
+    c.script("EXEC => -EXECABORT WATCH is not supported; GET w => nil");
+    for ended in [
+        "",
+        "WATCH w => -ERR; UNWATCH => -ERR",
+        "WATCH w => -ERR; RESET => RESET",
+        "WATCH w => -ERR; MULTI => OK; DISCARD => OK",
+        "MULTI => OK; WATCH w => -ERR; EXEC => -EXECABORT",
+    ] {
+        c.script(ended);
+        assert_eq!(text(&c.transaction(&["SET w 1"])), "[OK]", "{ended}");
+    }
+}
+
+#[test]
 fn a_transaction_is_bounded_in_commands_and_bytes() {
     let large = format!("SET k {}", "v".repeat(70_000));
     let limits = Limits::default;

@@ -214,8 +214,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                     }
                 }
                 Ok(Some(Admitted::Refused(refusal))) => {
-                    self.session.abort_transaction();
-                    let reply = commands::not_admitted(&self.session, &refusal);
+                    let reply = commands::not_admitted(&mut self.session, &refusal);
                     let watch = commands::watch(b"");
                     if !self.enqueue(Replying::Ready(reply), watch, None).await {
                         return false;
