@@ -173,6 +173,11 @@ pub trait Backend: Send + Sync + 'static {
     /// If the node has failed or is recovering.
     fn key_count(&self) -> Result<usize, RequestError>;
 
+    /// Returns how many keys of the local replica have a deadline. The default is 0.
+    fn expiring_count(&self) -> usize {
+        0
+    }
+
     /// What the node says about itself. A failed node answers too.
     fn info(&self) -> NodeInfo;
 

@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::mpsc;
 
 use super::rows::{Content, Decoded, ReadOptions, Row, Rows, Words};
@@ -60,6 +60,8 @@ pub(super) struct Summary {
     pub(super) refused: u64,
     /// Bytes of the keys and values that were acknowledged.
     pub(super) bytes: u64,
+    /// Rows whose deadline had passed when they were sent.
+    pub(super) expired: u64,
     pub(super) decoded: Decoded,
 }
 
@@ -297,6 +299,7 @@ impl Loading {
     fn send(&mut self, row: Row) {
         match row.content {
             Content::Command(words) | Content::Counter(words) => {
+                self.note_deadline(row.line, &words);
                 let commands = self.held.pass(row.line, words);
                 self.queue(commands);
             }
@@ -305,6 +308,19 @@ impl Loading {
                 self.report.row(row.line, reason);
             }
             Content::Note(note) => self.report.print(row.line, format_args!("note: {note}")),
+        }
+    }
+
+    /// Counts a command whose deadline has passed, and reports the first one.
+    fn note_deadline(&mut self, line: u64, words: &Words) {
+        let now = || SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        if deadline(words).is_some_and(|deadline| deadline <= now()) {
+            self.summary.expired += 1;
+            if self.summary.expired == 1 {
+                let note = "note: the deadline has passed, so the row deletes its key; `pxat`, \
+                            PXAT and PEXPIREAT take milliseconds since 1970, not seconds";
+                self.report.print(line, note);
+            }
         }
     }
 
@@ -348,6 +364,25 @@ impl Loading {
     }
 }
 
+/// Returns the Unix time at which a command makes its key expire, if the command names one.
+fn deadline(words: &Words) -> Option<Duration> {
+    let (unit, time) = match &words[..] {
+        [name, _key, time] | [name, _key, time, _] => (name, time),
+        [name, _key, _value, options @ ..] if name.eq_ignore_ascii_case(b"SET") => {
+            let is_absolute = |it: &&[Vec<u8>]| it[0].to_ascii_uppercase().ends_with(b"XAT");
+            let option = options.windows(2).find(is_absolute)?;
+            (&option[0], &option[1])
+        }
+        _ => return None,
+    };
+    let in_unit = match &unit.to_ascii_uppercase()[..] {
+        b"PXAT" | b"PEXPIREAT" => Duration::from_millis,
+        b"EXAT" | b"EXPIREAT" => Duration::from_secs,
+        _ => return None,
+    };
+    str::from_utf8(time).ok()?.parse().ok().map(in_unit)
+}
+
 impl Summary {
     fn line(&self, seconds: f64) -> String {
         let Self {
@@ -355,6 +390,7 @@ impl Summary {
             bad,
             refused,
             bytes,
+            expired,
             decoded: Decoded { quoted, base64 },
         } = self;
         let rate = if seconds > 0.0 {
@@ -369,9 +405,13 @@ impl Summary {
                  as written)"
             ),
         };
+        let expired = match expired {
+            0 => String::new(),
+            _ => format!("; {expired} deadlines had passed"),
+        };
         format!(
             "{loaded} rows loaded, {bad} bad, {refused} refused; {bytes} bytes in {seconds:.2} s \
-             ({rate:.0} rows/s){decoded}"
+             ({rate:.0} rows/s){decoded}{expired}"
         )
     }
 }

@@ -725,6 +725,14 @@ fn json_rows_carry_deadlines_and_hashes() {
 }
 
 #[test]
+fn json_deadline_may_be_any_spelling_of_a_whole_number() {
+    for deadline in ["1900000000000.0", "1.9e12", "1.9E+12"] {
+        let row = format!(r#"{{"key":"a","value":"1","pxat":{deadline}}}"#);
+        check("a.jsonl", row, &["SET|a|1|PXAT|1900000000000"]);
+    }
+}
+
+#[test]
 fn json_row_with_an_invalid_deadline_or_hash_is_bad() {
     for deadline in ["0", "-1", "1.5", "\"5\"", "99999999999999999999"] {
         let row = format!(r#"{{"key":"a","value":"1","pxat":{deadline}}}"#);

@@ -85,6 +85,7 @@ fn sections(session: &Session) -> Vec<Section> {
     let max_memory = session.shared.options.max_memory_bytes;
     let metrics = &session.shared.metrics;
     let is_loading = matches!(info.state, NodeState::Recovering | NodeState::Waiting);
+    let expires = session.backend().expiring_count();
     let cluster = session.backend().cluster().map(|id| id.to_string());
     let layout_version = session.backend().layout().map_or(0, |layout| layout.version());
     vec![
@@ -140,7 +141,7 @@ fn sections(session: &Session) -> Vec<Section> {
             ("max_value_bytes", limits.max_value_bytes.to_string()),
             ("max_collection_bytes", session.backend().max_collection_bytes().to_string()),
         ]),
-        ("Keyspace", vec![("db0", format!("keys={},expires=0,avg_ttl=0", info.keys))]),
+        ("Keyspace", vec![("db0", format!("keys={},expires={expires},avg_ttl=0", info.keys))]),
     ]
 }
 

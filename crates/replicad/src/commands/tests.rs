@@ -958,3 +958,16 @@ fn new_and_reset_connections_use_the_configured_default_level() {
     c.run("RESET");
     c.expect("R.LEVEL", &Reply::Simple("ALL"));
 }
+
+#[test]
+fn settings_accept_a_choice_in_any_case() {
+    let arguments = crate::config::ConfigArgs {
+        set: vec![
+            "listen.default_level=ALL".into(),
+            "storage.sync=Always".into(),
+        ],
+        ..Default::default()
+    };
+    let (_, options) = arguments.load_all().expect("valid settings");
+    assert_eq!(options.default_level, Level::All);
+}

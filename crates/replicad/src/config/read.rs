@@ -186,10 +186,15 @@ impl Reader {
         }
     }
 
-    fn value(&mut self, source: &Source, key: &'static str, value: Value) {
+    fn value(&mut self, source: &Source, key: &'static str, mut value: Value) {
         let Some(setting) = table::find(key) else {
             return;
         };
+        if let (Kind::Choice(words), Value::String(text)) = (&setting.kind, &mut value)
+            && words.iter().any(|word| word.eq_ignore_ascii_case(text))
+        {
+            text.make_ascii_lowercase();
+        }
         if !setting.kind.accepts(&value) {
             let shown = match setting.kind {
                 Kind::Hash => "invalid (value not shown)".into(),

@@ -271,6 +271,10 @@ impl Backend for NodeBackend {
         }
     }
 
+    fn expiring_count(&self) -> usize {
+        self.inbox().map_or(0, |inbox| inbox.expiring_count())
+    }
+
     fn info(&self) -> NodeInfo {
         let layout = self.layout_or_first();
         NodeInfo {

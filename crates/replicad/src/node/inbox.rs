@@ -33,6 +33,9 @@ pub(super) trait Inbox: Send + Sync {
     /// Returns what the local replica holds under a key, in one keyspace or in both.
     fn kinds(&self, space: Option<Space>, key: &[u8]) -> Kinds;
 
+    /// Returns how many keys of the local replica have a deadline.
+    fn expiring_count(&self) -> usize;
+
     fn inspect_boxed(&self, inspection: Inspection) -> BoxFuture<'_, ()>;
 }
 
@@ -93,6 +96,16 @@ impl<S: StringPolicy> Inbox for Mailbox<Spaces<S>> {
             Some(space) => self.read().view().kinds_in(space, key),
             None => self.read().view().kinds(key),
         }
+    }
+
+    fn expiring_count(&self) -> usize {
+        let spaces = self.read();
+        spaces
+            .view()
+            .spaces
+            .iter()
+            .map(|it| it.expiring_count())
+            .sum()
     }
 
     fn inspect_boxed(&self, inspection: Inspection) -> BoxFuture<'_, ()> {

@@ -187,12 +187,20 @@ impl<'a> Objects<'a> {
         }
         match unique(row, DEADLINE)?.map(RawValue::get) {
             None | Some("null") => Ok(None),
-            Some(ms) if ms.parse::<i64>().is_ok_and(|ms| ms > 0) => Ok(Some(ms.into())),
-            Some(_) => Err(format!(
-                "field `{DEADLINE}` is not a positive whole number of milliseconds since 1970"
-            )),
+            Some(number) => match positive_integer(number) {
+                Some(ms) => Ok(Some(ms.to_string().into())),
+                None => Err(format!(
+                    "field `{DEADLINE}` is not a positive whole number of milliseconds since 1970"
+                )),
+            },
         }
     }
+}
+
+/// Parses a whole number above 0. Many programs write one as a float, such as `5.0` or `1.9e12`.
+fn positive_integer(number: &str) -> Option<i64> {
+    let of_float = || number.parse::<f64>().ok()?.to_string().parse().ok();
+    number.parse().ok().or_else(of_float).filter(|it| *it > 0)
 }
 
 /// The fields of an object in order, with any duplicates.

@@ -8,7 +8,7 @@
 //!     cargo test -p replicad --test server -- --ignored --nocapture a_million
 //! ```
 
-use crate::common::run;
+use crate::common::{Process, run};
 use crate::process::dumps::load_commands;
 use crate::process::nodes::{Cluster, until};
 use crate::process::operations::{total, watched};
@@ -141,4 +141,44 @@ fn status_checksum_does_not_depend_on_the_remains_of_a_deleted_counter() {
     load_commands(&cluster, 0, "DEL n\n");
     assert_eq!(total(metrics, "replicad_removed_counters"), 1);
     assert_eq!(checksum(), before);
+}
+
+#[test]
+fn info_counts_the_keys_that_have_a_deadline() {
+    let directory = super::temporary();
+    let process = Process::start(directory.path());
+    for line in ["SET a 1", "SET b 1 EX 9999", "SADD s m", "EXPIRE s 9999"] {
+        process.ask(1, &Vec::from_iter(line.split(' ').map(str::as_bytes)));
+    }
+    let info = format!("{:?}", process.ask(1, &[b"INFO", b"keyspace"]));
+    assert!(info.contains("keys=3,expires=2,"), "{info}");
+}
+
+#[test]
+fn load_reports_deadlines_that_have_passed() {
+    let directory = super::temporary();
+    let process = Process::start(&directory.path().join("data"));
+    let port = process.port.to_string();
+    for (name, rows, passed) in [
+        ("a.jsonl", r#"{"key":"a","value":"1","pxat":1900000000}"#, 1),
+        (
+            "a.redis",
+            "set a 1 nx exat 5\nPEXPIREAT a 5\nEXPIREAT a 9900000000\nSET pxat 5",
+            2,
+        ),
+    ] {
+        let path = directory.path().join(name);
+        std::fs::write(&path, rows).expect("written");
+        let output = run(&["load", super::utf8(&path), "--port", &port]);
+        let printed = format!("{output:?}");
+        assert!(output.status.success(), "{printed}");
+        assert!(
+            printed.contains(":1: note: the deadline has passed"),
+            "{printed}"
+        );
+        assert!(
+            printed.contains(&format!("; {passed} deadlines had passed")),
+            "{printed}"
+        );
+    }
 }
