@@ -6,6 +6,9 @@ use bytes::Bytes;
 /// lengths.
 const MAX_BYTES: usize = 1024;
 
+/// The bytes of a pattern that are examined without a pause. That takes about 0.1 ms.
+const SLICE_STEPS: usize = 1 << 15;
+
 /// Patterns over the limit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a pattern of {bytes} bytes is over the limit of {MAX_BYTES}")]
@@ -29,47 +32,86 @@ pub(super) fn check_length(patterns: &[Bytes]) -> Result<(), TooLong> {
 /// Whether the pattern matches all of the text. `*` is any bytes, `?` any one, `[a-c]` and `[^a-c]`
 /// one of a set, `\` takes the next byte as it is.
 ///
-/// Time: O(pattern × text).
+/// Time: O(pattern × text). Use a [`Matcher`] for text from clients.
 pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut p, mut t) = (0, 0);
-    // Where to go on if the bytes since the last star do not match: one more byte belongs to it.
-    let mut star: Option<(usize, usize)> = None;
-    loop {
-        if pattern.get(p) == Some(&b'*') {
-            p += 1;
-            star = Some((p, t));
-            continue;
+    let mut steps = usize::MAX;
+    Progress::default().advance(pattern, text, &mut steps) == Some(true)
+}
+
+/// Matches texts against a pattern, and lets other tasks run after every [`SLICE_STEPS`].
+pub(super) struct Matcher<'a> {
+    pattern: &'a [u8],
+    steps_left: usize,
+}
+
+impl<'a> Matcher<'a> {
+    pub(super) const fn new(pattern: &'a [u8]) -> Self {
+        Self {
+            pattern,
+            steps_left: SLICE_STEPS,
         }
-        if t == text.len() && p == pattern.len() {
-            return true;
-        }
-        let step = text.get(t).and_then(|&byte| match_one(&pattern[p..], byte));
-        match (step, star) {
-            (Some(used), _) => {
-                p += used;
-                t += 1;
+    }
+
+    /// Returns whether the pattern [matches](matches()) all of `text`.
+    pub(super) async fn matches(&mut self, text: &[u8]) -> bool {
+        let mut progress = Progress::default();
+        loop {
+            if let Some(is_match) = progress.advance(self.pattern, text, &mut self.steps_left) {
+                return is_match;
             }
-            (None, Some((after_star, start))) if start < text.len() => {
-                p = after_star;
-                t = start + 1;
-                star = Some((after_star, t));
-            }
-            (None, _) => return false,
+            tokio::task::yield_now().await;
+            self.steps_left = SLICE_STEPS;
         }
     }
 }
 
-/// How long the first element of the pattern is, if it matches the byte.
-fn match_one(pattern: &[u8], byte: u8) -> Option<usize> {
+/// How far a pattern has been compared with a text.
+#[derive(Default)]
+struct Progress {
+    /// The positions in the pattern and in the text.
+    at: (usize, usize),
+    /// Where to go on if the bytes since the last star do not match: one more byte belongs to it.
+    star: Option<(usize, usize)>,
+}
+
+impl Progress {
+    /// Returns whether the pattern matches, or `None` if the `steps` run out first.
+    fn advance(&mut self, pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<bool> {
+        while *steps > 0 {
+            let (p, t) = self.at;
+            let (is_match, used) = match (&pattern[p..], text.get(t)) {
+                ([], None) | ([b'*'], _) => return Some(true),
+                ([b'*', ..], _) => {
+                    self.at = (p + 1, t);
+                    self.star = Some(self.at);
+                    *steps -= 1;
+                    continue;
+                }
+                (_, None) => return Some(false),
+                (rest, Some(&byte)) => match_one(rest, byte),
+            };
+            *steps = steps.saturating_sub(used.max(1));
+            self.at = match (is_match, self.star) {
+                (true, _) => (p + used, t + 1),
+                (false, Some((after_star, start))) => *self.star.insert((after_star, start + 1)),
+                (false, None) => return Some(false),
+            };
+        }
+        None
+    }
+}
+
+/// Returns whether the first element of the pattern matches the byte, and the element's length.
+fn match_one(pattern: &[u8], byte: u8) -> (bool, usize) {
     match pattern {
-        [] => None,
-        [b'?', ..] => Some(1),
+        [] => (false, 0),
+        [b'?', ..] => (true, 1),
         [b'[', set @ ..] => {
             let (matched, used) = match_set(set, byte);
-            matched.then_some(used + 1)
+            (matched, used + 1)
         }
-        [b'\\', literal, ..] => (*literal == byte).then_some(2),
-        [literal, ..] => (*literal == byte).then_some(1),
+        [b'\\', literal, ..] => (*literal == byte, 2),
+        [literal, ..] => (*literal == byte, 1),
     }
 }
 

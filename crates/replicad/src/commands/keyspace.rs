@@ -94,7 +94,7 @@ fn scan(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
             scan.of_type.as_ref().is_none_or(is_wanted).then_some(key)
         };
         match page.await {
-            Ok(page) => scan.reply(&shared, page, of_type),
+            Ok(page) => scan.reply(&shared, page, of_type).await,
             Err(error) => error,
         }
     }))
@@ -143,7 +143,7 @@ fn list(session: &Session, pattern: &Bytes) -> Result<Started, Reply> {
         let (mut keys, mut bytes, mut after) = (Vec::new(), 0, None);
         loop {
             let mut page = page(&shared, after, MAX_COUNT).await?;
-            page.keep_matching(&pattern);
+            page.keep_matching(&pattern).await;
             for (key, _) in page.elements {
                 bytes += key.len();
                 keys.push(Reply::Bulk(key));

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use replica::policies::register::{Condition, Expiry, Step};
 
 use super::types::DataType;
+use crate::backend::BoxFuture;
 use crate::model::policies::{RecordReply, RecordStep};
 use crate::resp::reply::Reply;
 
@@ -49,7 +50,7 @@ pub(super) struct Outcome {
 /// The outcome of an operation, or its error reply.
 pub(super) type OpResult = Result<Outcome, Reply>;
 
-type Finish = Box<dyn FnOnce(Vec<OpResult>) -> Reply + Send>;
+type Finish = Box<dyn FnOnce(Vec<OpResult>) -> BoxFuture<Reply> + Send>;
 
 /// The operations of one command, and the function that turns their results into its reply.
 pub(super) struct Plan {
@@ -63,11 +64,19 @@ impl Plan {
         ops: impl IntoIterator<Item = (&'k Bytes, Op)>,
         finish: impl FnOnce(Vec<OpResult>) -> Reply + Send + 'static,
     ) -> Self {
+        Self::with_async_reply(ops, |results| std::future::ready(finish(results)))
+    }
+
+    /// Creates a plan whose `finish` takes so long that it must let other tasks run.
+    pub(super) fn with_async_reply<'k, F: Future<Output = Reply> + Send + 'static>(
+        ops: impl IntoIterator<Item = (&'k Bytes, Op)>,
+        finish: impl FnOnce(Vec<OpResult>) -> F + Send + 'static,
+    ) -> Self {
         // A slice of the receive buffer would keep the whole buffer in memory.
         let copied = |(key, op): (&Bytes, Op)| (Bytes::copy_from_slice(key), op);
         Self {
             ops: ops.into_iter().map(copied).collect(),
-            finish: Box::new(finish),
+            finish: Box::new(|results| Box::pin(finish(results))),
         }
     }
 

@@ -82,14 +82,14 @@ impl Scan {
     }
 
     /// Returns the reply for a page. `items` turns a matching element into its part of the reply.
-    pub(super) fn reply<T, I: IntoIterator<Item = Bytes>>(
+    pub(super) async fn reply<T, I: IntoIterator<Item = Bytes>>(
         &self,
         shared: &Shared,
         mut page: Page<T>,
         items: impl Fn((Bytes, T)) -> I,
     ) -> Reply {
         if let Some(pattern) = &self.pattern {
-            page.keep_matching(pattern);
+            page.keep_matching(pattern).await;
         }
         let next = page.next.as_ref();
         let next = next.map_or(0, |after| shared.cursors.insert(after, self.cursor));
@@ -110,7 +110,7 @@ pub(super) struct Page<T> {
 
 impl<T> Page<T> {
     /// Drops the elements that do not match. The page ends early if matching would take too long.
-    pub(super) fn keep_matching(&mut self, pattern: &[u8]) {
+    pub(super) async fn keep_matching(&mut self, pattern: &[u8]) {
         let mut steps = 0;
         let has_time = |(name, _): &&(Bytes, T)| {
             let is_left = steps < MAX_STEPS;
@@ -118,8 +118,12 @@ impl<T> Page<T> {
             is_left
         };
         self.truncate(self.elements.iter().take_while(has_time).count());
-        self.elements
-            .retain(|(name, _)| glob::matches(pattern, name));
+        let mut matcher = glob::Matcher::new(pattern);
+        for element in std::mem::take(&mut self.elements) {
+            if matcher.matches(&element.0).await {
+                self.elements.push(element);
+            }
+        }
     }
 
     fn truncate(&mut self, count: usize) {
@@ -151,23 +155,23 @@ fn collection(shared: &Arc<Shared>, arguments: &[Bytes], is_hash: bool) -> Resul
         false => RecordStep::SetScan(range),
     };
     let shared = Arc::clone(shared);
-    Ok(Plan::new(
-        &arguments[0],
-        [Op::Collection(step)],
-        move |found| {
-            let Some(RecordReply::Page { items, next }) = found.collection else {
-                return mismatch();
-            };
-            let mut items = items.into_iter();
-            let element = || Some((items.next()?, is_hash.then(|| items.next()).flatten()));
-            let elements = std::iter::from_fn(element).collect();
-            let mut page = Page { elements, next };
-            if page.next.is_some() {
-                page.truncate(scan.count);
-            }
-            scan.reply(&shared, page, |(name, value)| {
-                std::iter::once(name).chain(value.filter(|_| scan.has_values))
-            })
-        },
-    ))
+    let ops = [(&arguments[0], Op::Collection(step))];
+    Ok(Plan::with_async_reply(ops, move |mut results| async move {
+        let (items, next) = match results.pop().map(|it| it.map(|found| found.collection)) {
+            Some(Ok(Some(RecordReply::Page { items, next }))) => (items, next),
+            Some(Err(error)) => return error,
+            _ => return mismatch(),
+        };
+        let mut items = items.into_iter();
+        let element = || Some((items.next()?, is_hash.then(|| items.next()).flatten()));
+        let elements = std::iter::from_fn(element).collect();
+        let mut page = Page { elements, next };
+        if page.next.is_some() {
+            page.truncate(scan.count);
+        }
+        scan.reply(&shared, page, |(name, value)| {
+            std::iter::once(name).chain(value.filter(|_| scan.has_values))
+        })
+        .await
+    }))
 }

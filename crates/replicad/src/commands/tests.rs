@@ -121,7 +121,9 @@ fn poll<T>(future: &mut BoxFuture<T>) -> Option<T> {
 }
 
 fn ready<T>(future: &mut BoxFuture<T>) -> T {
-    poll(future).expect("the node answers at once")
+    // Matching a pattern pauses for other tasks.
+    let output = (0..10_000).find_map(|_| poll(future));
+    output.expect("the node answers at once")
 }
 
 #[test]

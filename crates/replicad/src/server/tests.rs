@@ -1,4 +1,5 @@
 mod hostile;
+mod patterns;
 mod removals;
 mod secured;
 

@@ -80,11 +80,13 @@ impl<F: FnOnce(Vec<Reply>) -> Reply + Send + 'static> Batch<F> {
                 let of_key: Vec<_> = run.await.into_iter().map(within).collect();
                 results.push(of_key.into_iter());
             }
-            let finish = |(keys, finish): (Vec<usize>, Finish)| {
+            let mut replies = Vec::with_capacity(plans.len());
+            for (keys, finish) in plans {
                 let of_plan = keys.into_iter().filter_map(|key| results[key].next());
-                finish(of_plan.collect())
-            };
-            combine(plans.into_iter().map(finish).collect())
+                replies.push(finish(of_plan.collect()).await);
+                tokio::task::consume_budget().await;
+            }
+            combine(replies)
         });
         if is_awaited { reply.awaited() } else { reply }
     }

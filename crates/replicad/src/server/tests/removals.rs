@@ -29,7 +29,7 @@ async fn rounds(mode: ClusterMode, limits: Limits, setup: &str, pipeline: &str) 
 }
 
 /// Returns the replies to commands that all arrive at once.
-async fn converse(fake: &Arc<Fake>, commands: &str) -> String {
+pub(super) async fn converse(fake: &Arc<Fake>, commands: &str) -> String {
     let shared = Arc::new(Shared::new(Arc::clone(fake) as Arc<dyn Backend>, None));
     let ((_stop, stopped), mut replies) = (watch::channel(false), Vec::new());
     let input = commands.as_bytes();
