@@ -55,6 +55,8 @@ pub(super) struct Asker {
     pub(super) share: WeakShare,
     /// What the answers may take while they wait to be sent.
     pub(super) allowance: Allowance,
+    /// The most bytes that the results of one list of steps may take.
+    pub(super) max_reply_bytes: usize,
 }
 
 impl Asker {

@@ -249,6 +249,7 @@ impl Session {
             is_upgraded: self.is_upgraded,
             guarantees: self.guarantees.clone(),
             share: self.share.weak(),
+            max_reply_bytes: self.backend().limits().max_reply_bytes,
             allowance: self.allowance.clone(),
         }
     }
@@ -332,7 +333,8 @@ fn run_plan(session: &mut Session, spec: &Spec, arguments: &[Bytes]) -> Result<S
         session.note_upgrade();
     }
     let only = |mut replies: Vec<Reply>| replies.pop().unwrap_or_else(errors::mismatch);
-    Ok(plan::start(session, vec![plan], only))
+    let budget = plan::Budget::of(session.backend().limits().max_reply_bytes);
+    Ok(plan::start(session, vec![plan], budget, only))
 }
 
 /// Returns roughly how many bytes of memory a command takes.

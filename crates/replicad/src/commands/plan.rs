@@ -20,7 +20,7 @@ use crate::backend::BoxFuture;
 use crate::model::policies::{RecordReply, RecordStep};
 use crate::resp::reply::Reply;
 
-pub(super) use batch::start;
+pub(super) use batch::{Budget, start};
 
 /// One operation on a key.
 #[derive(Debug, Clone)]
@@ -193,6 +193,15 @@ impl Outcome {
                 Reply::Array(all.into_iter().map(Reply::Bulk).collect())
             }
             _ => super::errors::mismatch(),
+        }
+    }
+
+    /// Returns the number of members, fields and values that were read from a set or hash.
+    const fn item_count(&self) -> usize {
+        match &self.collection {
+            Some(RecordReply::Items(items) | RecordReply::Page { items, .. }) => items.len(),
+            Some(RecordReply::Values(values)) => values.len(),
+            _ => 0,
         }
     }
 

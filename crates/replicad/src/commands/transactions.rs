@@ -10,7 +10,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::errors::{self, mismatch};
-use super::plan::{self, Plan};
+use super::plan::{self, Budget, Plan};
 use super::strings::all_stored;
 use super::table::{Keys, Spec, TALK, command};
 use super::{Session, Shared, Started, check_state, order, run, size_of_command};
@@ -59,6 +59,13 @@ const SHARE_BYTES: usize = 64 * 1024;
 /// The next command waits for a larger transaction. Queued commands no longer count towards the
 /// connection's bytes in flight.
 const OVERLAPPED_BYTES: usize = 4 * 1024;
+/// The memory that EXEC needs for each key of a command. The limit on the number of commands covers
+/// the first key.
+const KEY_BYTES: usize = 448;
+/// A reply is copied several times on its way, so it may take only the memory limit divided by this.
+const REPLY_MEMORY_PART: u64 = 4;
+/// The reply that any memory limit allows. It holds the largest set or hash of the default limits.
+const MIN_REPLY_BYTES: usize = 64 << 20;
 
 /// The state of a connection after MULTI.
 pub(super) enum Transaction {
@@ -109,11 +116,13 @@ pub(super) fn queue(session: &mut Session, spec: &'static Spec, words: &[Bytes])
 
 impl Block {
     fn push(&mut self, shared: &Shared, spec: &'static Spec, words: &[Bytes]) -> Result<(), Reply> {
-        self.reserve(shared, size_of_command(words))?;
         let words = all_stored(words);
+        let keys = order::keys_of(spec, &words);
+        let of_keys = keys.len().saturating_sub(1) * KEY_BYTES;
+        self.reserve(shared, size_of_command(&words) + of_keys)?;
         let is_barrier = is_barrier(spec);
         self.barriers += usize::from(is_barrier);
-        for key in order::keys_of(spec, &words) {
+        for key in keys {
             if *self.keys.entry(key).or_insert(self.barriers) != self.barriers {
                 return Err(Reply::error(
                     "the commands on this key cannot be atomic, because they include or surround \
@@ -187,7 +196,7 @@ fn exec(session: &mut Session, _: &[Bytes]) -> Started {
             let execution = Execution {
                 block,
                 replies: Vec::new(),
-                reply_bytes: 0,
+                budget: Budget::of(max_reply_bytes(&session.shared)),
             };
             let started = execution.resume(session);
             if is_large { started.awaited() } else { started }
@@ -195,11 +204,20 @@ fn exec(session: &mut Session, _: &[Bytes]) -> Started {
     }
 }
 
+/// Returns the most memory that the reply to EXEC may take.
+fn max_reply_bytes(shared: &Shared) -> usize {
+    let limit = shared.backend.limits().max_reply_bytes;
+    match usize::try_from(shared.options.max_memory_bytes / REPLY_MEMORY_PART) {
+        Ok(part @ 1..) => limit.min(part.max(MIN_REPLY_BYTES)),
+        _ => limit,
+    }
+}
+
 /// A transaction whose remaining commands are in `block`.
 struct Execution {
     block: Block,
     replies: Vec<Reply>,
-    reply_bytes: usize,
+    budget: Budget,
 }
 
 impl Execution {
@@ -220,13 +238,14 @@ impl Execution {
         let plans = part.map(|(spec, words)| plan_of(session, spec, &words[1..]));
         let plans = plans.map(|plan| plan.unwrap_or_else(Plan::known)).collect();
         if barrier.is_none() {
-            return plan::start(session, plans, move |replies| {
+            return plan::start(session, plans, self.budget, move |replies| {
                 let mut done = self;
                 done.replies.extend(replies);
                 Reply::Array(done.replies)
             });
         }
-        plan::start(session, plans, Reply::Array).then(Box::new(|session, reply| match reply {
+        let started = plan::start(session, plans, self.budget, Reply::Array);
+        started.then(Box::new(|session, reply| match reply {
             Reply::Array(replies) => self.add(session, replies),
             other => other.into(),
         }))
@@ -234,10 +253,9 @@ impl Execution {
 
     /// Records replies, and continues with the next command.
     fn add(mut self, session: &mut Session, replies: Vec<Reply>) -> Started {
-        let limit = session.backend().limits().max_reply_bytes;
+        let limit = self.budget.limit;
         for reply in replies {
-            self.reply_bytes += reply.bytes();
-            let fits = self.reply_bytes <= limit || reply.is_shorter_than(OVERLAPPED_BYTES);
+            let fits = self.budget.spend(reply.bytes()) || reply.is_shorter_than(OVERLAPPED_BYTES);
             self.replies.push(match fits {
                 true => reply,
                 false => errors::although(errors::reply_too_large(limit), "the command ran"),

@@ -18,6 +18,7 @@ use crate::model::store::{
 
 pub use counter::{Count, Counter};
 pub use members::{MEMBER_BYTES, Members};
+pub(crate) use record::REPLY_ITEM_BYTES;
 pub use record::{
     RecordCell, RecordError, RecordReply, RecordResult, RecordStep, RecordSummary, RecordWrite,
     Records, ScanRange,

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use redis_protocol::error::RedisProtocolError;
-use redis_protocol::{resp2, resp3};
+use redis_protocol::resp2::{encode::extend_encode, types::BytesFrame as Frame};
 
 /// The version of the protocol that a connection speaks, chosen by `HELLO`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -96,67 +96,49 @@ impl Reply {
         protocol: Protocol,
         output: &mut BytesMut,
     ) -> Result<(), RedisProtocolError> {
-        match protocol {
-            Protocol::Resp2 => resp2::encode::extend_encode(output, &self.into_resp2(), false),
-            Protocol::Resp3 => {
-                resp3::encode::complete::extend_encode(output, &self.into_resp3(), false)
+        use Protocol::{Resp2, Resp3};
+        // Each item is encoded on its own. A frame for the whole reply would take several times
+        // the reply's memory.
+        let frame = match (self, protocol) {
+            (Self::Set(items), Resp3) => {
+                return encode_all(('~', items.len()), items, protocol, output);
             }
-        }
-        .map(|_| ())
-    }
-
-    fn into_resp2(self) -> resp2::types::BytesFrame {
-        use resp2::types::BytesFrame as Frame;
-        match self {
-            Self::Simple(word) => Frame::SimpleString(Bytes::from_static(word.as_bytes())),
-            Self::Error(message) => Frame::Error(one_line(message).into()),
-            Self::Integer(number) => Frame::Integer(number),
-            Self::Bulk(bytes) => Frame::BulkString(bytes),
-            Self::Null => Frame::Null,
-            Self::Array(items) | Self::Set(items) => {
-                Frame::Array(items.into_iter().map(Self::into_resp2).collect())
+            (Self::Array(items) | Self::Set(items), _) => {
+                return encode_all(('*', items.len()), items, protocol, output);
             }
-            Self::Map(pairs) => Frame::Array(
-                pairs
-                    .into_iter()
-                    .flat_map(|(k, v)| [k.into_resp2(), v.into_resp2()])
-                    .collect(),
-            ),
-        }
+            (Self::Map(pairs), _) => {
+                let header = match protocol {
+                    Resp2 => ('*', 2 * pairs.len()),
+                    Resp3 => ('%', pairs.len()),
+                };
+                let items = pairs.into_iter().flat_map(<[Self; 2]>::from);
+                return encode_all(header, items, protocol, output);
+            }
+            (Self::Null, Resp3) => {
+                output.extend_from_slice(b"_\r\n");
+                return Ok(());
+            }
+            (Self::Null, Resp2) => Frame::Null,
+            // Both versions spell the remaining kinds alike.
+            (Self::Simple(word), _) => Frame::SimpleString(Bytes::from_static(word.as_bytes())),
+            (Self::Error(message), _) => Frame::Error(one_line(message).into()),
+            (Self::Integer(number), _) => Frame::Integer(number),
+            (Self::Bulk(bytes), _) => Frame::BulkString(bytes),
+        };
+        extend_encode(output, &frame, false).map(drop)
     }
+}
 
-    fn into_resp3(self) -> resp3::types::BytesFrame {
-        use resp3::types::BytesFrame as Frame;
-        let attributes = None;
-        match self {
-            Self::Simple(word) => Frame::SimpleString {
-                data: Bytes::from_static(word.as_bytes()),
-                attributes,
-            },
-            Self::Error(message) => Frame::SimpleError {
-                data: one_line(message).into(),
-                attributes,
-            },
-            Self::Integer(data) => Frame::Number { data, attributes },
-            Self::Bulk(data) => Frame::BlobString { data, attributes },
-            Self::Null => Frame::Null,
-            Self::Array(items) => Frame::Array {
-                data: items.into_iter().map(Self::into_resp3).collect(),
-                attributes,
-            },
-            Self::Set(items) => Frame::Set {
-                data: items.into_iter().map(Self::into_resp3).collect(),
-                attributes,
-            },
-            Self::Map(pairs) => Frame::Map {
-                data: pairs
-                    .into_iter()
-                    .map(|(k, v)| (k.into_resp3(), v.into_resp3()))
-                    .collect(),
-                attributes,
-            },
-        }
-    }
+/// Appends the header of an array, set or map, and then its items.
+fn encode_all(
+    (sign, length): (char, usize),
+    items: impl IntoIterator<Item = Reply>,
+    protocol: Protocol,
+    output: &mut BytesMut,
+) -> Result<(), RedisProtocolError> {
+    output.extend_from_slice(format!("{sign}{length}\r\n").as_bytes());
+    let mut items = items.into_iter();
+    items.try_for_each(|item| item.encode(protocol, output))
 }
 
 /// An error is one line of the protocol: anything a client sent that is echoed in it must not end it.

@@ -1,15 +1,23 @@
 //! Starts the plans of a command or a transaction, with one run for each key.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::run::KeyRun;
-use super::{Finish, Op, OpResult, Plan};
-use crate::commands::ask::Ahead;
+use super::run::{KeyRun, Path};
+use super::{Finish, Op, OpResult, Outcome, Plan};
+use crate::backend::BoxFuture;
+use crate::commands::ask::KEYS_AT_A_TIME;
 use crate::commands::errors::{although, reply_too_large};
-use crate::commands::order::{self, Kind};
+use crate::commands::order::{self, Kind, UnderWay};
 use crate::commands::{Session, Started};
+use crate::model::policies::{REPLY_ITEM_BYTES, RecordError, RecordStep};
 use crate::resp::reply::Reply;
+
+/// The number of keys in flight for which a read of one value counts. With the default limits, the
+/// results in flight then total about `limits.max_reply_bytes` at most.
+const VALUE_WEIGHT: usize = 4;
+/// The number of keys in flight for which a read of a whole set or hash counts.
+const COLLECTION_WEIGHT: usize = 64;
 
 /// Plans whose operations are grouped by key.
 struct Batch<F> {
@@ -18,12 +26,14 @@ struct Batch<F> {
     plans: Vec<(Vec<usize>, Finish)>,
     /// Turns the replies of the plans into the reply for the client.
     combine: F,
+    budget: Budget,
 }
 
 /// Starts `plans` once the connection's earlier commands on their keys allow it.
 pub(in crate::commands) fn start(
     session: &mut Session,
     plans: Vec<Plan>,
+    budget: Budget,
     combine: impl FnOnce(Vec<Reply>) -> Reply + Send + 'static,
 ) -> Started {
     let (mut runs, mut positions) = (Vec::<KeyRun>::new(), BTreeMap::new());
@@ -42,6 +52,7 @@ pub(in crate::commands) fn start(
         runs,
         plans,
         combine,
+        budget,
     }
     .start(session)
 }
@@ -65,19 +76,19 @@ impl<F: FnOnce(Vec<Reply>) -> Reply + Send + 'static> Batch<F> {
         let is_unbounded = |run: &KeyRun| run.is_write() && run.ops.iter().any(Op::returns_values);
         let is_awaited =
             self.runs.len() > 1 || self.runs.iter().any(is_unbounded) || order::is_serial(session);
-        let under_way = Arc::clone(&session.under_way);
-        let runs = Ahead::new(self.runs.into_iter().map(move |run| {
-            let path = path.unwrap_or_else(|| run.path());
-            let entry = under_way.begin(run.kind(path), vec![run.key().clone()]);
-            (run.is_write(), run.start(path, entry))
-        }));
-        let mut budget = Budget::of(session.backend().limits().max_reply_bytes);
+        let mut window = Window {
+            waiting: self.runs.into_iter(),
+            started: VecDeque::new(),
+            weight: 0,
+            path,
+            budget: self.budget,
+            under_way: Arc::clone(&session.under_way),
+        };
+        window.fill();
         let (plans, combine) = (self.plans, self.combine);
         let reply = Started::waiting(async move {
             let mut results = Vec::new();
-            for (is_write, run) in runs {
-                let within = |result| budget.take(result, is_write);
-                let of_key: Vec<_> = run.await.into_iter().map(within).collect();
+            while let Some(of_key) = window.next().await {
                 results.push(of_key.into_iter());
             }
             let mut replies = Vec::with_capacity(plans.len());
@@ -92,22 +103,103 @@ impl<F: FnOnce(Vec<Reply>) -> Reply + Send + 'static> Batch<F> {
     }
 }
 
-/// The bytes of values that one reply may still hold.
-struct Budget {
-    limit: usize,
+/// The runs of a batch. Each starts with the budget that the completed runs have left, and few
+/// runs with large results are in flight together.
+struct Window {
+    waiting: std::vec::IntoIter<KeyRun>,
+    started: VecDeque<StartedRun>,
+    /// The total [`weight`] of the started runs.
+    weight: usize,
+    /// The path of the only run, if there is only one.
+    path: Option<Path>,
+    budget: Budget,
+    under_way: Arc<UnderWay>,
+}
+
+struct StartedRun {
+    results: BoxFuture<Vec<OpResult>>,
+    weight: usize,
+    is_write: bool,
+    max_reply_bytes: usize,
+}
+
+impl Window {
+    fn fill(&mut self) {
+        while self.weight < KEYS_AT_A_TIME
+            && let Some(mut run) = self.waiting.next()
+        {
+            let path = self.path.unwrap_or_else(|| run.path());
+            let entry = self
+                .under_way
+                .begin(run.kind(path), vec![run.key().clone()]);
+            let weight = run.ops.iter().map(weight).sum::<usize>().max(1);
+            self.weight += weight;
+            run.asker.max_reply_bytes = self.budget.left;
+            self.started.push_back(StartedRun {
+                weight,
+                is_write: run.is_write(),
+                max_reply_bytes: self.budget.left,
+                results: run.start(path, entry),
+            });
+        }
+    }
+
+    /// Awaits the results of the next run.
+    async fn next(&mut self) -> Option<Vec<OpResult>> {
+        let run = self.started.pop_front()?;
+        let too_large = |limit| Reply::error(RecordError::ReplyTooLarge { limit });
+        let results = run.results.await.into_iter().map(|result| match result {
+            Ok(outcome) => self.budget.take(outcome, run.is_write),
+            // The coordinator knows only the part of the limit that was left.
+            Err(error) if error == too_large(run.max_reply_bytes) => {
+                Err(too_large(self.budget.limit))
+            }
+            Err(error) => Err(error),
+        });
+        let results = results.collect();
+        self.weight -= run.weight;
+        self.fill();
+        Some(results)
+    }
+}
+
+/// Returns the number of keys in flight for which the result of an operation counts.
+fn weight(op: &Op) -> usize {
+    use RecordStep::{HashExists, HashGet, HashLen, SetContains, SetLen};
+    match op {
+        _ if !op.returns_values() => 0,
+        Op::Collection(SetLen | SetContains(_) | HashLen | HashExists(_)) => 0,
+        Op::Collection(HashGet(fields)) => VALUE_WEIGHT * fields.len(),
+        Op::Collection(_) => COLLECTION_WEIGHT,
+        Op::Key(_) | Op::String(_) => VALUE_WEIGHT,
+    }
+}
+
+/// The memory that the values of one reply may still take.
+#[derive(Clone, Copy)]
+pub(in crate::commands) struct Budget {
+    pub(in crate::commands) limit: usize,
     left: usize,
 }
 
 impl Budget {
-    const fn of(limit: usize) -> Self {
+    pub(in crate::commands) const fn of(limit: usize) -> Self {
         Self { limit, left: limit }
     }
 
-    /// Replaces a result that does not fit with an error.
-    fn take(&mut self, result: OpResult, is_write: bool) -> OpResult {
-        let outcome = result?;
-        if let Some(left) = self.left.checked_sub(outcome.bytes()) {
-            self.left = left;
+    /// Charges `bytes`, and returns whether they fit.
+    pub(in crate::commands) const fn spend(&mut self, bytes: usize) -> bool {
+        let fits = bytes <= self.left;
+        self.left = self.left.saturating_sub(bytes);
+        fits
+    }
+
+    /// Replaces an outcome that does not fit with an error. As at the coordinator, the overhead of
+    /// its items counts from the next outcome on.
+    fn take(&mut self, outcome: Outcome, is_write: bool) -> OpResult {
+        let bytes = outcome.bytes();
+        if bytes <= self.left {
+            self.spend(bytes + outcome.item_count() * REPLY_ITEM_BYTES);
             return Ok(outcome);
         }
         let error = reply_too_large(self.limit);

@@ -33,7 +33,7 @@ pub(super) enum Path {
 
 /// The operations on one key, in their order.
 pub(super) struct KeyRun {
-    asker: Asker,
+    pub(super) asker: Asker,
     key: Bytes,
     pub(super) ops: Vec<Op>,
     rules: Rules,

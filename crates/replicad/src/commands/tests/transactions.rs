@@ -96,6 +96,54 @@ fn the_reply_of_a_transaction_is_bounded() {
 }
 
 #[test]
+fn a_transaction_that_reads_many_small_members_stays_within_the_reply_limit() {
+    const LIMIT: usize = 1 << 20;
+    let members = Vec::from_iter((0..500).map(|n| n.to_string())).join(" ");
+    for (keys, before) in [(1, "PING"), (10, "SADD # new"), (10, "DBSIZE")] {
+        let limits = Limits {
+            max_reply_bytes: LIMIT,
+            ..Limits::default()
+        };
+        let (mut c, mut lines) = (
+            Real::replica_with(limits, ClientOptions::default()),
+            Vec::new(),
+        );
+        for key in 0..keys {
+            c.run(&format!("SADD {key} {members}"));
+            lines.push(before.replace('#', &key.to_string()));
+            lines.extend(vec![format!("SMEMBERS {key}"); 400 / keys]);
+        }
+        let (lines, mut reply) = (
+            Vec::from_iter(lines.iter().map(String::as_str)),
+            Reply::Null,
+        );
+        let heap = allocation_counter::measure(|| reply = c.transaction(&lines));
+        assert!(heap.bytes_max < 2 * LIMIT as u64, "{before}: {heap:?}");
+        let Reply::Array(replies) = reply else {
+            panic!("{reply:?}")
+        };
+        assert!(matches!(replies[1], Reply::Set(_)));
+        let last = text(&replies[replies.len() - 1]);
+        assert!(
+            last.contains(&format!("over the limit of {LIMIT} bytes")),
+            "{last}"
+        );
+    }
+}
+
+#[test]
+fn the_keys_of_a_transaction_count_with_their_memory() {
+    let limits = Limits {
+        max_frame_bytes: 100_000,
+        ..Limits::default()
+    };
+    Connection::with(limits).script(&format!(
+        "MULTI => OK; EXISTS{} => -ERR the transaction is over the limit",
+        " k".repeat(1_000)
+    ));
+}
+
+#[test]
 fn a_setting_refuses_transactions_that_span_keys() {
     let options = ClientOptions {
         allow_multi_key_transactions: false,

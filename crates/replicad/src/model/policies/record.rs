@@ -19,6 +19,7 @@ use super::{StorePolicy, Types};
 use crate::model::store::{Contents, Kinds, Operation, Space, StoreAnswer};
 
 pub use cell::RecordCell;
+pub(crate) use read::REPLY_ITEM_BYTES;
 pub use step::{RecordError, RecordReply, RecordResult, RecordStep, RecordSummary, ScanRange};
 pub use write::RecordWrite;
 

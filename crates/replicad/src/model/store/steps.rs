@@ -38,6 +38,7 @@ pub struct StepRequest {
     /// The timeout in milliseconds, if it is shorter than the store's own.
     pub timeout_ms: Option<u64>,
     /// The most bytes of members, fields and values in the results of all record steps together.
+    /// The memory of a step's items also counts against the steps that follow it.
     /// A node that forwards the request lowers the limit to what a peer message can carry.
     pub max_reply_bytes: usize,
     /// The memory permit that the request holds until it completes.

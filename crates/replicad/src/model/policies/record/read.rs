@@ -8,20 +8,49 @@ use super::hash::{self, Hash};
 use super::{RecordError, RecordReply, RecordResult, RecordStep, RecordSummary, ScanRange};
 use crate::model::policies::counter;
 
+/// The memory that a member, field or value takes on its way to the client, besides its bytes.
+pub(crate) const REPLY_ITEM_BYTES: usize = 128;
+
+/// The items that count only with their bytes, so that a small limit still allows several steps.
+const FREE_ITEMS: usize = 1024;
+
 /// The bytes that the results of one list of steps may still take.
+///
+/// [`REPLY_ITEM_BYTES`] counts from the next step on. One step can therefore read any collection
+/// whose bytes fit, but many steps cannot multiply its memory.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Budget {
     limit: usize,
     left: usize,
+    /// The items that the steps have visited. Failed steps count too, which bounds their time.
+    items: usize,
 }
 
 impl Budget {
     pub(super) const fn new(limit: usize) -> Self {
-        Self { limit, left: limit }
+        Self {
+            limit,
+            left: limit,
+            items: 0,
+        }
+    }
+
+    /// Executes one step, and charges its bytes if it succeeds.
+    fn step(&mut self, read: impl FnOnce(&mut Self) -> RecordResult) -> RecordResult {
+        let overhead = self
+            .items
+            .saturating_sub(FREE_ITEMS)
+            .saturating_mul(REPLY_ITEM_BYTES);
+        let left = self.left.saturating_sub(overhead);
+        let mut rest = Self { left, ..*self };
+        let result = read(&mut rest);
+        self.items = rest.items;
+        result.inspect(|_| self.left -= left - rest.left)
     }
 
     /// Charges an item, and one byte for its length.
     fn take(&mut self, item: Bytes) -> Result<Bytes, RecordError> {
+        self.items += 1;
         let left = self.left.checked_sub(item.len() + 1);
         self.left = left.ok_or(RecordError::ReplyTooLarge { limit: self.limit })?;
         Ok(item)
@@ -32,7 +61,7 @@ impl Budget {
     }
 }
 
-/// Executes a step on the record as it is at the time `unix_ms`. A step that fails is not charged.
+/// Executes a step on the record as it is at the time `unix_ms`.
 pub(super) fn read(
     state: &State,
     step: &RecordStep,
@@ -50,10 +79,7 @@ pub(super) fn read(
             ttl_ms: deadline_ms.map(|at| at.saturating_sub(unix_ms)),
         }));
     }
-    let mut rest = *budget;
-    let reply = read_values(&state.store, step, &mut rest)?;
-    *budget = rest;
-    Ok(reply)
+    budget.step(|budget| read_values(&state.store, step, budget))
 }
 
 fn read_values(
