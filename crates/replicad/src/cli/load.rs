@@ -11,10 +11,12 @@ use std::io::{self, IsTerminal, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::rows::{Content, Decoded, ReadOptions, Row, Rows, Words};
+use super::rows::{Content, Decoded, ReadOptions, Row, Rows, Words, memory_of};
 use super::{CliError, Target, info, say};
+use crate::backpressure::share::{Bound, Share};
 use crate::client::{Client, Value};
 use crate::model::store::ConflictPolicy;
 use crate::telemetry::logs::shown;
@@ -27,8 +29,10 @@ const WINDOW_ROWS: usize = 512;
 const WINDOW_ARGUMENTS: usize = 16 * 1024;
 /// Bytes that are queued and not sent.
 const WINDOW_BYTES: usize = 8 * 1024 * 1024;
-/// Rows read ahead of those that are sent. Each may be as long as the longest line.
+/// Rows read ahead of those that are sent.
 const ROWS_AHEAD: usize = 64;
+/// The memory of those rows, unless there is only one.
+const BYTES_AHEAD: usize = 16 * 1024 * 1024;
 /// Rows that were not loaded and are named; the others are counted.
 const REPORTS: u64 = 20;
 
@@ -174,19 +178,26 @@ async fn load_rows(
 async fn read_rows(
     rows: Rows,
     mut counter_check: Option<Client>,
-    output: Option<mpsc::Sender<Row>>,
+    output: Option<mpsc::Sender<(Row, Share)>>,
     options: &LoadOptions,
 ) -> Result<Decoded, CliError> {
     let (sender, mut receiver) = mpsc::channel(ROWS_AHEAD);
     let wants_all = output.is_some();
     // A file, or a program at the other end of a pipe, may be slow; replies are received meanwhile.
     let reader = tokio::task::spawn_blocking(move || {
-        rows.read(
-            |row| match wants_all || matches!(row.content, Content::Counter(_)) {
-                true => sender.blocking_send(row).map_err(io::Error::other),
-                false => Ok(()),
-            },
-        )
+        let (runtime, ahead) = (Handle::current(), Bound::new(BYTES_AHEAD));
+        rows.read(|row| {
+            let bytes = match &row.content {
+                Content::Counter(words) => memory_of(words),
+                _ if !wants_all => return Ok(()),
+                Content::Command(words) => memory_of(words),
+                Content::Bad(text) | Content::Note(text) => text.len(),
+            };
+            let memory = runtime.block_on(Share::take(bytes, &ahead));
+            sender
+                .blocking_send((row, memory))
+                .map_err(io::Error::other)
+        })
     });
     let mut batch = Vec::new();
     while receiver.recv_many(&mut batch, ROWS_AHEAD).await > 0 {
@@ -204,9 +215,12 @@ async fn read_rows(
 }
 
 /// Fails if the key of a counter in `rows` exists. A dump creates a counter by incrementing it.
-async fn refuse_existing_counters(client: &mut Client, rows: &[Row]) -> Result<(), CliError> {
+async fn refuse_existing_counters(
+    client: &mut Client,
+    rows: &[(Row, Share)],
+) -> Result<(), CliError> {
     let mut keys = Vec::new();
-    for row in rows {
+    for (row, _) in rows {
         if let Content::Counter(words) = &row.content {
             client.queue(&[b"EXISTS", &words[1]]);
             keys.push(&words[1]);
@@ -274,7 +288,7 @@ struct Loading {
 }
 
 impl Loading {
-    async fn run(&mut self, mut rows: mpsc::Receiver<Row>) -> Result<(), CliError> {
+    async fn run(&mut self, mut rows: mpsc::Receiver<(Row, Share)>) -> Result<(), CliError> {
         let mut more = true;
         while more || !self.in_flight.is_empty() {
             let room = self.in_flight.len() < WINDOW_ROWS
@@ -283,7 +297,7 @@ impl Loading {
             tokio::select! {
                 biased;
                 row = rows.recv(), if more && room => match row {
-                    Some(row) => self.send(row),
+                    Some((row, _memory)) => self.send(row),
                     None => more = false,
                 },
                 reply = self.client.receive(), if !self.in_flight.is_empty() => self.answer(reply?),

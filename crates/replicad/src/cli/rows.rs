@@ -144,6 +144,11 @@ pub(super) enum Content {
     Note(String),
 }
 
+/// Returns roughly how many bytes of memory a command takes.
+pub(super) fn memory_of(words: &Words) -> usize {
+    words.iter().map(|it| size_of_val(it) + it.capacity()).sum()
+}
+
 impl Content {
     fn set(pair: Result<(Vec<u8>, Vec<u8>), String>) -> Self {
         match pair {
@@ -243,6 +248,18 @@ fn invalid(reason: impl Into<String>) -> io::Error {
 /// Words the reason for a `part` of the input that is larger than `--max-line-bytes`.
 fn too_large(part: &str, limit: usize) -> String {
     format!("the {part} exceeds the limit of {limit} bytes (--max-line-bytes)")
+}
+
+/// Returns the most arguments or fields of a row of up to `limit` bytes. Each takes memory however
+/// short it is.
+fn max_items(limit: usize) -> usize {
+    (limit / 16).max(1024)
+}
+
+/// Words the reason for a `part` of the input that has more than [`max_items`].
+fn too_many(part: &str, limit: usize) -> String {
+    let items = max_items(limit);
+    format!("the {part} has more than {items} arguments or fields; raise --max-line-bytes")
 }
 
 #[cfg(test)]

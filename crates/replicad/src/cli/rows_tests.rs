@@ -432,6 +432,45 @@ fn tsv_dump_that_resembles_other_input_is_read_unchanged() {
 }
 
 #[test]
+fn input_of_many_tiny_parts_is_refused_within_a_multiple_of_the_row_limit() {
+    const LIMIT: usize = 256 * 1024;
+    let many = |part: &str| part.repeat(LIMIT / part.len() - 20);
+    for (name, input) in [
+        ("a.tsv", format!("a\t\"{}", "\n".repeat(LIMIT + 1))),
+        (
+            "a.resp",
+            format!("*{LIMIT}\r\n{}", "$0\r\n\r\n".repeat(LIMIT)),
+        ),
+        ("a.redis", format!("SADD{}", many(" a"))),
+        ("a.redis", format!("MULTI\n{}", many("a\n"))),
+        ("a.jsonl", format!(r#"{{{}"key":1}}"#, many(r#""":0,"#))),
+    ] {
+        let arguments = format!("{name} --max-line-bytes {LIMIT}");
+        let (input, mut results) = (Cursor::new(input), Vec::new());
+        let heap = allocation_counter::measure(|| results = read(&arguments, input));
+        assert!(heap.bytes_max < 20 * LIMIT as u64, "{name}: {heap:?}");
+        assert!(
+            results[0].contains("--max-line-bytes"),
+            "{name}: {:.99}",
+            results[0]
+        );
+    }
+}
+
+#[test]
+fn lines_after_an_unclosed_quote_keep_their_order_and_numbers() {
+    let input = format!("\"a\r\n\nb\t2\rc\n{}\nd\n", "x".repeat(31));
+    let expected = [
+        "bad 1: ... not closed",
+        "b=2",
+        "bad 4: ... no tab",
+        "bad 5: ... limit",
+        "bad 6: ... no tab",
+    ];
+    check("a.tsv --max-line-bytes 30", input, &expected);
+}
+
+#[test]
 fn size_limits_bound_every_format() {
     let long = "x".repeat(100);
     let cause = "limit of 30 bytes (--max-line-bytes)";

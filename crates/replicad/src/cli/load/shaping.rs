@@ -1,12 +1,15 @@
 //! Splits and delays the commands of a load, without changing their result.
 
-use crate::cli::rows::Words;
+use crate::cli::rows::{Words, memory_of};
 
 /// The most arguments in one piece of a collection. A larger piece could time out.
 const PIECE_ARGUMENTS: usize = 4096;
 
 /// The number of deadlines that are held back at most.
 const HELD_DEADLINES: usize = 256;
+
+/// The most memory of a deadline command that is held back.
+const HELD_COMMAND_BYTES: usize = 64 * 1024;
 
 /// Splits an `SADD` or `HSET` into commands whose items total at most `max_bytes` each.
 ///
@@ -44,7 +47,7 @@ impl HeldDeadlines {
     /// Takes the command of a line, and returns the commands that must be sent now, in order.
     pub(super) fn pass(&mut self, line: u64, words: Words) -> Vec<(u64, Words)> {
         let name = words[0].to_ascii_uppercase();
-        let is_deadline = name == b"PEXPIREAT";
+        let may_wait = name == b"PEXPIREAT" && memory_of(&words) <= HELD_COMMAND_BYTES;
         let has_one_key = matches!(
             &name[..],
             b"SET" | b"SADD" | b"HSET" | b"HMSET" | b"INCRBY" | b"INCR" | b"DECR"
@@ -54,7 +57,7 @@ impl HeldDeadlines {
             return vec![(line, words)];
         }
         self.0.push((line, words));
-        match is_deadline && self.0.len() < HELD_DEADLINES {
+        match may_wait && self.0.len() < HELD_DEADLINES {
             true => Vec::new(),
             false => self.release(),
         }

@@ -6,9 +6,10 @@
 use std::collections::HashSet;
 use std::fmt::Display;
 use std::io::{self, BufRead, Read};
+use twox_hash::XxHash3_128;
 
 use super::lines::Lines;
-use super::{Content, ReadOptions, Sink, Words, invalid, too_large};
+use super::{Content, ReadOptions, Sink, Words, invalid, max_items, too_large, too_many};
 use crate::cli::markers::Marker;
 use crate::resp::inline;
 
@@ -35,9 +36,7 @@ pub(super) fn read(
         let words = match line.text {
             Ok(text) if matches!(text.trim_ascii(), [] | [b'#', ..]) => continue,
             _ if is_resp => return Err(at(number + 1, "expected a RESP array of bulk strings")),
-            Ok(text) => inline::split(&text)
-                .map(|words| words.into_iter().map(Vec::from).collect::<Words>())
-                .ok_or_else(|| "a quote is not closed, or is followed by text".to_owned()),
+            Ok(text) => inline_command(&text, lines.max_bytes),
             Err(reason) => Err(reason),
         };
         script.dump.is_possible = false;
@@ -53,6 +52,14 @@ fn at(number: u64, reason: impl Display) -> io::Error {
     invalid(format!("command {number}: {reason}"))
 }
 
+fn inline_command(line: &[u8], limit: usize) -> Result<Words, String> {
+    match inline::split_first(line, max_items(limit) + 1) {
+        None => Err("a quote is not closed, or is followed by text".into()),
+        Some(words) if words.len() > max_items(limit) => Err(too_many("command", limit)),
+        Some(words) => Ok(words.into_iter().map(Vec::from).collect()),
+    }
+}
+
 /// Reads a command in RESP encoding. Any flaw is an error, because the start of the next command
 /// is then unknown.
 fn resp_command(input: &mut impl BufRead, limit: usize) -> io::Result<Words> {
@@ -62,6 +69,9 @@ fn resp_command(input: &mut impl BufRead, limit: usize) -> io::Result<Words> {
         return Err(invalid("the command is an empty array"));
     }
     for _ in 0..count {
+        if words.len() == max_items(limit) {
+            return Err(invalid(too_many("command", limit)));
+        }
         let length = length(input, b'$')?;
         size = size.saturating_add(length.max(1));
         if size > limit {
@@ -103,7 +113,8 @@ struct Dump {
     commands: Option<u64>,
     /// Whether `replicad dump` could have written every command so far. A dump may lack markers.
     is_possible: bool,
-    counters: HashSet<Vec<u8>>,
+    /// The hashes of the counters' keys, which may be large.
+    counters: HashSet<u128>,
 }
 
 impl Dump {
@@ -133,7 +144,8 @@ impl Dump {
         match (&words[0][..], words.get(1)) {
             (name @ (b"INCRBY" | b"INCR" | b"DECR"), Some(key)) if self.is_possible => {
                 // A dump uses INCR and DECR only for a counter of 0, which cannot be doubled.
-                self.counters.insert(key.clone()) && (name == b"INCRBY" || self.commands.is_some())
+                self.counters.insert(XxHash3_128::oneshot(key))
+                    && (name == b"INCRBY" || self.commands.is_some())
             }
             (b"SET" | b"R.PUT" | b"R.SET" | b"SADD" | b"HSET" | b"PEXPIREAT", _) => false,
             _ => {
@@ -153,6 +165,7 @@ fn incomplete(commands: u64) -> String {
 struct Transaction {
     commands: Vec<(u64, Content)>,
     bytes: usize,
+    words: usize,
 }
 
 /// Decides which commands are sent.
@@ -235,6 +248,7 @@ impl<'a> Script<'a> {
 
     fn write(&mut self, number: u64, words: Words, is_counter: bool) -> io::Result<()> {
         let bytes: usize = words.iter().map(|word| word.len().max(1)).sum();
+        let count = words.len();
         let content = match is_counter {
             true => Content::Counter(words),
             false => Content::Command(words),
@@ -243,9 +257,13 @@ impl<'a> Script<'a> {
             return (self.sink)(number, content);
         };
         transaction.bytes += bytes;
+        transaction.words += count;
         transaction.commands.push((number, content));
         match self.options.max_line_bytes {
             limit if transaction.bytes > limit => Err(at(number, too_large("transaction", limit))),
+            limit if transaction.words > max_items(limit) => {
+                Err(at(number, too_many("transaction", limit)))
+            }
             _ => Ok(()),
         }
     }

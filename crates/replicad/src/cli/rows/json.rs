@@ -10,7 +10,7 @@ use std::io::{self, BufRead, Read};
 
 use super::lines::Lines;
 use super::source::Input;
-use super::{Content, ReadOptions, Sink, Words, invalid, too_large};
+use super::{Content, ReadOptions, Sink, Words, invalid, max_items, too_large, too_many};
 
 /// The field of a row that lists the fields of a hash, as objects with a key and a value.
 const HASH: &str = "fields";
@@ -79,6 +79,7 @@ struct Objects<'a> {
     has_dump_fields: bool,
     /// Whether the user knows that other fields are ignored.
     knows_of_fields: bool,
+    max_row_bytes: usize,
     sink: Sink<'a>,
 }
 
@@ -90,6 +91,7 @@ impl<'a> Objects<'a> {
             names: [key, value].map(|name| [name.to_owned(), format!("{name}_base64")]),
             has_dump_fields: options.key_column.is_none() && options.value_column.is_none(),
             knows_of_fields: options.key_column.is_some() && options.value_column.is_some(),
+            max_row_bytes: options.max_line_bytes,
             sink,
         }
     }
@@ -111,7 +113,7 @@ impl<'a> Objects<'a> {
             let is_hash = || self.hash_fields(&fields).is_some();
             has(&self.names[0]) && (has(&self.names[1]) || is_hash())
         };
-        !rest.trim_ascii().is_empty() || fields(first).is_ok_and(has_both)
+        !rest.trim_ascii().is_empty() || fields(first, self.max_row_bytes).is_ok_and(has_both)
     }
 
     fn is_known(&self, name: &String) -> bool {
@@ -119,7 +121,7 @@ impl<'a> Objects<'a> {
     }
 
     fn row(&mut self, line: u64, text: &[u8]) -> io::Result<()> {
-        let fields = match fields(text) {
+        let fields = match fields(text, self.max_row_bytes) {
             Ok(fields) => fields,
             Err(reason) => return (self.sink)(line, Content::Bad(reason)),
         };
@@ -161,7 +163,7 @@ impl<'a> Objects<'a> {
         };
         let mut hset = vec![b"HSET".to_vec(), key.clone()];
         for object in hash_fields {
-            let pair = fields(object.get().as_bytes()).and_then(|object| {
+            let pair = fields(object.get().as_bytes(), self.max_row_bytes).and_then(|object| {
                 let name = field(&object, key_names, key_text)?;
                 Ok([name, field(&object, value_names, value_text)?])
             });
@@ -206,8 +208,11 @@ fn positive_integer(number: &str) -> Option<i64> {
 /// The fields of an object in order, with any duplicates.
 type Fields<'a> = Vec<(String, &'a RawValue)>;
 
-fn fields(text: &[u8]) -> Result<Fields<'_>, String> {
-    struct Collect;
+/// Parses an object in a row that may have `limit` bytes.
+fn fields(text: &[u8], limit: usize) -> Result<Fields<'_>, String> {
+    struct Collect {
+        limit: usize,
+    }
     impl<'de> Visitor<'de> for Collect {
         type Value = Fields<'de>;
 
@@ -216,14 +221,21 @@ fn fields(text: &[u8]) -> Result<Fields<'_>, String> {
         }
 
         fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-            std::iter::from_fn(|| map.next_entry().transpose()).collect()
+            let mut fields = Vec::new();
+            while let Some(field) = map.next_entry()? {
+                if fields.len() == max_items(self.limit) {
+                    return Err(de::Error::custom(too_many("row", self.limit)));
+                }
+                fields.push(field);
+            }
+            Ok(fields)
         }
     }
     if !text.trim_ascii_start().starts_with(b"{") {
         return Err("the row is not a JSON object".into());
     }
     let mut parser = serde_json::Deserializer::from_slice(text);
-    let fields = parser.deserialize_map(Collect);
+    let fields = parser.deserialize_map(Collect { limit });
     let fields = fields.and_then(|fields| parser.end().map(|()| fields));
     fields.map_err(|error| format!("{} at column {}", reason(&error), error.column()))
 }

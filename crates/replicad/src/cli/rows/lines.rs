@@ -21,7 +21,10 @@ pub(super) struct Lines<R> {
     pub(super) input: R,
     pub(super) max_bytes: usize,
     count: u64,
-    returned: VecDeque<Line>,
+    /// The text that was put back. A [`Line`] for each of its lines could take far more memory.
+    returned: VecDeque<u8>,
+    /// A line that was too long to keep, and that follows `returned`.
+    returned_overlong: Option<Line>,
 }
 
 impl<R: BufRead> Lines<R> {
@@ -31,6 +34,7 @@ impl<R: BufRead> Lines<R> {
             max_bytes,
             count: 0,
             returned: VecDeque::new(),
+            returned_overlong: None,
         }
     }
 
@@ -52,24 +56,29 @@ impl<R: BufRead> Lines<R> {
 
     /// Reads the next line. A line that is too long is read to its end and not kept.
     pub(super) fn next(&mut self) -> io::Result<Option<Line>> {
-        if let Some(line) = self.returned.pop_front() {
+        let input: &mut dyn BufRead = if !self.returned.is_empty() {
+            &mut self.returned
+        } else if let Some(line) = self.returned_overlong.take() {
+            self.count = line.number;
             return Ok(Some(line));
-        }
+        } else {
+            &mut self.input
+        };
         let (mut text, mut length) = (Vec::new(), 0_usize);
         loop {
-            let chunk = self.input.fill_buf()?;
+            let chunk = input.fill_buf()?;
             let found = chunk.iter().position(is_line_end);
             let used = found.unwrap_or(chunk.len());
             length = length.saturating_add(used);
             if length <= self.max_bytes {
                 text.extend_from_slice(&chunk[..used]);
             }
-            self.input.consume(used);
+            input.consume(used);
             if found.is_some() || used == 0 {
                 break;
             }
         }
-        let end: &[u8] = match (self.skip(b'\r')?, self.skip(b'\n')?) {
+        let end: &[u8] = match (skip(input, b'\r')?, skip(input, b'\n')?) {
             (true, true) => b"\r\n",
             (true, false) => b"\r",
             (false, true) => b"\n",
@@ -87,16 +96,17 @@ impl<R: BufRead> Lines<R> {
         }))
     }
 
-    /// Returns lines that were read ahead, so that they are read again.
-    pub(super) fn put_back(&mut self, lines: Vec<Line>) {
-        for line in lines.into_iter().rev() {
-            self.returned.push_front(line);
-        }
+    /// Returns the lines that were read after line `number`, so that they are read again.
+    pub(super) fn put_back(&mut self, number: u64, text: &[u8], overlong: Option<Line>) {
+        self.count = number;
+        self.returned.extend(text);
+        self.returned.rotate_right(text.len());
+        self.returned_overlong = self.returned_overlong.take().or(overlong);
     }
+}
 
-    fn skip(&mut self, byte: u8) -> io::Result<bool> {
-        let is_next = self.input.fill_buf()?.first() == Some(&byte);
-        self.input.consume(usize::from(is_next));
-        Ok(is_next)
-    }
+fn skip(input: &mut dyn BufRead, byte: u8) -> io::Result<bool> {
+    let is_next = input.fill_buf()?.first() == Some(&byte);
+    input.consume(usize::from(is_next));
+    Ok(is_next)
 }

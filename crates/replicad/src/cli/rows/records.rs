@@ -54,7 +54,7 @@ pub(super) fn next(
         Err(reason) => (Parsed::Bad(reason.clone()), 0),
     };
     let (fields_in_first, limit) = (parser.fields.len(), lines.max_bytes);
-    let mut taken = Vec::new();
+    let (mut taken, mut overlong, mut last_line) = (Vec::new(), None, first.number);
     let flaw = loop {
         match parsed {
             Parsed::Complete => break None,
@@ -71,15 +71,20 @@ pub(super) fn next(
                 "is not closed within {limit} bytes (--max-line-bytes)"
             ))),
         };
-        taken.push(line);
+        last_line = line.number;
+        match &line.text {
+            Ok(text) => taken.extend(text.iter().chain(line.end)),
+            Err(_) => overlong = Some(line),
+        }
     };
     if flaw.is_some() {
         parser.fields.truncate(fields_in_first);
-        lines.put_back(std::mem::take(&mut taken));
+        lines.put_back(first.number, &taken, overlong);
+        last_line = first.number;
     }
     Ok(Some(Record {
         line: first.number,
-        last_line: taken.last().map_or(first.number, |line| line.number),
+        last_line,
         fields: parser.fields,
         flaw,
     }))
