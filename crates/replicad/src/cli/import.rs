@@ -56,7 +56,9 @@ struct Import {
 
 pub(super) async fn import(options: &ImportOptions) -> Result<ExitCode, CliError> {
     let started = Instant::now();
-    let (source, keys) = source::connect(&options.source).await?;
+    let (mut source, keys) = source::connect(&options.source).await?;
+    let link = options.source.check_link(&mut source).await;
+    link.map_err(CliError::other)?;
     let (cluster, limits) = connect(&options.target).await?;
     let bar = ProgressBar::new(keys);
     if let Ok(style) = ProgressStyle::with_template("{wide_bar} {pos} of {len} keys, {eta} left") {
@@ -73,7 +75,7 @@ pub(super) async fn import(options: &ImportOptions) -> Result<ExitCode, CliError
         present: 0,
         skipped: 0,
     };
-    let result = import.run().await;
+    let result = import.run(&options.source).await;
     import.bar.finish_and_clear();
     let Import {
         copied,
@@ -132,7 +134,7 @@ async fn connect(target: &Target) -> Result<(Server, Limits), CliError> {
 }
 
 impl Import {
-    async fn run(&mut self) -> Result<(), ServerError> {
+    async fn run(&mut self, options: &SourceOptions) -> Result<(), ServerError> {
         let mut cursor = Bytes::from_static(b"0");
         loop {
             let (next, mut keys) = self.source.server.scan(&[b"SCAN"], &cursor).await?;
@@ -146,7 +148,8 @@ impl Import {
             }
             cursor = next;
             if cursor == "0" {
-                return Ok(());
+                // The link may have gone down during the import.
+                return options.check_link(&mut self.source.server).await;
             }
         }
     }

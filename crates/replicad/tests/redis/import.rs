@@ -7,7 +7,12 @@ use std::process::Output;
 
 type Test = fn() -> Result<(), String>;
 
-pub(crate) const TESTS: [(&str, Test); 6] = [
+pub(crate) const TESTS: [(&str, Test); 8] = [
+    ("import_refuses_a_replica_whose_link_is_down", stale_replica),
+    (
+        "import_without_info_says_what_it_could_not_check",
+        without_info,
+    ),
     ("import_of_mixed_keys_reads_back_equal", mixed_keys),
     (
         "import_lists_what_it_skips_and_overwrites_only_on_request",
@@ -300,5 +305,34 @@ fn wrong_sources() -> Result<(), String> {
         );
     }
     assert_eq!(cmd("DBSIZE").query(&mut pair.cluster).ok(), Some(0));
+    Ok(())
+}
+
+fn stale_replica() -> Result<(), String> {
+    let mut pair = Pair::start()?;
+    let silent_primary = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let port = silent_primary.local_addr().expect("an address").port();
+    script(
+        &mut pair.source,
+        &format!("SET k v; REPLICAOF 127.0.0.1 {port}"),
+    );
+    let output = pair.import_from(&format!("redis://{}", pair.redis.address), &[]);
+    assert!(
+        !output.status.success() && complaint(&output).contains("--allow-stale"),
+        "{output:?}"
+    );
+    pair.import(&["--allow-stale"], [1, 0, 0]);
+    Ok(())
+}
+
+fn without_info() -> Result<(), String> {
+    let mut pair = Pair::start()?;
+    script(&mut pair.source, "SET k v");
+    assert_eq!(pair.import(&[], [1, 0, 0]), "");
+    script(&mut pair.source, "ACL SETUSER default -info");
+    let notes = pair.import(&[], [0, 1, 0]);
+    for part in ["could not check", "shard", "replica", "databases", "+info"] {
+        assert!(notes.contains(part), "{part} is not in {notes:?}");
+    }
     Ok(())
 }

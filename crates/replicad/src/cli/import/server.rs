@@ -101,7 +101,7 @@ impl Server {
         })
     }
 
-    fn error(&self, cause: String) -> ServerError {
+    pub(super) fn error(&self, cause: String) -> ServerError {
         let server = self.name.clone();
         ServerError { server, cause }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto::ring};
 use url::Url;
 
-use super::server::Server;
+use super::server::{Server, ServerError};
 use crate::cli::CliError;
 use crate::cli::table::escaped;
 use crate::cli::target::password_in;
@@ -39,6 +39,27 @@ pub(super) struct SourceOptions {
     /// Private key of that certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "source_tls_cert")]
     source_tls_key: Option<PathBuf>,
+    /// Import from a replica even if its link to its primary is down.
+    #[arg(long)]
+    allow_stale: bool,
+}
+
+impl SourceOptions {
+    /// Refuses a replica that reports that it does not follow its primary.
+    pub(super) async fn check_link(&self, source: &mut Server) -> Result<(), ServerError> {
+        let is_down = match source.call(&[b"INFO"]).await? {
+            Value::Bytes(info) => {
+                String::from_utf8_lossy(&info).contains("master_link_status:down")
+            }
+            _ => false,
+        };
+        let cause = "it is a replica whose link to its primary is down, so its data may be stale or \
+                     incomplete; import from the primary, or pass --allow-stale";
+        match is_down && !self.allow_stale {
+            true => Err(source.error(cause.into())),
+            false => Ok(()),
+        }
+    }
 }
 
 /// The parts of a Redis URL.
@@ -131,14 +152,15 @@ async fn greet(
     }
     // A user that may only read keys cannot run INFO.
     client.queue(&[b"INFO"]);
-    if let Value::Bytes(info) = client.receive().await? {
-        let info = String::from_utf8_lossy(&info);
-        if info.contains("replicad_version:") {
-            let advice = "it is a replicad node; use `replicad dump` and `replicad load`";
-            return Err(ClientError::Refused(advice.into()));
-        }
-        print_notes(&info, location.database);
+    let info = match client.receive().await? {
+        Value::Bytes(info) => String::from_utf8_lossy(&info).into_owned(),
+        _ => String::new(),
+    };
+    if info.contains("replicad_version:") {
+        let advice = "it is a replicad node; use `replicad dump` and `replicad load`";
+        return Err(ClientError::Refused(advice.into()));
     }
+    print_notes(&info, location.database);
     match client.call(&[b"DBSIZE"]).await? {
         Value::Integer(keys) => Ok((client, keys.unsigned_abs())),
         other => Err(other.unexpected("DBSIZE")),
@@ -148,6 +170,13 @@ async fn greet(
 /// Names the data of the source that is outside the import.
 #[expect(clippy::print_stderr, reason = "the notes are for the user")]
 fn print_notes(info: &str, database: u32) {
+    if !info.lines().any(|line| line.starts_with("role:")) {
+        eprintln!(
+            "note: the source does not describe itself in INFO, so the import could not check \
+             whether it is one shard of a Redis Cluster, is a stale replica, or has keys in other \
+             databases; an ACL user needs +info for these checks"
+        );
+    }
     for (name, value) in info.lines().filter_map(|line| line.split_once(':')) {
         let other = name
             .strip_prefix("db")
