@@ -10,7 +10,7 @@ pub mod verification;
 use bytes::Bytes;
 use crdt::Timestamp;
 use replica::layout::{ApplyError, Change, Layout, LayoutStatus, Plan, PlanError};
-use replica::{NodeId, Placement, RequestError};
+use replica::{Level, NodeId, Placement, RequestError};
 use serde::{Deserialize, Serialize};
 use std::future::ready;
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ use crate::backend::verification::ClusterVerification;
 use crate::limits::Limits;
 use crate::model::store::{
     ConflictPolicy, Contents, KeyPage, Kinds, NotUpgraded, PendingAnswer, PendingSteps,
-    RecordProbe, ScannedPage, Space, StepRequest, StoreAnswer, StoreRequest,
+    RecordProbe, ScanError, ScannedPage, Space, StepRequest, StoreAnswer, StoreRequest,
 };
 use crate::telemetry::metrics::RequestMetrics;
 use replica_runtime::cluster::ClusterId;
@@ -164,6 +164,25 @@ pub trait Backend: Send + Sync + 'static {
     ) -> BoxFuture<Result<KeyPage, RequestError>> {
         let page = self.scan(after, limit);
         Box::pin(async { page.await.map(KeyPage::from) })
+    }
+
+    /// Returns a page like [`scan_kinds`](Self::scan_kinds) of the whole cluster, from as many
+    /// replicas of each partition as a read at `level` needs. A key on which those replicas disagree
+    /// has empty [`Kinds`], and only a read can tell whether it exists.
+    ///
+    /// # Errors
+    /// If the page would not cover every partition.
+    fn scan_cluster(
+        &self,
+        after: Option<Bytes>,
+        limit: usize,
+        level: Level,
+    ) -> BoxFuture<Result<KeyPage, ScanError>> {
+        let _ = level;
+        let page = self
+            .owns_everything()
+            .then(|| self.scan_kinds(after, limit));
+        Box::pin(async { Ok(page.ok_or(ScanError::LocalOnly)?.await?) })
     }
 
     /// How many keys of the local replica hold something. A key that is in both spaces may count twice.

@@ -14,6 +14,7 @@ mod probes;
 mod process_node;
 mod questions;
 mod requests;
+mod scans;
 mod scrape;
 mod snapshots;
 mod spaces;

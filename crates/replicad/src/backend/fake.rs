@@ -102,6 +102,8 @@ pub(crate) struct State {
     pub(crate) waits: bool,
     /// Whether it owns no key and asks another node for everything.
     pub(crate) forwards: bool,
+    /// The keys on which the replicas disagree in a scan.
+    pub(crate) disputed: BTreeSet<Bytes>,
     /// Every request submitted.
     pub(crate) submitted: Vec<StoreRequest>,
     /// Answers to requests whose key starts with a byte, instead of doing them.
@@ -491,8 +493,15 @@ impl Backend for Fake {
             .range::<Bytes, _>(range.clone())
             .map(|it| it.0);
         let hashes = state.hashes.range::<Bytes, _>(range).map(|it| it.0);
-        let keys: BTreeSet<&Bytes> = strings.chain(types).chain(hashes).collect();
-        let scanned = |key: &Bytes| (key.clone(), state.kinds(key));
+        let keys: BTreeSet<&Bytes> = strings
+            .chain(types)
+            .chain(hashes)
+            .chain(&state.disputed)
+            .collect();
+        let scanned = |key: &Bytes| match state.disputed.contains(key) {
+            true => (key.clone(), Kinds::default()),
+            false => (key.clone(), state.kinds(key)),
+        };
         let keys: Vec<_> = keys.into_iter().take(limit).map(scanned).collect();
         let last = keys.last().filter(|_| keys.len() == limit);
         let next = last.map(|(key, _)| key.clone());

@@ -92,6 +92,17 @@ async fn cluster_without_deadlines_and_scans_is_dumped_with_the_older_commands()
 }
 
 #[tokio::test]
+async fn node_without_the_local_option_is_scanned_without_it() {
+    let dumped = dump_of(&[
+        ("SCAN 0 COUNT 1 LOCAL", "-ERR syntax error"),
+        ("SCAN 0 COUNT 256 LOCAL", "-ERR syntax error"),
+        ("R.GET", STRING),
+        ("PEXPIRETIME", ":-1"),
+    ]);
+    assert_eq!(dumped.await.expect("dumped"), ["SET k v"]);
+}
+
+#[tokio::test]
 async fn failure_to_read_a_deadline_fails_the_dump() {
     let dumped = dump_of(&[("R.GET", STRING), ("PEXPIRETIME", "-DEADLINE too slow")]);
     assert_eq!(dumped.await, Err("DEADLINE too slow".into()));

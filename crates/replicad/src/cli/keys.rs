@@ -28,6 +28,8 @@ struct Scan {
     /// Where the next page begins; `None` behind the last.
     cursor: Option<Bytes>,
     page: VecDeque<Bytes>,
+    /// Whether `SCAN` has the option `LOCAL`. Up to version 0.1.1, it is local without the option.
+    has_local_option: bool,
 }
 
 /// The keys of several nodes.
@@ -36,7 +38,10 @@ pub(super) struct Keys(Vec<Scan>);
 impl Scan {
     /// Begins to list the keys of a node.
     async fn begin(mut client: Client) -> Result<Self, CliError> {
+        client.queue(&[b"SCAN", b"0", b"COUNT", b"1", b"LOCAL"]);
+        let reply = client.receive().await?;
         let mut scan = Self {
+            has_local_option: !matches!(reply, Value::Error(it) if it == "syntax error"),
             version: layout_version(&mut client).await?,
             client,
             cursor: Some(Bytes::from_static(b"0")),
@@ -51,7 +56,10 @@ impl Scan {
         while self.page.is_empty()
             && let Some(cursor) = &self.cursor
         {
-            let words: [&[u8]; 4] = [b"SCAN", cursor, b"COUNT", PAGE_KEYS];
+            let mut words: Vec<&[u8]> = vec![b"SCAN", cursor, b"COUNT", PAGE_KEYS];
+            if self.has_local_option {
+                words.push(b"LOCAL");
+            }
             let reply = self.client.call(&words).await?;
             let (next, keys) = page_of(&reply).ok_or_else(|| reply.unexpected("SCAN"))?;
             self.cursor = (&next[..] != b"0").then_some(next);

@@ -155,7 +155,10 @@ async fn has_string(asker: &Asker, key: &Bytes) -> Result<bool, Reply> {
 }
 
 /// Reads of all keys. A write of these keys behind the command waits for it, so that none is read too late.
-fn reads(asker: &Asker, keys: Vec<Bytes>) -> Ahead<impl Iterator<Item = KeyRead> + use<>> {
+pub(super) fn reads(
+    asker: &Asker,
+    keys: Vec<Bytes>,
+) -> Ahead<impl Iterator<Item = KeyRead> + use<>> {
     let (asker, keys) = (asker.clone(), keys.into_iter());
     Ahead::new(keys.map(move |key| KeyRead::start(&asker, &key)))
 }

@@ -1,7 +1,7 @@
-//! The keys of the connected node: SCAN, DBSIZE, KEYS, FLUSHDB and FLUSHALL.
+//! The commands for all keys: SCAN, DBSIZE, KEYS, FLUSHDB and FLUSHALL.
 //!
-//! These commands list the local replica, which may lag behind a quorum. SCAN and DBSIZE cover the
-//! keys that the node stores. The others need a node that stores every key.
+//! DBSIZE, and SCAN with `LOCAL`, cover the connected node's replica. The others cover every
+//! partition of the cluster, or fail.
 
 use bytes::Bytes;
 use std::sync::Arc;
@@ -11,19 +11,18 @@ use super::errors::{self, although, request_error};
 use super::scans::{MAX_COUNT, Page, Scan};
 use super::table::{Keys, READ, READ_MUCH, Removal, Spec, WRITE, command};
 use super::types::DataType;
-use super::{Session, Shared, Started, glob, is, keys, syntax_error};
-use crate::backend::Backend;
-use crate::model::store::{ConflictPolicy, Kinds};
+use super::{Session, Started, glob, is, keys, syntax_error};
+use crate::model::store::{ConflictPolicy, KeyPage, Kinds, ScanError};
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[
     command(
-        "SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]",
+        "SCAN cursor [MATCH pattern] [COUNT n] [TYPE type] [LOCAL]",
         -2,
         READ_MUCH,
         Keys::NONE,
         "generic",
-        "Iterates over the keys stored on this node, in key order.",
+        "Iterates over the keys of the cluster, or with LOCAL of this node, in key order.",
         |session, arguments| scan(session, arguments).unwrap_or_else(Started::from),
     ),
     command(
@@ -69,34 +68,56 @@ pub(super) static COMMANDS: &[Spec] = &[
 /// The most keys in a reply to KEYS.
 pub(super) const MAX_LISTED_KEYS: usize = 100_000;
 
-/// Requests a page of the local replica's keys.
-fn page(
-    shared: &Shared,
-    after: Option<Bytes>,
-    count: usize,
-) -> impl Future<Output = Result<Page<Kinds>, Reply>> + use<> {
-    let page = shared.backend.scan_kinds(after, count);
-    async {
-        let page = page.await.map_err(|error| request_error(&error))?;
-        let (elements, next) = (page.keys, page.next);
-        Ok(Page { elements, next })
+fn scan_error(error: ScanError) -> Reply {
+    match error {
+        ScanError::Request(error) => request_error(&error),
+        ScanError::TooFewReplicas { .. } => Reply::Error(format!("NOREPLICAS {error}")),
+        ScanError::LocalOnly => Reply::error(error),
     }
 }
 
+/// Returns a page of the cluster's keys. Reads the keys on which the replicas disagree.
+async fn page(asker: &Asker, after: Option<Bytes>, count: usize) -> Result<Page<Kinds>, Reply> {
+    let page = asker.shared.backend.scan_cluster(after, count, asker.level);
+    let KeyPage {
+        keys: mut elements,
+        next,
+    } = page.await.map_err(scan_error)?;
+    let disputed = elements.iter_mut().filter(|(_, kinds)| kinds.is_empty());
+    let (disputed, kinds): (_, Vec<_>) = disputed.map(|(key, kinds)| (key.clone(), kinds)).unzip();
+    for (read, kinds) in keys::reads(asker, disputed).zip(kinds) {
+        *kinds = read.found(asker).await?.kinds;
+    }
+    elements.retain(|(_, kinds)| !kinds.is_empty());
+    Ok(Page { elements, next })
+}
+
+/// Returns a page of the local replica's keys.
+async fn local_page(
+    asker: &Asker,
+    after: Option<Bytes>,
+    count: usize,
+) -> Result<Page<Kinds>, Reply> {
+    let page = asker.shared.backend.scan_kinds(after, count).await;
+    let page = page.map_err(|error| request_error(&error))?;
+    let (elements, next) = (page.keys, page.next);
+    Ok(Page { elements, next })
+}
+
 fn scan(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
-    let shared = Arc::clone(&session.shared);
-    let scan = Scan::parse(&shared, "SCAN", arguments)?;
-    let page = page(&shared, scan.after.clone(), scan.count);
-    Ok(Started::waiting(async move {
+    let asker = session.asker();
+    let scan = Scan::parse(&asker.shared, "SCAN", arguments)?;
+    Ok(alone(session, async move {
+        let page = match scan.is_local {
+            true => local_page(&asker, scan.after.clone(), scan.count).await?,
+            false => page(&asker, scan.after.clone(), scan.count).await?,
+        };
         let of_type = |(key, kinds)| {
             let name = DataType::of(kinds).map(|it| it.name);
             let is_wanted = |wanted: &Bytes| name.is_some_and(|name| is(wanted, name));
             scan.of_type.as_ref().is_none_or(is_wanted).then_some(key)
         };
-        match page.await {
-            Ok(page) => scan.reply(&shared, page, of_type).await,
-            Err(error) => error,
-        }
+        Ok(scan.reply(&asker.shared, page, of_type).await)
     }))
 }
 
@@ -120,29 +141,15 @@ fn alone(
     })
 }
 
-/// Checks that the cluster offers `command`, and that this node can list every key.
-///
-/// A layout change can take partitions from the node, so a command checks again after reading.
-fn check_all_keys(backend: &dyn Backend, command: &str) -> Result<(), Reply> {
-    errors::check_upgraded(backend, command)?;
-    match backend.owns_everything() {
-        true => Ok(()),
-        false => Err(Reply::error(format!(
-            "{command} needs a node that stores every key, but the replication factor is lower \
-             than the number of nodes, or the layout is changing; use SCAN on every node"
-        ))),
-    }
-}
-
 fn list(session: &Session, pattern: &Bytes) -> Result<Started, Reply> {
-    check_all_keys(session.backend(), "KEYS")?;
+    errors::check_upgraded(session.backend(), "KEYS")?;
     glob::check_length(std::slice::from_ref(pattern)).map_err(Reply::error)?;
-    let (shared, pattern) = (Arc::clone(&session.shared), pattern.clone());
+    let (asker, pattern) = (session.asker(), pattern.clone());
     Ok(alone(session, async move {
-        let max_bytes = shared.backend.limits().max_reply_bytes;
+        let max_bytes = asker.shared.backend.limits().max_reply_bytes;
         let (mut keys, mut bytes, mut after) = (Vec::new(), 0, None);
         loop {
-            let mut page = page(&shared, after, MAX_COUNT).await?;
+            let mut page = page(&asker, after, MAX_COUNT).await?;
             page.keep_matching(&pattern).await;
             for (key, _) in page.elements {
                 bytes += key.len();
@@ -156,7 +163,6 @@ fn list(session: &Session, pattern: &Bytes) -> Result<Started, Reply> {
             }
             after = page.next;
             if after.is_none() {
-                check_all_keys(&*shared.backend, "KEYS")?;
                 return Ok(Reply::Array(keys));
             }
         }
@@ -174,27 +180,24 @@ fn flush(session: &Session, command: &'static str, arguments: &[Bytes]) -> Resul
             "{command} is not allowed, because limits.allow_flush is false"
         )));
     }
-    check_all_keys(session.backend(), command)?;
+    errors::check_upgraded(session.backend(), command)?;
     if session.backend().conflict() == ConflictPolicy::Caller {
         return Err(Reply::error(format!(
             "{command} cannot delete strings in a store that requires client-supplied timestamps; \
              use SCAN and R.DEL key TIMESTAMP t"
         )));
     }
-    Ok(alone(session, delete_all(session.asker(), command)))
+    Ok(alone(session, delete_all(session.asker())))
 }
 
-async fn delete_all(asker: Asker, command: &str) -> Result<Reply, Reply> {
+async fn delete_all(asker: Asker) -> Result<Reply, Reply> {
     let (mut after, mut deleted) = (None, 0);
     loop {
         let failed = |error| match deleted {
             0 => error,
             _ => although(error, &format!("{deleted} other keys were deleted")),
         };
-        let page = page(&asker.shared, after, MAX_COUNT)
-            .await
-            .map_err(failed)?;
-        check_all_keys(&*asker.shared.backend, command).map_err(failed)?;
+        let page = page(&asker, after, MAX_COUNT).await.map_err(failed)?;
         let count = page.elements.len();
         let found = page.elements.into_iter().map(|(key, _)| key);
         let deleting = keys::read_and_delete(&asker, found.collect()).await;

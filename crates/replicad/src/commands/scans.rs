@@ -34,6 +34,8 @@ pub(super) struct Scan {
     pub(super) of_type: Option<Bytes>,
     /// False with the `NOVALUES` option of HSCAN.
     has_values: bool,
+    /// The `LOCAL` option of SCAN.
+    pub(super) is_local: bool,
 }
 
 impl Scan {
@@ -46,11 +48,16 @@ impl Scan {
             pattern: None,
             of_type: None,
             has_values: true,
+            is_local: false,
         };
         let mut options = words[1..].iter();
         while let Some(name) = options.next() {
             if command == "HSCAN" && is(name, "NOVALUES") {
                 scan.has_values = false;
+                continue;
+            }
+            if command == "SCAN" && is(name, "LOCAL") {
+                scan.is_local = true;
                 continue;
             }
             let value = options.next().ok_or_else(syntax_error)?;

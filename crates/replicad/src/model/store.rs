@@ -6,6 +6,7 @@
 
 mod kinds;
 mod probe;
+mod scans;
 mod session;
 mod steps;
 mod upgrade;
@@ -24,6 +25,8 @@ pub use kinds::{KeyPage, Kinds};
 pub use probe::{Absence, RecordProbe};
 pub use replica_runtime::cluster::ConflictPolicy;
 pub use replica_runtime::disk::Space;
+pub(crate) use scans::ListedPartition;
+pub use scans::{NodePage, ScanError};
 pub use session::{InvalidSession, StoreSession};
 pub(crate) use steps::Executed;
 pub use steps::{PendingSteps, StepAnswer, StepError, StepRequest, StepResults, Steps};

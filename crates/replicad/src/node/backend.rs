@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use crdt::Timestamp;
 use replica::layout::{Change, Layout, LayoutStatus, Plan};
-use replica::{Config, NodeId, Placement, RequestError};
+use replica::{Config, Level, NodeId, Placement, RequestError};
 use replica_runtime::cluster::ClusterId;
 use replica_runtime::disk::{SnapshotReport, StoreReader};
 use replica_runtime::host::Signal;
@@ -28,8 +28,8 @@ use crate::backend::{
 };
 use crate::limits::Limits;
 use crate::model::store::{
-    ConflictPolicy, Contents, KeyPage, Kinds, NotUpgraded, PendingAnswer, PendingSteps,
-    RecordProbe, ScannedPage, Space, StepError, StepRequest, StoreAnswer, StoreRequest,
+    ConflictPolicy, Contents, KeyPage, Kinds, NodePage, NotUpgraded, PendingAnswer, PendingSteps,
+    RecordProbe, ScanError, ScannedPage, Space, StepError, StepRequest, StoreAnswer, StoreRequest,
 };
 use crate::telemetry::metrics::RequestMetrics;
 
@@ -38,6 +38,9 @@ const SWITCH_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The result of an administrative command.
 pub(super) type Admin<T> = BoxFuture<Result<T, AdminError>>;
+
+/// A page of another node's keys, or `None` if that node does not reply.
+pub(super) type PeerPage = BoxFuture<Option<Result<NodePage, RequestError>>>;
 
 /// The operations that differ between a cluster in this process and a cluster of processes.
 pub(super) trait Cluster: Send + Sync + 'static {
@@ -55,6 +58,12 @@ pub(super) trait Cluster: Send + Sync + 'static {
 
     /// Returns the layout of a node in this process, once the node knows it.
     fn layout(&self, node: NodeId) -> Option<Arc<Layout>>;
+
+    /// Returns whether a connected node runs a version that cannot list its keys for a peer.
+    fn predates_scans(&self, node: NodeId) -> bool;
+
+    /// Asks another node for up to `limit` of its keys after the key `after`.
+    fn page_of(self: Arc<Self>, node: NodeId, after: Option<Bytes>, limit: usize) -> PeerPage;
 
     fn plan(&self, change: &Change) -> Result<Plan, AdminError>;
 
@@ -76,6 +85,7 @@ pub(super) trait Cluster: Send + Sync + 'static {
 }
 
 /// One node, as its front end sees it.
+#[derive(Clone)]
 pub(super) struct NodeBackend {
     pub(super) cluster: Arc<dyn Cluster>,
     pub(super) options: Arc<NetworkOptions>,
@@ -89,12 +99,12 @@ pub(super) struct NodeBackend {
 }
 
 impl NodeBackend {
-    fn config(&self) -> &Config {
+    pub(super) fn config(&self) -> &Config {
         &self.options.configs.strings
     }
 
     /// Returns the current layout, or layout 0 if the node does not know it.
-    fn layout_or_first(&self) -> Arc<Layout> {
+    pub(super) fn layout_or_first(&self) -> Arc<Layout> {
         let layout = self.cluster.layout(self.options.node());
         layout.unwrap_or_else(|| Arc::new(Layout::first(self.config())))
     }
@@ -149,6 +159,35 @@ impl NodeBackend {
                 needed: current.sources_needed(),
             },
         }
+    }
+
+    /// Returns a page of this node's keys. Waits while one of its partitions switches.
+    pub(super) fn own_page(
+        &self,
+        after: Option<Bytes>,
+        limit: usize,
+    ) -> BoxFuture<Result<NodePage, RequestError>> {
+        let (inbox, stopped) = (self.inbox(), RequestError::NodeFailed(self.options.node()));
+        let timeout = Duration::from_millis(self.config().request_timeout_ms);
+        Box::pin(async move {
+            let (inbox, started) = (inbox?, Instant::now());
+            loop {
+                let after = after.clone();
+                let page = inbox.inspect(move |view| view.node_page(after.as_ref(), limit));
+                // An actor whose disk hangs never replies.
+                let late = RequestError::Deadline {
+                    answered: 0,
+                    needed: 1,
+                    may_take_effect: false,
+                };
+                match time::timeout(timeout, page).await.map_err(|_| late)? {
+                    Some(Err(RequestError::Moving { .. })) if started.elapsed() < timeout => {
+                        time::sleep(SWITCH_INTERVAL).await;
+                    }
+                    page => return page.unwrap_or(Err(stopped)),
+                }
+            }
+        })
     }
 
     fn inspect<T: Send + 'static>(
@@ -246,21 +285,17 @@ impl Backend for NodeBackend {
         after: Option<Bytes>,
         limit: usize,
     ) -> BoxFuture<Result<KeyPage, RequestError>> {
-        let (inbox, stopped) = (self.inbox(), RequestError::NodeFailed(self.options.node()));
-        let timeout = Duration::from_millis(self.config().request_timeout_ms);
-        Box::pin(async move {
-            let (inbox, started) = (inbox?, Instant::now());
-            loop {
-                let after = after.clone();
-                let page = inbox.inspect(move |view| view.scan(after.as_ref(), limit));
-                match page.await {
-                    Some(Err(RequestError::Moving { .. })) if started.elapsed() < timeout => {
-                        time::sleep(SWITCH_INTERVAL).await;
-                    }
-                    page => return page.unwrap_or(Err(stopped)),
-                }
-            }
-        })
+        let own = self.own_page(after, limit);
+        Box::pin(async { Ok(own.await?.page) })
+    }
+
+    fn scan_cluster(
+        &self,
+        after: Option<Bytes>,
+        limit: usize,
+        level: Level,
+    ) -> BoxFuture<Result<KeyPage, ScanError>> {
+        Box::pin(self.clone().cluster_page(after, limit, level))
     }
 
     fn key_count(&self) -> Result<usize, RequestError> {

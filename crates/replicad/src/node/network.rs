@@ -176,6 +176,12 @@ impl<S: StringPolicy> Service for Server<S> {
             PeerMessage::Named(name, message) => self.deliver(from, (message, Some(name))),
             PeerMessage::Standing(standing) => host.handle_standing(from, standing),
             PeerMessage::Status(message) => self.with_network(|it| it.handle_status(from, message)),
+            PeerMessage::AskKeys(number, after, limit) => {
+                self.with_network(|it| it.send_keys(from, number, after, limit));
+            }
+            PeerMessage::Keys(number, page) => {
+                self.with_network(|it| it.note_keys(from, number, page));
+            }
             PeerMessage::AskReport(number) => self.with_network(|it| it.send_report(from, number)),
             PeerMessage::Report(number, json) => {
                 let report = serde_json::from_str(&json);

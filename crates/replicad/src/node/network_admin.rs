@@ -1,5 +1,6 @@
 //! The administrative commands of a cluster of processes.
 
+use bytes::Bytes;
 use crdt::Timestamp;
 use replica::NodeId;
 use replica::layout::{Change, Layout, Plan};
@@ -11,10 +12,11 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time;
 
-use super::backend::{Admin, Cluster, refused};
+use super::backend::{Admin, Cluster, PeerPage, refused};
 use super::inbox::Inbox;
 use super::layouts::admin_error;
 use super::network::Network;
+use super::scans;
 use super::status::without_data;
 use super::verifying::unsaid;
 use crate::backend::verification::{NodeVerification, StoreVerdict};
@@ -58,6 +60,25 @@ impl Cluster for Network {
 
     fn layout(&self, _: NodeId) -> Option<Arc<Layout>> {
         self.host.layout()
+    }
+
+    fn predates_scans(&self, node: NodeId) -> bool {
+        let offered = self
+            .transport
+            .get()
+            .and_then(|it| it.offered_versions(node));
+        offered.is_some_and(|versions| versions.max < scans::VERSION)
+    }
+
+    fn page_of(self: Arc<Self>, node: NodeId, after: Option<Bytes>, limit: usize) -> PeerPage {
+        let timeout = Duration::from_millis(self.options.configs.strings.request_timeout_ms);
+        Box::pin(async move {
+            if self.transport.get()?.version(node) < scans::VERSION {
+                return None;
+            }
+            let page = self.ask_keys(node, after, limit);
+            while_reachable(&self, node, page, time::Instant::now() + timeout).await
+        })
     }
 
     fn plan(&self, change: &Change) -> Result<Plan, AdminError> {

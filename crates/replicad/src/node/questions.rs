@@ -1,13 +1,16 @@
 //! Questions of an operator that nodes ask each other: how they are, and what they hold.
 
+use bytes::Bytes;
 use crdt::Timestamp;
-use replica::NodeId;
 use replica::policies::register::Register;
+use replica::{NodeId, RequestError};
 use replica_runtime::host::Signal;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time;
 
 use super::network::Network;
 use super::overview::Report;
@@ -16,6 +19,7 @@ use super::verifying::{unsaid, verification};
 use super::wire::PeerMessage;
 use crate::backend::verification::{NodeVerification, StoreVerdict};
 use crate::backend::{BoxFuture, NodeStatus};
+use crate::model::store::NodePage;
 
 /// Questions to other nodes that are waited for at once.
 const STATUS_QUESTIONS: usize = 1 << 12;
@@ -37,6 +41,7 @@ enum Waiting {
     Verification(oneshot::Sender<NodeVerification>),
     Horizon(oneshot::Sender<()>),
     Report(oneshot::Sender<Report>),
+    Keys(oneshot::Sender<Result<NodePage, RequestError>>),
 }
 
 impl Waiting {
@@ -46,6 +51,7 @@ impl Waiting {
             Self::Verification(waiting) => waiting.is_closed(),
             Self::Horizon(waiting) => waiting.is_closed(),
             Self::Report(waiting) => waiting.is_closed(),
+            Self::Keys(waiting) => waiting.is_closed(),
         }
     }
 }
@@ -198,6 +204,68 @@ impl Network {
     pub(super) fn note_report(&self, from: NodeId, number: u64, report: Report) {
         if let Some(Waiting::Report(waiting)) = self.asker(from, number) {
             let _gone = waiting.send(report);
+        }
+    }
+
+    /// Asks another node for a page of its keys. That node must speak wire version 7.
+    pub(super) fn ask_keys(
+        &self,
+        to: NodeId,
+        after: Option<Bytes>,
+        limit: usize,
+    ) -> oneshot::Receiver<Result<NodePage, RequestError>> {
+        let (sender, receiver) = oneshot::channel();
+        let number = self.note_question(to, Waiting::Keys(sender));
+        let query = PeerMessage::<Register>::AskKeys(number, after, limit);
+        self.host.send(to, query.frame());
+        receiver
+    }
+
+    /// Replies to another node's query with at most one chunk of this node's keys.
+    ///
+    /// A client waits for the reply, so the query does not queue behind those of operators. The
+    /// node's inbox and the request timeout bound it instead.
+    pub(super) fn send_keys(
+        self: &Arc<Self>,
+        to: NodeId,
+        number: u64,
+        after: Option<Bytes>,
+        limit: usize,
+    ) {
+        let (network, config) = (Arc::clone(self), &self.options.configs.strings);
+        let timeout = Duration::from_millis(config.request_timeout_ms);
+        let chunk_bytes = config.chunk_bytes;
+        tokio::spawn(time::timeout(timeout, async move {
+            let reply = match network.own_inbox() {
+                Ok(inbox) => {
+                    inbox
+                        .inspect(move |view| view.node_page(after.as_ref(), limit))
+                        .await
+                }
+                Err(_) => None,
+            };
+            let mut reply = reply.unwrap_or(Err(RequestError::NodeFailed(network.host.node())));
+            if let Ok(NodePage { page, .. }) = &mut reply {
+                let mut bytes = 0;
+                let fitting = page.keys.iter().take_while(|(key, _)| {
+                    bytes += key.len();
+                    bytes <= chunk_bytes
+                });
+                page.truncate(fitting.count());
+            }
+            let reply = PeerMessage::<Register>::Keys(number, reply);
+            network.host.send(to, reply.frame());
+        }));
+    }
+
+    pub(super) fn note_keys(
+        &self,
+        from: NodeId,
+        number: u64,
+        page: Result<NodePage, RequestError>,
+    ) {
+        if let Some(Waiting::Keys(waiting)) = self.asker(from, number) {
+            let _gone = waiting.send(page);
         }
     }
 

@@ -10,7 +10,9 @@ use std::time::SystemTime;
 
 use crate::backend::explanation::KeyExplanation;
 use crate::model::policies::{StorePolicy, kinds_at};
-use crate::model::store::{KeyPage, Kinds, Space, StoreAnswer, StoreRequest};
+use crate::model::store::{
+    KeyPage, Kinds, ListedPartition, NodePage, Space, StoreAnswer, StoreRequest,
+};
 
 /// The most keys, including deleted ones, that one page of a scan examines. The node is blocked
 /// meanwhile.
@@ -78,6 +80,9 @@ pub(super) trait SpaceView: Keyspace {
         &'a self,
         interval: &'a Interval<Bytes>,
     ) -> Result<Vec<Keys<'a>>, RequestError>;
+
+    /// Describes the partitions that [`keys_within`](Self::keys_within) covers, in ascending order.
+    fn listed_partitions(&self) -> Vec<ListedPartition>;
 
     /// Returns a key whose state exceeds `limit` bytes, and its size. Visits every key.
     fn key_beyond(&self, limit: usize) -> Option<(Bytes, usize)>;
@@ -162,6 +167,18 @@ impl View<'_> {
         Ok(page)
     }
 
+    /// Returns a page like [`scan`](Self::scan), with the partitions that it covers in both keyspaces.
+    pub(super) fn node_page(
+        self,
+        after: Option<&Bytes>,
+        limit: usize,
+    ) -> Result<NodePage, RequestError> {
+        let page = self.scan(after, limit)?;
+        let [mut partitions, records] = self.spaces.map(SpaceView::listed_partitions);
+        partitions.retain(|strings| records.binary_search(strings).is_ok());
+        Ok(NodePage { page, partitions })
+    }
+
     pub(super) fn key_beyond(self, limit: usize) -> Option<(Bytes, usize)> {
         self.spaces.iter().find_map(|space| space.key_beyond(limit))
     }
@@ -215,6 +232,15 @@ impl<P: StorePolicy> SpaceView for Node<P> {
             Ok(Box::new(entries.map(|(key, _)| key)) as Keys<'a>)
         });
         partitions.collect()
+    }
+
+    fn listed_partitions(&self) -> Vec<ListedPartition> {
+        let listed = self.partitions().map(|(id, partition)| ListedPartition {
+            id,
+            replicas: self.owners(id),
+            read_quorum: partition.config().read_quorum,
+        });
+        listed.collect()
     }
 
     fn key_beyond(&self, limit: usize) -> Option<(Bytes, usize)> {

@@ -7,8 +7,8 @@
 //! later version adds kinds of messages and changes none. One decoder therefore reads all versions, and
 //! the sender leaves out what the receiver's version lacks. Version 5 adds the error `CellTooLarge`.
 //! Version 6 adds steps, hashes, deadlines, deltas, probes and layouts, which a node sends only once
-//! no node of an earlier version remains. It also adds the reports of the status page. The golden tests
-//! freeze the bytes.
+//! no node of an earlier version remains. It also adds the reports of the status page. Version 7 adds
+//! the pages of a scan. The golden tests freeze the bytes.
 
 mod released;
 #[cfg(test)]
@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::status::StatusMessage;
 use crate::model::policies::{Records, StringPolicy};
+use crate::model::store::NodePage;
 
 pub use released::{SpaceMessage, WireMessage};
 pub use replica_runtime::host::wire::InvalidMessage;
@@ -44,6 +45,11 @@ pub enum PeerMessage<S: StringPolicy> {
     AskReport(u64),
     /// The reply to that query, in JSON.
     Report(u64, String),
+    /// A query for a page of the receiver's keys: the sender's number for the query, the key after
+    /// which the page starts, and the most keys.
+    AskKeys(u64, Option<Bytes>, usize),
+    /// The reply to the query for keys that has this number.
+    Keys(u64, Result<NodePage, RequestError>),
 }
 
 /// The name of a client's request, the same at all nodes: the node that took it, and its number there.
@@ -171,7 +177,12 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
     fn weight(&self) -> usize {
         match self {
             Self::Space(message) | Self::Named(_, message) => message.weight(),
-            Self::Standing(_) | Self::Status(_) | Self::AskReport(_) | Self::Report(..) => 0,
+            Self::Standing(_)
+            | Self::Status(_)
+            | Self::AskReport(_)
+            | Self::Report(..)
+            | Self::AskKeys(..)
+            | Self::Keys(..) => 0,
         }
     }
 
@@ -196,7 +207,12 @@ impl<S: StringPolicy> WireFormat for PeerMessage<S> {
                 }
                 KeyspaceMessage::Records(message) => map_values::<Records>(message, map).is_ok(),
             },
-            Self::Standing(_) | Self::Status(_) | Self::AskReport(_) | Self::Report(..) => true,
+            Self::Standing(_)
+            | Self::Status(_)
+            | Self::AskReport(_)
+            | Self::Report(..)
+            | Self::AskKeys(..)
+            | Self::Keys(..) => true,
         }
     }
 }

@@ -59,10 +59,20 @@ fn flush_and_keys_are_refused_where_they_are_forbidden_or_would_be_incomplete() 
     c.script("SET k v => OK; FLUSHDB x => -ERR syntax error; FLUSHDB SYNC SYNC => -ERR syntax");
     c.node.state().conflict = ConflictPolicy::Caller;
     c.script("FLUSHDB => -ERR FLUSHDB cannot delete strings");
+    c.node.state().conflict = ConflictPolicy::Hybrid;
     c.node.state().forwards = true;
     c.script(
-        "FLUSHDB => -ERR FLUSHDB needs a node that stores every key
-         KEYS * => -ERR KEYS needs a node that stores every key; GET k => 'v'
+        "FLUSHDB => -ERR this node stores only some keys
+         KEYS * => -ERR this node stores only some keys; SCAN 0 => -ERR this node stores only some
+         SCAN 0 LOCAL => ['0' ['k']]; GET k => 'v'
          SELECT 1 => -ERR; FLUSHDB => -ERR this connection selected a database",
     );
+}
+
+#[test]
+fn a_read_decides_on_the_keys_on_which_the_replicas_disagree() {
+    let mut c = Connection::new();
+    c.script(EACH_TYPE);
+    c.node.state().disputed = ["deleted", "s"].map(Bytes::from).into();
+    c.script("KEYS * => ['h' 'n' 's' 't']; SCAN 0 TYPE set => ['0' ['s']]");
 }

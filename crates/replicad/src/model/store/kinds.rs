@@ -21,14 +21,24 @@ pub struct Kinds {
     pub hash: bool,
 }
 
-/// A page of the keys of the local replica.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+/// A page of the keys of the local replica, or of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeyPage {
     /// The keys that hold a value, in ascending order.
     pub keys: Vec<(Bytes, Kinds)>,
     /// The key after which the next page starts, or `None` on the last page.
     pub next: Option<Bytes>,
+}
+
+impl KeyPage {
+    /// Leaves the keys after the first `count` to the next page. Keeps at least one key.
+    pub(crate) fn truncate(&mut self, count: usize) {
+        if count.max(1) < self.keys.len() {
+            self.keys.truncate(count.max(1));
+            self.next = self.keys.last().map(|(key, _)| key.clone());
+        }
+    }
 }
 
 impl Kinds {

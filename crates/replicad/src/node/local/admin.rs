@@ -1,5 +1,6 @@
 //! The administrative commands of a cluster in this process.
 
+use bytes::Bytes;
 use crdt::Timestamp;
 use replica::NodeId;
 use replica::layout::{Change, Layout, Plan};
@@ -12,7 +13,7 @@ use super::{Shared, lock};
 use crate::backend::verification::NodeVerification;
 use crate::backend::{AdminError, BoxFuture, HorizonReport, NodeState, NodeStatus};
 use crate::model::store::NotUpgraded;
-use crate::node::backend::{Admin, Cluster, refused};
+use crate::node::backend::{Admin, Cluster, PeerPage, refused};
 use crate::node::inbox::Inbox;
 use crate::node::overview::{Row, overview, report};
 use crate::node::status::status;
@@ -40,6 +41,19 @@ impl Cluster for Shared {
 
     fn layout(&self, node: NodeId) -> Option<Arc<Layout>> {
         self.inboxes.get(node)?.control().layout()
+    }
+
+    fn predates_scans(&self, _: NodeId) -> bool {
+        false
+    }
+
+    fn page_of(self: Arc<Self>, node: NodeId, after: Option<Bytes>, limit: usize) -> PeerPage {
+        Box::pin(async move {
+            let inbox = self.inbox(node)?;
+            inbox
+                .inspect(move |view| view.node_page(after.as_ref(), limit))
+                .await
+        })
     }
 
     fn plan(&self, _: &Change) -> Result<Plan, AdminError> {

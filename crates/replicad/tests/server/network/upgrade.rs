@@ -238,3 +238,15 @@ async fn snapshot_carries_deltas_hashes_and_deadlines() {
     assert!(matches!(read, Ok(StepResults::String(it)) if it[0].deadline_ms == Some(DEADLINE_MS)));
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_stores_every_key_scans_without_its_old_peers() {
+    let cluster = mixed().await;
+    until_held_back(&cluster, 1, &[2, 3], &[]).await;
+    cluster.ask(1, "s", add(&["m"])).await.expect("a quorum");
+    let page = cluster
+        .node(1)
+        .backend()
+        .scan_cluster(None, 10, replica::Level::Quorum);
+    assert_eq!(page.await.expect("a page").keys[0].0, "s");
+}

@@ -5,6 +5,7 @@ mod commands;
 mod cost;
 mod load;
 mod released;
+mod scans;
 
 use cluster::{Cluster, Running, WAIT};
 use load::{Ledger, Load};

@@ -162,10 +162,15 @@ impl Cluster {
 
     /// Returns the keys that a node stores.
     pub(super) fn keys(&self, node: u32) -> BTreeSet<Vec<u8>> {
+        BTreeSet::from_iter(self.scan(node, "COUNT 1000 LOCAL"))
+    }
+
+    /// Returns the keys of all pages of a `SCAN` with `options`.
+    pub(super) fn scan(&self, node: u32, options: &str) -> Vec<Vec<u8>> {
         let client = redis::Client::open(("127.0.0.1", self.port(node))).expect("an address");
         let mut connection = client.get_connection().expect("the node listens");
         let mut scan = redis::cmd("SCAN");
-        scan.cursor_arg(0).arg("COUNT").arg(1_000);
+        scan.cursor_arg(0).arg(Vec::from_iter(options.split(' ')));
         let keys = scan.iter(&mut connection).expect("a first page");
         keys.collect::<Result<_, _>>().expect("all pages")
     }
