@@ -90,6 +90,8 @@ pub(crate) struct State {
     pub(crate) mode: ClusterMode,
     /// Every list of steps submitted.
     pub(crate) submitted_steps: Vec<StepRequest>,
+    /// The key of every write submitted, including lists of steps.
+    pub(crate) written_keys: Vec<Bytes>,
     /// Concurrent values beside those in `values`.
     pub(crate) siblings: BTreeMap<Bytes, Vec<Bytes>>,
     /// The highest timestamp of each key, where callers bring them.
@@ -378,6 +380,9 @@ impl Backend for Fake {
         let allowance = std::mem::take(&mut request.allowance);
         let failure = state.next_failure();
         state.submitted.push(request.clone());
+        if request.operation.is_write() {
+            state.written_keys.push(request.key.clone());
+        }
         let answer = failure.map_or_else(|| state.apply(request), Err);
         state.send_or_hold((ReplyTo::Operation(sender), answer, share, allowance));
         receiver
@@ -395,6 +400,9 @@ impl Backend for Fake {
         let allowance = std::mem::take(&mut request.allowance);
         let (failure, shape) = (state.next_failure(), request.steps.shape());
         state.submitted_steps.push(request.clone());
+        if request.steps.is_write() {
+            state.written_keys.push(request.key.clone());
+        }
         let answer = failure.map_or_else(|| state.execute(request), |error| Err(error.into()));
         let placeholder = Ok(Types::read_answer(
             StoredRecord::default(),

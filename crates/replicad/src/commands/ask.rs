@@ -57,6 +57,8 @@ pub(super) struct Asker {
     pub(super) allowance: Allowance,
     /// The most bytes that the results of one list of steps may take.
     pub(super) max_reply_bytes: usize,
+    /// Whether the command has read its key's record, and passes that read's floor with its steps.
+    pub(super) has_read: bool,
 }
 
 impl Asker {

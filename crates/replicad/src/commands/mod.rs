@@ -197,6 +197,18 @@ impl Session {
         };
     }
 
+    /// Copies the state with which a write starts later. The connection may change meanwhile.
+    fn for_later_write(&self) -> Self {
+        Self {
+            is_upgraded: self.is_upgraded,
+            level: self.level,
+            guarantees: self.guarantees.clone(),
+            share: self.share.clone(),
+            allowance: self.allowance.clone(),
+            ..Self::with_id(Arc::clone(&self.shared), self.auth_queue.clone(), self.id)
+        }
+    }
+
     /// Whether the client has still to name the password.
     pub(crate) fn is_stranger(&self) -> bool {
         self.is_stranger
@@ -249,6 +261,7 @@ impl Session {
             is_upgraded: self.is_upgraded,
             guarantees: self.guarantees.clone(),
             share: self.share.weak(),
+            has_read: false,
             max_reply_bytes: self.backend().limits().max_reply_bytes,
             allowance: self.allowance.clone(),
         }

@@ -1,4 +1,4 @@
-//! The order of one connection's commands on a key.
+//! The order of one connection's commands.
 //!
 //! A node that stores every key starts requests in order, so most pipelined commands overlap. A
 //! command waits for the earlier commands on its keys only in these cases:
@@ -8,32 +8,40 @@
 //! - Plain requests and steps can overtake each other, so each waits for writes of the other sort.
 //! - Steps overlap with earlier steps only if both are a single request to the same keyspace.
 //!
-//! A write that reads its key first takes effect late. Any other write therefore waits for all such
-//! writes, on any key.
+//! Writes keep their order across keys. A write that reads its key first starts that read at once,
+//! and joins the connection's [`WriteQueue`]. While the queue is not empty, every other write joins
+//! it too. Each queued write runs in its own task and waits only until the writes before it are
+//! submitted, so the reads overlap and the writes share commits. A read of a key waits for the key's
+//! queued writes.
+//!
+//! A compare-and-set or a deadline change of a string takes effect only after a further read by its
+//! coordinator. Consecutive writes of that sort overlap, and any other write waits for their replies.
 //!
 //! Other nodes forward commands, which could overtake each other on their way. A command there
 //! waits for all earlier commands on its keys. A command in a session waits for all earlier
 //! commands, because its causal dependencies come from them. So does a command without keys.
 
+mod queue;
+
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-use super::table::{Spec, Start};
+use super::plan::detached;
+use super::table::{Removal, Spec, Start};
 use super::types::{DataType, TYPES};
 use super::{Session, Started};
 use crate::backend::BoxFuture;
 use crate::model::store::Space;
 use crate::resp::reply::Reply;
+use queue::{Ticket, WriteQueue};
 
 /// The keys of the commands of a connection that are under way. Their number is bounded as that of the commands is.
 #[derive(Debug, Default)]
 pub(super) struct UnderWay {
     keys: Mutex<BTreeMap<Bytes, Touched>>,
-    /// The number of writes that read their key first.
-    late_writes: AtomicUsize,
+    queue: WriteQueue,
     /// Some key is not touched any more.
     freed: Notify,
 }
@@ -42,8 +50,8 @@ pub(super) struct UnderWay {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Kind {
     is_write: bool,
-    /// Whether the command is a write that reads its key first.
-    is_late: bool,
+    /// Whether the command is a write that goes through the [`WriteQueue`].
+    is_queued: bool,
     sort: Sort,
 }
 
@@ -63,6 +71,8 @@ struct Touched {
     writes: [usize; TYPES.len()],
     /// Writing steps by [`lane`].
     steps: [usize; 3],
+    /// The writes among those that go through the [`WriteQueue`].
+    queued: usize,
 }
 
 /// A command that is under way, until this is dropped.
@@ -70,6 +80,7 @@ pub(super) struct Entry {
     under_way: Arc<UnderWay>,
     keys: Vec<Bytes>,
     kind: Kind,
+    ticket: Option<Ticket>,
 }
 
 const fn lane(space: Option<Space>) -> usize {
@@ -87,24 +98,23 @@ impl Kind {
     /// Returns the kind of steps. `space` is their keyspace if they are a single request.
     pub(super) const fn steps(is_write: bool, space: Option<Space>) -> Self {
         let sort = Sort::Steps(space);
-        let is_late = false;
         Self {
             is_write,
-            is_late,
+            is_queued: false,
             sort,
         }
     }
 
-    /// Marks a write as one that reads its key first.
-    pub(super) const fn late_if(mut self, reads_first: bool) -> Self {
-        self.is_late = self.is_write && reads_first;
+    /// Sends a write through the [`WriteQueue`]. A write that reads its key first needs that.
+    pub(super) const fn queued(mut self) -> Self {
+        self.is_queued = self.is_write;
         self
     }
 
     fn of(spec: &Spec) -> Self {
         Self {
             is_write: spec.is_write(),
-            is_late: false,
+            is_queued: false,
             sort: Sort::Plain(spec.data_type.map(DataType::index)),
         }
     }
@@ -119,13 +129,20 @@ impl Kind {
             Sort::Steps(None) => 0,
             Sort::Steps(space) => touched.steps[lane(space)],
         };
-        self.is_write && touched.reads > 0 || writes + steps > overlapped
+        // DEL reads its keys as soon as it starts.
+        let reads_now = !self.is_write || self.sort == Sort::Plain(None);
+        self.is_write && touched.reads > 0
+            || reads_now && touched.queued > 0
+            || writes + steps > overlapped
     }
 }
 
 impl Touched {
     /// Applies `change` to each count that includes a command of this kind.
     fn count(&mut self, kind: Kind, change: impl Fn(usize) -> usize) {
+        if kind.is_queued {
+            self.queued = change(self.queued);
+        }
         match kind.sort {
             _ if !kind.is_write => self.reads = change(self.reads),
             Sort::Plain(Some(own)) => self.writes[own] = change(self.writes[own]),
@@ -136,13 +153,10 @@ impl Touched {
 }
 
 impl UnderWay {
-    pub(super) fn begin(self: &Arc<Self>, kind: Kind, keys: Vec<Bytes>) -> Entry {
+    fn begin(self: &Arc<Self>, kind: Kind, keys: Vec<Bytes>) -> Entry {
         let mut held = self.keys();
         for key in &keys {
             held.entry(key.clone()).or_default().count(kind, |n| n + 1);
-        }
-        if kind.is_late {
-            self.late_writes.fetch_add(1, Ordering::SeqCst);
         }
         drop(held);
         let under_way = Arc::clone(self);
@@ -150,15 +164,59 @@ impl UnderWay {
             under_way,
             keys,
             kind,
+            ticket: kind.is_queued.then(|| self.queue.join()),
         }
+    }
+
+    /// Starts steps with `start`: at once, unless they would overtake a queued write.
+    pub(super) fn start_steps<T: Send + 'static>(
+        self: &Arc<Self>,
+        kind: Kind,
+        key: Bytes,
+        start: impl FnOnce(Entry) -> BoxFuture<T> + Send + 'static,
+    ) -> BoxFuture<T> {
+        // Forwarded steps have no order across keys.
+        if kind.is_queued || kind == Kind::EXCLUSIVE || !self.must_queue(kind) {
+            return start(self.begin(kind, vec![key]));
+        }
+        let mut entry = self.begin(kind.queued(), vec![key]);
+        detached(async move {
+            let ticket = entry.turn().await;
+            let results = start(entry);
+            drop(ticket);
+            results.await
+        })
+    }
+
+    fn must_queue(&self, kind: Kind) -> bool {
+        kind.is_write && !self.queue.is_empty()
+    }
+
+    /// Queues a plain write, which `start` submits at its turn.
+    fn enqueue(
+        self: &Arc<Self>,
+        kind: Kind,
+        keys: Vec<Bytes>,
+        start: impl FnOnce() -> Started + Send + 'static,
+    ) -> Started {
+        let mut entry = self.begin(kind.queued(), keys);
+        Started::Waiting(detached(async move {
+            let ticket = entry.turn().await;
+            let mut started = start();
+            while let Started::Held(rest) = started {
+                started = rest.await;
+            }
+            drop(ticket);
+            match started {
+                Started::Ready(reply) => reply,
+                Started::Waiting(reply) => reply.await,
+                _ => super::errors::mismatch(),
+            }
+        }))
     }
 
     fn is_idle(&self) -> bool {
         self.keys().is_empty()
-    }
-
-    fn has_steps(&self) -> bool {
-        self.keys().values().any(|touched| touched.steps != [0; 3])
     }
 
     fn touches(&self, keys: &[Bytes]) -> bool {
@@ -173,9 +231,6 @@ impl UnderWay {
 
     /// Whether a command of a kind has to wait before it touches these keys.
     fn holds_up(&self, kind: Kind, keys: &[Bytes]) -> bool {
-        if kind.is_write && !kind.is_late && self.late_writes.load(Ordering::SeqCst) > 0 {
-            return true;
-        }
         let held = self.keys();
         let touched = keys.iter().filter_map(|key| held.get(key));
         !held.is_empty() && touched.into_iter().any(|touched| kind.waits_for(*touched))
@@ -197,6 +252,30 @@ impl UnderWay {
     }
 }
 
+impl Entry {
+    /// Runs the write that follows this command's read, in the order of the connection's writes.
+    ///
+    /// The first poll of `write` must submit a request. The write `is_immediate` if that is its only
+    /// request, and if the node applies the request without reading the key again.
+    pub(super) async fn write<T>(
+        &mut self,
+        is_immediate: bool,
+        write: impl Future<Output = T>,
+    ) -> T {
+        match &mut self.ticket {
+            Some(ticket) => ticket.submit(is_immediate, write).await,
+            None => write.await,
+        }
+    }
+
+    /// Waits until the earlier writes have taken effect. Later writes wait for the returned ticket.
+    async fn turn(&mut self) -> Option<Ticket> {
+        let ticket = self.ticket.take()?;
+        ticket.turn(true).await;
+        Some(ticket)
+    }
+}
+
 impl Drop for Entry {
     fn drop(&mut self) {
         let mut held = self.under_way.keys();
@@ -207,9 +286,6 @@ impl Drop for Entry {
                     held.remove(key);
                 }
             }
-        }
-        if self.kind.is_late {
-            self.under_way.late_writes.fetch_sub(1, Ordering::SeqCst);
         }
         drop(held);
         self.under_way.freed.notify_waiters();
@@ -252,33 +328,47 @@ pub(super) fn start_here(
     // A command that lists the keys would overtake steps that are still reading.
     let lists_keys = keys.is_empty() && spec.is_about_data();
     let is_free = move |under_way: &UnderWay, keys: &[Bytes]| match lists_keys {
-        true => !under_way.has_steps(),
+        true => under_way.is_idle(),
         false => !under_way.holds_up(kind, keys),
     };
     if is_free(&session.under_way, &keys) {
-        return noted(session, (start, kind), words, keys);
+        return noted(session, (spec, start), words, keys);
     }
     let (under_way, words) = (Arc::clone(&session.under_way), words.to_vec());
     Started::resumed(async move {
         under_way.until(|under_way| is_free(under_way, &keys)).await;
-        move |session: &mut Session| noted(session, (start, kind), &words, keys)
+        move |session: &mut Session| noted(session, (spec, start), &words, keys)
     })
 }
 
 /// Starts a command, under way until its reply is known.
 fn noted(
     session: &mut Session,
-    (start, kind): (Start, Kind),
+    (spec, start): (&Spec, Start),
     words: &[Bytes],
     keys: Vec<Bytes>,
 ) -> Started {
+    let (kind, reads_first) = (Kind::of(spec), spec.removal == Some(Removal::AfterRead));
+    if !keys.is_empty() && !reads_first && session.under_way.must_queue(kind) {
+        let (mut copy, arguments) = (session.for_later_write(), words[1..].to_vec());
+        let start = move || start(&mut copy, &arguments);
+        return session.under_way.enqueue(kind, keys, start);
+    }
     match start(session, &words[1..]) {
         Started::Waiting(reply) if !keys.is_empty() => {
             Started::Waiting(until_known(reply, session.under_way.begin(kind, keys)))
         }
         Started::Held(rest) if !keys.is_empty() => {
             let entry = session.under_way.begin(kind, keys);
-            Started::held(async move { guarded(rest.await, entry) })
+            // A removal can start ahead of earlier commands, so it joins the queue only when the
+            // connection continues it.
+            Started::held(async move {
+                let (under_way, keys) = (&entry.under_way, &entry.keys);
+                match under_way.must_queue(kind) {
+                    true => under_way.enqueue(kind, keys.clone(), || Started::Held(rest)),
+                    false => guarded(rest.await, entry),
+                }
+            })
         }
         started => started,
     }

@@ -21,6 +21,7 @@ use crate::model::policies::{RecordReply, RecordStep};
 use crate::resp::reply::Reply;
 
 pub(super) use batch::{Budget, start};
+pub(super) use run::detached;
 
 /// One operation on a key.
 #[derive(Debug, Clone)]

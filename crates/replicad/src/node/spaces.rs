@@ -1,7 +1,7 @@
 //! The two keyspaces of a node as one state machine.
 
 use replica::{
-    Command, MessageOf, Node, NodeId, NodeMessage, NodeOutput, Now, Request, RequestError,
+    Command, MessageOf, Mode, Node, NodeId, NodeMessage, NodeOutput, Now, Request, RequestError,
     RequestId, StorageError,
 };
 use replica_runtime::host::{
@@ -190,7 +190,14 @@ impl<S: StringPolicy> Spaces<S> {
                     Some(_) => request.max_reply_bytes,
                     None => request.max_reply_bytes.min(self.max_forwarded_reply_bytes),
                 };
-                let command = RecordWrite::command(key, steps, limit);
+                let has_read = request.has_read && self.types.partition_for(&key).is_some();
+                let mut command = RecordWrite::command(key, steps, limit);
+                if let Command::Execute { mode, .. } = &mut command
+                    && *mode == Mode::AfterRead
+                    && has_read
+                {
+                    *mode = Mode::Blind;
+                }
                 let mut protocol = Request::new(command, level).after(floor);
                 protocol.timeout_ms = request.timeout_ms;
                 admission.request(&mut self.types, id, protocol)

@@ -181,6 +181,10 @@ async fn what_would_be_seen_too_early_or_too_late_waits() {
             ("SET a 1", 1, "SMEMBERS a"),
         ];
         for (first, requests, second) in pairs {
+            // The coordinator checks the type for steps, which it gets in order.
+            if mode == Upgraded && first == "INCR a" {
+                continue;
+            }
             let served = Served::new(Limits::default()).await;
             served.fake.state().mode = mode;
             served.fake.state().holding = true;

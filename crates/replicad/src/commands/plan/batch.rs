@@ -129,9 +129,8 @@ impl Window {
             && let Some(mut run) = self.waiting.next()
         {
             let path = self.path.unwrap_or_else(|| run.path());
-            let entry = self
-                .under_way
-                .begin(run.kind(path), vec![run.key().clone()]);
+            let (kind, key) = (run.kind(path), run.key().clone());
+            let share = run.asker.share.upgrade();
             let weight = run.ops.iter().map(weight).sum::<usize>().max(1);
             self.weight += weight;
             run.asker.max_reply_bytes = self.budget.left;
@@ -139,7 +138,10 @@ impl Window {
                 weight,
                 is_write: run.is_write(),
                 max_reply_bytes: self.budget.left,
-                results: run.start(path, entry),
+                results: self.under_way.start_steps(kind, key, move |entry| {
+                    let _held = share;
+                    run.start(path, entry)
+                }),
             });
         }
     }

@@ -86,6 +86,7 @@ impl KeyRun {
             && ops.iter().any(Op::is_for_record)
             && ops.iter().all(Op::suits_any_record)
             && backend.owns(&self.key)
+            && (level == Level::One || !ops.iter().any(Op::reads_record_first))
         {
             // A new record could end up hidden by a string that this replica has not received.
             let may_create = level == Level::One && self.asker.guarantees.is_none();
@@ -108,10 +109,16 @@ impl KeyRun {
     pub(super) fn kind(&self, path: Path) -> Kind {
         match path {
             _ if !self.asker.shared.backend.owns(&self.key) => Kind::EXCLUSIVE,
-            Path::Record => Kind::steps(self.is_write(), Some(Space::Types))
-                .late_if(self.ops.iter().any(Op::reads_record_first)),
+            Path::Record => Kind::steps(self.is_write(), Some(Space::Types)),
             Path::Overwrite => Kind::steps(true, Some(Space::Strings)),
-            Path::Read | Path::Survey => Kind::steps(self.is_write(), None).late_if(true),
+            // These operations never move a key to the other keyspace, so their surveys can overlap.
+            Path::Survey
+                if self.rules.level != Level::Linearizable
+                    && self.ops.iter().all(Op::is_for_record) =>
+            {
+                Kind::steps(true, Some(Space::Types)).queued()
+            }
+            Path::Read | Path::Survey => Kind::steps(self.is_write(), None).queued(),
         }
     }
 
@@ -130,8 +137,8 @@ impl KeyRun {
             Path::Survey => {
                 let (survey, share) = (self.survey(), self.asker.share.upgrade());
                 return detached(async move {
-                    let _held = (entry, share);
-                    self.rounds(survey).await
+                    let _held = share;
+                    self.rounds(survey, entry).await
                 });
             }
         };
@@ -213,11 +220,11 @@ impl KeyRun {
 
     /// Executes all operations. That takes one round, unless the keyspace of an operation depends
     /// on the result of an earlier one.
-    async fn rounds(mut self, first: Survey) -> Vec<OpResult> {
+    async fn rounds(mut self, first: Survey, mut entry: Entry) -> Vec<OpResult> {
         let (mut results, mut first) = (Vec::with_capacity(self.ops.len()), Some(first));
         while !self.ops.is_empty() {
             let survey = first.take().unwrap_or_else(|| self.survey());
-            match self.round(survey).await {
+            match self.round(survey, &mut entry).await {
                 Ok(done) => {
                     self.ops.drain(..done.len());
                     results.extend(done);
@@ -229,7 +236,7 @@ impl KeyRun {
     }
 
     /// Executes the operations that the survey allows to route, and returns their results.
-    async fn round(&mut self, survey: Survey) -> Result<Vec<OpResult>, Reply> {
+    async fn round(&mut self, survey: Survey, entry: &mut Entry) -> Result<Vec<OpResult>, Reply> {
         let string = survey.string.await?;
         let has_string = string.results.iter().any(|exists| exists.applied);
         let (record, seen) = survey.record.summary(&self.asker, &self.key).await?;
@@ -241,7 +248,9 @@ impl KeyRun {
             return Ok(self.ops.iter().map(|_| Ok(Outcome::default())).collect());
         }
         let round = Router::new(self.rules, has_string, &record).route(&self.ops);
-        let (strings, records) = self.execute(&round).await?;
+        self.asker.has_read = true;
+        let is_immediate = round.strings.is_empty() && round.op_count() == self.ops.len();
+        let (strings, records) = entry.write(is_immediate, self.execute(&round)).await?;
         if round.must_repeat(&strings) {
             self.rules.may_repeat = false;
             return Ok(Vec::new());
@@ -299,7 +308,9 @@ impl KeyRun {
 ///
 /// A connection polls only the oldest reply. Without a task, the writes that follow pipelined
 /// surveys would start one at a time and could not share commits.
-fn detached<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> BoxFuture<T> {
+pub(in crate::commands) fn detached<T: Send + 'static>(
+    future: impl Future<Output = T> + Send + 'static,
+) -> BoxFuture<T> {
     let Ok(runtime) = tokio::runtime::Handle::try_current() else {
         return Box::pin(future);
     };

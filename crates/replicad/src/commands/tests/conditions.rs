@@ -107,7 +107,8 @@ fn a_new_record_is_created_only_after_a_read_unless_the_level_is_one() {
             c.script(&format!("R.LEVEL {level} => OK; {line} => 1"));
             assert_eq!(c.request_count(), first, "{line} at {level}");
             c.run(line);
-            assert_eq!(c.request_count(), first + 1, "{line} at {level}");
+            let reads = 2 * usize::from(line.starts_with("HSET") && level == "QUORUM");
+            assert_eq!(c.request_count(), first + reads + 1, "{line} at {level}");
         }
     }
 }

@@ -28,7 +28,7 @@ fn overlaps(first: &str, second: &str, forwards: bool) -> bool {
 fn steps_on_one_keyspace_and_commands_on_other_keys_overlap() {
     for (first, second) in [
         ("HSET h a 1", "HSET h b 2"),
-        ("HSET h a 1", "HGET h a"),
+        ("HSET new a 1", "HSET new a 2"),
         ("SADD s b", "SREM s b"),
         ("SET t 1 EX 9", "SET t 2 EX 9"),
         ("TTL t", "GET t"),
@@ -40,12 +40,24 @@ fn steps_on_one_keyspace_and_commands_on_other_keys_overlap() {
 }
 
 #[test]
-fn a_write_waits_for_a_write_to_another_key_that_reads_first() {
-    for first in ["SREM s a", "SADD new a", "INCR new"] {
-        assert!(!overlaps(first, "SET u 1", false), "{first}");
+fn a_write_waits_until_an_earlier_write_to_another_key_has_taken_effect() {
+    // The rounds that `first` needs before a write can follow it.
+    for (first, rounds) in [("SREM s a", 1), ("INCR n", 1), ("SET t v NX", 2)] {
         assert!(overlaps(first, "GET u", false), "{first}");
+        let mut c = Connection::new();
+        c.node.state().holding = true;
+        let mut replies = [first, "SET u 1"].map(|line| match c.start(line) {
+            Started::Waiting(reply) => reply,
+            _ => panic!("{line} holds the connection"),
+        });
+        c.script("R.LEVEL ONE => OK");
+        for round in 0..=rounds {
+            replies.iter_mut().for_each(|reply| drop(poll(reply)));
+            assert_eq!(c.node.state().submitted.len(), usize::from(round == rounds));
+            while c.node.release() {}
+        }
+        assert_eq!(c.node.state().submitted[0].level, Level::Quorum);
     }
-    assert!(overlaps("SADD s b", "SET u 1", false));
 }
 
 #[test]
@@ -58,7 +70,7 @@ fn a_command_waits_for_an_earlier_one_that_it_could_overtake() {
         ("HGET h f", "HDEL h f"),
         ("HSET h a 1", "DEL h"),
         ("HSET h a 1", "EXPIRE h 9"),
-        ("HSET new a 1", "HSET new a 2"),
+        ("HSET h a 1", "HGET h a"),
         ("HSET new a 1", "SCAN 0"),
         ("SET h v EX 9", "HSET h a 1"),
     ] {

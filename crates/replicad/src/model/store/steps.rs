@@ -47,6 +47,9 @@ pub struct StepRequest {
     pub allowance: Allowance,
     /// Asks whether the key has no record. Only steps on a string use the probe.
     pub probe: Option<RecordProbe>,
+    /// Whether `floor` comes from a read of the key's record at `level`. A replica then executes
+    /// steps on the record without reading it again, and so in the order of their arrival.
+    pub(crate) has_read: bool,
 }
 
 /// The reply to a [`StepRequest`].
@@ -187,6 +190,7 @@ impl StepRequest {
             share: Share::default(),
             allowance: Allowance::default(),
             probe: None,
+            has_read: false,
         }
     }
 

@@ -363,3 +363,20 @@ fn expired_keys_are_hidden_at_once_and_later_leave_no_entry() {
         }
     }
 }
+
+#[test]
+fn steps_that_follow_a_read_take_effect_on_arrival() {
+    for has_read in [false, true] {
+        let mut cluster = Cluster::new(3, &Upgraded::always());
+        cluster.record(0, RecordStep::SetAdd(vec!["m".into()]));
+        let steps = Steps::Record(vec![RecordStep::SetRemove(vec!["m".into()])]);
+        let job = Job::Steps(StepRequest {
+            has_read,
+            ..StepRequest::new("k".into(), steps)
+        });
+        let admission = Admission::at(Cluster::at(cluster.elapsed_ms));
+        let started = cluster.nodes[0].handle_request(RequestId(9), job, admission);
+        assert_eq!(started, Ok(()));
+        assert_eq!(cluster.view(0).kinds(b"k").is_empty(), has_read);
+    }
+}

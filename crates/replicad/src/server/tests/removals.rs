@@ -1,4 +1,4 @@
-//! Pipelined DEL and SREM.
+//! Pipelined writes that read their key first, such as DEL and SREM.
 
 use super::*;
 use proptest::prelude::*;
@@ -80,7 +80,7 @@ async fn removals_do_not_repeat_reads_that_exceed_the_reply_budget() {
 }
 
 #[tokio::test]
-async fn pipelined_srems_of_existing_sets_take_one_round() {
+async fn pipelined_srems_of_existing_sets_share_their_rounds() {
     for (setup, removal) in [("SADD s m# n#", "SREM s m#"), ("SADD s# a", "SREM s# a")] {
         let rounds = rounds(
             Upgraded,
@@ -89,14 +89,12 @@ async fn pipelined_srems_of_existing_sets_take_one_round() {
             &repeated(removal),
         )
         .await;
-        assert_eq!(rounds, [100], "{removal}");
+        assert_eq!(rounds, [200, 100], "{removal}");
     }
 }
 
-/// EXPECTED FAILURE: the order should be `a`, `b`. The first `SREM` reads its key before it writes,
-/// and the second overtakes it.
 #[tokio::test]
-async fn pipelined_srems_of_two_keys_are_wrongly_reordered() {
+async fn pipelined_srems_of_two_keys_keep_their_order() {
     let fake = Arc::new(Fake::default());
     converse(&fake, "SADD b x y\n").await;
     fake.state().submitted_steps.clear();
@@ -106,7 +104,47 @@ async fn pipelined_srems_of_two_keys_are_wrongly_reordered() {
         .submitted_steps
         .iter()
         .filter(|it| it.steps.is_write());
-    assert_eq!(writes.map(|it| &it.key).collect::<Vec<_>>(), ["b", "a"]);
+    assert!(writes.clone().all(|it| it.has_read));
+    assert_eq!(writes.map(|it| &it.key).collect::<Vec<_>>(), ["a", "b"]);
+}
+
+#[tokio::test]
+async fn mixed_pipelined_writes_share_their_rounds() {
+    for (template, expected) in [
+        ("INCR a#\nSADD b# x\nSET c# v", vec![200, 300]),
+        ("INCR a\nSADD b x#\nSET c v", vec![200, 300]),
+        // The commands behind the first DEL start when its read has completed.
+        ("DEL a#\nHSET b# f v", vec![100, 101, 199]),
+    ] {
+        let rounds = rounds(Upgraded, Limits::default(), "", &repeated(template)).await;
+        assert_eq!(rounds, expected, "{template}");
+    }
+}
+
+#[tokio::test]
+async fn pipelined_writes_keep_their_order_if_their_reads_complete_in_reverse() {
+    let fake = Arc::new(Fake::default());
+    fake.state().holding = true;
+    fake.state()
+        .failures
+        .insert(b'x', replica::RequestError::Preempted);
+    let node = async {
+        loop {
+            for _ in 0..20 {
+                tokio::task::yield_now().await;
+            }
+            fake.state().held.make_contiguous().reverse();
+            fake.release();
+            fake.state().held.make_contiguous().reverse();
+        }
+    };
+    let pipeline = "INCR a\nINCR x\nSADD b m\nSET c v\nDEL d\nSREM e m\nDEL f\nSET g v NX\n\
+                    SET h v EX 9\nMULTI\nHSET i f v\nEXEC\nMSET j v k v\n";
+    tokio::select! {
+        _ = converse(&fake, pipeline) => {}
+        () = node => {}
+    }
+    assert_eq!(fake.state().written_keys.concat(), b"abcdefghijk");
 }
 
 const COMMANDS: [&str; 16] = [
@@ -150,10 +188,9 @@ proptest! {
             // A node that forwards may reorder the writes of different keys.
             let writes: Vec<_> = writes.filter(|_| !forwards).cloned().collect();
             let steps = state.submitted_steps.iter().filter(|it| it.steps.is_write() && !forwards);
-            let mut steps: Vec<_> = steps.map(|it| (it.key.clone(), it.steps.clone())).collect();
-            // Excuses the expected failure in `pipelined_srems_of_two_keys_are_wrongly_reordered`.
-            steps.sort_by(|a, b| a.0.cmp(&b.0));
-            (replies, writes, steps, state.values.clone(), state.records.clone())
+            let steps: Vec<_> = steps.map(|it| (it.key.clone(), it.steps.clone())).collect();
+            let order = (!forwards).then(|| state.written_keys.clone());
+            (replies, writes, steps, order, state.values.clone(), state.records.clone())
         });
         prop_assert_eq!(pipelined, serial);
     }
