@@ -278,8 +278,9 @@ pub enum Message<C = StoredCell> {
     Fenced {
         /// The dot of the write.
         dot: Dot,
-        /// The highest ballot that may apply to the key. It is the greatest timestamp if the
-        /// replica cannot rule out that an atomic operation has seen the write.
+        /// The highest ballot that may apply to the key. Two values say more: `u64::MAX` that an
+        /// atomic operation may have seen the write, and `u64::MAX - 1` that the fence preceded
+        /// the write.
         fence: Timestamp,
         /// The greatest of the key's fence, its timestamp and the replica's clock.
         time: Timestamp,

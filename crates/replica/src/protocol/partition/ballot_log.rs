@@ -15,9 +15,6 @@ use crate::NodeId;
 /// The number of ballots in the log. Beyond it, the outcomes of the older half become unknown.
 const MAX_BALLOTS: usize = 1 << 16;
 
-/// The owner of a ballot that another replica has promised. No node has this ID.
-const NO_OWNER: ReplicaId = ReplicaId(0);
-
 /// A key, a ballot and the ballot's coordinator.
 pub(super) type Ballot = (Bytes, Timestamp, ReplicaId);
 
@@ -68,6 +65,9 @@ pub(super) enum Fate {
     Seen,
     /// No ballot has seen the write, and one may have skipped it.
     Skipped,
+    /// As `Skipped`, and the promise preceded the write's arrival. This replica has therefore never
+    /// confirmed the write, not even to a linearizable read.
+    Excluded,
     /// The fate depends on this ballot, whose outcome is due by the given time.
     Open(Ballot, u64),
     Unknown,
@@ -79,9 +79,9 @@ impl BallotLog {
         if time <= self.unknown {
             return Fate::Unknown;
         }
-        let later = self.entries.range((key.clone(), time, NO_OWNER)..);
+        let later = self.entries.range((key.clone(), time, ReplicaId(0))..);
         // `heir` is the latest event that derives from the write.
-        let (mut heir, mut skipping) = (dot, Vec::new());
+        let (mut heir, mut skipping, mut is_excluded) = (dot, Vec::new(), false);
         for (ballot, entry) in later.take_while(|((other, ..), _)| other == key) {
             match &entry.outcome {
                 // The tombstone of an expired write is directly above the write.
@@ -93,7 +93,10 @@ impl BallotLog {
                     skipping.retain(|amended| !seen.contains(amended));
                     heir = *event;
                 }
-                Outcome::Issued { event, .. } if entry.shown <= time => skipping.push(*event),
+                Outcome::Issued { event, .. } if entry.shown <= time => {
+                    skipping.push(*event);
+                    is_excluded |= entry.shown < time;
+                }
                 _ => {}
             }
         }
@@ -102,6 +105,7 @@ impl BallotLog {
             (true, false) => Fate::Unknown,
             (false, _) if is_live => Fate::Untouched,
             (false, true) if time > self.forgotten => Fate::Untouched,
+            (false, _) if is_excluded => Fate::Excluded,
             (false, _) => Fate::Skipped,
         }
     }
@@ -114,11 +118,6 @@ impl BallotLog {
         self.entries
             .entry(ballot)
             .or_insert(Entry { shown, outcome });
-    }
-
-    /// Records that another replica has promised ballots up to `ballot` for `key`.
-    pub(super) fn take_over(&mut self, key: &Bytes, ballot: Timestamp) {
-        self.open((key.clone(), ballot, NO_OWNER), Timestamp::default(), 0);
     }
 
     /// Records that this replica cannot account for the ballots up to `ballot`, of any key.
@@ -150,13 +149,10 @@ impl BallotLog {
         waiters(self.entries.remove(ballot))
     }
 
-    /// Drops the waiting writes, because this node stops serving. Their coordinators ask again.
-    pub(super) fn drop_waiters(&mut self) {
-        for entry in self.entries.values_mut() {
-            if let Outcome::Open { waiting, .. } = &mut entry.outcome {
-                waiting.clear();
-            }
-        }
+    /// Drops all ballots, of which `highest` is the last, and the writes that wait for them.
+    pub(super) fn clear(&mut self, highest: Timestamp) {
+        self.entries.clear();
+        self.lose_until(highest);
     }
 
     /// Drops the ballots that ended at least `timeout_ms` ago. All ballots up to `ended` have ended.

@@ -169,7 +169,7 @@ impl Fences {
 
     /// Takes over a fence of another replica.
     pub(super) fn take_over(&mut self, (key, ballot, owner): &KeyFence) {
-        self.log.take_over(key, *ballot);
+        self.log.lose_until(*ballot);
         let fence = Fence {
             ballot: *ballot,
             owner: *owner,
@@ -188,6 +188,11 @@ impl Fences {
             self.shared = Timestamp::default();
         }
         self.passed = self.passed.max(horizon.min(self.highest));
+    }
+
+    /// Makes the outcomes of all ballots unknown, because this replica stops serving.
+    pub(super) fn lose_outcomes(&mut self) {
+        self.log.clear(self.highest);
     }
 
     /// Drops the outcomes of ballots that no write with a timeout of `timeout_ms` can ask about.

@@ -180,7 +180,7 @@ impl<P: Policy> Partition<P> {
         let transition = match self.epoch() == epoch {
             true => None,
             false => {
-                self.cx.fences.log.drop_waiters();
+                self.cx.fences.lose_outcomes();
                 self.lifecycle.seal(&mut self.cx)
             }
         };

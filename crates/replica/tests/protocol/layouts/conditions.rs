@@ -30,9 +30,11 @@ fn newcomers_confirm_no_write_below_a_ballot_of_the_old_epoch() {
     world.switch("AB");
     world.sync("ABDE");
     world.talk("ADE");
-    assert_eq!(world.answer(write), Some(&Err(RequestError::Preempted)));
+    // The write succeeds only through a higher ballot, which stops the old one.
+    assert!(matches!(world.answer(write), Some(Ok(_))));
     world.heal(&[condition]);
-    assert!(was_applied(&world, condition));
+    assert_eq!(world.answer(condition), Some(&Err(RequestError::Preempted)));
+    world.assert_holds(Some("below the ballot"));
 }
 
 #[test]
@@ -74,8 +76,8 @@ fn plain_write_between_a_test_and_its_write_is_not_overwritten_unseen() {
     world.hop("BC", REQUESTS);
     let write = world.put('A', "plain", Level::Quorum);
     world.talk("AC");
+    world.heal(&[condition, write]);
     assert!(matches!(world.answer(write), Some(Ok(_))));
-    world.heal(&[condition]);
     world.assert_holds(Some("plain"));
 }
 

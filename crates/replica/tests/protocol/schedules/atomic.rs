@@ -40,7 +40,7 @@ fn put_below_a_ballot(
     level: Level,
 ) -> (u64, u64, [Flight<<Register as replica::Policy>::Cell>; 2]) {
     let put = bench.start_write(A, RegisterWrite::put("plain"), level);
-    bench.run(|f| f.kind() != "write");
+    bench.run(|f| !matches!(f.kind(), "write" | "repair"));
     let write = bench.take(|f| f.goes(A, C)).remove(0);
     bench.lose_all();
     bench.pass(B, 5);
@@ -68,14 +68,25 @@ fn put_below_a_fence_is_reissued_instead_of_being_overwritten_unseen() {
 }
 
 #[test]
-fn linearizable_put_below_a_fence_has_an_unknown_outcome() {
-    let mut bench = cluster();
-    let (put, _, [write, _]) = put_below_a_ballot(&mut bench, Level::Linearizable);
-    bench.hint(A, B, false);
-    bench.arrive(write);
-    bench.run(|f| f.among(&[A, C]));
-    assert_eq!(bench.failure(put), &RequestError::Preempted);
-    assert!(RequestError::Preempted.may_take_effect());
+fn skipped_linearizable_put_is_reissued_only_if_no_read_can_have_returned_it() {
+    for reaches_b in [false, true] {
+        let mut bench = cluster();
+        let (put, _, [write, promise]) = put_below_a_ballot(&mut bench, Level::Linearizable);
+        bench.arrive(promise);
+        bench.run(|f| f.among(&[B, C]));
+        bench.hint(A, B, reaches_b);
+        bench.arrive(write.clone());
+        if reaches_b {
+            bench.arrive(Flight { to: B, ..write });
+            bench.run(|_| true);
+            assert!(bench.is_written(put));
+            assert_eq!(bench.stored(B), Some("plain".into()));
+        } else {
+            bench.run(|f| f.among(&[A, C]));
+            assert_eq!(bench.failure(put), &RequestError::Preempted);
+            assert!(bench.failure(put).may_take_effect());
+        }
+    }
 }
 
 #[test]

@@ -12,7 +12,9 @@ use crate::support::Bench;
 type Registers = Bench<Register>;
 
 fn cluster(nodes: u32) -> Registers {
-    Bench::durable(nodes, |_| ())
+    let mut bench = Bench::durable(nodes, |_| ());
+    bench.settle();
+    bench
 }
 
 fn lock(owner: &'static str) -> RegisterWrite {
@@ -59,7 +61,7 @@ fn put_that_was_taken_is_not_reissued_for_a_replica_that_missed_the_ballot() {
     bench.bag = late;
     bench.run(|f| f.among(&[A, E]));
     bench.run(|_| true);
-    assert!(bench.is_written(put));
+    assert!(bench.is_written(put), "{:?}", bench.reply(put));
     assert_eq!(bench.stored(C), Some("later".into()));
 }
 
@@ -74,13 +76,14 @@ fn put_that_was_taken_with_a_new_deadline_is_not_reissued() {
     assert_eq!(bench.result(taken).value, Some("v".into()));
     bench.bag = late;
     bench.run(|_| true);
-    assert!(bench.is_written(put));
+    assert!(bench.is_written(put), "{:?}", bench.reply(put));
     assert_eq!(bench.stored(C), None);
 }
 
 #[test]
 fn ballot_does_not_take_a_put_that_has_lost_to_a_completed_write() {
     let mut bench = cluster(5);
+    bench.write_among(&[A, B, C, D, E], RegisterWrite::put("first"));
     bench.nudge(C, 10);
     let taken = bench.start_write(C, take(), Level::Quorum);
     bench.run(|f| f.among(&[C, D]));
@@ -93,7 +96,7 @@ fn ballot_does_not_take_a_put_that_has_lost_to_a_completed_write() {
     bench.run(|f| f.among(&[C, D, E]) && f.kind() != "write");
     assert_eq!(bench.reply(taken), None);
     bench.run(|_| true);
-    assert!(bench.is_written(put));
+    assert!(bench.is_written(put), "{:?}", bench.reply(put));
     assert_eq!(bench.stored(A), Some("v".into()));
 }
 

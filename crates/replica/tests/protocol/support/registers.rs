@@ -23,7 +23,8 @@ impl Bench<Register> {
         let request = self.start_write(nodes[0], write, Level::Quorum);
         self.run(|f| f.among(nodes));
         self.lose_all();
-        assert!(matches!(self.reply(request), Some(Ok(_))));
+        let reply = self.reply(request);
+        assert!(matches!(reply, Some(Ok(_))), "among {nodes:?}: {reply:?}");
         request
     }
 

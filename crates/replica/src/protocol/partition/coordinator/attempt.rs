@@ -23,6 +23,8 @@ pub(super) struct Attempt<C> {
     /// A write that wins over the event was then not complete when the requests up to this counter
     /// arrived.
     pub(super) ordered_after: Option<u64>,
+    /// Whether so many replicas hold the event that no atomic operation can skip it.
+    pub(super) is_effective: bool,
     /// The highest timestamp that a replica has reported instead of acknowledging the event.
     pub(super) lost_to: Option<Timestamp>,
     /// Nodes that keep the write as a hint. They count only at level `Sloppy`.
@@ -46,11 +48,13 @@ pub(super) enum EventStatus {
 
 /// Why a replica does not hold an event. A greater objection replaces a lesser one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Objection {
+pub(super) enum Objection {
     /// The replica cannot tell whether an atomic operation has seen the event.
     Doubt,
     /// An atomic operation may have skipped the event.
     Skipped,
+    /// As `Skipped`, and the replica has never confirmed the event.
+    Excluded,
     /// The event is replaced or lost.
     Gone,
 }
@@ -63,6 +67,7 @@ impl<C> Attempt<C> {
             time: Timestamp::default(),
             original: None,
             ordered_after,
+            is_effective: false,
             lost_to: None,
             stand_ins: Vec::new(),
             replies: SmallVec::from_slice(&[own]),
@@ -70,9 +75,12 @@ impl<C> Attempt<C> {
         }
     }
 
-    /// Returns the number of replicas whose replies can count towards a quorum.
+    /// Returns the number of replicas whose replies can count towards a quorum. Once the event is
+    /// effective, that includes those with a fence: they have joined it too.
     pub(super) fn reply_count(&self) -> usize {
-        self.replies.len()
+        let objectors = self.objections.iter().filter(|_| self.is_effective);
+        let fenced = objectors.filter(|(id, _)| !self.has_reply_from(crate::node_of(*id)));
+        self.replies.len() + fenced.count()
     }
 
     pub(super) fn with_status(&self, status: EventStatus) -> usize {
@@ -90,18 +98,23 @@ impl<C> Attempt<C> {
         self.has_reply_from(node) || objections.any(|(id, _)| crate::node_of(*id) == node)
     }
 
-    /// Returns the number of replicas that do not confirm the event because of a fence.
+    /// Returns the number of replicas that do not count because of a fence.
     pub(super) fn skipped_count(&self) -> usize {
+        if self.is_effective {
+            return 0;
+        }
         let is_skipped = |(id, objection): &&(ReplicaId, Objection)| {
-            *objection == Objection::Skipped && !self.has_reply_from(crate::node_of(*id))
+            matches!(objection, Objection::Skipped | Objection::Excluded)
+                && !self.has_reply_from(crate::node_of(*id))
         };
         self.objections.iter().filter(is_skipped).count()
     }
 
-    pub(super) fn has_doubts(&self) -> bool {
+    pub(super) fn with_objection(&self, objection: Objection) -> usize {
         self.objections
             .iter()
-            .any(|(_, it)| *it == Objection::Doubt)
+            .filter(|(_, it)| *it == objection)
+            .count()
     }
 
     /// Iterates over the replicas with whose promises no ballot has seen the event or will see it.
@@ -124,26 +137,19 @@ impl<C> Attempt<C> {
         }
     }
 
-    pub(super) fn note_skipped(&mut self, from: ReplicaId) {
-        self.object(from, Objection::Skipped);
-    }
-
-    pub(super) fn note_doubt(&mut self, from: ReplicaId) {
-        self.object(from, Objection::Doubt);
-    }
-
     /// Discards what some replicas have replied, and returns how many of them had counted.
     pub(super) fn forget(&mut self, is_void: impl Fn(ReplicaId) -> bool) -> usize {
         let before = self.replies.len();
         self.replies.retain(|(id, _)| !is_void(*id));
         self.objections.retain(|(id, _)| !is_void(*id));
+        self.is_effective &= before == self.replies.len();
         if self.objections.is_empty() {
             self.lost_to = None;
         }
         before - self.replies.len()
     }
 
-    fn object(&mut self, from: ReplicaId, objection: Objection) {
+    pub(super) fn object(&mut self, from: ReplicaId, objection: Objection) {
         match self.objections.iter_mut().find(|(id, _)| *id == from) {
             Some((_, earlier)) => *earlier = objection.max(*earlier),
             None => self.objections.push((from, objection)),

@@ -7,7 +7,7 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::attempt::{Attempt, EventStatus};
+use super::attempt::{Attempt, EventStatus, Objection};
 use super::jobs::Job;
 use super::{NewWrite, Timer};
 use crate::protocol::partition::membership::Membership;
@@ -53,7 +53,7 @@ pub(super) struct PendingWrite<W> {
     pub(super) timestamp: Timestamp,
     pub(super) needed: usize,
     pub(super) took_effect: bool,
-    /// The write to reissue if the event loses. `None` if the write does not have to win.
+    /// The write to reissue if the event cannot complete it. `None` if that is never allowed.
     pub(super) reissue: Option<NewWrite<W>>,
     /// Whether the write is reported as having had no effect if it loses at any replica.
     pub(super) has_no_effect_if_lost: bool,
@@ -84,6 +84,11 @@ const fn completes(event: Dot, awaited: Dot) -> bool {
 }
 
 impl<W> PendingWrite<W> {
+    /// Returns whether the write is reissued if it loses. A linearizable write is already ordered.
+    fn has_to_win(&self) -> bool {
+        self.reissue.is_some() && self.met.level != Level::Linearizable
+    }
+
     /// Returns how many nodes count for this request under an event that can complete it.
     fn counted<C>(&self, attempt: &Attempt<C>) -> usize {
         match self.may_lose(attempt) {
@@ -98,7 +103,7 @@ impl<W> PendingWrite<W> {
     /// Returns whether a replica at which an event has lost counts for this request.
     fn may_lose<C>(&self, attempt: &Attempt<C>) -> bool {
         let is_ordered = |counter| self.dot.counter <= counter;
-        self.reissue.is_none()
+        !self.has_to_win()
             || (attempt.skipped_count() == 0 && attempt.ordered_after.is_some_and(is_ordered))
     }
 }
@@ -218,12 +223,19 @@ impl<W, C: Clone> PendingWrites<W, C> {
 
     /// Returns the write to reissue now that the newest event `dot` has lost, with the event that
     /// it waits for. That is the latest write that `dot` would have completed and that has to win.
-    pub(super) fn to_reissue(&self, dot: Dot) -> Option<(&Attempt<C>, &NewWrite<W>)> {
+    ///
+    /// A read may have returned a linearizable write, unless `intersecting` replicas have excluded it.
+    pub(super) fn to_reissue(
+        &self,
+        dot: Dot,
+        intersecting: usize,
+    ) -> Option<(&Attempt<C>, &NewWrite<W>)> {
         let writes = self.of_event(dot)?;
         let attempt = writes.attempt(dot)?;
         let waiting = writes.requests.iter().filter(|r| completes(dot, r.dot));
+        let is_excluded = attempt.with_objection(Objection::Excluded) >= intersecting;
         let latest = waiting
-            .filter(|r| !r.may_lose(attempt))
+            .filter(|r| !r.may_lose(attempt) || is_excluded && r.dot == dot && r.reissue.is_some())
             .max_by_key(|r| r.dot.counter)?;
         Some((writes.attempt(latest.dot)?, latest.reissue.as_ref()?))
     }
@@ -278,7 +290,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
         let (key, attempt) = self.attempt_mut(dot)?;
         attempt.note_status(from, status);
         if attempt.with_status(EventStatus::Held) >= intersecting {
-            attempt.ordered_after = Some(dot.counter);
+            (attempt.ordered_after, attempt.is_effective) = (Some(dot.counter), true);
         }
         self.take_completed(key, dot)
     }
@@ -312,7 +324,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
                 Some(_) => repeats,
                 None => r.needed + skipped > reachable,
             };
-            completes(dot, r.dot) && r.reissue.is_none() && is_stopped
+            completes(dot, r.dot) && !r.has_to_win() && is_stopped
         });
         stopped.into_iter().map(|(request, _)| request).collect()
     }
@@ -408,7 +420,8 @@ impl<W, C: Clone> PendingWrites<W, C> {
         self.by_key.get(self.keys.get(&dot)?).map(Box::as_ref)
     }
 
-    fn take_completed(&mut self, key: Bytes, dot: Dot) -> Option<Completed<W>> {
+    /// Removes the requests that the replies to `dot` complete.
+    pub(super) fn take_completed(&mut self, key: Bytes, dot: Dot) -> Option<Completed<W>> {
         let writes = self.by_key.get_mut(&key)?;
         let attempt = writes.attempts.iter().find(|a| a.dot == dot)?;
         let has_lost = attempt.with_status(EventStatus::Lost) > 0;

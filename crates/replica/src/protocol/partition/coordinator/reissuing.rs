@@ -7,9 +7,9 @@
 use bytes::Bytes;
 use crdt::{Dot, ReplicaId, Timestamp};
 
-use super::attempt::{Attempt, EventStatus};
+use super::attempt::{Attempt, EventStatus, Objection};
 use super::jobs::Job;
-use super::responder::{ANY_FENCE, fate, is_live};
+use super::responder::{ANY_FENCE, EARLIER_FENCE, fate, is_live};
 use super::{Context, Coordinator};
 use crate::protocol::partition::ballot_log::Fate;
 use crate::protocol::partition::local_state::Update;
@@ -34,7 +34,7 @@ impl<P: Policy> Coordinator<P> {
         self.note_status(cx, from, dot, EventStatus::Lost);
     }
 
-    /// Handles a replica's report that `dot` may be below its `fence`. The replica does not count.
+    /// Handles a replica's report that `dot` may be below its `fence`.
     pub(crate) fn handle_fenced(
         &mut self,
         cx: &mut Context<P>,
@@ -49,10 +49,14 @@ impl<P: Policy> Coordinator<P> {
             return self.handle_superseded(cx, from, dot, time);
         }
         attempt.lost_to = attempt.lost_to.max(Some(time));
-        match fence {
-            ANY_FENCE => attempt.note_doubt(from),
-            _ => attempt.note_skipped(from),
-        }
+        let objection = match fence {
+            ANY_FENCE => Objection::Doubt,
+            EARLIER_FENCE => Objection::Excluded,
+            _ => Objection::Skipped,
+        };
+        attempt.object(from, objection);
+        let completed = self.writes.take_completed(key.clone(), dot);
+        self.reply_completed(cx, completed);
         self.review_writes(cx, &key, dot.replica);
     }
 
@@ -70,6 +74,9 @@ impl<P: Policy> Coordinator<P> {
             // A replica remembers a ballot only for as long as a write can be pending.
             self.fail_expired_writes(cx, key);
         }
+        if self.reissue(cx, dot, time) {
+            return self.advance(cx, key);
+        }
         let may_repeat = |attempt: &_| is_unseen(cx, key, attempt, false);
         let stopped = (self.writes).take_fenced(dot, cx.reachable_replicas(), may_repeat);
         for request in stopped.into_iter().rev() {
@@ -78,7 +85,7 @@ impl<P: Policy> Coordinator<P> {
                 None => cx.reply(request.id, Err(RequestError::Preempted)),
             }
         }
-        if !self.reissue(cx, dot, time) && self.is_in_doubt(cx, key) {
+        if self.is_in_doubt(cx, key) {
             self.look_up_atomically(cx, key);
         }
         self.advance(cx, key);
@@ -87,7 +94,9 @@ impl<P: Policy> Coordinator<P> {
     /// Reissues the latest write that `dot` would have completed, with a timestamp above `time`.
     /// Returns `false` if no write can be reissued now.
     fn reissue(&mut self, cx: &mut Context<P>, dot: Dot, time: Timestamp) -> bool {
-        let candidate = self.writes.to_reissue(dot);
+        let candidate = self
+            .writes
+            .to_reissue(dot, cx.config.owners_that_meet_writes());
         let candidate = candidate.filter(|(lost, write)| is_unseen(cx, &write.key, lost, true));
         let Some((lost, mut write)) = candidate.map(|(lost, write)| (lost.dot, write.clone()))
         else {
@@ -121,8 +130,10 @@ impl<P: Policy> Coordinator<P> {
         let is_late = first.is_some_and(|it| it.timer.elapsed_ms(cx.now) >= cx.config.resend_ms);
         let is_doubted = |attempt: &Attempt<P::Cell>| {
             let is_unknown = || fate(cx, key, (attempt.dot, attempt.time)) == Fate::Unknown;
-            (is_late || cx.peers().reachable().all(|it| attempt.has_heard_from(it)))
-                && (attempt.has_doubts() || attempt.original.is_some() && is_unknown())
+            !attempt.is_effective
+                && (is_late || cx.peers().reachable().all(|it| attempt.has_heard_from(it)))
+                && (attempt.with_objection(Objection::Doubt) > 0
+                    || attempt.original.is_some() && is_unknown())
         };
         P::OFFERS_ATOMIC && self.writes.decisive_attempts(key).any(is_doubted)
     }
@@ -153,7 +164,7 @@ fn is_unseen<P: Policy>(
         return true;
     }
     let own_fate = fate(cx, key, (attempt.dot, attempt.time));
-    let is_witness = matches!(own_fate, Fate::Untouched | Fate::Skipped)
+    let is_witness = matches!(own_fate, Fate::Untouched | Fate::Skipped | Fate::Excluded)
         && (replaces || !is_live(cx, key, attempt.dot))
         && !cx.members.has_role(Role::Leaver);
     let others = attempt.witnesses().filter(|id| *id != cx.local.id());

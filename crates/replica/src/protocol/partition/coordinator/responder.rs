@@ -13,6 +13,9 @@ use crate::{NodeId, OperationId, Policy, Verdict};
 /// The fence that a replica reports if it cannot tell whether a ballot has seen a write.
 pub(super) const ANY_FENCE: Timestamp = Timestamp(u64::MAX);
 
+/// The fence that a replica reports for a write that it has [never confirmed](Fate::Excluded).
+pub(super) const EARLIER_FENCE: Timestamp = Timestamp(u64::MAX - 1);
+
 /// The fields of a [`Message::Read`].
 pub(crate) struct Query {
     pub(crate) read: u64,
@@ -111,6 +114,7 @@ pub(super) fn judge_below_fence<P: Policy>(
         }
         Fate::Untouched | Fate::Seen => Message::Acknowledged { dot, held: dot },
         Fate::Skipped => fenced(cx, key, dot, cx.fences.bound(key)),
+        Fate::Excluded => fenced(cx, key, dot, EARLIER_FENCE),
         Fate::Open(ballot, _) if write.from != cx.config.node => {
             cx.fences.log.wait_for(&ballot, write);
             return None;

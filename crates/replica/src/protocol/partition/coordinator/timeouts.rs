@@ -50,7 +50,7 @@ impl<P: Policy> Coordinator<P> {
 
     /// Fails all pending requests, because this node stops coordinating.
     pub(crate) fn abort_all(&mut self, cx: &mut Context<P>) {
-        cx.fences.log.drop_waiters();
+        cx.fences.lose_outcomes();
         self.abort_writes(cx, |_| true);
         self.abort_reads(cx, &self.reads.select(|_| true));
         self.abort_jobs(cx);

@@ -143,7 +143,7 @@ impl<P: Policy> Coordinator<P> {
             timestamp: issued.timestamp,
             needed,
             took_effect: issued.took_effect,
-            reissue: Self::has_to_win(write).then(|| write.clone()),
+            reissue: Self::may_reissue(write).then(|| write.clone()),
             has_no_effect_if_lost: Self::needs_query_phase(write)
                 && !Self::is_ordered(&cx.config, write),
             operation: write.operation_id(),
@@ -352,7 +352,7 @@ impl<P: Policy> Coordinator<P> {
         send_to_all(cx, dot, update, &self.writes.operations_completed_by(dot));
     }
 
-    /// Returns whether a query phase precedes the write, which is then never reissued.
+    /// Returns whether a query phase precedes the write, which then need not win.
     ///
     /// A write with an idempotency key needs one instead of reissuing. A reissued event would
     /// execute the write a second time, and a retry that finds the first event would not know.
@@ -372,10 +372,16 @@ impl<P: Policy> Coordinator<P> {
         Self::needs_query_phase(write) && config.reads_meet_writes()
     }
 
-    /// Returns whether the write is reissued until it wins over all writes that were complete when
-    /// it arrived. At level `One` the client has its reply before that could happen.
-    fn has_to_win(write: &NewWrite<P::Write>) -> bool {
-        Self::takes_timestamp(write) && write.level != Level::One && !Self::needs_query_phase(write)
+    /// Returns whether the write may be reissued: until it wins over all writes that were complete
+    /// when it arrived, or until no atomic operation skips it. At level `One` the client has its
+    /// reply before that could happen.
+    fn may_reissue(write: &NewWrite<P::Write>) -> bool {
+        Self::takes_timestamp(write)
+            && match write.level {
+                Level::One => false,
+                Level::Linearizable => P::OFFERS_ATOMIC && write.operation.is_none(),
+                _ => !Self::needs_query_phase(write),
+            }
     }
 
     /// Returns whether a timestamp from this node's clock decides if the write wins.
