@@ -35,8 +35,8 @@ pub use write::RecordWrite;
 /// | adding and removing a member, or writing and removing a field | the member or field stays |
 /// | two writes of a field | the later write by the coordinators' clocks |
 /// | a write and an increment of a field | the write |
-/// | an increment and a removal of a field | the last written value plus that node's increments |
-/// | writes of different kinds | the key holds both kinds |
+/// | an increment and a removal of a field | that node's latest increment alone |
+/// | writes of different kinds | a counter hides a set, and both hide a hash |
 ///
 /// [`Expiring`] states the rules for deadlines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

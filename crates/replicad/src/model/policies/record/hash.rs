@@ -1,7 +1,7 @@
 //! The hash of a record: fields that can be written and incremented.
 
 use bytes::Bytes;
-use crdt::{DotFun, DotMap, Edit};
+use crdt::{CausalContext, Dot, DotFun, DotMap, DotStore as _, Edit};
 use serde::{Deserialize, Serialize};
 
 use super::RecordError;
@@ -10,32 +10,58 @@ use crate::model::policies::MEMBER_BYTES;
 /// The fields of a hash, in ascending order.
 pub(super) type Hash = DotMap<Bytes, Field>;
 
-/// The concurrent entries of one field. A writer replaces its own entry, so it has at most one.
+/// The concurrent entries of one field.
 ///
-/// The entry with the greatest [`Base`] wins. The field's value is that base, plus the increments
-/// of all entries with the same base.
+/// The greatest [`Base`] wins. The field's value is that base, plus the increments of all entries
+/// with the same base.
+///
+/// A writer has up to three entries, in the order of their dots:
+///
+/// 1. Its *first* write or increment, which no later increment replaces.
+/// 2. The *total* of its later increments.
+/// 3. Its *latest* increment, on the base [`ZERO`]. If that base wins, the total leaves it out.
+///
+/// A total includes increments that a concurrent removal may have observed. Such a removal also
+/// takes the first entry, or the entry with the total's base. The total then counts no longer, and
+/// the latest increment remains. The entries of a field that no removal has touched add up to its
+/// value without this rule, as version 0.1.1 reads them.
 pub(super) type Field = DotFun<Entry>;
 
 /// One writer's contribution to a [`Field`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Entry {
     base: Base,
-    /// The sum of the writer's increments since the base was written.
+    /// The sum of some of the writer's increments.
     added: i128,
 }
 
-/// A written value. A field that was created by an increment has `"0"` from the time zero.
+/// A written value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Base {
     unix_ms: u64,
     value: Bytes,
 }
 
+/// The base of a field that was created by an increment.
+const ZERO: Base = Base {
+    unix_ms: 0,
+    value: Bytes::from_static(b"0"),
+};
+
+/// The position of an entry among those of its writer. See [`Field`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    First,
+    Total,
+    Latest,
+    /// A total whose first entry was removed. The latest increment is then the first entry.
+    RemovedTotal,
+}
+
 /// Returns the value of a field. A sum beyond 64 bits is clamped.
 pub(super) fn value(field: &Field) -> Bytes {
     let base = base(field);
-    let entries = field.values().filter(|entry| entry.base == base);
-    let added = entries.fold(0, |sum: i128, entry| sum.saturating_add(entry.added));
+    let added = added_to(&base, roles(field));
     match (added != 0).then(|| integer(&base.value)).flatten() {
         Some(start) => {
             let sum = added.saturating_add(start.into());
@@ -67,22 +93,29 @@ pub(super) fn set(hash: &mut Edit<'_, Hash>, name: &Bytes, value: &Bytes, unix_m
 /// Adds to a field. The caller has checked the [`sum`].
 pub(super) fn add(hash: &mut Edit<'_, Hash>, name: &Bytes, by: i64) {
     hash.update(name.clone(), |edit| {
-        let (base, mut added) = (base(edit), i128::from(by));
+        let (base, by) = (base(edit), i128::from(by));
         let (field, delta, events) = edit.parts();
         let writer = events.next_dot().replica;
-        let mut others = Vec::new();
-        for (dot, entry) in field.iter() {
-            if dot.replica != writer {
-                others.push((dot, entry.clone()));
-                continue;
-            }
-            events.supersede(dot);
-            if entry.base == base {
-                added = added.saturating_add(entry.added);
+        let has_first = field.iter().any(|(dot, _)| dot.replica == writer);
+        let replaced =
+            || roles(field).filter(|(dot, _, role)| dot.replica == writer && *role != Role::First);
+        let total = added_to(&base, replaced());
+        let gone: CausalContext = replaced().map(|(dot, ..)| dot).collect();
+        gone.dots().for_each(|dot| events.supersede(dot));
+        (*field, *delta) = (field.unknown_to(&gone), delta.unknown_to(&gone));
+        let mut add = |base, added| {
+            edit.add(Entry { base, added });
+        };
+        match (base == ZERO, has_first) {
+            (true, false) => {}
+            (true, true) => add(base, total),
+            (false, true) => add(base, total.saturating_add(by)),
+            (false, false) => {
+                add(ZERO, 0);
+                add(base, by);
             }
         }
-        (*field, *delta) = (others.into_iter().collect(), Field::default());
-        edit.add(Entry { base, added });
+        add(ZERO, by);
     });
 }
 
@@ -96,10 +129,29 @@ pub(super) fn weight(hash: &Hash) -> usize {
 }
 
 fn base(field: &Field) -> Base {
-    let winner = field.values().map(|entry| &entry.base).max();
-    winner.cloned().unwrap_or(Base {
-        unix_ms: 0,
-        value: Bytes::from_static(b"0"),
+    let written = roles(field).filter(|(.., role)| *role == Role::First);
+    let winner = written.map(|(_, entry, _)| &entry.base).max();
+    winner.cloned().unwrap_or(ZERO)
+}
+
+/// Returns the sum of the increments among `entries` that apply to `base`.
+fn added_to<'f>(base: &Base, entries: impl Iterator<Item = (Dot, &'f Entry, Role)>) -> i128 {
+    let applied =
+        entries.filter(|(_, entry, role)| entry.base == *base && *role != Role::RemovedTotal);
+    applied.fold(0, |sum, (_, entry, _)| sum.saturating_add(entry.added))
+}
+
+fn roles(field: &Field) -> impl Iterator<Item = (Dot, &Entry, Role)> {
+    field.iter().map(|(dot, entry)| {
+        let of_writer = || field.dots().filter(|other| other.replica == dot.replica);
+        let position = of_writer().take_while(|other| *other != dot).count();
+        let role = match (position, of_writer().count()) {
+            (1, 3) => Role::Total,
+            (2, 3) => Role::Latest,
+            (0, 2) => Role::RemovedTotal,
+            _ => Role::First,
+        };
+        (dot, entry, role)
     })
 }
 

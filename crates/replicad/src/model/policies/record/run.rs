@@ -1,6 +1,7 @@
 //! Executes the steps that may change a record.
 
-use crdt::Edit;
+use crdt::causal::remove_observed;
+use crdt::{CausalContext, Edit};
 use replica::policies::expiring::{Condition, Expiring};
 use replica::policies::register::{DeadlineCondition, Expiry};
 
@@ -32,8 +33,13 @@ pub(super) fn run(
         _ => {
             let mut result = Err(RecordError::ReadOnly);
             *changed |= Expiring::write(state, unix_ms, |values| {
+                let held = kinds(values);
                 let outcome = change(values, step, unix_ms);
                 let has_changed = matches!(outcome, Ok((_, true)));
+                // A hidden hash would reappear once the set is empty.
+                if has_changed && held.set && held.hash && !kinds(values).set {
+                    remove_observed(&mut values.second(), &CausalContext::default());
+                }
                 result = outcome.map(|(reply, _)| reply);
                 has_changed
             });

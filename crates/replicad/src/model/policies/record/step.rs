@@ -9,8 +9,8 @@ use crate::model::store::Kinds;
 
 /// One step on a key's record. The documentation of each variant names its [`RecordReply`].
 ///
-/// A step for one kind of value fails with [`RecordError::WrongKind`] if the record holds only
-/// other kinds. An absent or expired key counts as an empty value of every kind.
+/// A step for one kind of value fails with [`RecordError::WrongKind`] if the record shows
+/// another kind. An absent or expired key counts as an empty value of every kind.
 ///
 /// The order of the variants is part of the wire format.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -139,7 +139,7 @@ pub struct RecordSummary {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordError {
-    /// The record holds only these other kinds of value.
+    /// The record holds these kinds of value, and the first of them is another kind.
     #[error("the key holds another kind of value")]
     WrongKind(Kinds),
     /// The result of an increment does not fit in 64 bits.
@@ -197,8 +197,8 @@ impl RecordStep {
             | Self::SetContains(_)
             | Self::SetMembers
             | Self::SetLen
-            | Self::SetScan(_) => kinds.set,
-            _ => kinds.hash,
+            | Self::SetScan(_) => kinds.set && !kinds.counter,
+            _ => kinds.hash && !kinds.counter && !kinds.set,
         };
         match has_own_kind || kinds.is_empty() {
             true => Ok(()),

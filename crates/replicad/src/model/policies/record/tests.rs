@@ -281,7 +281,8 @@ fn concurrent_changes_to_a_field_merge_as_documented() {
         (hincr("f", 2), hset("f 50"), "f 50"),
         (hset("f z"), hset("f a"), "f a"),
         (hset("f z"), Step::Delete, "f z"),
-        (hincr("f", 2), Step::HashDelete(list("f")), "f 13"),
+        (hincr("f", 2), Step::HashDelete(list("f")), "f 2"),
+        (Step::Delete, hincr("f", 2), "f 2"),
     ] {
         let [mut a, mut b] = [1, 2].map(Key::new);
         a.steps(vec![hset("f 10"), hincr("f", 1)]);
@@ -292,6 +293,38 @@ fn concurrent_changes_to_a_field_merge_as_documented() {
         a.exchange(&mut b);
         a.expect([(Step::HashEntries, Items(list(merged)))]);
     }
+}
+
+#[test]
+fn increment_that_races_with_a_delete_never_restores_earlier_ones() {
+    for start in [hincr("f", 100), hset("f 100")] {
+        let [mut a, mut b] = [1, 2].map(Key::new);
+        a.steps(vec![start]);
+        for increments in [0, 0, 1, 5] {
+            a.steps(vec![hincr("f", 10); increments]);
+            a.exchange(&mut b);
+            a.steps(vec![hincr("f", 1)]);
+            b.steps(vec![Step::Delete]);
+            a.exchange(&mut b);
+            b.expect([(Step::HashEntries, Items(list("f 1")))]);
+        }
+        a.expect((2..9).map(|sum| (hincr("f", 1), Integer(sum))));
+        assert_eq!(a.cell().0.store.1.dots().count(), 3);
+    }
+}
+
+#[test]
+fn concurrent_writes_of_two_kinds_show_one_until_it_is_empty() {
+    let [mut a, mut b] = [1, 2].map(Key::new);
+    a.steps(vec![Step::SetAdd(list("m"))]);
+    b.steps(vec![hset("f 1")]);
+    a.exchange(&mut b);
+    assert!(matches!(
+        b.run(Step::HashLen),
+        Err(RecordError::WrongKind(_))
+    ));
+    b.expect([(Step::SetRemove(list("m")), Count(1))]);
+    assert_eq!(b.summary(), RecordSummary::default());
 }
 
 #[test]
