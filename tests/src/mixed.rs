@@ -9,7 +9,6 @@ mod check_tests;
 mod clients;
 mod cluster;
 mod history;
-mod known;
 mod model;
 mod script;
 mod search;
@@ -17,7 +16,7 @@ mod search;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
 use replica::Level;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
@@ -26,7 +25,6 @@ use clients::Clients;
 use cluster::Cluster;
 pub use cluster::{Outputs, Request, Subject};
 pub use history::{Failure, Response};
-pub use known::KnownFault;
 pub use model::{Command, Reply};
 
 const KEYS: [(&str, Level); 3] = [
@@ -45,8 +43,6 @@ pub struct Violation {
     pub seed: u64,
     /// The rule that the round has broken.
     pub rule: Rule,
-    /// The fault that explains the violation, if it is an expected failure.
-    pub fault: Option<KnownFault>,
     /// The requests and replies of the round and of the one before it.
     pub history: String,
 }
@@ -78,7 +74,7 @@ pub fn run<S: Subject>(seeds: Range<u64>) -> Report {
 /// Runs the seeds in `MIXED_SEEDS`, or else `seeds`, and prints the report.
 ///
 /// # Panics
-/// Panics on a violation that no [`KnownFault`] explains, or if the runs prove too little.
+/// Panics on a violation, or if the runs prove too little.
 pub fn campaign<S: Subject>(seeds: Range<u64>) -> Report {
     let seeds = std::env::var("MIXED_SEEDS").map_or(seeds, |text| {
         let range = text.split_once("..");
@@ -89,8 +85,7 @@ pub fn campaign<S: Subject>(seeds: Range<u64>) -> Report {
     });
     let report = run::<S>(seeds.clone());
     println!("seeds {seeds:?}: {report}");
-    let unexpected = report.violations.iter().filter(|it| it.fault.is_none());
-    assert_eq!(unexpected.count(), 0, "violations without a known fault");
+    assert_eq!(report.violations.len(), 0, "rounds that break a rule");
     if seeds.count() >= 20 {
         assert!(
             100 * report.failures.values().sum::<usize>() < report.requests,
@@ -99,21 +94,6 @@ pub fn campaign<S: Subject>(seeds: Range<u64>) -> Report {
         assert!(report.layouts > 0, "the layout never changes");
     }
     report
-}
-
-/// Checks that each seed still breaks its rule because of its fault.
-///
-/// # Panics
-/// Panics if a seed does not, so that a fix must also remove the expected failure.
-pub fn expect_failures<S: Subject>(expected: &[(u64, Rule, KnownFault)]) {
-    for &(seed, rule, fault) in expected {
-        let report = run::<S>(seed..seed + 1);
-        let mut found = report.violations.iter().map(|it| (it.rule, it.fault));
-        assert!(
-            found.any(|it| it == (rule, Some(fault))),
-            "seed {seed} no longer shows {fault:?}: {report}"
-        );
-    }
 }
 
 fn run_seed<S: Subject>(seed: u64, report: &mut Report) {
@@ -141,7 +121,6 @@ fn run_seed<S: Subject>(seed: u64, report: &mut Report) {
             report.violations.extend(broken.map(|rule| Violation {
                 seed,
                 rule,
-                fault: KnownFault::of(round, rule),
                 history: format!("{previous}{round}"),
             }));
             *previous = round.to_string();
@@ -154,7 +133,6 @@ fn run_seed<S: Subject>(seed: u64, report: &mut Report) {
 }
 
 impl fmt::Display for Report {
-    /// Writes every unexpected violation, and the shortest example of each expected one.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             requests,
@@ -166,28 +144,17 @@ impl fmt::Display for Report {
         for (message, count) in failures {
             writeln!(f, "{count} times: {message}")?;
         }
-        let mut groups = BTreeMap::<_, Vec<_>>::new();
-        for violation in &self.violations {
-            groups
-                .entry((violation.fault, violation.rule))
-                .or_default()
-                .push(violation);
-        }
-        for ((fault, rule), mut group) in groups {
-            let cause = fault.map_or("UNEXPECTED".into(), |fault| {
-                format!("Known fault {fault:?}")
-            });
-            let (count, first) = (group.len(), group.iter().take(20));
-            let seeds: BTreeSet<_> = first.map(|violation| violation.seed).collect();
-            writeln!(
+        for Violation {
+            seed,
+            rule,
+            history,
+        } in &self.violations
+        {
+            write!(
                 f,
-                "\n{cause}: {count} violations of {rule:?}, first in seeds {seeds:?}"
+                "\n{rule:?}: SEEDS={seed}..{} .ci/full mixed\n{history}",
+                seed + 1
             )?;
-            group.sort_by_key(|violation| violation.history.len());
-            group.truncate(if fault.is_some() { 1 } else { usize::MAX });
-            for Violation { seed, history, .. } in group {
-                write!(f, "SEEDS={seed}..{} .ci/full mixed\n{history}", seed + 1)?;
-            }
         }
         Ok(())
     }

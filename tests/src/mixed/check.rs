@@ -44,7 +44,7 @@ pub(super) fn broken_rule(round: &Round) -> Option<Rule> {
 }
 
 /// Returns the events of concurrent calls on a string.
-pub(super) fn ordered_events(round: &Round) -> Vec<Event> {
+fn ordered_events(round: &Round) -> Vec<Event> {
     let event = |(at, call): (usize, &Call)| {
         let mut event = Event::of(call)?;
         if overlaps_write(round, at) && !call.has(Command::is_conditional) {
@@ -75,7 +75,7 @@ fn merges(round: &Round) -> bool {
 
 /// Returns an event for each command of concurrent calls, whose transactions are not isolated. Such
 /// a command is optional if its call writes a type that `may_lose`.
-pub(super) fn merged_events(round: &Round, may_lose: impl Fn(Kind) -> bool) -> Vec<Event> {
+fn merged_events(round: &Round, may_lose: impl Fn(Kind) -> bool) -> Vec<Event> {
     let mut events = Vec::new();
     for (at, call) in round.calls.iter().enumerate() {
         let Some(whole) = Event::of(call) else {

@@ -1,10 +1,9 @@
-//! The checks accept right histories, and reject and attribute wrong ones.
+//! The checks accept right histories, and reject wrong ones.
 
 use replica::{Level, NodeId};
 
 use super::check::{Rule, broken_rule};
 use super::history::{Call, Failure, Pattern, Round};
-use super::known::KnownFault;
 use super::model::Command::{self, *};
 use super::model::Reply::{self, List, Null, Number};
 use super::model::{STRING_UNIT, Span, State, Value};
@@ -39,7 +38,6 @@ fn round(pattern: Pattern, before: Value, lines: &[Line<'_>], after: Value) -> R
         key: "k".into(),
         level: Level::Quorum,
         has_types: true,
-        lag_ms: 100,
         pattern,
         before: state(before),
         calls: calls.collect(),
@@ -55,22 +53,18 @@ fn race(before: Value, calls: [&[(Command, Reply)]; 2], after: Value) -> Round {
     )
 }
 
-fn verdict(round: &Round) -> Option<(Rule, Option<KnownFault>)> {
-    broken_rule(round).map(|rule| (rule, KnownFault::of(round, rule)))
-}
-
 fn hash(value: i64) -> Value {
     Value::Hash([(1, value)].into())
 }
 
 #[test]
-fn stale_sum_is_a_known_fault_only_directly_after_another_write() {
+fn increment_after_a_delete_starts_at_zero() {
     let check = |start, sum| {
         let lines: [Line<'_>; 2] = [
             ((0, 10), &[(Del, Number(1))]),
             ((start, start + 10), &[(IncrBy(1), Number(sum))]),
         ];
-        verdict(&round(
+        broken_rule(&round(
             Pattern::Sequence,
             Value::Number(100),
             &lines,
@@ -78,11 +72,8 @@ fn stale_sum_is_a_known_fault_only_directly_after_another_write() {
         ))
     };
     assert_eq!(check(11, 1), None);
-    assert_eq!(
-        check(11, 101),
-        Some((Rule::OneServer, Some(KnownFault::StaleCopy)))
-    );
-    assert_eq!(check(900, 101), Some((Rule::OneServer, None)));
+    assert_eq!(check(11, 101), Some(Rule::OneServer));
+    assert_eq!(check(900, 101), Some(Rule::OneServer));
 }
 
 #[test]
@@ -115,93 +106,81 @@ fn failed_write_may_take_effect_only_if_its_outcome_is_unknown() {
 }
 
 #[test]
-fn two_holders_without_a_plain_delete_are_unexpected() {
+fn lock_has_one_holder() {
     let mut round = race(
         Value::Absent,
         [&[(SetNx(OLD), Reply::Ok)], &[(SetNx(NEW), Reply::Ok)]],
         Value::Number(NEW),
     );
     round.pattern = Pattern::Lock;
-    assert_eq!(verdict(&round), Some((Rule::OneHolder, None)));
+    assert_eq!(broken_rule(&round), Some(Rule::OneHolder));
     round.calls[0].response = Ok(vec![Null]);
-    assert_eq!(verdict(&round), None);
+    assert_eq!(broken_rule(&round), None);
 }
 
 #[test]
 fn string_is_taken_once() {
     let check = |second| {
-        verdict(&race(
+        broken_rule(&race(
             Value::Number(OLD),
             [&[(GetDel, Number(OLD))], &[(GetDel, second)]],
             Value::Absent,
         ))
     };
     assert_eq!(check(Null), None);
-    assert_eq!(check(Number(OLD)), Some((Rule::TakenOnce, None)));
+    assert_eq!(check(Number(OLD)), Some(Rule::TakenOnce));
 }
 
 #[test]
 fn write_must_not_return_after_it_was_taken() {
     let check = |after| {
-        verdict(&race(
+        broken_rule(&race(
             Value::Absent,
             [&[(Set(NEW), Reply::Ok)], &[(GetDel, Number(NEW))]],
             after,
         ))
     };
     assert_eq!(check(Value::Absent), None);
-    assert_eq!(
-        check(Value::Number(NEW)),
-        Some((Rule::OneOrder, Some(KnownFault::WriteRepeats)))
-    );
-    assert_eq!(check(Value::Number(OLD)), Some((Rule::OneOrder, None)));
+    assert_eq!(check(Value::Number(NEW)), Some(Rule::OneOrder));
+    assert_eq!(check(Value::Number(OLD)), Some(Rule::OneOrder));
 }
 
 #[test]
 fn concurrent_deletes_may_both_count_a_key_except_at_linearizable() {
     let mut round = race(Value::Number(OLD), [&[(Del, Number(1))]; 2], Value::Absent);
-    assert_eq!(verdict(&round), None);
+    assert_eq!(broken_rule(&round), None);
     round.level = Level::Linearizable;
-    assert_eq!(
-        verdict(&round),
-        Some((Rule::OneOrder, Some(KnownFault::DeleteMiscounts)))
-    );
+    assert_eq!(broken_rule(&round), Some(Rule::OneOrder));
 }
 
 #[test]
 fn delete_removes_the_earlier_increments_of_a_field() {
     let check = |after| {
-        verdict(&race(
+        broken_rule(&race(
             hash(100),
             [&[(HIncrBy(1, 1), Number(101))], &[(Del, Number(1))]],
             after,
         ))
     };
     assert_eq!(check(hash(1)), None);
-    assert_eq!(check(hash(0)), Some((Rule::Merge, None)));
+    assert_eq!(check(hash(0)), Some(Rule::Merge));
     assert_eq!(check(Value::Absent), None);
-    assert_eq!(
-        check(hash(101)),
-        Some((Rule::Merge, Some(KnownFault::FieldReturns)))
-    );
+    assert_eq!(check(hash(101)), Some(Rule::Merge));
 }
 
 #[test]
 fn deadline_change_keeps_the_hash_that_replaces_a_string() {
     let replace = [(Del, Number(1)), (HSet(1, NEW), Number(1))];
     let check = |after| {
-        verdict(&race(
+        broken_rule(&race(
             Value::Number(OLD),
             [&replace, &[(Expire(60_000), Number(1))]],
             after,
         ))
     };
     assert_eq!(check(hash(NEW)), None);
-    assert_eq!(check(hash(OLD)), Some((Rule::Merge, None)));
-    assert_eq!(
-        check(Value::Absent),
-        Some((Rule::Merge, Some(KnownFault::ReplacementLost)))
-    );
+    assert_eq!(check(hash(OLD)), Some(Rule::Merge));
+    assert_eq!(check(Value::Absent), Some(Rule::Merge));
 }
 
 #[test]
@@ -213,16 +192,13 @@ fn key_has_one_type_after_concurrent_writes_of_two() {
     );
     assert_eq!(broken_rule(&round), None);
     round.calls[2].response = Ok(vec![Reply::WrongType, List(vec![1]), List(vec![1, NEW])]);
-    assert_eq!(
-        verdict(&round),
-        Some((Rule::OneType, Some(KnownFault::TwoTypes)))
-    );
+    assert_eq!(broken_rule(&round), Some(Rule::OneType));
 }
 
 #[test]
 fn one_of_two_concurrent_types_must_stay() {
     let check = |after| {
-        verdict(&race(
+        broken_rule(&race(
             Value::Absent,
             [&[(Set(NEW), Reply::Ok)], &[(HSet(1, OLD), Number(1))]],
             after,
@@ -230,7 +206,7 @@ fn one_of_two_concurrent_types_must_stay() {
     };
     assert_eq!(check(Value::Number(NEW)), None);
     assert_eq!(check(hash(OLD)), None);
-    assert_eq!(check(Value::Absent), Some((Rule::Merge, None)));
+    assert_eq!(check(Value::Absent), Some(Rule::Merge));
 }
 
 #[test]

@@ -40,7 +40,6 @@ impl Clients {
                 key: key.to_owned(),
                 level,
                 has_types,
-                lag_ms: 2 * cluster.delay_ms + 10,
                 pattern: Pattern::Sequence,
                 before: State::default(),
                 calls: Vec::new(),

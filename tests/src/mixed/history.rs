@@ -46,8 +46,6 @@ pub(super) struct Round {
     pub(super) level: Level,
     /// Whether the key can hold counters, sets and hashes.
     pub(super) has_types: bool,
-    /// How long after its reply a write can still be on its way to a replica.
-    pub(super) lag_ms: u64,
     pub(super) pattern: Pattern,
     pub(super) before: State,
     pub(super) calls: Vec<Call>,

@@ -141,11 +141,6 @@ impl Command {
         )
     }
 
-    /// Returns whether the command replaces or deletes the key, whatever it holds.
-    pub(super) const fn overwrites(self) -> bool {
-        matches!(self, Self::Set(_) | Self::SetPx(..) | Self::Del)
-    }
-
     pub(super) const fn deletes(self) -> bool {
         matches!(self, Self::Del | Self::GetDel | Self::DelIfEq(_))
     }

@@ -78,12 +78,7 @@ impl Scripts {
         if self.has_types {
             commands.extend([Command::Members, Command::Fields]);
         }
-        // The next round relies on the result, which `KnownFault::StaleCopy` could falsify.
-        let pause_ms = if self.has_types {
-            SETTLE_MS
-        } else {
-            self.pause_ms()
-        };
+        let pause_ms = self.pause_ms();
         [Planned { pause_ms, commands }].into()
     }
 

@@ -8,7 +8,7 @@ use replica::Floor;
 use replica::policies::register::Step;
 use std::collections::BTreeSet;
 
-use super::ask::records::RecordRead;
+use super::ask::records::{RecordRead, remove_hidden};
 use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
 use super::errors::{Writes, check_delete};
 use super::plan::{Op, OpResult, Plan};
@@ -29,7 +29,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         "Deletes keys of any type and returns how many of them existed.",
         del,
     )
-    .in_transaction(|_, keys| Ok(del_plan(keys)))
+    .if_linearizable(|_, keys| Ok(del_plan(keys)))
     .removes(Removal::AfterRead),
     command(
         "UNLINK key [key ...]",
@@ -40,7 +40,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         "Deletes keys. An alias of DEL.",
         del,
     )
-    .in_transaction(|_, keys| Ok(del_plan(keys)))
+    .if_linearizable(|_, keys| Ok(del_plan(keys)))
     .removes(Removal::AfterRead),
     command(
         "EXISTS key [key ...]",
@@ -195,6 +195,11 @@ pub(super) fn read_and_delete(
         let conflict = asker.shared.backend.conflict();
         if found.iter().any(|key| key.kinds.string) {
             check_delete(conflict)?;
+        }
+        for (key, found) in keys.iter().zip(&found) {
+            if found.kinds.string && found.kinds.has_record() {
+                remove_hidden(&asker, key, found.types.clone()).await?;
+            }
         }
         let count = found.iter().filter(|key| !key.kinds.is_empty()).count();
         let total = found.len();

@@ -105,7 +105,7 @@ impl<T> Lookahead<T> {
 fn is_removal(session: &Session, words: &[Bytes]) -> bool {
     let named = |spec: &&&Spec| words.first().is_some_and(|name| is(name, spec.name));
     let spec = REMOVALS.iter().find(named);
-    spec.is_some_and(|spec| spec.plain_start(words.len(), session.is_upgraded).is_some())
+    spec.is_some_and(|spec| spec.plain_start(words.len(), session).is_some())
 }
 
 /// Returns the index of the type that a command writes, if it [counts removals](DataType::counts_removals).

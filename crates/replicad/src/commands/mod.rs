@@ -326,7 +326,7 @@ fn check_state(session: &Session, spec: &Spec) -> Result<(), Reply> {
 
 /// Runs a command that has passed its checks.
 fn run(session: &mut Session, spec: &'static Spec, words: &[Bytes]) -> Started {
-    match spec.plain_start(words.len(), session.is_upgraded) {
+    match spec.plain_start(words.len(), session) {
         Some(start) if session.backend().owns_everything() => {
             order::start_here(session, (spec, start), words)
         }

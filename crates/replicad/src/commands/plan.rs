@@ -114,12 +114,13 @@ impl Op {
         }
     }
 
-    /// Returns whether the operation reads a counter, set or hash from a quorum before it writes.
-    fn reads_record_first(&self) -> bool {
-        match self {
-            Self::Key(step) => !step.is_read(),
-            Self::String(_) => false,
-            Self::Collection(step) => step.mode() == replica::Mode::AfterRead,
+    /// Returns whether the operation can remove a string, now or at a deadline.
+    fn may_remove_string(&self) -> bool {
+        match self.step() {
+            Some(Step::Put { expiry, .. } | Step::SetDeadline { expiry, .. }) => {
+                *expiry != Expiry::Never
+            }
+            step => matches!(step, Some(Step::Delete { .. })),
         }
     }
 

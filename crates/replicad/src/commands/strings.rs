@@ -5,9 +5,9 @@
 
 use bytes::Bytes;
 use replica::policies::register::{Expiry, Step};
-use replica::{Floor, Level, RequestError};
+use replica::{Level, RequestError};
 
-use super::ask::records::{RecordRead, remove_record};
+use super::ask::records::RecordRead;
 use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
 use super::errors::{Writes, check_put, reply_too_large, request_error, siblings, wrong_type};
 use super::plan::{Op, OpResult, Outcome, Plan};
@@ -325,7 +325,8 @@ pub(super) struct Put {
 /// What a value takes the place of.
 enum Replaced {
     Nothing,
-    Shown(Asker, Bytes),
+    /// The local replica has a record, which was read before the string was written.
+    Shown(Asker, Bytes, RecordRead),
     /// This node is not a replica of the key, so a replica reports the record.
     Elsewhere(Asker, Bytes, RecordRead),
 }
@@ -341,11 +342,14 @@ impl Put {
             let replaced = Replaced::Elsewhere(asker.clone(), key, read);
             return Self { asked, replaced };
         }
-        let asked = asker.send(request);
         let replaced = match backend.peek(Space::Types, &key) {
-            true => Replaced::Shown(asker.clone(), key),
+            true => {
+                let read = RecordRead::start(&asker.of_one_replica(), &key).without_repeat();
+                Replaced::Shown(asker.clone(), key, read)
+            }
             false => Replaced::Nothing,
         };
+        let asked = asker.send(request);
         Self { asked, replaced }
     }
 
@@ -361,8 +365,9 @@ impl Put {
         }
         match self.replaced {
             Replaced::Nothing => {}
-            Replaced::Shown(asker, key) => remove_record(&asker, &key, Floor::default()).await?,
-            Replaced::Elsewhere(asker, key, read) => read.remove(&asker, &key).await?,
+            Replaced::Shown(asker, key, read) | Replaced::Elsewhere(asker, key, read) => {
+                read.remove(&asker, &key).await?
+            }
         }
         Ok(true)
     }

@@ -2,6 +2,7 @@
 //! themselves are listed in the file of their group.
 
 use bytes::Bytes;
+use replica::Level;
 use std::sync::{Arc, LazyLock};
 
 use super::plan::Plan;
@@ -92,6 +93,8 @@ enum Planning {
     /// It has more than the minimum number of arguments.
     WithOptions,
     OnceUpgraded,
+    /// Also at level `Linearizable`, where the command must read and write in one step.
+    IfLinearizable,
 }
 
 /// One command.
@@ -201,6 +204,11 @@ impl Spec {
         self.with_plan(Planning::OnceUpgraded, plan)
     }
 
+    /// Declares the plan that the command runs in a transaction, and at level `Linearizable`.
+    pub(super) const fn if_linearizable(self, plan: Parse) -> Self {
+        self.with_plan(Planning::IfLinearizable, plan)
+    }
+
     const fn with_plan(mut self, planning: Planning, plan: Parse) -> Self {
         (self.planning, self.plan) = (planning, Some(plan));
         self
@@ -208,11 +216,14 @@ impl Spec {
 
     /// Returns the function that starts a command of this many words outside a transaction, or
     /// `None` if the command runs its plan.
-    pub(super) fn plain_start(&self, words: usize, is_upgraded: bool) -> Option<Start> {
+    pub(super) fn plain_start(&self, words: usize, session: &Session) -> Option<Start> {
         self.start.filter(|_| match self.planning {
             Planning::InTransaction => true,
             Planning::WithOptions => words as u64 == self.arity.unsigned_abs(),
-            Planning::OnceUpgraded => !is_upgraded,
+            Planning::OnceUpgraded => !session.is_upgraded,
+            Planning::IfLinearizable => {
+                !session.is_upgraded || session.level != Level::Linearizable
+            }
         })
     }
 

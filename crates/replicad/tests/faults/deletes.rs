@@ -8,17 +8,16 @@ use std::time::Instant;
 
 use crate::cluster::{Cluster, Plan, until};
 use crate::history::{Recorder, combined, linearizable_greeting};
-use crate::porcupine::{Del, Failure, SERVER_DEL, check};
+use crate::porcupine::check;
 use crate::talk::Talk;
 
-/// Nearly every race exposes a `DEL` that is not atomic, and one such race is enough.
-const RACES: u32 = 30;
+/// Nearly every race exposes a `DEL` that is not atomic.
+const RACES: u32 = 10;
 
 /// Delays the messages between nodes, so that each `DEL` starts before another reaches its node.
 const DELAY_MS: u64 = 20;
 
-/// Checks that [`SERVER_DEL`] is neither stricter nor weaker than the server.
-pub(crate) fn concurrent_dels_count_a_key_as_the_model_expects() {
+pub(crate) fn concurrent_dels_count_a_key_once() {
     let mut cluster = Cluster::begun(Plan {
         has_relays: true,
         ..Plan::default()
@@ -26,21 +25,10 @@ pub(crate) fn concurrent_dels_count_a_key_as_the_model_expects() {
     for node in cluster.nodes() {
         cluster.relay(node).set_delay(DELAY_MS);
     }
-    let violation = (0..RACES).find_map(|number| {
+    for number in 0..RACES {
         let (history, counts) = combined(race(&format!("k{number}")));
-        check(&history, &counts, SERVER_DEL).unwrap_or_else(|failure| panic!("{failure}"));
-        check(&history, &counts, Del::Atomic).err()
-    });
-    match violation {
-        Some(Failure::NotLinearizable(history)) => {
-            println!("expected failure: DEL is not atomic:\n{history}");
-        }
-        Some(undecided) => panic!("{undecided}"),
-        None => assert_eq!(
-            SERVER_DEL,
-            Del::Atomic,
-            "DEL was atomic in all {RACES} races; set SERVER_DEL to Del::Atomic"
-        ),
+        check(&history, &counts).unwrap_or_else(|failure| panic!("{failure}"));
+        assert_eq!((counts.len(), counts.values().sum::<i64>()), (3, 1));
     }
     cluster.check_health();
 }

@@ -152,7 +152,7 @@ impl Load {
                 .err()
                 .map(|e| text(&e)),
         );
-        let checked = porcupine::check(&linearizable, &del_counts, porcupine::SERVER_DEL);
+        let checked = porcupine::check(&linearizable, &del_counts);
         found.extend(checked.err().map(|e| text(&e)));
         found.extend(
             sessions::check_only(&with_times(&sessions), &PROMISED)

@@ -38,7 +38,7 @@ mod talk;
 mod world;
 
 use cluster::{Plan, STORAGE};
-use deletes::concurrent_dels_count_a_key_as_the_model_expects;
+use deletes::concurrent_dels_count_a_key_once;
 use faults::Fault;
 use load::Work;
 use races::set_nx_never_has_two_winners;
@@ -60,7 +60,7 @@ const SHORT: &[(&str, fn())] = tests![
     garbage_of_a_peer_harms_nobody,
     c7_a_node_that_comes_back_gets_what_it_missed,
     set_nx_never_has_two_winners,
-    concurrent_dels_count_a_key_as_the_model_expects,
+    concurrent_dels_count_a_key_once,
 ];
 
 /// `tests/faults` also runs these.

@@ -18,22 +18,6 @@ use std::time::Duration;
 use crate::cluster::PATIENCE;
 use crate::history::DelCounts;
 
-/// The behaviour of `DEL` that the fault tests require of the server.
-///
-/// EXPECTED FAILURE: concurrent `DEL`s at `LINEARIZABLE` can all return 1. Once the server is fixed,
-/// the test in `deletes.rs` fails until this constant is [`Del::Atomic`].
-pub(crate) const SERVER_DEL: Del = Del::CountThenDelete;
-
-/// A specification of `DEL`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Del {
-    /// `DEL` counts and deletes the key at one instant.
-    Atomic,
-    /// `DEL` counts the key at one instant and deletes it at a later one. This differs from
-    /// `Atomic` only if another write takes effect in between.
-    CountThenDelete,
-}
-
 /// A key that Porcupine did not accept, with the text of its history.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
@@ -58,17 +42,8 @@ impl fmt::Display for Failure {
 enum Step {
     Read(Option<Bytes>),
     Write(Option<Bytes>),
-    /// An atomic `DEL`, with its reply.
+    /// A `DEL`, with its reply.
     Del(i64),
-    /// The first half of a `DEL` that is not atomic.
-    Count {
-        id: usize,
-        count: i64,
-    },
-    /// The second half of a `DEL` that is not atomic.
-    DeleteCounted {
-        id: usize,
-    },
     /// The invocation of a put with an unknown outcome, whose value no read returned.
     UnknownPut,
     /// The invocation of a delete with an unknown outcome.
@@ -90,8 +65,6 @@ struct Register {
     content: Content,
     unknown_puts: usize,
     unknown_deletes: usize,
-    /// The `DEL`s that are between their two halves.
-    counted: BTreeSet<usize>,
 }
 
 impl Register {
@@ -107,14 +80,6 @@ impl Register {
             }
             Step::Del(count) => {
                 self.observe_count(*count)?;
-                self.content = Content::Absent;
-            }
-            Step::Count { id, count } => {
-                self.observe_count(*count)?;
-                self.counted.insert(*id);
-            }
-            Step::DeleteCounted { id } => {
-                self.counted.take(id)?;
                 self.content = Content::Absent;
             }
             Step::UnknownPut => self.unknown_puts += 1,
@@ -158,16 +123,11 @@ impl Model for Register {
 }
 
 /// Checks that every key is linearizable. A search that times out is a failure too.
-pub(crate) fn check(history: &History, counts: &DelCounts, del: Del) -> Result<(), Failure> {
-    check_within(history, counts, del, PATIENCE)
+pub(crate) fn check(history: &History, counts: &DelCounts) -> Result<(), Failure> {
+    check_within(history, counts, PATIENCE)
 }
 
-fn check_within(
-    history: &History,
-    counts: &DelCounts,
-    del: Del,
-    timeout: Duration,
-) -> Result<(), Failure> {
+fn check_within(history: &History, counts: &DelCounts, timeout: Duration) -> Result<(), Failure> {
     let mut keys: BTreeMap<&Bytes, Vec<Counted<'_>>> = BTreeMap::new();
     for (_, operation) in history.operations() {
         let count = counts.get(&(operation.session, operation.invoked)).copied();
@@ -177,7 +137,7 @@ fn check_within(
     }
     keys.into_values().try_for_each(|operations| {
         // The variants with diagnostics report a timeout as `Illegal`.
-        match porcupine_rs::check_operations_timeout(&steps(&operations, del), timeout) {
+        match porcupine_rs::check_operations_timeout(&steps(&operations), timeout) {
             CheckResult::Ok => Ok(()),
             CheckResult::Illegal => Err(Failure::NotLinearizable(text(operations))),
             CheckResult::Unknown => Err(Failure::Undecided(text(operations))),
@@ -189,7 +149,7 @@ fn check_within(
 type Counted<'a> = (&'a Operation, Option<i64>);
 
 /// Translates the operations on one key.
-fn steps(operations: &[Counted<'_>], del: Del) -> Vec<porcupine_rs::Operation<Register>> {
+fn steps(operations: &[Counted<'_>]) -> Vec<porcupine_rs::Operation<Register>> {
     let read = operations.iter().filter_map(|(it, _)| match &it.call {
         Call::Read { value, .. } => value.as_ref(),
         _ => None,
@@ -197,7 +157,7 @@ fn steps(operations: &[Counted<'_>], del: Del) -> Vec<porcupine_rs::Operation<Re
     let read: BTreeSet<&Bytes> = read.collect();
     let time = |ns: u64| i64::try_from(ns).expect("a time within the test");
     let mut steps = Vec::new();
-    for (id, &(operation, count)) in operations.iter().enumerate() {
+    for &(operation, count) in operations {
         let call_time = time(operation.invoked);
         let mut push = |op, return_time| {
             steps.push(porcupine_rs::Operation {
@@ -211,13 +171,9 @@ fn steps(operations: &[Counted<'_>], del: Del) -> Vec<porcupine_rs::Operation<Re
         match (&operation.call, operation.completed.map(time)) {
             (Call::Read { .. }, None) => {}
             (Call::Read { value, .. }, Some(end)) => push(Step::Read(value.clone()), end),
-            (Call::Write { value, .. }, Some(end)) => match (count, del) {
-                (None, _) => push(Step::Write(value.clone()), end),
-                (Some(count), Del::Atomic) => push(Step::Del(count), end),
-                (Some(count), Del::CountThenDelete) => {
-                    push(Step::Count { id, count }, end);
-                    push(Step::DeleteCounted { id }, end);
-                }
+            (Call::Write { value, .. }, Some(end)) => match count {
+                None => push(Step::Write(value.clone()), end),
+                Some(count) => push(Step::Del(count), end),
             },
             (Call::Write { value, .. }, None) => match value {
                 Some(put) if read.contains(put) => push(Step::Write(value.clone()), i64::MAX),

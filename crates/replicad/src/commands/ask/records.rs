@@ -2,13 +2,16 @@
 
 use bytes::Bytes;
 use replica::Floor;
+use replica::policies::register::Step;
 
 use super::steps::Executed;
 use super::{Asked, Asker};
 use crate::backend::BoxFuture;
 use crate::commands::errors::{self, although};
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
-use crate::model::store::{Operation, RecordProbe, Space, StoreAnswer};
+use crate::model::store::{
+    ConflictPolicy, Operation, RecordProbe, Space, StoreAnswer, StoreRequest,
+};
 use crate::resp::reply::Reply;
 
 /// A read of a key's record.
@@ -100,20 +103,50 @@ impl RecordRead {
     /// Deletes the record that the read finds, after a string has been written over it.
     pub(in crate::commands) async fn remove(self, asker: &Asker, key: &Bytes) -> Result<(), Reply> {
         match self.summary(asker, key).await.map_err(record_remains)? {
-            (record, seen) if record.kinds.has_record() => remove_record(asker, key, seen).await,
+            (record, seen) if record.kinds.has_record() => {
+                remove_record(asker, key, seen).await.map(drop)
+            }
             _ => Ok(()),
         }
     }
 }
 
-/// Deletes a record, including the writes in `seen`, after a string has been written over it.
+/// Deletes the writes in `seen` from a record, after a string has been written over it. Returns
+/// what the delete has observed.
 pub(in crate::commands) async fn remove_record(
     asker: &Asker,
     key: &Bytes,
     seen: Floor,
+) -> Result<Floor, Reply> {
+    remove_seen(asker, key, seen).await.map_err(record_remains)
+}
+
+/// Deletes the record that a string hides, so that it cannot reappear when the string goes. `seen`
+/// comes from a completed read of the record.
+///
+/// The string must still exist after that read. Otherwise the record may be its replacement.
+pub(in crate::commands) async fn remove_hidden(
+    asker: &Asker,
+    key: &Bytes,
+    seen: Floor,
 ) -> Result<(), Reply> {
-    let removed = asker.ask_beside(key, Operation::Drop, seen).written().await;
-    removed.map(drop).map_err(record_remains)
+    let has_string = match asker.shared.backend.conflict() {
+        ConflictPolicy::Hybrid | ConflictPolicy::Lamport if asker.is_upgraded => {
+            let found = asker.string_steps(key, vec![Step::Exists], Floor::default(), None);
+            found.await?.results.iter().any(|exists| exists.applied)
+        }
+        _ => !asker.get(key, None).values().await?.is_empty(),
+    };
+    if has_string {
+        remove_seen(asker, key, seen).await?;
+    }
+    Ok(())
+}
+
+async fn remove_seen(asker: &Asker, key: &Bytes, seen: Floor) -> Result<Floor, Reply> {
+    let request = StoreRequest::new(key.clone(), Operation::Drop).having_read(seen.context.clone());
+    let removed = asker.send(request.at(asker.record_level()).after(seen));
+    Ok(removed.written().await?.seen)
 }
 
 fn record_remains(error: Reply) -> Reply {

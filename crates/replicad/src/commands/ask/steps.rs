@@ -21,15 +21,6 @@ pub(in crate::commands) struct Executed<T> {
 
 type Pending<T> = BoxFuture<Result<Executed<T>, Reply>>;
 
-impl<T> Executed<T> {
-    /// Stores the results, adds the observed writes to `seen`, and returns whether the key changed.
-    pub(in crate::commands) fn unpack(self, results: &mut Vec<T>, seen: &mut Floor) -> bool {
-        *results = self.results;
-        seen.join(&self.seen);
-        self.took_effect
-    }
-}
-
 impl Asker {
     /// Submits steps on a key's string. An empty list needs no request.
     pub(in crate::commands) fn string_steps(

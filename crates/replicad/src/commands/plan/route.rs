@@ -1,8 +1,7 @@
 //! Assigns the operations on one key to the keyspace of strings or to that of records.
 //!
 //! Each keyspace executes a list of steps atomically. The router tracks which keyspace holds the
-//! key after each operation, and so builds at most one list for each. A string hides a record, so
-//! the two lists can be ordered such that readers see a single change.
+//! key after each operation, and so builds at most one list for each.
 
 use bytes::Bytes;
 use replica::policies::register::{self, Condition, DeadlineCondition, Expiry, Step, StepResult};
@@ -33,8 +32,8 @@ pub(super) struct Rules {
 pub(super) struct Round {
     pub(super) strings: Vec<Step>,
     pub(super) records: Vec<RecordStep>,
-    /// Whether the key starts as a string, which hides the changes to its record.
-    pub(super) starts_as_string: bool,
+    /// Whether the key starts as a counter, a set or a hash.
+    pub(super) starts_as_record: bool,
     /// Where the result of each operation comes from.
     slots: Vec<Slot>,
 }
@@ -65,9 +64,6 @@ pub(super) struct Router {
     record: (&'static DataType, Option<i64>),
     /// The deadline of the record, unless it depends on the result of a step.
     expiry: Option<Expiry>,
-    /// Whether the string hides a record. The first write of the string deletes that record, which
-    /// would otherwise reappear when the string expires or is deleted.
-    hides_record: bool,
     /// Whether the operations on an absent key go to the keyspace of strings.
     prefers_string: bool,
     /// Whether an increment creates a string if the string that it expected is gone.
@@ -133,11 +129,10 @@ impl Router {
             is_certain: true,
             record: (data_type.unwrap_or(&counters::TYPE), record.counter),
             expiry: Some(record.deadline_ms.map_or(Expiry::Never, Expiry::At)),
-            hides_record: has_string && data_type.is_some(),
             prefers_string: false,
             increment_creates: false,
             round: Round {
-                starts_as_string: has_string,
+                starts_as_record: !has_string && data_type.is_some(),
                 ..Round::default()
             },
         }
@@ -190,9 +185,6 @@ impl Router {
     fn on_string(&mut self, mut step: Step) -> Slot {
         if let Some(refusal) = self.rules.string_refusal(&step) {
             return Slot::Known(Err(refusal));
-        }
-        if !step.is_read() && std::mem::take(&mut self.hides_record) {
-            self.round.records.push(RecordStep::Delete);
         }
         match &mut step {
             Step::Put {

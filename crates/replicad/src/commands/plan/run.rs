@@ -1,18 +1,18 @@
 //! Executes the operations on one key.
 
 use bytes::Bytes;
-use replica::policies::register::{Expiry, Step, StepResult};
+use replica::policies::register::{Step, StepResult};
 use replica::{Floor, Level};
 
 use super::route::{Round, Router, Rules};
 use super::{Op, OpResult, Outcome, overwrites, plain};
 use crate::backend::BoxFuture;
 use crate::commands::ask::Asker;
-use crate::commands::ask::records::RecordRead;
+use crate::commands::ask::records::{RecordRead, remove_hidden, remove_record};
 use crate::commands::ask::steps::Executed;
 use crate::commands::errors::although;
 use crate::commands::order::{Entry, Kind};
-use crate::model::policies::{RecordResult, RecordStep, RecordSummary};
+use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
 use crate::model::store::{RecordProbe, Space};
 use crate::resp::reply::Reply;
 
@@ -21,7 +21,7 @@ const HALF_DONE: &str = "the key's string or its counter, set or hash was change
 /// How the operations on a key are executed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Path {
-    /// The local replica holds a record and no string. One request executes all operations.
+    /// At level `One`, the local replica holds no string. One request executes all operations.
     Record,
     /// The first operation overwrites the key with a string, and no other needs a record.
     Overwrite,
@@ -82,14 +82,14 @@ impl KeyRun {
     pub(super) fn path(&self) -> Path {
         let (ops, level) = (&self.ops, self.rules.level);
         let backend = &self.asker.shared.backend;
-        if level != Level::Linearizable
+        // At any other level, the local replica may have missed an acknowledged write.
+        if level == Level::One
             && ops.iter().any(Op::is_for_record)
             && ops.iter().all(Op::suits_any_record)
             && backend.owns(&self.key)
-            && (level == Level::One || !ops.iter().any(Op::reads_record_first))
         {
             // A new record could end up hidden by a string that this replica has not received.
-            let may_create = level == Level::One && self.asker.guarantees.is_none();
+            let may_create = self.asker.guarantees.is_none();
             let kinds = backend.kinds(&self.key);
             if !kinds.string && (kinds.has_record() || may_create) {
                 return Path::Record;
@@ -161,10 +161,7 @@ impl KeyRun {
     /// Writes the string, and then deletes the record that the string hides.
     fn overwrite(self) -> BoxFuture<Result<Vec<OpResult>, Reply>> {
         let mut round = Router::new(self.rules, false, &RecordSummary::default()).route(&self.ops);
-        let expires = round.strings.iter().any(|step| match step {
-            Step::Put { expiry, .. } | Step::SetDeadline { expiry, .. } => *expiry != Expiry::Never,
-            _ => matches!(step, Step::Delete { .. }),
-        });
+        let expires = self.ops.iter().any(Op::may_remove_string);
         let asked = self.ask_strings(std::mem::take(&mut round.strings), None);
         // A record that the local replica lacks would reappear once the string is gone.
         let backend = &self.asker.shared.backend;
@@ -242,6 +239,9 @@ impl KeyRun {
         let (record, seen) = survey.record.summary(&self.asker, &self.key).await?;
         self.seen_strings.join(&string.seen);
         self.seen_records.join(&seen);
+        if has_string && record.kinds.has_record() && self.ops.iter().any(Op::may_remove_string) {
+            remove_hidden(&self.asker, &self.key, seen).await?;
+        }
         let needs_key = |step: &Step| step.is_read() || matches!(step, Step::SetDeadline { .. });
         let is_absent = !has_string && record.kinds.is_empty();
         if is_absent && self.ops.iter().all(|op| op.step().is_some_and(needs_key)) {
@@ -259,35 +259,29 @@ impl KeyRun {
         Ok(round.results((ops, self.rules), strings, records))
     }
 
-    /// Executes the two lists of a round. The record changes while a string hides it, so that
-    /// readers see one change.
+    /// Executes the two lists of a round. The string changes first, so no record that is meant to
+    /// stay is ever hidden.
     async fn execute(
         &mut self,
         round: &Round,
     ) -> Result<(Vec<StepResult>, Vec<RecordResult>), Reply> {
-        let order = match round.starts_as_string {
-            true => [Space::Types, Space::Strings],
-            false => [Space::Strings, Space::Types],
-        };
-        let (mut strings, mut records, mut is_half_done) = (Vec::new(), Vec::new(), false);
-        for space in order {
-            let executed = match space {
-                Space::Strings => {
-                    let executed = self.ask_strings(round.strings.clone(), None).await;
-                    executed.map(|it| it.unpack(&mut strings, &mut self.seen_strings))
-                }
-                Space::Types => {
-                    let executed = self.ask_records(round.records.clone()).await;
-                    executed.map(|it| it.unpack(&mut records, &mut self.seen_records))
-                }
-            };
-            is_half_done |= executed.map_err(|error| match is_half_done {
-                true => although(error, HALF_DONE),
-                false => error,
-            })?;
+        let strings = self.ask_strings(round.strings.clone(), None).await?;
+        self.seen_strings.join(&strings.seen);
+        self.has_changed |= strings.took_effect;
+        if strings.took_effect && round.records == [RecordStep::Delete] && round.starts_as_record {
+            // Another client may already have replaced the new string with a new record.
+            let seen = remove_record(&self.asker, &self.key, self.seen_records.clone()).await?;
+            self.seen_records.join(&seen);
+            return Ok((strings.results, vec![Ok(RecordReply::Flag(true))]));
         }
-        self.has_changed |= is_half_done;
-        Ok((strings, records))
+        let records = self.ask_records(round.records.clone()).await;
+        let records = records.map_err(|error| match strings.took_effect {
+            true => although(error, HALF_DONE),
+            false => error,
+        })?;
+        self.seen_records.join(&records.seen);
+        self.has_changed |= records.took_effect;
+        Ok((strings.results, records.results))
     }
 
     fn ask_strings(&self, steps: Vec<Step>, probe: Option<RecordProbe>) -> Pending<StepResult> {

@@ -6,7 +6,7 @@ use replica::{ClockKind, Config, Node, NodeId, Now, RequestId, Start};
 use replica_runtime::host::{Admission, Keyspace, Machine as _, Signal};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use system_tests::mixed::{self, Failure, KnownFault, Outputs, Request, Response, Rule, Subject};
+use system_tests::mixed::{self, Failure, Outputs, Request, Response, Subject};
 
 use super::{Stepped, Traced, open};
 use crate::backend::BoxFuture;
@@ -189,20 +189,8 @@ fn number(reply: &Reply) -> i64 {
 }
 
 #[test]
-fn mixed_workload_finds_only_known_faults() {
+fn mixed_workload_breaks_no_rule() {
     mixed::campaign::<Server>(0..20);
-}
-
-#[test]
-fn recorded_seeds_still_show_their_faults() {
-    mixed::expect_failures::<Server>(&[
-        (144, Rule::OneHolder, KnownFault::WriteRepeats),
-        (395, Rule::OneServer, KnownFault::StaleCopy),
-        (183, Rule::Merge, KnownFault::FieldReturns),
-        (423, Rule::OneOrder, KnownFault::DeleteMiscounts),
-        (12, Rule::Merge, KnownFault::ReplacementLost),
-        (301, Rule::OneType, KnownFault::TwoTypes),
-    ]);
 }
 
 #[test]
