@@ -10,6 +10,7 @@ mod requests;
 mod starting;
 mod stores;
 mod tables;
+mod visits;
 
 use replica_runtime::disk::StoreSettings;
 use replica_runtime::testing::Cluster;

@@ -97,7 +97,7 @@ async fn tcp_transport_passes_the_conformance_suite() {
 
 /// A storage that outlives its node, and can be made to fail.
 #[derive(Debug, Clone, Default)]
-struct SharedStorage {
+pub(super) struct SharedStorage {
     data: Arc<Mutex<MemoryStorage>>,
     is_broken: Arc<AtomicBool>,
 }

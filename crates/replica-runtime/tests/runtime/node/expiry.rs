@@ -1,41 +1,14 @@
 //! Expiry of last-writer-wins values and of causal values.
 
-use replica::CausalWrite;
-use replica_runtime::crdt::{AddWinsSet, Counter, Edit};
 use replica_runtime::testing::Cluster;
 use replica_runtime::{Edits, Error, IdempotencyKey, Level, Ttl};
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+use crate::node::visits::Visit;
 use crate::node::{HOUR, Text, on_disk, patient, restart_all_but_node_3, text, until};
 
 /// The shortest time to live. It rounds up to one millisecond.
 const INSTANT: Duration = Duration::from_nanos(1);
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-enum Visit {
-    By(u32),
-    Forget(u32),
-}
-
-impl CausalWrite for Visit {
-    type Store = (Counter, AddWinsSet<u32>);
-
-    fn apply(&self, visits: &mut Edit<'_, Self::Store>) -> bool {
-        match self {
-            Self::By(visitor) => {
-                visits.first().add(1);
-                visits.second().add(*visitor);
-            }
-            Self::Forget(visitor) => visits.second().remove(visitor),
-        }
-        true
-    }
-
-    fn size(&self) -> usize {
-        4
-    }
-}
 
 #[tokio::test]
 async fn deadlines_survive_restarts_and_expire_with_one_node_down() -> Result<(), Error> {
@@ -117,7 +90,7 @@ async fn causal_value_survives_restarts_and_expires_with_one_node_down() -> Resu
     let (a, b) = (cluster.node(1), cluster.node(2));
     let visits = async || {
         let read = b.get("page").await.expect("a quorum");
-        read.map(|(count, visitors)| (count.value(), visitors.len()))
+        read.map(|(count, (visitors, _))| (count.value(), visitors.len()))
     };
     a.apply("page", Visit::Forget(59)).await?;
     a.apply_with_ttl("page", Visit::By(0), INSTANT).await?;
