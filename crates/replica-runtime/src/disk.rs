@@ -56,6 +56,7 @@ pub use error::StoreError;
 pub use metrics::{Histogram, StoreMetrics};
 pub use node_dir::{NodeDir, NodeDirError};
 pub use options::{StoreOptions, StoreOwner, StoreSettings, SyncPolicy};
+pub(crate) use panics::caught;
 pub use panics::is_panic_caught;
 pub use partition_store::PartitionStore;
 pub use reader::StoreReader;

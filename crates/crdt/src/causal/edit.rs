@@ -259,6 +259,12 @@ impl<'a, S: DotStore> Edit<'a, S> {
         }
     }
 
+    /// Returns a number that starts at 0, and rises whenever the change adds or removes an event in
+    /// this store or in a store that encloses it.
+    pub fn modification_count(&self) -> usize {
+        self.events.mark()
+    }
+
     /// Returns the store, the delta built so far, and the [`Events`] of this change.
     ///
     /// For each key or element that the change modifies, the delta contains only the events that

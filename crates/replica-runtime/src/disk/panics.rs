@@ -11,7 +11,7 @@ thread_local! {
 
 /// Runs `work` and returns the message of a panic as an error. After an error, the caller must not
 /// use the state that `work` touched.
-pub(super) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+pub(crate) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     let was_caught = IS_CAUGHT.replace(true);
     let result = panic::catch_unwind(AssertUnwindSafe(work));
     IS_CAUGHT.set(was_caught);

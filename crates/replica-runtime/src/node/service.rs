@@ -13,7 +13,7 @@ use super::identity::{Identity, Mismatch, Stamp};
 use super::machine::{SPACE, Single};
 use super::subscription::Subscribers;
 use crate::cluster::{ClusterId, ClusterStanding};
-use crate::disk::StoreReader;
+use crate::disk::{StoreReader, caught};
 use crate::host::wire::{self, InvalidMessage, LastFrame, WireFormat};
 use crate::host::{
     self, Actor, BeginError, Control, Home, Host, InboxLimits, Mailbox, Service, Source,
@@ -117,10 +117,11 @@ impl<P: Policy> Service for NodeService<P> {
                     stamp,
                     message,
                 };
-                host.send(
-                    to,
-                    last.encode(packet, |a, b| wire::is_same(&a.message, &b.message)),
-                );
+                let is_same = |a: &Packet<P>, b: &Packet<P>| wire::is_same(&a.message, &b.message);
+                // The application's `Serialize` and its transport run here.
+                if let Err(panic) = caught(|| host.send(to, last.encode(packet, is_same))) {
+                    tracing::error!(peer = to.0, panic, "dropped a message after a panic");
+                }
             }
         };
         let (actor, mailbox) = Actor::new(machine, disk, Box::new(router), InboxLimits::default());
@@ -136,7 +137,8 @@ impl<P: Policy> Service for NodeService<P> {
         match (frame.split_first(), self.running.get()) {
             (Some((&HELLO, _)), _) => self.handle_hello(host, from, &wire::decode_copied(&frame)?),
             (Some((&PACKET, rest)), Some((stamp, mailbox))) if rest.starts_with(stamp) => {
-                let packet: Packet<P> = wire::decode(&frame)?;
+                let decoded = caught(|| wire::decode::<Packet<P>>(&frame));
+                let packet = decoded.map_err(InvalidMessage::Malformed)??;
                 lock(&self.mismatches).remove(&from);
                 let bytes = packet.weight();
                 mailbox.deliver(from, packet.message, bytes);

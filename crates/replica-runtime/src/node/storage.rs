@@ -176,9 +176,11 @@ struct StorageDisk(Option<Box<dyn Storage>>);
 
 impl Disk for StorageDisk {
     fn commit(&mut self, batches: Batches) -> Result<(), StorageError> {
-        self.0
-            .as_mut()
-            .map_or(Ok(()), |storage| storage.commit(&merge(batches)))
+        let Some(storage) = &mut self.0 else {
+            return Ok(());
+        };
+        crate::disk::caught(|| storage.commit(&merge(batches)))
+            .map_err(|panic| StorageError::new("the commit panicked", panic))?
     }
 
     fn waits(&self) -> bool {

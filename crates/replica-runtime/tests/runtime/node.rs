@@ -6,6 +6,7 @@ mod expiry;
 mod joining;
 mod lattices;
 mod layouts;
+mod panics;
 mod requests;
 mod starting;
 mod stores;

@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 use std::hash::Hash;
 
+use super::panics::caught;
 use crate::Execution;
 
 /// A conflict resolution policy: defines the state stored under each key and the writes that
@@ -18,6 +19,10 @@ use crate::Execution;
 ///
 /// [`Lww`] is an example of a policy that orders writes by timestamp. [`MultiValue`] is an example
 /// of one that keeps concurrent writes.
+///
+/// A panic while a write or a query executes fails that request with
+/// [`RequestError::Panicked`](crate::RequestError::Panicked). Replication depends on the cell's
+/// join and on the methods that only describe a cell, so those must not panic.
 #[doc(alias = "conflict resolution")]
 pub trait Policy: Debug + Send + Sync + 'static {
     /// The CRDT state stored under one key.
@@ -49,6 +54,13 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// timestamp. Each must replace the entry of the previous one.
     const OFFERS_ATOMIC: bool = false;
 
+    /// Whether the policy never panics, and [`execute`](Self::execute) returns `false` only if it
+    /// has not modified the cell.
+    ///
+    /// For any other policy, a replica catches panics and undoes such writes. That needs a second
+    /// copy of each value of 1 KiB or more that the replica writes.
+    const IS_TRUSTED: bool = false;
+
     /// Applies `write` to a key's cell. Returns `false` if the write has no effect because the
     /// stored state wins.
     ///
@@ -59,8 +71,8 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// Applies `write` like [`apply`](Self::apply), with access to the time and the reply.
     ///
     /// The protocol applies every write through this method. The default implementation calls
-    /// `apply` and leaves the reply empty. An implementation that returns `false` must not have
-    /// changed the cell.
+    /// `apply` and leaves the reply empty. If the method returns `false`, its modifications are
+    /// discarded.
     fn execute(
         edit: &mut Edit<'_, Self::Cell>,
         write: &Self::Write,
@@ -225,6 +237,7 @@ impl Policy for Lww {
     type Cell = LwwCell<Bytes>;
     type Write = LwwWrite;
     const BY_TIME: bool = true;
+    const IS_TRUSTED: bool = true;
 
     fn apply(edit: &mut Edit<'_, Self::Cell>, write: &LwwWrite, timestamp: Timestamp) -> bool {
         edit.write(timestamp, write.value.clone())
@@ -306,6 +319,7 @@ impl Policy for MultiValue {
     type Cell = MvCell<Bytes>;
     type Write = SiblingWrite;
     const BY_TIME: bool = false;
+    const IS_TRUSTED: bool = true;
 
     fn apply(edit: &mut Edit<'_, Self::Cell>, write: &SiblingWrite, _: Timestamp) -> bool {
         match write {
@@ -364,6 +378,9 @@ impl Policy for MultiValue {
 pub struct CausalValue<W>(std::marker::PhantomData<fn() -> W>);
 
 /// An application-defined operation on a CRDT that is stored under the [`CausalValue`] policy.
+///
+/// A panic in `apply` or `size` fails the request. If one of the other methods panics, the replica
+/// uses that method's default.
 pub trait CausalWrite:
     Clone + Debug + Eq + Hash + Serialize + DeserializeOwned + Send + Sync + 'static
 {
@@ -371,6 +388,8 @@ pub trait CausalWrite:
     type Store: Cell + Clone + Eq + Hash + Debug + Serialize + DeserializeOwned + Send + Sync;
 
     /// Applies this operation to a key's CRDT. Returns `false` if the operation has no effect.
+    ///
+    /// If the method returns `false` or panics, its modifications are discarded.
     fn apply(&self, edit: &mut Edit<'_, Self::Store>) -> bool;
 
     /// Returns the size of this operation in bytes, which is checked against
@@ -395,8 +414,17 @@ pub trait CausalWrite:
     /// The default implementation counts 32 bytes for each range of dots in `value`, plus 16.
     /// Override it if the elements of your CRDT are larger than a few bytes.
     fn weight(value: &Self::Store) -> usize {
-        value.dot_ranges().count() * EVENT_BYTES + 16
+        default_weight(value)
     }
+}
+
+fn default_weight(value: &impl DotStore) -> usize {
+    value.dot_ranges().count() * EVENT_BYTES + 16
+}
+
+/// Returns the size of `value` in a message or on disk.
+pub(crate) fn encoded_size(value: &impl Serialize) -> postcard::Result<usize> {
+    postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default())
 }
 
 /// What an event takes in a message, about, if it carries little.
@@ -412,11 +440,11 @@ impl<W: CausalWrite> Policy for CausalValue<W> {
     }
 
     fn is_removal(write: &W) -> bool {
-        write.is_removal()
+        caught::<Self, _>(|| write.is_removal()).unwrap_or(false)
     }
 
     fn is_deleted(cell: &W::Store) -> bool {
-        W::is_deleted(cell)
+        caught::<Self, _>(|| W::is_deleted(cell)).unwrap_or_else(|_| !cell.is_visible())
     }
 
     fn time_of(_: &W::Store) -> Option<Timestamp> {
@@ -428,7 +456,7 @@ impl<W: CausalWrite> Policy for CausalValue<W> {
     }
 
     fn weight(cell: &W::Store) -> usize {
-        W::weight(cell)
+        caught::<Self, _>(|| W::weight(cell)).unwrap_or_else(|_| default_weight(cell))
     }
 
     fn size(write: &W) -> usize {

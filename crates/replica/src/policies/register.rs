@@ -83,6 +83,7 @@ pub struct Register;
 impl Policy for Register {
     type Cell = RegisterCell;
     type Write = RegisterWrite;
+    const IS_TRUSTED: bool = true;
     const BY_TIME: bool = true;
     const EXPIRES: bool = true;
     const OFFERS_ATOMIC: bool = true;

@@ -320,6 +320,7 @@ impl<P: Policy> Node<P> {
                 self.release_any(now);
             }
             NodeMessage::Answer { number, result } => {
+                let result = result.map_err(RequestError::into_received);
                 let next = self.forwards.note_answer(from, number, result, now);
                 self.send_forward(next, now);
                 self.release_any(now);

@@ -17,6 +17,7 @@ mod identities;
 mod levels;
 mod lies;
 mod limits;
+mod panics;
 mod places;
 mod reissuing;
 mod retries;

@@ -48,6 +48,21 @@ impl Before {
     }
 }
 
+/// Replaces a cell with its backup when dropped, unless the change is complete.
+struct Undo<'a, C> {
+    cell: &'a mut C,
+    backup: &'a mut Option<C>,
+    is_complete: bool,
+}
+
+impl<C> Drop for Undo<'_, C> {
+    fn drop(&mut self) {
+        if let Some(backup) = self.backup.take_if(|_| !self.is_complete) {
+            *self.cell = backup;
+        }
+    }
+}
+
 impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
     /// Generates a new dot, calls `change` with the cell of `key` and that dot, and returns the
     /// delta.
@@ -144,18 +159,41 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> MapReplica<K, C> {
         seen: Option<CausalContext>,
         change: impl FnOnce(&mut Edit<'_, C>) -> bool,
     ) -> Option<Written<K, C>> {
+        self.edit_with_backup(key, seen, &mut None, change)
+    }
+
+    /// Changes the cell of `key` like [`edit_in_place`](Self::edit_in_place), but can undo the change.
+    ///
+    /// `backup` must equal the cell, or be `None`. If `change` panics, or returns `false` after a
+    /// modification, the backup moves into the map and the replica is unchanged. To use one backup
+    /// for many changes, join each returned delta into it.
+    ///
+    /// # Panics
+    /// If `change` stores a dot that it did not generate.
+    pub fn edit_with_backup(
+        &mut self,
+        key: K,
+        seen: Option<CausalContext>,
+        backup: &mut Option<C>,
+        change: impl FnOnce(&mut Edit<'_, C>) -> bool,
+    ) -> Option<Written<K, C>> {
         let last = self.minted;
         let mut events = Events::new(self.id, last, seen);
         let mut delta = C::default();
-        let (is_kept, then, now) = self.map.change(&key, |cell| {
+        let (then, now) = self.map.change(&key, |cell| {
             let then = cell.tombstone();
-            let is_kept = change(&mut Edit::new(cell, &mut delta, &mut events));
-            (is_kept, then, cell.tombstone())
-        });
-        if !is_kept && events.mark() == 0 {
-            return None;
-        }
-        events.check_minted(&delta);
+            let mut undo = Undo {
+                cell,
+                backup,
+                is_complete: false,
+            };
+            let is_wanted = change(&mut Edit::new(undo.cell, &mut delta, &mut events));
+            events.check_minted(&delta);
+            let is_modified = events.mark() > 0;
+            let is_kept = is_wanted || (is_modified && undo.backup.is_none());
+            undo.is_complete = is_kept || !is_modified;
+            is_kept.then(|| (then, undo.cell.tombstone()))
+        })?;
         if events.last() == last {
             let _bare = events.mint();
         }

@@ -375,6 +375,13 @@ pub enum RequestError {
         /// The partition of the key.
         partition: PartitionId,
     },
+    /// The application's [`CausalWrite`](crate::CausalWrite) or [`Policy`](crate::Policy) panicked
+    /// while it executed the request. Nothing was changed, and the node keeps serving.
+    #[error("the application's code panicked, and the request changed nothing: {message}")]
+    Panicked {
+        /// The start of the panic's message.
+        message: String,
+    },
 }
 
 impl RequestError {
@@ -432,6 +439,7 @@ impl RequestError {
                 may_take_effect, ..
             }
             | Self::ClockExhausted { may_take_effect } => *may_take_effect = true,
+            Self::Panicked { .. } => return Self::Preempted,
             _ => {}
         }
         self

@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 
 use super::{Expiring, InvalidReply, KeyStep, Ttl};
 use crate::policies::replies;
-use crate::{CausalWrite, Command, Execution, Mode, Outcome, Policy, Verdict};
+use crate::{CausalValue, CausalWrite, Command, Execution, Mode, Outcome, Policy, Verdict};
 
 /// A policy like [`CausalValue`](crate::CausalValue) whose values can expire.
 ///
@@ -56,6 +56,8 @@ use crate::{CausalWrite, Command, Execution, Mode, Outcome, Policy, Verdict};
 pub struct ExpiringValue<W>(PhantomData<fn() -> W>);
 
 /// A list of steps that the coordinator applies to one key, in order and as one atomic write.
+///
+/// If a write modifies the value and then returns `false`, no step has an effect.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Operation<W> {
@@ -106,6 +108,14 @@ impl<W> Operation<W> {
             true => Mode::Read,
             false => Mode::AfterRead,
         }
+    }
+
+    fn reply_without_effect(&self, ttl: Ttl) -> Bytes {
+        let replies = self.steps.iter().map(|step| match step {
+            Step::Ttl => Reply::Ttl(ttl),
+            Step::Apply(_) | Step::Key(_) => Reply::Changed(false),
+        });
+        replies::encode(&replies.collect::<Vec<_>>())
     }
 }
 
@@ -162,13 +172,16 @@ impl<W: CausalWrite<Store: Clear>> Policy for ExpiringValue<W> {
         write: &Operation<W>,
         execution: &mut Execution,
     ) -> bool {
-        let (now, mut changed) = (execution.unix_ms, false);
+        let (now, mut changed, mut is_abandoned) = (execution.unix_ms, false, false);
+        let ttl = edit.ttl(now);
         let replies = write.steps.iter().map(|step| {
             let mut has_effect = false;
             match step {
                 Step::Apply(write) => {
                     changed |= Expiring::write(edit, now, |store| {
+                        let before = store.modification_count();
                         has_effect = write.apply(store);
+                        is_abandoned |= !has_effect && store.modification_count() > before;
                         has_effect
                     });
                 }
@@ -179,16 +192,14 @@ impl<W: CausalWrite<Store: Clear>> Policy for ExpiringValue<W> {
             Reply::Changed(has_effect)
         });
         execution.reply = replies::encode(&replies.collect::<Vec<_>>());
-        changed
+        if is_abandoned {
+            execution.reply = write.reply_without_effect(ttl);
+        }
+        changed && !is_abandoned
     }
 
     fn query(cell: &Self::Cell, query: &Operation<W>, unix_ms: u64) -> Bytes {
-        let ttl = cell.ttl(unix_ms);
-        let replies = query.steps.iter().map(|step| match step {
-            Step::Ttl => Reply::Ttl(ttl),
-            Step::Apply(_) | Step::Key(_) => Reply::Changed(false),
-        });
-        replies::encode(&replies.collect::<Vec<_>>())
+        query.reply_without_effect(cell.ttl(unix_ms))
     }
 
     fn deadline(cell: &Self::Cell) -> Option<u64> {
@@ -213,14 +224,14 @@ impl<W: CausalWrite<Store: Clear>> Policy for ExpiringValue<W> {
 
     fn is_removal(write: &Operation<W>) -> bool {
         write.steps.iter().all(|step| match step {
-            Step::Apply(write) => write.is_removal(),
+            Step::Apply(write) => CausalValue::is_removal(write),
             Step::Key(step) => *step == KeyStep::Delete,
             Step::Ttl => true,
         })
     }
 
     fn is_deleted(cell: &Self::Cell) -> bool {
-        !cell.store.has_value() || W::is_deleted(&cell.store)
+        !cell.store.has_value() || CausalValue::<W>::is_deleted(&cell.store)
     }
 
     fn time_of(_: &Self::Cell) -> Option<Timestamp> {
@@ -232,7 +243,7 @@ impl<W: CausalWrite<Store: Clear>> Policy for ExpiringValue<W> {
     }
 
     fn weight(cell: &Self::Cell) -> usize {
-        W::weight(&cell.store) + cell.lifetime.weight()
+        CausalValue::<W>::weight(&cell.store) + cell.lifetime.weight()
     }
 
     fn size(write: &Operation<W>) -> usize {

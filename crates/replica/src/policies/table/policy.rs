@@ -61,6 +61,7 @@ type Cell = Expiring<FieldMap>;
 impl Policy for Table {
     type Cell = Cell;
     type Write = Operation;
+    const IS_TRUSTED: bool = true;
     const BY_TIME: bool = false;
     const EXPIRES: bool = true;
 

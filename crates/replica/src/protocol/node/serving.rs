@@ -101,6 +101,7 @@ impl<P: Policy> Node<P> {
     }
 
     pub(super) fn answer_peer(&mut self, (to, asker, number): Asked, result: Answer<P>) {
+        let result = result.map_err(|error| error.into_sent(self.config.node));
         self.serving.note_served((to, asker, number), &result);
         let message = NodeMessage::Answer { number, result };
         self.outputs.push(NodeOutput::Send { to, message });

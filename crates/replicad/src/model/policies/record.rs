@@ -45,6 +45,7 @@ pub struct Records;
 impl Policy for Records {
     type Cell = RecordCell;
     type Write = RecordWrite;
+    const IS_TRUSTED: bool = true;
     const BY_TIME: bool = false;
     const EXPIRES: bool = true;
 

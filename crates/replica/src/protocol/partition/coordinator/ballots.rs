@@ -222,6 +222,10 @@ impl<P: Policy> Coordinator<P> {
             }
             true
         });
+        let written = match written {
+            Ok(written) => written,
+            Err(error) => return self.fail_round(cx, &key, &error),
+        };
         cx.fences.close(ballot);
         let (Some(round), Some((_, update))) = (&mut queue.round, written) else {
             return;

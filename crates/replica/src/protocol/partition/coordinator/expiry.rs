@@ -101,7 +101,7 @@ fn remove<P: Policy>(
         change(edit);
         true
     });
-    if let Some((dot, update)) = written {
+    if let Ok(Some((dot, update))) = written {
         broadcast(cx, dot, &update);
     }
 }

@@ -1,6 +1,7 @@
 //! The checks that reject a request before it starts.
 
 use super::{Context, Coordinator, clock_skew};
+use crate::api::panics::caught;
 use crate::{ClockKind, Command, Config, Level, Mode, Policy, Request, RequestError};
 
 impl<P: Policy> Coordinator<P> {
@@ -15,7 +16,7 @@ impl<P: Policy> Coordinator<P> {
             return Err(RequestError::KeyTooLarge { size, limit });
         }
         if let Command::Write { write, .. } | Command::Execute { write, .. } = &request.command {
-            let (size, limit) = (P::size(write), config.max_value_bytes);
+            let (size, limit) = (caught::<P, _>(|| P::size(write))?, config.max_value_bytes);
             if size > limit {
                 return Err(RequestError::ValueTooLarge { size, limit });
             }

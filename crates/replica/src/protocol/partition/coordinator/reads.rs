@@ -10,8 +10,9 @@ use std::sync::Arc;
 
 use super::pending_reads::{PendingRead, Purpose, Reader};
 use super::{Context, Coordinator, Timer, check_reachable, replicas_needed, sessions};
+use crate::api::panics::caught;
 use crate::protocol::message::{Message, StoreListing};
-use crate::{Floor, Level, Met, NodeId, OperationAnswer, Outcome, Policy};
+use crate::{Floor, Level, Met, NodeId, OperationAnswer, Outcome, Policy, RequestError};
 
 impl<P: Policy> Coordinator<P> {
     /// Starts a client's read. Replies at once if the local state suffices.
@@ -35,7 +36,7 @@ impl<P: Policy> Coordinator<P> {
         let met = Met::asked(level, &floor);
         let is_satisfied = floor.context.is_empty() || sessions::is_satisfied(cx, &key, &floor);
         if needed == 1 && !matches!(level, Level::Linearizable | Level::Sloppy) && is_satisfied {
-            return cx.reply(request, Ok(reader.outcome(cx, &key, 1, met)));
+            return cx.reply(request, reader.outcome(cx, &key, 1, met));
         }
         cx.counters.session_waits += u64::from(!is_satisfied);
         let purpose = match level {
@@ -187,7 +188,7 @@ impl<P: Policy> Coordinator<P> {
         let limit = cx.config.max_pending;
         match self.reads.complete(read, awaits_replies, limit) {
             Some(Purpose::Reply(reader)) => {
-                cx.reply(reader.request, Ok(reader.outcome(cx, &key, replicas, met)));
+                cx.reply(reader.request, reader.outcome(cx, &key, replicas, met));
             }
             Some(Purpose::Round { .. }) => self.execute_after_read(cx, &key),
             Some(Purpose::Write(write)) => self.start_write(cx, &write),
@@ -204,9 +205,9 @@ impl<W> Reader<W> {
         key: &Bytes,
         replicas: usize,
         met: Met,
-    ) -> Outcome<P::Cell> {
+    ) -> Result<Outcome<P::Cell>, RequestError> {
         let query = self.query.as_deref();
-        sessions::read_outcome(cx, key, query, (replicas, met), cx.now.unix_ms)
+        caught::<P, _>(|| sessions::read_outcome(cx, key, query, (replicas, met), cx.now.unix_ms))
     }
 }
 

@@ -12,9 +12,12 @@ use super::pending_reads::{Purpose, Reader};
 use super::{Context, Coordinator};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::membership::Membership;
-use crate::{NodeId, Outcome, Policy, RequestId};
+use crate::{NodeId, Outcome, Policy, RequestError, RequestId};
 
-type ReadResult<P> = (Reader<<P as Policy>::Write>, Outcome<<P as Policy>::Cell>);
+type ReadResult<P> = (
+    Reader<<P as Policy>::Write>,
+    Result<Outcome<<P as Policy>::Cell>, RequestError>,
+);
 
 /// A result, and the replicas that hold it.
 #[derive(Debug)]
@@ -136,7 +139,7 @@ impl<P: Policy> Coordinator<P> {
                 return self.complete_round(cx, &pending.key);
             };
             cx.counters.write_backs += 1;
-            cx.reply(back.request, Ok(outcome));
+            cx.reply(back.request, outcome);
         }
     }
 }

@@ -36,6 +36,8 @@ pub(super) struct History<C> {
     /// The weight of the value when it was last measured, and of all steps since.
     measured_bytes: usize,
     added_bytes: usize,
+    /// A copy of the value, with which a failed write is undone. Each step is joined into it.
+    pub(super) backup: Option<C>,
 }
 
 /// The effect that one write or one join had on a value.
@@ -152,6 +154,7 @@ impl<C: Cell> History<C> {
             step_bytes: 0,
             measured_bytes: weight,
             added_bytes: 0,
+            backup: None,
         }
     }
 
@@ -211,7 +214,11 @@ impl<C: Cell> History<C> {
     }
 
     /// Appends a step. `context` returns the key's causal context after the step.
-    pub(super) fn push(&mut self, step: Step<C>, context: impl FnOnce() -> CausalContext) {
+    pub(super) fn push(&mut self, step: Step<C>, context: impl Fn() -> CausalContext) {
+        if let Some(backup) = &mut self.backup {
+            let known = context().difference(&step.events);
+            backup.join(&known, &step.cell, &*step.claim);
+        }
         let version = match step.events.event_count() == step.covered.len() as u64 {
             true => self.current().after(&step.covered),
             false => Version::new(context()),

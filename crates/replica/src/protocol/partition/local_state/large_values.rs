@@ -118,6 +118,7 @@ impl<P: Policy> LocalState<P> {
         history.push(step, || self.replica.events_of_key(key));
         self.with_steps.insert(key.clone());
         if history.is_outgrown() {
+            debug_assert!(history.backup.as_ref().is_none_or(|backup| backup == cell));
             let weight = P::weight(cell);
             history.set_weight(weight);
             self.journal.note_key(key);

@@ -1,11 +1,13 @@
 //! Applying a client's write to the local map.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Cell as _, Dot, DotStore as _, Edit, Listing, Timestamp};
+use crdt::{CausalContext, Cell as _, Dot, Edit, Listing, Timestamp};
 use std::sync::Arc;
 
-use super::history::Step;
+use super::history::{History, Step};
 use super::{LocalState, Update, notify};
+use crate::api::panics::caught;
+use crate::api::policy::encoded_size;
 use crate::protocol::clock::Clock;
 use crate::{Config, Execution, Now, Policy, RequestError};
 
@@ -25,10 +27,13 @@ pub(crate) struct LocalWrite<'w, W> {
     pub(crate) needs_event: bool,
 }
 
+/// A new event and its delta.
+type Event<C> = (Dot, Update<C>);
+
 /// The result of [`LocalState::write`].
 pub(crate) struct Applied<C> {
     /// The new event and its delta. `None` if the write produced no event.
-    pub(crate) written: Option<(Dot, Update<C>)>,
+    pub(crate) written: Option<Event<C>>,
     /// The timestamp of the write.
     pub(crate) timestamp: Timestamp,
     /// The timestamp that the key holds afterwards.
@@ -67,14 +72,30 @@ impl<P: Policy> LocalState<P> {
         config: &Config,
         now: Now,
     ) -> Result<Applied<P::Cell>, RequestError> {
-        let key = request.key;
-        let given = P::timestamp_of(request.write);
+        let (key, needs_event) = (request.key, request.needs_event);
         // The horizon may have risen since the request arrived.
-        self.check_timestamp(given)?;
-        let limit = config.cell_limit();
-        if self.track(key) {
-            return self.write_in_place(request, limit, now);
+        self.check_timestamp(P::timestamp_of(request.write))?;
+        let mut applied = match self.track(key) {
+            true => self.write_in_place(request, config, now)?,
+            false => self.write_to_copy(request, config, now)?,
+        };
+        // Under last-writer-wins, the entry that won represents the write.
+        let is_represented = applied.written.is_some() || (P::BY_TIME && self.cell(key).is_some());
+        if needs_event && !is_represented {
+            applied.written = self.change(key, None, |_| true)?;
         }
+        Ok(applied)
+    }
+
+    /// Applies a write to a copy of a small value, and keeps the copy if the write takes effect.
+    fn write_to_copy(
+        &mut self,
+        request: LocalWrite<'_, P::Write>,
+        config: &Config,
+        now: Now,
+    ) -> Result<Applied<P::Cell>, RequestError> {
+        let (key, given) = (request.key, P::timestamp_of(request.write));
+        let (limit, mut is_modified) = (config.cell_limit(), false);
         let mut time = given.ok_or(RequestError::TimestampNeeded);
         let (mut held, mut took_effect, mut fits) = (None, false, Ok(()));
         let (clock, mut reply) = (&mut self.clock, Bytes::new());
@@ -88,30 +109,29 @@ impl<P: Policy> LocalState<P> {
             let Ok(time) = &time else {
                 return false;
             };
+            held = P::time_of(edit);
             let before = P::weight(edit);
             let mut execution = Execution::new(*time, now.unix_ms);
-            took_effect = P::execute(edit, request.write, &mut execution);
+            took_effect = execute::<P>(edit, request.write, &mut execution, config);
             reply = execution.reply;
+            if !took_effect {
+                return false;
+            }
             fits = check_growth::<P>(before, edit, limit);
             // A delete loses a tie, so nothing could ever delete this value.
-            if took_effect && given == Some(Timestamp(u64::MAX)) && edit.is_visible() {
+            if given == Some(Timestamp(u64::MAX)) && edit.is_visible() {
                 let may_take_effect = false;
                 fits = Err(RequestError::ClockExhausted { may_take_effect });
             }
-            if fits.is_err() {
-                return false;
-            }
-            held = P::time_of(edit);
-            // Under last-writer-wins, the entry that won represents the write.
-            let is_represented = P::BY_TIME && !edit.is_bottom();
-            took_effect || (request.needs_event && !is_represented)
+            (held, is_modified) = (P::time_of(edit), edit.modification_count() > 0);
+            fits.is_ok()
         };
-        let written = self.replica.edit(key.clone(), request.context, change);
+        let written = caught::<P, _>(|| self.replica.edit(key.clone(), request.context, change))?;
         let timestamp = time?;
         fits?;
         let written = written.map(|written| {
             self.journal.note_key(key);
-            self.note_written(key, &written.listing, took_effect);
+            self.note_written(key, &written.listing, is_modified);
             (written.dot, Update::whole(written.listing))
         });
         Ok(Applied {
@@ -124,30 +144,58 @@ impl<P: Policy> LocalState<P> {
     }
 
     /// Changes the cell of `key` without checking any limit. Produces an event if `change` returns
-    /// `true`.
+    /// `true`. Fails and changes nothing if `change` panics.
     pub(crate) fn change(
         &mut self,
         key: &Bytes,
         seen: Option<CausalContext>,
         change: impl FnOnce(&mut Edit<'_, P::Cell>) -> bool,
-    ) -> Option<(Dot, Update<P::Cell>)> {
-        let Some(history) = self.histories.get(key) else {
-            let written = self.replica.edit(key.clone(), seen, change)?;
-            self.journal.note_key(key);
-            self.note_written(key, &written.listing, true);
-            return Some((written.dot, Update::whole(written.listing)));
+    ) -> Result<Option<Event<P::Cell>>, RequestError> {
+        let mut is_modified = false;
+        let change = |edit: &mut Edit<'_, P::Cell>| {
+            let is_kept = change(edit);
+            is_modified = edit.modification_count() > 0;
+            is_kept
+        };
+        if !P::IS_TRUSTED {
+            self.back_up(key);
+        }
+        let first = Dot::new(self.id(), self.replica.own_counter() + 1);
+        let Some(history) = self.histories.get_mut(key) else {
+            let written = caught::<P, _>(|| self.replica.edit(key.clone(), seen, change))?;
+            return Ok(written.map(|written| {
+                self.journal.note_key(key);
+                self.note_written(key, &written.listing, is_modified);
+                (written.dot, Update::whole(written.listing))
+            }));
         };
         let requires = Some(Arc::new(history.requires()));
-        let first = Dot::new(self.id(), self.replica.own_counter() + 1);
-        let written = self.replica.edit_in_place(key.clone(), seen, change)?;
+        let (replica, backup) = (&mut self.replica, &mut history.backup);
+        let written =
+            caught::<P, _>(|| replica.edit_with_backup(key.clone(), seen, backup, change));
+        if P::IS_TRUSTED {
+            history.backup = None;
+        }
+        let Some(written) = written? else {
+            return Ok(None);
+        };
         if let Listing::Key(listing) = &written.listing
             && let Some(step) = Step::of_write::<P>(listing, first)
         {
             self.record_step(key, step);
         }
-        self.note_written(key, &written.listing, true);
+        self.note_written(key, &written.listing, is_modified);
         let listing = Arc::new(written.listing);
-        Some((written.dot, Update { listing, requires }))
+        Ok(Some((written.dot, Update { listing, requires })))
+    }
+
+    /// Makes sure that the next change to a large value can be undone.
+    fn back_up(&mut self, key: &Bytes) {
+        if let Some(history) = self.histories.get_mut(key)
+            && history.backup.is_none()
+        {
+            history.backup = self.replica.map().get(key).cloned();
+        }
     }
 
     /// Returns a new timestamp of this node that is above `above`.
@@ -159,34 +207,34 @@ impl<P: Policy> LocalState<P> {
     fn write_in_place(
         &mut self,
         request: LocalWrite<'_, P::Write>,
-        limit: usize,
+        config: &Config,
         now: Now,
     ) -> Result<Applied<P::Cell>, RequestError> {
         let LocalWrite { key, write, .. } = request;
         let held = self.cell(key).and_then(P::time_of).unwrap_or_default();
         let next = self.clock.tick_for_key(held, request.above, now);
         let mut execution = Execution::new(next.map_err(clock_error)?, now.unix_ms);
-        // A change in place cannot be undone, so one that may exceed the limit is tried on a copy.
+        let limit = config.cell_limit();
+        // Weighing the value takes linear time, so an upper estimate decides whether to do it.
+        let estimate = self.histories.get(key).map_or(0, History::weight);
+        let before = self
+            .cell(key)
+            .filter(|_| estimate > limit)
+            .map_or(0, P::weight);
         let growth = (P::size(write) + 1).saturating_mul(GROWTH_PER_BYTE);
-        if let Some(history) = self.histories.get(key)
-            && history.weight().saturating_add(growth) > limit
-        {
-            let mut fits = Ok(());
-            let _discarded = self
-                .replica
-                .edit(key.clone(), request.context.clone(), |edit| {
-                    let before = P::weight(edit);
-                    P::execute(edit, write, &mut execution.clone());
-                    fits = check_growth::<P>(before, edit, limit);
-                    false
-                });
-            fits?;
+        let is_near_limit = estimate.saturating_add(growth) > limit;
+        if is_near_limit {
+            self.back_up(key);
         }
-        let mut took_effect = false;
+        let (mut took_effect, mut fits) = (false, Ok(()));
         let written = self.change(key, request.context, |edit| {
-            took_effect = P::execute(edit, write, &mut execution);
-            took_effect || request.needs_event
-        });
+            took_effect = execute::<P>(edit, write, &mut execution, config);
+            if took_effect && is_near_limit {
+                fits = check_growth::<P>(before, edit, limit);
+            }
+            took_effect && fits.is_ok()
+        })?;
+        fits?;
         Ok(Applied {
             written,
             timestamp: execution.timestamp,
@@ -197,20 +245,42 @@ impl<P: Policy> LocalState<P> {
     }
 
     /// Updates everything that follows a new local event, except the stored cell.
-    fn note_written(&mut self, key: &Bytes, listing: &Listing<Bytes, P::Cell>, took_effect: bool) {
+    fn note_written(&mut self, key: &Bytes, listing: &Listing<Bytes, P::Cell>, is_modified: bool) {
         self.digest = None;
         self.pack(key);
         if P::EXPIRES {
             let cell = self.replica.map().get(key);
             self.deadlines.update::<P>(key, cell);
         }
-        if took_effect {
+        if is_modified {
             notify(&mut self.changed, key);
         }
         if let Listing::Key(listing) = listing {
             self.note_logged(listing.covered().iter().map(|dot| (*dot, key.clone())));
         }
     }
+}
+
+/// Executes a write, and returns whether it took effect.
+///
+/// # Panics
+/// If the application's types cannot encode the change. The write can still be undone here, but
+/// not when it is saved.
+fn execute<P: Policy>(
+    edit: &mut Edit<'_, P::Cell>,
+    write: &P::Write,
+    execution: &mut Execution,
+    config: &Config,
+) -> bool {
+    let took_effect = P::execute(edit, write, execution);
+    let (_, delta, _) = edit.parts();
+    if took_effect
+        && !P::IS_TRUSTED
+        && let Err(error) = encoded_size(delta)
+    {
+        assert!(!config.durable, "the value cannot be encoded: {error}");
+    }
+    took_effect
 }
 
 /// Converts a clock error into the error that the client sees.
