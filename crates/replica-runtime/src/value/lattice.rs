@@ -47,7 +47,8 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
     /// other nodes are joined. The updates of one key through one node run one at a time.
     ///
     /// `change` may only move the value up in the lattice order. Otherwise the call fails with
-    /// [`Error::NotMonotonic`].
+    /// [`Error::NotMonotonic`]. If it changes nothing, the call creates no key and notifies no
+    /// subscriber, but still waits until enough replicas hold the value.
     pub fn update<'a, R: Send + 'a>(
         &self,
         key: impl AsRef<[u8]>,

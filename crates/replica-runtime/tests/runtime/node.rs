@@ -11,6 +11,7 @@ mod requests;
 mod starting;
 mod stores;
 mod tables;
+mod unchanged;
 mod visits;
 
 use replica_runtime::disk::StoreSettings;

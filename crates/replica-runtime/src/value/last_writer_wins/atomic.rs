@@ -1,8 +1,8 @@
 //! Compare-and-set.
 
 use bytes::Bytes;
-use replica::Floor;
 use replica::policies::register::{Condition, Expiry, Register, Step};
+use replica::{Command, Floor, Level, Outcome, Request};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::LastWriterWins;
 use crate::node::{Context, key as to_key};
-use crate::value::{decode, encode_checked, ttl_ms};
+use crate::value::{decode, encode, encode_checked, ttl_ms};
 use crate::{Call, Error, Node};
 
 /// # Atomic operations
@@ -117,10 +117,14 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
             let mut expected = cell.value().cloned();
             loop {
                 let mut value = expected.as_ref().map(decode).transpose()?;
+                let before = value.as_ref().map(encode).transpose()?;
                 let result = change(&mut value);
                 let value = value.map(|value| encode_checked(&value)).transpose()?;
                 let value = value.map(|(bytes, _)| bytes);
-                let found = swap(&mut call, &key, expected.clone(), value, Expiry::Keep).await?;
+                let found = match value == before {
+                    true => latest(&mut call, &key).await?,
+                    false => swap(&mut call, &key, expected.clone(), value, Expiry::Keep).await?,
+                };
                 if found == expected {
                     return Ok(result);
                 }
@@ -159,6 +163,21 @@ async fn swap_equal<T: DeserializeOwned + PartialEq>(
             Some(found) if decode::<T>(&found)? == expected => encoded = found,
             _ => return Ok(false),
         }
+    }
+}
+
+/// Reads the value of a key at level `Linearizable`, which leaves the value on a write quorum.
+async fn latest(call: &mut Context<'_, Register>, key: &Bytes) -> Result<Option<Bytes>, Error> {
+    call.check_deadline()?;
+    let (engine, deadline) = (Arc::clone(&call.engine), call.deadline);
+    let execute = |mut request: Request<_>| async move {
+        request.level = Level::Linearizable;
+        engine.execute(&request, deadline).await
+    };
+    let get = Command::get(key.clone());
+    match call.execute_with(get, &Floor::default(), execute).await? {
+        Outcome::Read { cell, .. } => Ok(cell.value().cloned()),
+        _ => Err(Error::InvalidReply),
     }
 }
 

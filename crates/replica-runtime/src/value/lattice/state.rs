@@ -148,6 +148,13 @@ impl Read {
         let before: L = value(&self.cell)?.unwrap_or_default();
         let mut after = before.clone();
         let result = change(&mut after)?;
+        if after == before {
+            // A delete that has seen nothing changes nothing. Like any write, it completes once
+            // enough replicas have the states in its floor.
+            let mut confirm = plan(self.key, LatticeWrite::Delete, CausalContext::default());
+            confirm.floor.context = self.cell.dots().collect();
+            return Ok((confirm, result));
+        }
         if before.joined(&after) != after {
             return Err(Error::NotMonotonic);
         }

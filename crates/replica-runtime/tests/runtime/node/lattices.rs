@@ -84,6 +84,7 @@ async fn deleted_counter_starts_from_zero_and_takes_no_space() -> Result<(), Err
 async fn node_keeps_its_replica_id_across_restarts() -> Result<(), Error> {
     let directory = tempfile::tempdir().expect("a directory");
     let mut cluster = Cluster::<PnCounter>::start_with(3, on_disk(directory.path())).await;
+    increment(cluster.node(1).clone(), "n", Level::Quorum).await?;
     let before = cluster.node(1).update_as("n", |_, me| me).await?;
     cluster.restart(1).await;
     assert_eq!(cluster.node(1).update_as("n", |_, me| me).await?, before);
