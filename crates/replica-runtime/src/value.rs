@@ -9,7 +9,7 @@ mod writers;
 
 use bytes::Bytes;
 use replica::policies::expiring::{Condition, Expiry, KeyStep};
-use replica::{Command, Floor, Outcome, Policy};
+use replica::{Command, Config, Floor, MultiValue, Outcome, Policy};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
@@ -21,7 +21,7 @@ pub use siblings::{Siblings, Versions};
 pub use table::{Batch, Page, Pages, Scan, SortKey, Table};
 pub(crate) use writers::Writers;
 
-use crate::{Call, Error, Node};
+use crate::{Builder, Call, Error, Node};
 
 /// A type that a [`Node`] can replicate. See [the list of types](crate#value-types).
 ///
@@ -46,6 +46,12 @@ pub trait Value: 'static {
     /// Returns the Rust name of the application's type.
     #[doc(hidden)]
     fn name() -> &'static str;
+
+    /// Adds the settings that belong to this type to those of the application.
+    #[doc(hidden)]
+    fn preset(builder: Builder) -> Builder {
+        builder
+    }
 }
 
 /// Runs any [`Policy`] of the `replica` crate, with that crate's commands and outcomes.
@@ -71,6 +77,18 @@ impl<P: Policy> Node<Raw<P>> {
             call.execute(command, &Floor::default()).await
         })
     }
+}
+
+/// Makes `max_cell_bytes` hold unless the application has raised `max_value_bytes` above it. The
+/// protocol lets every key grow to the larger of the two.
+fn enforce_cell_limit(config: &mut Config) {
+    if config.max_value_bytes > Config::new(config.node, config.nodes).max_value_bytes {
+        return;
+    }
+    let one_value = config
+        .max_cell_bytes
+        .saturating_sub(MultiValue::SIBLING_BYTES);
+    config.max_value_bytes = config.max_value_bytes.min(one_value);
 }
 
 /// Converts a time to live to milliseconds. Rounds up, because zero deletes the value.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{Value, expire_after};
 use crate::node::key as to_key;
-use crate::{Call, Error, Node};
+use crate::{Builder, Call, Error, Node};
 
 /// Stores a causal CRDT under each key, which the operations of type `W` change. Values can expire.
 ///
@@ -58,6 +58,10 @@ impl<W: CausalWrite<Store: Clear>> Value for Edits<W> {
 
     fn name() -> &'static str {
         std::any::type_name::<W>()
+    }
+
+    fn preset(builder: Builder) -> Builder {
+        builder.configure(super::enforce_cell_limit)
     }
 }
 

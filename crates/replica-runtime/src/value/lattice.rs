@@ -176,6 +176,7 @@ async fn read_and_write<R>(
         .or_else(|| incarnation().map(|id| id.0))
         .unwrap_or_else(crate::random);
     let (Plan { command, floor }, result) = plan(Read {
+        max_value_bytes: engine.config.max_value_bytes,
         key: key.clone(),
         cell,
         seen,

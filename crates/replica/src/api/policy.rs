@@ -61,6 +61,11 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// copy of each value of 1 KiB or more that the replica writes.
     const IS_TRUSTED: bool = false;
 
+    /// Whether `max_value_bytes` limits the size of a write. A write that carries a whole merged
+    /// value can be larger, so its client checks that limit.
+    #[doc(hidden)]
+    const LIMITS_WRITE_SIZE: bool = true;
+
     /// Applies `write` to a key's cell. Returns `false` if the write has no effect because the
     /// stored state wins.
     ///
@@ -157,7 +162,7 @@ pub trait Policy: Debug + Send + Sync + 'static {
     }
 
     /// Returns whether `write` only removes data. A driver whose disk is nearly full can still accept
-    /// such writes. The default implementation returns `false`.
+    /// such writes, and `max_cell_bytes` never refuses them. The default returns `false`.
     fn is_removal(write: &Self::Write) -> bool {
         let _none = write;
         false
@@ -387,6 +392,10 @@ pub trait CausalWrite:
     /// The CRDT type stored under each key.
     type Store: Cell + Clone + Eq + Hash + Debug + Serialize + DeserializeOwned + Send + Sync;
 
+    /// See [`Policy::LIMITS_WRITE_SIZE`].
+    #[doc(hidden)]
+    const LIMITS_WRITE_SIZE: bool = true;
+
     /// Applies this operation to a key's CRDT. Returns `false` if the operation has no effect.
     ///
     /// If the method returns `false` or panics, its modifications are discarded.
@@ -411,15 +420,16 @@ pub trait CausalWrite:
     /// The protocol uses this estimate to split its replies to other nodes into chunks. If the
     /// estimate is too low, a chunk can exceed the transport's message size limit and never arrive.
     ///
-    /// The default implementation counts 32 bytes for each range of dots in `value`, plus 16.
-    /// Override it if the elements of your CRDT are larger than a few bytes.
+    /// The default implementation measures the encoding of `value`, and counts at least 32 bytes
+    /// for each range of dots, plus 16.
     fn weight(value: &Self::Store) -> usize {
         default_weight(value)
     }
 }
 
-fn default_weight(value: &impl DotStore) -> usize {
-    value.dot_ranges().count() * EVENT_BYTES + 16
+fn default_weight(value: &(impl DotStore + Serialize)) -> usize {
+    let events = value.dot_ranges().count() * EVENT_BYTES + 16;
+    events.max(encoded_size(value).unwrap_or(0))
 }
 
 /// Returns the size of `value` in a message or on disk.
@@ -434,6 +444,7 @@ impl<W: CausalWrite> Policy for CausalValue<W> {
     type Cell = W::Store;
     type Write = W;
     const BY_TIME: bool = false;
+    const LIMITS_WRITE_SIZE: bool = W::LIMITS_WRITE_SIZE;
 
     fn apply(edit: &mut Edit<'_, W::Store>, write: &W, _: Timestamp) -> bool {
         write.apply(edit)

@@ -51,6 +51,7 @@ impl Builder {
     /// Fails if the settings are invalid, the address or the storage cannot be used, the stored data
     /// has another value type or other settings, or the node cannot join.
     pub async fn start<V: Value>(mut self) -> Result<Node<V>, StartError> {
+        self = V::preset(self);
         let Prepared {
             config,
             identity,

@@ -50,6 +50,7 @@ impl World {
         };
         let epoch = self.simulation.partition(node)?.incarnation()?.0;
         Some(Read {
+            max_value_bytes: usize::MAX,
             key: KEY,
             cell,
             seen,

@@ -20,11 +20,11 @@
 
 use bytes::Bytes;
 use crdt::{CausalContext, DotFun, DotStore as _, Edit, Lattice, MvCell, ReplicaId};
-use replica::{CausalWrite, Command, Floor, MultiValue, Policy as _};
+use replica::{CausalWrite, Command, Floor, MultiValue, Policy as _, RequestError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::value::{decode, encode_checked};
+use crate::value::{decode, encode, encode_checked};
 use crate::{Error, random};
 
 /// The concurrent states of a key, and the replica IDs that are in use for it.
@@ -53,6 +53,7 @@ pub enum LatticeWrite {
 
 impl CausalWrite for LatticeWrite {
     type Store = Cell;
+    const LIMITS_WRITE_SIZE: bool = false;
 
     fn apply(&self, cell: &mut Edit<'_, Cell>) -> bool {
         match self {
@@ -95,6 +96,7 @@ pub(super) fn value<L: Lattice + DeserializeOwned>((states, _): &Cell) -> Result
 
 /// The result of the read that precedes a write.
 pub(super) struct Read {
+    pub(super) max_value_bytes: usize,
     pub(super) key: Bytes,
     pub(super) cell: Cell,
     pub(super) seen: Floor,
@@ -155,12 +157,17 @@ impl Read {
             confirm.floor.context = self.cell.dots().collect();
             return Ok((confirm, result));
         }
-        if before.joined(&after) != after {
+        if after.clone().joined(&before) != after {
             return Err(Error::NotMonotonic);
         }
         let (state, decoded) = encode_checked(&after)?;
         if decoded != after {
             return Err(Error::Encode("decoding it gives a different value".into()));
+        }
+        // Concurrent updates can merge beyond the limit, and such a value must be able to shrink.
+        let (size, limit) = (state.len(), self.max_value_bytes);
+        if size > limit && size > encode(&before)?.len() {
+            return Err(RequestError::ValueTooLarge { size, limit }.into());
         }
         Ok((
             plan(

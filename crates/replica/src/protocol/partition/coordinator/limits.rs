@@ -17,7 +17,7 @@ impl<P: Policy> Coordinator<P> {
         }
         if let Command::Write { write, .. } | Command::Execute { write, .. } = &request.command {
             let (size, limit) = (caught::<P, _>(|| P::size(write))?, config.max_value_bytes);
-            if size > limit {
+            if size > limit && P::LIMITS_WRITE_SIZE {
                 return Err(RequestError::ValueTooLarge { size, limit });
             }
         }

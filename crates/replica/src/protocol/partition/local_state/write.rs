@@ -95,7 +95,7 @@ impl<P: Policy> LocalState<P> {
         now: Now,
     ) -> Result<Applied<P::Cell>, RequestError> {
         let (key, given) = (request.key, P::timestamp_of(request.write));
-        let (limit, mut is_modified) = (config.cell_limit(), false);
+        let (limit, mut is_modified) = (limit_of::<P>(request.write, config), false);
         let mut time = given.ok_or(RequestError::TimestampNeeded);
         let (mut held, mut took_effect, mut fits) = (None, false, Ok(()));
         let (clock, mut reply) = (&mut self.clock, Bytes::new());
@@ -214,7 +214,7 @@ impl<P: Policy> LocalState<P> {
         let held = self.cell(key).and_then(P::time_of).unwrap_or_default();
         let next = self.clock.tick_for_key(held, request.above, now);
         let mut execution = Execution::new(next.map_err(clock_error)?, now.unix_ms);
-        let limit = config.cell_limit();
+        let limit = limit_of::<P>(write, config);
         // Weighing the value takes linear time, so an upper estimate decides whether to do it.
         let estimate = self.histories.get(key).map_or(0, History::weight);
         let before = self
@@ -229,7 +229,10 @@ impl<P: Policy> LocalState<P> {
         let (mut took_effect, mut fits) = (false, Ok(()));
         let written = self.change(key, request.context, |edit| {
             took_effect = execute::<P>(edit, write, &mut execution, config);
-            if took_effect && is_near_limit {
+            // The size of an application's write need not bound its effect.
+            let (_, delta, _) = edit.parts();
+            let adds_much = || !P::IS_TRUSTED && estimate.saturating_add(P::weight(delta)) > limit;
+            if took_effect && (is_near_limit || adds_much()) {
                 fits = check_growth::<P>(before, edit, limit);
             }
             took_effect && fits.is_ok()
@@ -293,6 +296,14 @@ fn clock_error(error: crdt::ClockError) -> RequestError {
             may_take_effect,
         },
         _ => RequestError::ClockExhausted { may_take_effect },
+    }
+}
+
+/// Returns the weight to which `write` may grow a cell. A removal may always add its tombstones.
+fn limit_of<P: Policy>(write: &P::Write, config: &Config) -> usize {
+    match P::is_removal(write) {
+        true => usize::MAX,
+        false => config.cell_limit(),
     }
 }
 
