@@ -7,6 +7,7 @@ mod error;
 mod identity;
 mod layouts;
 mod machine;
+mod outdated;
 mod place;
 mod service;
 mod status;
@@ -72,6 +73,7 @@ impl<V: Value> Node<V> {
     ///
     /// # Errors
     /// Fails if the node has stopped or failed, or cannot join its peers because of a [`Mismatch`].
+    /// Also fails if the node has to recover, but is [outdated](Error::Outdated).
     pub async fn ready(&self) -> Result<(), Error> {
         self.engine.ready().await
     }

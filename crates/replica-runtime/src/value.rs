@@ -1,6 +1,7 @@
 //! The types that a node can replicate, and their encoding.
 
 mod edits;
+mod fields;
 mod last_writer_wins;
 mod lattice;
 mod siblings;
@@ -27,8 +28,8 @@ use crate::{Builder, Call, Error, Node};
 ///
 /// Except under [`Edits`] and [`Raw`], values are stored as CBOR, which includes the names of
 /// fields. A newer version of a type can therefore add fields with `#[serde(default)]`. Upgrade all
-/// nodes before you write such fields, because an older node drops the fields that it does not know
-/// when it updates a value.
+/// nodes before you write such fields, because a node refuses to update a value with a field that
+/// it does not know. For the same reason, keep a field while stored values have it.
 #[diagnostic::on_unimplemented(
     message = "a node cannot replicate `{Self}`",
     note = "implement `Lattice`, `Serialize` and `Deserialize` for it, or use `LastWriterWins<{Self}>` or `Siblings<{Self}>`",

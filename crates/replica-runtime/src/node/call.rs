@@ -115,11 +115,17 @@ impl<'a, T: 'a> Call<'a, T> {
         };
         let engine = Arc::clone(engine);
         let run: Run<'a, T> = Box::new(|options, deadline| {
-            Box::pin(run(Context {
+            let service = Arc::clone(&engine.service);
+            let result = run(Context {
                 engine,
                 deadline,
                 options,
-            }))
+            });
+            Box::pin(async move {
+                result
+                    .await
+                    .map_err(|error| service.outdated.explain(error))
+            })
         });
         Self {
             options,

@@ -79,6 +79,10 @@ impl<P: Policy> Engine<P> {
                 Ok(NodeState::Failed) => {
                     return Err(Error::Failed("its storage has failed".into()));
                 }
+                Ok(NodeState::Recovering) => match self.service.outdated.message_error(false) {
+                    Some(error) => return Err(error),
+                    None => time::sleep(FIRST_PAUSE).await,
+                },
                 Err(error) if !error.is_transient() => return Err(error),
                 _ => time::sleep(FIRST_PAUSE).await,
             }

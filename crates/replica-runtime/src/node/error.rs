@@ -46,8 +46,12 @@ pub enum Error {
     /// The value cannot be serialised.
     #[error("the value cannot be encoded: {0}")]
     Encode(String),
-    /// The stored value cannot be deserialised as the node's value type.
-    #[error("the stored value does not fit the value type: {0}; change the type or delete the key")]
+    /// The stored value cannot be deserialised as the node's value type, or has a field that the
+    /// write would drop.
+    #[error(
+        "the stored value does not fit the value type: {0}; upgrade this node to a version \
+         whose type fits"
+    )]
     Decode(String),
     /// The closure of an update made the value smaller in the lattice order. A join with another
     /// replica would undo that change.
@@ -63,6 +67,18 @@ pub enum Error {
     /// The session token is over its size limit, because its writes have not reached all replicas.
     #[error(transparent)]
     Session(#[from] TokenTooLarge),
+    /// The request did not complete, and this node cannot decode some messages of a peer.
+    #[error(
+        "this node cannot decode a message from {peer}, which probably has a newer value type; \
+         upgrade this node{}",
+        if *.may_take_effect { "; the write may still take effect" } else { "" }
+    )]
+    Outdated {
+        /// The first peer that sent such a message.
+        peer: NodeId,
+        /// Whether the request was a write that a replica may have stored.
+        may_take_effect: bool,
+    },
 }
 
 impl Error {
@@ -70,6 +86,9 @@ impl Error {
     pub const fn may_take_effect(&self) -> bool {
         match self {
             Self::Request(error) => error.may_take_effect(),
+            Self::Outdated {
+                may_take_effect, ..
+            } => *may_take_effect,
             _ => matches!(self, Self::InvalidReply),
         }
     }

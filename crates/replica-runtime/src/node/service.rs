@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use super::identity::{Identity, Mismatch, Stamp};
 use super::machine::{SPACE, Single};
+use super::outdated::Outdated;
 use super::subscription::Subscribers;
 use crate::cluster::{ClusterId, ClusterStanding};
 use crate::disk::{StoreReader, caught};
@@ -46,6 +47,7 @@ struct Packet<P: Policy> {
 pub(crate) struct NodeService<P: Policy> {
     config: Config,
     identity: Identity,
+    pub(super) outdated: Outdated,
     running: OnceLock<(Stamp, Mailbox<Single<P>>)>,
     /// The peers whose latest frame did not fit this node.
     mismatches: Mutex<BTreeMap<NodeId, Mismatch>>,
@@ -58,6 +60,7 @@ impl<P: Policy> NodeService<P> {
             subscribers: Arc::new(Subscribers::new(config.node)),
             config,
             identity,
+            outdated: Outdated::default(),
             running: OnceLock::new(),
             mismatches: Mutex::default(),
         }
@@ -138,7 +141,8 @@ impl<P: Policy> Service for NodeService<P> {
             (Some((&HELLO, _)), _) => self.handle_hello(host, from, &wire::decode_copied(&frame)?),
             (Some((&PACKET, rest)), Some((stamp, mailbox))) if rest.starts_with(stamp) => {
                 let decoded = caught(|| wire::decode::<Packet<P>>(&frame));
-                let packet = decoded.map_err(InvalidMessage::Malformed)??;
+                let decoded = decoded.map_err(InvalidMessage::Malformed)?;
+                let packet = decoded.inspect_err(|_| self.outdated.note_message(from))?;
                 lock(&self.mismatches).remove(&from);
                 let bytes = packet.weight();
                 mailbox.deliver(from, packet.message, bytes);

@@ -17,6 +17,8 @@ pub struct Status {
     pub state: NodeState,
     /// The node's cluster, once it has joined one.
     pub cluster: Option<ClusterId>,
+    /// Why this node needs an upgrade, once it has met data that does not fit its value type.
+    pub outdated: Option<String>,
     /// The number of keys that hold a value on this node. Expired keys do not count.
     pub keys: usize,
     /// The number of deleted keys that are still stored as tombstones.
@@ -78,6 +80,7 @@ impl Status {
                 .get()
                 .map_or_else(|| host.state(), |_| NodeState::Failed),
             cluster: host.cluster(),
+            outdated: service.outdated.reason(),
             keys: key_count(engine),
             tombstones: partitions
                 .iter()

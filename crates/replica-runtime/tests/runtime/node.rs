@@ -13,6 +13,7 @@ mod starting;
 mod stores;
 mod tables;
 mod unchanged;
+mod versions;
 mod visits;
 
 use replica_runtime::disk::StoreSettings;

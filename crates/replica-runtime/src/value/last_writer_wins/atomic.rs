@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use super::LastWriterWins;
 use crate::node::{Context, key as to_key};
+use crate::value::fields::check_kept;
 use crate::value::{decode, encode, encode_checked, ttl_ms};
 use crate::{Call, Error, Node};
 
@@ -117,6 +118,9 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
             let mut expected = cell.value().cloned();
             loop {
                 let mut value = expected.as_ref().map(decode).transpose()?;
+                if let (Some(stored), Some(value)) = (&expected, &value) {
+                    check_kept(stored, value)?;
+                }
                 let before = value.as_ref().map(encode).transpose()?;
                 let result = change(&mut value);
                 let value = value.map(|value| encode_checked(&value)).transpose()?;
@@ -142,7 +146,7 @@ fn expiry(ttl: Option<Duration>, default: Expiry) -> Expiry {
 ///
 /// Replicas compare bytes, but equal values can have different encodings: a `HashMap` has no fixed
 /// order, and a type can gain a field.
-async fn swap_equal<T: DeserializeOwned + PartialEq>(
+async fn swap_equal<T: Serialize + DeserializeOwned + PartialEq>(
     mut call: Context<'_, Register>,
     key: Bytes,
     (mut encoded, expected): (Bytes, T),
@@ -160,7 +164,10 @@ async fn swap_equal<T: DeserializeOwned + PartialEq>(
         .await?
         {
             Some(found) if found == encoded => return Ok(true),
-            Some(found) if decode::<T>(&found)? == expected => encoded = found,
+            Some(found) if decode::<T>(&found)? == expected => {
+                check_kept(&found, &decode::<T>(&found)?)?;
+                encoded = found;
+            }
             _ => return Ok(false),
         }
     }

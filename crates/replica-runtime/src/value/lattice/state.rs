@@ -19,11 +19,12 @@
 //! - A delete that has seen a change under an ID has also seen that ID's writer, and removes it.
 
 use bytes::Bytes;
-use crdt::{CausalContext, DotFun, DotStore as _, Edit, Lattice, MvCell, ReplicaId};
+use crdt::{CausalContext, Cell as _, DotFun, DotStore as _, Edit, Lattice, MvCell, ReplicaId};
 use replica::{CausalWrite, Command, Floor, MultiValue, Policy as _, RequestError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::value::fields::check_kept;
 use crate::value::{decode, encode, encode_checked};
 use crate::{Error, random};
 
@@ -156,6 +157,12 @@ impl Read {
             let mut confirm = plan(self.key, LatticeWrite::Delete, CausalContext::default());
             confirm.floor.context = self.cell.dots().collect();
             return Ok((confirm, result));
+        }
+        for state in self.cell.0.values() {
+            match self.cell.0.sibling_count() {
+                1 => check_kept(state, &before)?,
+                _ => check_kept(state, &decode::<L>(state)?)?,
+            }
         }
         if after.clone().joined(&before) != after {
             return Err(Error::NotMonotonic);

@@ -1,0 +1,102 @@
+//! Nodes with an older version of the value type.
+
+use replica_runtime::crdt::{Lattice, Max};
+use replica_runtime::testing::Cluster;
+use replica_runtime::{Edits, Error, LastWriterWins, Level, Node, Value};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+use crate::node::visits::{UNREADABLE, Visit};
+use crate::node::{TestResult, patient, until};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Serialize, Deserialize)]
+struct Score<X> {
+    best: Max<u32>,
+    #[serde(flatten)]
+    more: X,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Old {}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct New {
+    stars: Option<u32>,
+}
+
+impl<X: Clone + Default + Ord + std::fmt::Debug> Lattice for Score<X> {
+    fn join(&mut self, other: &Self) -> bool {
+        let has_more = other.more > self.more;
+        self.more = self.more.clone().max(other.more.clone());
+        self.best.join(&other.best) | has_more
+    }
+}
+
+/// Starts nodes 1 and 2 with the type `N`, and node 3 with the type `O`.
+async fn mixed<N: Value, O: Value>() -> (Cluster<N>, Node<O>) {
+    let named = |id, builder| patient(id, builder).value_name("score");
+    let mut cluster = Cluster::start_with(3, named).await;
+    cluster.stop(3).await;
+    let old = cluster.builder(3).start().await.expect("it starts");
+    (cluster, old)
+}
+
+fn assert_asks_for_upgrade<V: Value, T: std::fmt::Debug>(node: &Node<V>, result: Result<T, Error>) {
+    let error = result.expect_err("the node is too old").to_string();
+    for text in [error, format!("{:?}", node.status())] {
+        assert!(
+            text.contains("upgrade this node") && !text.contains("delete"),
+            "{text}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn older_node_refuses_to_drop_a_field_of_a_lattice() -> TestResult {
+    let (cluster, old) = mixed::<Score<New>, Score<Old>>().await;
+    let new = cluster.node(1);
+    new.update("k", |score| score.best = Max::of(1)).await?;
+    old.update("k", |score| score.best = Max::of(2)).await?;
+    new.update("k", |score| score.more.stars = Some(5)).await?;
+    assert_asks_for_upgrade(&old, old.update("k", |score| score.best = Max::of(3)).await);
+    assert_eq!(old.get("k").await?.map(|it| it.best), Some(Max::of(2)));
+    assert_eq!(new.get("k").await?.and_then(|it| it.more.stars), Some(5));
+    Ok(())
+}
+
+#[tokio::test]
+async fn older_node_refuses_to_drop_a_field_in_an_atomic_operation() -> TestResult {
+    let (cluster, old) = mixed::<LastWriterWins<Score<New>>, LastWriterWins<Score<Old>>>().await;
+    let (mut starred, mut raised) = (Score::<New>::default(), Score::default());
+    (starred.more.stars, raised.best) = (Some(5), Max::of(1));
+    cluster.node(1).put("k", &starred).await?;
+    let update = old.update("k", |score| *score = Some(raised.clone()));
+    assert_asks_for_upgrade(&old, update.await);
+    let swap = old.compare_and_set("k", &Score::default(), &raised, None);
+    assert_asks_for_upgrade(&old, swap.await);
+    assert_eq!(cluster.node(1).get("k").await?, Some(starred));
+    Ok(())
+}
+
+#[tokio::test]
+async fn node_that_cannot_decode_a_value_asks_for_an_upgrade() -> TestResult {
+    let (cluster, old) = mixed::<Max<String>, Max<u32>>().await;
+    let update = cluster.node(1).update("k", |it| *it = Max::of("a".into()));
+    update.await?;
+    assert_asks_for_upgrade(&old, old.get("k").await);
+    Ok(())
+}
+
+#[tokio::test]
+async fn node_that_cannot_decode_its_peers_edits_asks_for_an_upgrade() -> TestResult {
+    let mut cluster = Cluster::<Edits<Visit>>::start_with(2, patient).await;
+    let write = cluster.node(1).apply("k", Visit::By(UNREADABLE));
+    write.level(Level::One).await?;
+    let old = cluster.node(2);
+    until(async || format!("{:?}", old.status()).contains("upgrade this node")).await;
+    assert_asks_for_upgrade(old, old.get("k").timeout(Duration::from_secs(1)).await);
+
+    cluster.restart(2).await;
+    assert_asks_for_upgrade(cluster.node(2), cluster.node(2).ready().await);
+    Ok(())
+}
