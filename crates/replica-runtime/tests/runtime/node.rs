@@ -8,6 +8,7 @@ mod lattices;
 mod layouts;
 mod panics;
 mod requests;
+mod rows;
 mod sizes;
 mod starting;
 mod stores;

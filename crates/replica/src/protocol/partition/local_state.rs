@@ -9,8 +9,8 @@ mod write;
 
 use bytes::Bytes;
 use crdt::{
-    CausalContext, Change, Closed, Dot, DotStore as _, Horizon, Interval, Knowledge, Listing,
-    MapReplica, ReplicaId, Timestamp,
+    CausalContext, Change, Closed, Dot, DotRange, DotStore as _, Horizon, Interval, Knowledge,
+    Listing, MapReplica, ReplicaId, Timestamp,
 };
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
@@ -320,6 +320,23 @@ impl<P: Policy> LocalState<P> {
         self.journal.note_restored(key, rows);
     }
 
+    /// Adds a stored range of events to the restored log, unless it has more than `limit` events.
+    ///
+    /// Version 0.1.1 ignores such rows, so a row is stale if that version has reset the partition.
+    pub(super) fn restore_log_range(&mut self, range: DotRange, key: &Bytes, limit: usize) {
+        let dots = (range.first..=range.last).map(|counter| Dot::new(range.replica, counter));
+        let is_logged = (1..range.last).contains(&range.first)
+            && range.last - range.first < limit as u64
+            && self.knowledge().base().contains_range(range)
+            && dots
+                .clone()
+                .all(|dot| self.replica.log().key(dot).is_none());
+        if is_logged {
+            dots.for_each(|dot| self.replica.log_mut().note(dot, key.clone()));
+        }
+        self.journal.note_stored_range(range, is_logged);
+    }
+
     pub(super) fn unsaved_keys(&self) -> usize {
         self.journal.key_count()
     }
@@ -342,8 +359,18 @@ impl<P: Policy> LocalState<P> {
     }
 
     fn note_logged(&mut self, events: impl IntoIterator<Item = (Dot, Bytes)>) {
-        for (dot, key) in events {
-            self.journal.note_event(dot, key);
+        let mut events = events.into_iter().peekable();
+        while let Some((dot, key)) = events.next() {
+            let mut range = DotRange::from(dot);
+            while self.is_upgraded
+                && let Some(next) = range.last.checked_add(1)
+                && events
+                    .next_if(|it| it.0 == Dot::new(dot.replica, next) && it.1 == key)
+                    .is_some()
+            {
+                range.last = next;
+            }
+            self.journal.note_events(range, key);
         }
     }
 

@@ -3,7 +3,9 @@
 mod deltas;
 
 use bytes::Bytes;
-use crdt::{Closed, Dot, Knowledge, MapReplica, OwnerView, Promises, ReplicaId, Timestamp};
+use crdt::{
+    Closed, Dot, DotRange, Knowledge, MapReplica, OwnerView, Promises, ReplicaId, Timestamp,
+};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -27,6 +29,10 @@ const SEAT: &[u8] = b"seat";
 
 /// The prefix of the keys of remembered operations in [`Table::Meta`]. The operation ID follows.
 const OPERATION: &[u8] = b"operation ";
+
+/// The prefix of the keys in [`Table::Meta`] of the event log's ranges. The first dot follows, and
+/// the row has the last counter and the key. Version 0.1.1 would reject them in [`Table::Log`].
+const EVENTS: &[u8] = b"events ";
 
 /// The encoded size of most cells, without their values.
 const CELL_BYTES: usize = 32;
@@ -98,6 +104,10 @@ impl<P: Policy> Partition<P> {
         }
         for (dot, key) in unsaved.events {
             changes.push((Table::Log, dot_to_bytes(dot), key.map(|key| key.to_vec())));
+        }
+        for (first, row) in unsaved.ranges {
+            let name = [EVENTS, &dot_to_bytes(first)].concat();
+            changes.push((Table::Meta, name, row.map(|row| encode(&row, 0))));
         }
         for id in operations {
             let stored = self.coordinator.operations().stored(id);
@@ -189,7 +199,7 @@ impl<P: Policy> Partition<P> {
         storage: &dyn Storage,
         identity: Identity,
     ) -> Result<bool, StorageError> {
-        let (mut stored, mut seat) = (None, None);
+        let (mut stored, mut seat, mut ranges) = (None, None, Vec::new());
         let (mut operations, mut deltas) = (Vec::new(), StoredDeltas::<P::Cell>::default());
         storage.scan(Table::Meta, &mut |name, bytes| {
             if name == STATE {
@@ -200,6 +210,10 @@ impl<P: Policy> Partition<P> {
                 operations.push((id, decode("operation", bytes)?));
             } else if let Some(number) = deltas::number_of(name) {
                 deltas.push(number, decode("delta", bytes)?);
+            } else if let Some(first) = name.strip_prefix(EVENTS) {
+                let (last, key) = decode("events", bytes)?;
+                let first = dot_from_bytes(first)?.into();
+                ranges.push((DotRange { last, ..first }, key));
             }
             Ok(())
         })?;
@@ -227,6 +241,10 @@ impl<P: Policy> Partition<P> {
         cx.local.restore(restored, &stored.closed, time, hash_seed);
         for (key, numbers) in rows {
             cx.local.note_restored_deltas(&key, numbers);
+        }
+        for (range, key) in ranges {
+            cx.local
+                .restore_log_range(range, &key, cx.config.max_log_events);
         }
         if stored.format == FORMAT_UPGRADED {
             cx.local.upgrade();

@@ -1,7 +1,9 @@
 //! Large values: deltas between replicas and on disk, and the fallback to the whole value.
 
 use crdt::{AddWinsSet, Edit};
-use replica::{CausalValue, CausalWrite, Command, Level, Policy, Request, RequestError};
+use replica::{
+    CausalValue, CausalWrite, Command, Level, Policy, Request, RequestError, Storage as _, Table,
+};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
@@ -194,4 +196,28 @@ fn whole_values_are_sent_until_all_nodes_are_upgraded() {
     add(&mut bench, A, 500);
     bench.get_at(A, "k", Level::Quorum);
     assert!(!bench.bag.iter().any(|f| f.envelope.message.needs_upgrade()));
+}
+
+#[test]
+fn range_of_events_is_restored_from_one_row_and_removed_with_it() {
+    let log_rows = |bench: &Sets| {
+        let mut rows = 0;
+        for table in [Table::Log, Table::Meta] {
+            let scanned = bench.disk(B).scan(table, &mut |key, _| {
+                rows += usize::from(table == Table::Log || key.starts_with(b"events "));
+                Ok(())
+            });
+            scanned.expect("it is in memory");
+        }
+        (rows, bench.node(B).replica().log().len())
+    };
+    let mut bench: Sets = Bench::durable(3, |_| ());
+    write(&mut bench, A, Change::Add(0..2_000));
+    bench.run(|f| f.among(&[A, B]));
+    bench.lose_all();
+    bench.restart_with(B, bench.disk(B));
+    assert_eq!(log_rows(&bench), (1, 2_000));
+    bench.settle();
+    bench.talk(&[A, B, C]);
+    assert_eq!(log_rows(&bench), (0, 0));
 }

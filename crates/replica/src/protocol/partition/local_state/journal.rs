@@ -1,7 +1,7 @@
 //! The record of the changes to the local state that are not durable yet.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot};
+use crdt::{CausalContext, Dot, DotRange};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +13,9 @@ pub(crate) struct Unsaved {
     pub(crate) deltas: BTreeMap<u64, Option<Vec<u8>>>,
     /// Events that were added to the log, with their keys, or trimmed from it (`None`).
     pub(crate) events: BTreeMap<Dot, Option<Bytes>>,
+    /// Ranges of one key's events by first dot: the last counter and the key, or `None` to remove
+    /// the row.
+    pub(crate) ranges: BTreeMap<Dot, Option<(u64, Bytes)>>,
     /// Whether the replica ID, the causal context, the clock or the closed writers must be saved.
     pub(crate) metadata: bool,
 }
@@ -24,6 +27,16 @@ pub(super) struct Journal {
     /// The numbers of each key's stored deltas. They apply on top of the key's stored cell.
     rows: BTreeMap<Bytes, Vec<u64>>,
     next_row: u64,
+    /// The stored ranges of the event log by first dot.
+    ranges: BTreeMap<Dot, StoredRange>,
+}
+
+/// A row for consecutive events. It stays until all of them are trimmed, so a restart can bring
+/// trimmed events back into the log. That is harmless, because an event never changes its key.
+#[derive(Debug)]
+struct StoredRange {
+    last: u64,
+    untrimmed: u64,
 }
 
 impl Journal {
@@ -32,6 +45,7 @@ impl Journal {
             unsaved: is_durable.then(Unsaved::default),
             rows: BTreeMap::new(),
             next_row: 0,
+            ranges: BTreeMap::new(),
         }
     }
 
@@ -74,17 +88,51 @@ impl Journal {
         self.note_key(key);
     }
 
-    /// Records a new event. The causal context, which is part of the metadata, contains it too.
-    pub(super) fn note_event(&mut self, dot: Dot, key: Bytes) {
-        if let Some(unsaved) = &mut self.unsaved {
-            unsaved.events.insert(dot, Some(key));
-            unsaved.metadata = true;
+    /// Records new events. The causal context, which is part of the metadata, contains them too.
+    pub(super) fn note_events(&mut self, range: DotRange, key: Bytes) {
+        let Some(unsaved) = &mut self.unsaved else {
+            return;
+        };
+        unsaved.metadata = true;
+        let first = Dot::new(range.replica, range.first);
+        if range.first == range.last {
+            unsaved.events.insert(first, Some(key));
+        } else {
+            unsaved.ranges.insert(first, Some((range.last, key)));
+            self.note_stored_range(range, true);
+        }
+    }
+
+    /// Records the row of a range. The next batch removes the row unless its events are in the log.
+    pub(super) fn note_stored_range(&mut self, range: DotRange, is_logged: bool) {
+        let (first, last) = (Dot::new(range.replica, range.first), range.last);
+        if is_logged {
+            let untrimmed = last - range.first + 1;
+            self.ranges.insert(first, StoredRange { last, untrimmed });
+        } else if let Some(unsaved) = &mut self.unsaved {
+            unsaved.ranges.insert(first, None);
         }
     }
 
     pub(super) fn note_trimmed(&mut self, dots: Vec<Dot>) {
-        if let Some(Unsaved { events, .. }) = &mut self.unsaved {
-            events.extend(dots.into_iter().map(|dot| (dot, None)));
+        let Some(unsaved) = &mut self.unsaved else {
+            return;
+        };
+        for dot in dots {
+            let before = self
+                .ranges
+                .range_mut(Dot::new(dot.replica, 0)..=dot)
+                .next_back();
+            let Some((&first, range)) = before.filter(|(_, range)| range.last >= dot.counter)
+            else {
+                unsaved.events.insert(dot, None);
+                continue;
+            };
+            range.untrimmed -= 1;
+            if range.untrimmed == 0 {
+                self.ranges.remove(&first);
+                unsaved.ranges.insert(first, None);
+            }
         }
     }
 
