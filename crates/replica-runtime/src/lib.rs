@@ -37,6 +37,7 @@
 //!
 //! | Task | API |
 //! |---|---|
+//! | Start a ready-made store of strings or bytes | [`stores`] |
 //! | Choose peers, storage, TLS, sharding or gossip | [`Builder`] |
 //! | Set a request's level, timeout, session or idempotency key | [`Call`] |
 //! | Add, remove or replace nodes | [`Builder::join`], [`Node::plan`] |
@@ -51,6 +52,7 @@ pub mod disk;
 pub mod host;
 pub mod net;
 mod node;
+pub mod stores;
 pub mod testing;
 mod value;
 

@@ -1,5 +1,6 @@
 //! The settings of a node.
 
+mod presets;
 mod starting;
 
 use replica::{Config, NodeId, Storage};

@@ -42,7 +42,7 @@ impl Writers {
     }
 
     /// Waits until no other update of the key runs on this node.
-    pub(super) async fn lock(&self, key: &Bytes) -> OwnedMutexGuard<()> {
+    pub(crate) async fn lock(&self, key: &Bytes) -> OwnedMutexGuard<()> {
         let mutex = lock(&self.locks).mutex_of(key);
         mutex.lock_owned().await
     }

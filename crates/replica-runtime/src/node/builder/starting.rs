@@ -183,7 +183,7 @@ impl Builder {
     }
 
     /// Returns the IDs of this node and its peers, in ascending order.
-    fn ids(&self) -> Vec<NodeId> {
+    pub(super) fn ids(&self) -> Vec<NodeId> {
         let mut ids: Vec<NodeId> = self.others().map(|(id, _)| id).chain([self.node]).collect();
         ids.sort();
         ids

@@ -1,0 +1,49 @@
+//! The default settings of the [stores](crate::stores). The application's settings override them.
+
+use replica::{ClockKind, Config};
+
+use super::Builder;
+
+const CAUSAL_REPLICAS: u32 = 3;
+const GOSSIP_FANOUT: u32 = 5;
+
+impl Builder {
+    pub(crate) fn for_majority_store(self) -> Self {
+        self.configure_first(|config| config.clock = ClockKind::Lamport)
+    }
+
+    pub(crate) fn for_timestamped_store(mut self) -> Self {
+        let nodes = self.ids().len() as u32;
+        self.replication_factor.get_or_insert(nodes.div_ceil(2));
+        self.configure_first(|config| {
+            config.clock = ClockKind::Caller;
+            config.write_quorum = config.replication_factor.div_ceil(2);
+            config.read_quorum = config.replication_factor - config.write_quorum + 1;
+        })
+    }
+
+    pub(crate) fn for_causal_store(mut self) -> Self {
+        let nodes = self.ids().len() as u32;
+        self.replication_factor
+            .get_or_insert(nodes.min(CAUSAL_REPLICAS));
+        self
+    }
+
+    pub(crate) fn for_sibling_store(mut self) -> Self {
+        // A node counts its updates per partition.
+        if self.replication_factor.is_none() {
+            self.partitions.get_or_insert(1);
+        }
+        self
+    }
+
+    pub(crate) fn for_gossip_store(mut self) -> Self {
+        self.fanout.get_or_insert(GOSSIP_FANOUT);
+        self.configure_first(|config| config.clock = ClockKind::Lamport)
+    }
+
+    fn configure_first(mut self, change: fn(&mut Config)) -> Self {
+        self.configure.insert(0, Box::new(change));
+        self
+    }
+}

@@ -1,0 +1,203 @@
+//! Five ready-made key-value stores. Each is a value type that brings its own settings.
+//!
+//! ```
+//! use replica_runtime::{Node, stores};
+//!
+//! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let node = Node::builder(1).listen("127.0.0.1:0").start::<stores::Majority>().await?;
+//! node.insert("fruit", "apple").await?;
+//! assert_eq!(node.get("fruit").await?.as_deref(), Some("apple"));
+//! # Ok(()) }
+//! ```
+//!
+//! Values are stored without an encoding, and can have 1 MiB by default. In every store but
+//! [`Sibling`], the highest timestamp wins. On equal timestamps a value wins over a delete, and the
+//! lexicographically smaller value wins over the larger.
+//!
+//! The methods of [`Builder`] and [`Call`] override a store's defaults.
+
+mod sibling;
+
+use bytes::Bytes;
+use crdt::Timestamp;
+use replica::{Command, Floor, Level, Lww, LwwWrite, MultiValue};
+
+use crate::node::key as to_key;
+use crate::{Builder, Call, Error, Node, Value};
+
+/// The majority store: strings on every node, with Lamport clocks and requests at level `Quorum`.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Majority;
+
+/// The timestamped store: strings with the caller's timestamps, and requests at level `Sloppy`.
+///
+/// Each key is on K = (N + 1) / 2 of the N founding nodes, unless you set the
+/// [replication factor](Builder::replication_factor). A write needs (K + 1) / 2 nodes.
+///
+/// For the read-optimised mode, [set](Builder::configure) `write_quorum` to K and `read_quorum`
+/// to 1. Requests then run at level `Quorum`, so one replica serves a read.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Timestamped;
+
+/// The causal store: bytes on three nodes, with hybrid logical clocks and requests at level `One`.
+///
+/// Run each client's requests in a [session](Call::session) for the causal guarantees.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Causal;
+
+/// The sibling store: all concurrent values with their vector clocks, and requests at level `One`.
+///
+/// Entry `i` of a clock belongs to the node with the ID `i + 1`. A value's clock is the join of the
+/// clocks that it replaced, with the writing node's entry set to that node's update counter. The
+/// store has one partition unless you shard it; a node then counts per partition.
+///
+/// Replicas compare dots, not these clocks. They therefore also keep concurrent values whose clocks
+/// look ordered, for example because a node lost its data and counted from 1 again.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Sibling;
+
+/// The gossip store: bytes on every node, with Lamport clocks and local requests.
+///
+/// The [fanout](Builder::gossip) is 5 by default. To see concurrent values, start a [`Sibling`]
+/// store with gossip instead.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Gossip;
+
+macro_rules! store {
+    ($store:ident, $policy:ty, $preset:path) => {
+        impl Value for $store {
+            type Policy = $policy;
+            const KIND: &'static str = "store";
+
+            fn name() -> &'static str {
+                stringify!($store)
+            }
+
+            fn preset(builder: Builder) -> Builder {
+                $preset(builder)
+            }
+        }
+    };
+}
+
+store!(Majority, Lww, Builder::for_majority_store);
+store!(Timestamped, Lww, Builder::for_timestamped_store);
+store!(Causal, Lww, Builder::for_causal_store);
+store!(Sibling, MultiValue, sibling::preset);
+store!(Gossip, Lww, Builder::for_gossip_store);
+
+impl Node<Majority> {
+    /// Reads the value of a key. Returns `None` if the key is absent or deleted.
+    pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<String>> {
+        read(self, key, into_string)
+    }
+
+    /// Writes the value of a key.
+    pub fn insert<'a>(&self, key: impl AsRef<[u8]>, value: impl Into<String>) -> Call<'a, ()> {
+        write(self, key, Some(value.into().into()), None)
+    }
+
+    /// Deletes a key.
+    pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
+        write(self, key, None, None)
+    }
+}
+
+impl Node<Timestamped> {
+    /// Reads the value with the highest timestamp among the reachable nodes.
+    pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<String>> {
+        read(self, key, into_string).level(self.level())
+    }
+
+    /// Writes the value of a key. Succeeds once enough nodes hold this write or a newer one.
+    pub fn put<'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl Into<String>,
+        timestamp: u64,
+    ) -> Call<'a, ()> {
+        write(self, key, Some(value.into().into()), Some(timestamp)).level(self.level())
+    }
+
+    /// Hides the values of a key that have a lower timestamp.
+    pub fn delete<'a>(&self, key: impl AsRef<[u8]>, timestamp: u64) -> Call<'a, ()> {
+        write(self, key, None, Some(timestamp)).level(self.level())
+    }
+
+    fn level(&self) -> Level {
+        let config = &self.engine.config;
+        // A read of one replica would miss a write that a stand-in holds.
+        match config.read_quorum == 1 && config.write_quorum > 1 {
+            true => Level::Quorum,
+            false => Level::Sloppy,
+        }
+    }
+}
+
+impl Node<Causal> {
+    /// Reads the value of a key. Returns `None` if the key is absent or deleted.
+    pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<Bytes>> {
+        read(self, key, Ok).level(Level::One)
+    }
+
+    /// Writes the value of a key.
+    pub fn put<'a>(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Call<'a, ()> {
+        write(self, key, Some(value.into()), None).level(Level::One)
+    }
+
+    /// Deletes a key.
+    pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
+        write(self, key, None, None).level(Level::One)
+    }
+}
+
+impl Node<Gossip> {
+    /// Reads the value of a key. Returns `None` if the key is absent or deleted.
+    pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<Bytes>> {
+        read(self, key, Ok)
+    }
+
+    /// Writes the value of a key.
+    pub fn put<'a>(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Call<'a, ()> {
+        write(self, key, Some(value.into()), None)
+    }
+
+    /// Deletes a key.
+    pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
+        write(self, key, None, None)
+    }
+}
+
+fn read<'a, T: 'a>(
+    node: &Node<impl Value<Policy = Lww>>,
+    key: impl AsRef<[u8]>,
+    convert: fn(Bytes) -> Result<T, Error>,
+) -> Call<'a, Option<T>> {
+    let key = to_key(key);
+    Call::new(&node.engine, false, move |mut call| async move {
+        let (cell, _) = call.read(key, &Floor::default()).await?;
+        cell.value().cloned().map(convert).transpose()
+    })
+}
+
+fn write<'a>(
+    node: &Node<impl Value<Policy = Lww>>,
+    key: impl AsRef<[u8]>,
+    value: Option<Bytes>,
+    timestamp: Option<u64>,
+) -> Call<'a, ()> {
+    let timestamp = timestamp.map(Timestamp);
+    let command = Command::write(to_key(key), LwwWrite { value, timestamp });
+    Call::new(&node.engine, true, |mut call| async move {
+        call.execute(command, &Floor::default()).await.map(drop)
+    })
+}
+
+fn into_string(value: Bytes) -> Result<String, Error> {
+    String::from_utf8(value.into()).map_err(|error| Error::Decode(error.to_string()))
+}

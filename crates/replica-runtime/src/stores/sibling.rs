@@ -1,0 +1,111 @@
+//! The requests of the sibling store, and its vector clocks.
+//!
+//! A dot gives the writing node's entry of a clock. The causal context cannot give the other
+//! entries, because all keys share it. Each stored value therefore starts with the join of the
+//! clocks that it replaced, in postcard format.
+
+use bytes::Bytes;
+use crdt::{Dot, MvCell};
+use replica::{Command, Floor, Level, MAX_NODES, RequestError, SiblingWrite, node_of};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Sibling;
+use crate::node::key as to_key;
+use crate::{Builder, Call, Error, Node};
+
+/// The non-zero entries of a vector clock, by node ID.
+type Clock = BTreeMap<u32, usize>;
+
+/// An upper bound on the encoded size of a [`Clock`].
+const CLOCK_BYTES: usize = 16 * MAX_NODES as usize;
+
+pub(super) fn preset(builder: Builder) -> Builder {
+    builder.for_sibling_store().configure(|config| {
+        config.max_value_bytes = config.max_value_bytes.saturating_add(CLOCK_BYTES);
+    })
+}
+
+impl Node<Sibling> {
+    /// Reads all concurrent values of a key, with their vector clocks.
+    ///
+    /// The clocks have equal lengths. They cover the founding nodes, unless the cluster uses gossip,
+    /// and all nodes up to the highest ID with a non-zero entry.
+    pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Vec<(Bytes, Vec<usize>)>> {
+        let (key, config) = (to_key(key), &self.engine.config);
+        let founders = config.gossip.as_ref().map_or(config.nodes, |_| 0);
+        let get = Call::new(&self.engine, false, move |mut call| async move {
+            let (cell, _) = call.read(key, &Floor::default()).await?;
+            let versions = versions(&cell)?;
+            let writers = versions.iter().flat_map(|(_, clock)| clock.keys().copied());
+            let nodes = writers.fold(founders, u32::max).min(MAX_NODES);
+            let dense = |(value, clock): (Bytes, Clock)| {
+                let entries = (1..=nodes).map(|node| clock.get(&node).copied().unwrap_or(0));
+                (value, entries.collect())
+            };
+            Ok(versions.into_iter().map(dense).collect())
+        });
+        get.level(Level::One)
+    }
+
+    /// Replaces the values that a read at the call's level finds. Concurrent writes are kept.
+    pub fn put<'a>(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Call<'a, ()> {
+        self.overwrite(key, Some(value.into()))
+    }
+
+    /// Deletes the values that a read at the call's level finds. Concurrent writes are kept.
+    pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
+        self.overwrite(key, None)
+    }
+
+    fn overwrite<'a>(&self, key: impl AsRef<[u8]>, value: Option<Bytes>) -> Call<'a, ()> {
+        let key = to_key(key);
+        let overwrite = Call::new(&self.engine, true, |mut call| async move {
+            let engine = Arc::clone(&call.engine);
+            let size = value.as_ref().map_or(0, Bytes::len);
+            let limit = engine.config.max_value_bytes - CLOCK_BYTES;
+            if size > limit {
+                return Err(RequestError::ValueTooLarge { size, limit }.into());
+            }
+            // A vector clock cannot show two writes of one node as concurrent.
+            let _lock = call.wait_for(engine.writers.lock(&key)).await?;
+            let (cell, seen) = call.read(key.clone(), &Floor::default()).await?;
+            let write = match value {
+                Some(value) => SiblingWrite::Put(successor(&cell, &value)?),
+                None => SiblingWrite::Delete,
+            };
+            let context = Some(seen.context.clone());
+            let command = Command::Write {
+                key,
+                write,
+                context,
+            };
+            call.execute(command, &seen).await.map(drop)
+        });
+        overwrite.level(Level::One)
+    }
+}
+
+fn versions(cell: &MvCell<Bytes>) -> Result<Vec<(Bytes, Clock)>, Error> {
+    let version = |(dot, stored): (Dot, &Bytes)| {
+        let parts = postcard::take_from_bytes::<Clock>(stored);
+        let (mut clock, value) = parts.map_err(|error| Error::Decode(error.to_string()))?;
+        let counter = usize::try_from(dot.counter).unwrap_or(usize::MAX);
+        // A new incarnation counts from 1, but its write must dominate the values that it replaced.
+        let own = clock.entry(node_of(dot.replica).0).or_default();
+        *own = counter.max(own.saturating_add(1));
+        Ok((stored.slice_ref(value), clock))
+    };
+    cell.siblings().map(version).collect()
+}
+
+/// Returns the stored form of a value that replaces all values in `cell`.
+fn successor(cell: &MvCell<Bytes>, value: &[u8]) -> Result<Bytes, Error> {
+    let mut joined = Clock::new();
+    for (node, counter) in versions(cell)?.into_iter().flat_map(|(_, clock)| clock) {
+        let entry = joined.entry(node).or_default();
+        *entry = counter.max(*entry);
+    }
+    let clock = postcard::to_stdvec(&joined).expect("plain data serialises");
+    Ok([&clock[..], value].concat().into())
+}

@@ -1,0 +1,138 @@
+//! The value types of the five stores, with their default settings.
+
+use replica_runtime::stores::{Causal, Gossip, Majority, Sibling, Timestamped};
+use replica_runtime::testing::Cluster;
+use replica_runtime::{Error, Level, RequestError};
+use std::time::Duration;
+
+use crate::node::{
+    TestResult, on_disk, patient, restart_all_but_node_3, text, until, until_reaches,
+};
+
+const MIB: usize = 1 << 20;
+
+const TOO_LARGE: Result<(), Error> = Err(Error::Request(RequestError::ValueTooLarge {
+    size: MIB + 1,
+    limit: MIB,
+}));
+
+/// A1, A4.
+#[tokio::test]
+async fn majority_store_gives_a_tie_to_the_smaller_string() -> TestResult {
+    let cluster = Cluster::<Majority>::start_with(3, patient).await;
+    let insert = |id, value| cluster.node(id).insert("k", value).level(Level::One);
+    // Both nodes run on this thread, and write before they receive anything.
+    tokio::try_join!(insert(1, "apple"), insert(2, "pear"))?;
+    let node = cluster.node(3);
+    assert_eq!(node.get("k").level(Level::All).await?, Some(text("apple")));
+    node.delete("k").await?;
+    assert_eq!(cluster.node(1).get("k").await?, None);
+    Ok(())
+}
+
+/// B1 to B5, B8.
+#[tokio::test]
+async fn timestamped_store_serves_every_key_while_a_majority_of_all_nodes_is_up() -> TestResult {
+    let directory = tempfile::tempdir()?;
+    let mut cluster = Cluster::<Timestamped>::start_with(5, on_disk(directory.path())).await;
+    cluster.stop(4).await;
+    cluster.stop(5).await;
+    for node in cluster.nodes() {
+        until_reaches(node, 2).await;
+    }
+    for key in 0..12 {
+        for (value, timestamp) in [("pear", 7), ("apple", 7), ("a", 6)] {
+            cluster.node(1).put([key], value, timestamp).await?;
+        }
+        cluster.node(2).delete([key], 7).await?;
+        assert_eq!(cluster.node(3).get([key]).await?, Some(text("apple")));
+    }
+    for id in (1..=5).rev() {
+        cluster.restart(id).await;
+    }
+    let copies = || cluster.nodes().map(|node| node.status().keys);
+    until(async || copies().sum::<usize>() == 3 * 12).await;
+    cluster.node(4).delete([0], 8).await?;
+    until(async || cluster.node(5).get([0]).await == Ok(None)).await;
+    cluster.shutdown().await;
+    Ok(())
+}
+
+/// B7.
+#[tokio::test]
+async fn read_optimised_store_writes_to_all_replicas_and_reads_from_one() -> TestResult {
+    let mut cluster = Cluster::<Timestamped>::start_with(2, |id, builder| {
+        let builder = patient(id, builder).replication_factor(2);
+        builder.configure(|config| (config.write_quorum, config.read_quorum) = (2, 1))
+    })
+    .await;
+    cluster.node(1).put("k", "v", 1).await?;
+    cluster.stop(1).await;
+    assert_eq!(cluster.node(2).get("k").await?, Some(text("v")));
+    let put = cluster.node(2).put("k", "w", 2);
+    assert!(put.timeout(Duration::from_secs(1)).await.is_err());
+    Ok(())
+}
+
+/// C1, C2, C4, C5.
+#[tokio::test]
+async fn causal_store_takes_one_mebibyte_and_serves_without_a_quorum() -> TestResult {
+    let mut cluster = Cluster::<Causal>::start_with(4, patient).await;
+    let (mut session, value) = (cluster.node(1).session(), vec![0xff; MIB]);
+    cluster
+        .node(1)
+        .put("k", value.clone())
+        .session(&mut session)
+        .await?;
+    for node in cluster.nodes() {
+        let read = node.get("k").session(&mut session).await?;
+        assert!(read.is_some_and(|read| read == value));
+    }
+    assert_eq!(cluster.node(1).put("k", vec![0; MIB + 1]).await, TOO_LARGE);
+    let replicas = cluster.nodes().filter(|node| node.status().keys == 1);
+    let replicas: Vec<u32> = replicas.map(|node| node.id().0).collect();
+    assert_eq!(replicas.len(), 3);
+    cluster.stop(replicas[0]).await;
+    cluster.stop(replicas[1]).await;
+    cluster.node(replicas[2]).delete("k").await?;
+    assert_eq!(cluster.node(replicas[2]).get("k").await?, None);
+    Ok(())
+}
+
+/// D1, D3.
+#[tokio::test]
+async fn sibling_store_keeps_its_clocks_across_restarts() -> TestResult {
+    let directory = tempfile::tempdir()?;
+    let mut cluster = Cluster::<Sibling>::start_with(3, on_disk(directory.path())).await;
+    cluster.node(2).put("k", "a").level(Level::All).await?;
+    cluster.node(1).put("large", vec![0xff; MIB]).await?;
+    assert_eq!(cluster.node(1).put("k", vec![0; MIB + 1]).await, TOO_LARGE);
+    cluster.node(1).put("k", "").level(Level::All).await?;
+    restart_all_but_node_3(&mut cluster).await;
+    assert_eq!(
+        cluster.node(2).get("k").await?,
+        [("".into(), vec![2, 1, 0])]
+    );
+    cluster.node(2).delete("k").await?;
+    assert_eq!(cluster.node(2).get("k").await?, []);
+    cluster.shutdown().await;
+    Ok(())
+}
+
+/// E1.
+#[tokio::test]
+async fn gossip_store_gives_a_tie_to_the_smaller_value() -> TestResult {
+    let directory = tempfile::tempdir()?;
+    let mut cluster = Cluster::<Gossip>::start_with(2, on_disk(directory.path())).await;
+    cluster.stop(2).await;
+    cluster.node(1).put("k", "apple").await?;
+    cluster.stop(1).await;
+    cluster.restart(2).await;
+    cluster.node(2).put("k", "pear").await?;
+    cluster.restart(1).await;
+    until(async || cluster.node(2).get("k").await == Ok(Some("apple".into()))).await;
+    cluster.node(2).delete("k").await?;
+    until(async || cluster.node(1).get("k").await == Ok(None)).await;
+    cluster.shutdown().await;
+    Ok(())
+}
