@@ -21,6 +21,10 @@ pub trait Driver {
     /// Number of nodes.
     fn node_count(&self) -> u32;
 
+    /// Announces whether the next request must fail. A driver on real time can then give only such
+    /// requests a short timeout.
+    fn expect_failure(&mut self, _must_fail: bool) {}
+
     /// Makes requests at level `Quorum`, concurrently if there are several, and waits for all.
     fn ask(&mut self, requests: Vec<(NodeId, Command)>) -> Vec<Result<Outcome, RequestError>>;
 
@@ -276,6 +280,10 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn step(&mut self, step: &Step) -> Result<(), String> {
+        self.driver.expect_failure(matches!(
+            step,
+            Step::Ask(.., Expect::NoMajority { .. }) | Step::AskIn(.., Expect::Unmet)
+        ));
         match step {
             Step::Ask(node, request, expect) => {
                 let asked = vec![(NodeId(*node), request.command())];

@@ -173,6 +173,25 @@ impl<V: Value> Node<V> {
         let _runtime_stopped = self.engine.spawn_stop().await;
     }
 
+    /// Returns a handle that takes the commands of the value type's policy. For tests only.
+    #[doc(hidden)]
+    pub fn to_raw(&self) -> Node<Raw<V::Policy>> {
+        Node {
+            engine: Arc::clone(&self.engine),
+            value: PhantomData,
+        }
+    }
+
+    /// Reads the state machine once its pending messages are sent. For tests only.
+    #[doc(hidden)]
+    pub async fn inspect<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&replica::Node<V::Policy>) -> T + Send + 'static,
+    ) -> Option<T> {
+        let mailbox = self.engine.mailbox().ok()?;
+        mailbox.inspect(|machine| read(&machine.node)).await
+    }
+
     async fn signal(&self, signal: Signal) -> Result<(), Error> {
         let is_applied = self.engine.mailbox()?.control().apply(signal).await;
         is_applied.then_some(()).ok_or(Error::Stopped)

@@ -40,6 +40,11 @@ impl Clocks {
         }
     }
 
+    /// Returns the values that a node holds, with their vector clocks.
+    pub fn versions(&self, node: u32, key: &str) -> Vec<(Vec<u8>, Vec<usize>)> {
+        self.nodes[node as usize - 1].get(key)
+    }
+
     /// Carries messages from a node to all others that they reach.
     fn carry(&mut self, from: usize, messages: &[Vec<u8>]) {
         let others = self.nodes.iter().enumerate().filter(|(to, _)| *to != from);

@@ -10,6 +10,7 @@ mod panics;
 mod presets;
 mod requests;
 mod rows;
+mod scenarios;
 mod sizes;
 mod starting;
 mod stores;
