@@ -229,8 +229,14 @@ impl Host {
 
     /// Sends a frame to a peer, or drops it.
     pub fn send(&self, to: NodeId, frame: Frame) {
-        if let Some(transport) = self.transport.get() {
-            transport.send(to, frame);
+        if let Some(transport) = self.transport.get()
+            && let Err(panic) = crate::disk::caught(|| transport.send(to, frame))
+        {
+            tracing::error!(
+                peer = to.0,
+                panic,
+                "the transport panicked; a message is lost"
+            );
         }
     }
 

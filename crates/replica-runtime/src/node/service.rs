@@ -121,7 +121,7 @@ impl<P: Policy> Service for NodeService<P> {
                     message,
                 };
                 let is_same = |a: &Packet<P>, b: &Packet<P>| wire::is_same(&a.message, &b.message);
-                // The application's `Serialize` and its transport run here.
+                // The application's `Serialize` runs here.
                 if let Err(panic) = caught(|| host.send(to, last.encode(packet, is_same))) {
                     tracing::error!(peer = to.0, panic, "dropped a message after a panic");
                 }

@@ -13,7 +13,8 @@ use std::sync::{Arc, Mutex};
 
 use crate::node::{Text, patient, text};
 
-/// Passes frames directly to the handlers of the other nodes, and drops every seventh.
+/// Passes frames directly to the handlers of the other nodes, but drops every seventh and panics on
+/// every eleventh.
 struct Bus {
     from: NodeId,
     handlers: Arc<Mutex<BTreeMap<NodeId, Arc<dyn Handler>>>>,
@@ -28,7 +29,9 @@ impl Transport for Bus {
             .expect("not poisoned")
             .get(&to)
             .cloned();
-        if let Some(handler) = handler.filter(|_| self.sent.fetch_add(1, Relaxed) % 7 != 6) {
+        let sent = self.sent.fetch_add(1, Relaxed);
+        assert!(sent % 11 != 10, "a bug in the transport");
+        if let Some(handler) = handler.filter(|_| sent % 7 != 6) {
             handler.message(self.from, frame.into_bytes());
         }
     }
@@ -100,10 +103,12 @@ async fn tcp_transport_passes_the_conformance_suite() {
 pub(super) struct SharedStorage {
     data: Arc<Mutex<MemoryStorage>>,
     is_broken: Arc<AtomicBool>,
+    panics: Arc<AtomicBool>,
 }
 
 impl Storage for SharedStorage {
     fn commit(&mut self, batch: &WriteBatch) -> Result<(), StorageError> {
+        assert!(!self.panics.load(Relaxed), "a bug in the storage");
         match self.is_broken.load(Relaxed) {
             true => Err(StorageError::new("commit", "the disk is on fire")),
             false => self.data.lock().expect("not poisoned").commit(batch),
@@ -113,6 +118,19 @@ impl Storage for SharedStorage {
     fn scan(&self, table: Table, visit: &mut Visitor<'_>) -> Result<(), StorageError> {
         self.data.lock().expect("not poisoned").scan(table, visit)
     }
+}
+
+#[tokio::test]
+async fn storage_that_panics_is_reported_as_failed() {
+    let storage = SharedStorage::default();
+    let panics = Arc::clone(&storage.panics);
+    let stored = move |id, builder| patient(id, builder).storage(storage.clone());
+    let cluster = Cluster::<Text>::start_with(1, stored).await;
+    panics.store(true, Relaxed);
+    let put = cluster.node(1).put("k", &text("v")).await;
+    let error = put.expect_err("the commit panics").to_string();
+    assert!(error.contains("a bug in the storage"), "{error}");
+    assert_eq!(cluster.node(1).status().state, NodeState::Failed);
 }
 
 #[tokio::test]
