@@ -106,7 +106,15 @@ impl<P: Policy> Engine<P> {
                 break;
             }
             pause = LONGEST_PAUSE.min(2 * pause);
-            result = self.attempt(request, deadline).await;
+            result = match self.attempt(request, deadline).await {
+                // So would an attempt whose time ran out in the inbox.
+                Err(Error::Request(RequestError::Deadline {
+                    answered: 0,
+                    may_take_effect: false,
+                    ..
+                })) => break,
+                next => next,
+            };
         }
         let (node, command) = (self.config.node.0, &request.command);
         tracing::debug!(
