@@ -35,6 +35,7 @@ mod long_values;
 mod metrics;
 mod node_dir;
 mod options;
+mod original;
 mod page_cache;
 mod panics;
 mod partition_store;

@@ -8,6 +8,7 @@
 //!   store             the store
 //!   store.partial     the store of a snapshot, while it is being restored
 //!   store.log         the commits that are not in the store yet; removed by a clean shutdown
+//!   store.original    tells the store from a copy of it
 //!   store.reserve     preallocated space for when the disk is full
 //!   store.damaged-1   a quarantined corrupt store, whose intact partitions are in `store`
 //! ```

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use super::create::{create_file, rename, with_suffix};
 use super::log::{Location, log_path};
 use super::salvage::{Place, Salvage};
-use super::{Space, Store, StoreError, StoreOptions};
+use super::{Space, Store, StoreError, StoreOptions, original};
 
 /// The maximum number of quarantined stores. A disk that has corrupted this many needs an
 /// operator's attention.
@@ -51,6 +51,22 @@ impl StoreFile {
         Self {
             path: path.to_owned(),
             options,
+        }
+    }
+
+    /// Returns whether the store may have been copied since it was last marked as the original.
+    pub(crate) fn may_be_copy(&self) -> bool {
+        !original::is_marked(&self.path)
+    }
+
+    /// Marks the store as the original. A failure, such as a full disk, does not stop the node.
+    pub(crate) fn mark_original(&self) {
+        if let Err(error) = original::mark(&self.path) {
+            tracing::warn!(
+                path = %self.path.display(),
+                %error,
+                "cannot mark the store as the original, so the next start takes a new incarnation"
+            );
         }
     }
 

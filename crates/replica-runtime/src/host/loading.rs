@@ -28,6 +28,7 @@ pub enum Origin {
 /// The stored data of a node that is starting.
 pub struct Source<'a> {
     origin: Origin,
+    may_be_copy: bool,
     now: Now,
     stored: &'a dyn Fn(Space, PartitionId) -> Option<Box<dyn Storage>>,
 }
@@ -55,9 +56,16 @@ impl<'a> Source<'a> {
     ) -> Self {
         Self {
             origin,
+            may_be_copy: false,
             now: now(Instant::now()),
             stored,
         }
+    }
+
+    /// Sets whether the stored data may be a copy. See [`Start::Copied`].
+    pub(crate) const fn copied(mut self, may_be_copy: bool) -> Self {
+        self.may_be_copy = may_be_copy;
+        self
     }
 
     /// Starts the protocol for the keyspace that manages the layout.
@@ -67,7 +75,13 @@ impl<'a> Source<'a> {
     pub fn node<P: Policy>(&self, space: Space, config: &Config) -> Result<Node<P>, StorageError> {
         let stores = self.stores(space, config);
         let stored = |id| stores.get(&id).map(|store| &**store);
-        Node::open(config.clone(), self.start(), stored, random(), self.now)
+        Node::open(
+            config.clone(),
+            self.start(config),
+            stored,
+            random(),
+            self.now,
+        )
     }
 
     /// Starts the protocol for a second keyspace, which uses the layout of `leader`.
@@ -85,7 +99,7 @@ impl<'a> Source<'a> {
         Node::open_following(
             leader,
             config.clone(),
-            self.start(),
+            self.start(config),
             stored,
             random(),
             self.now,
@@ -98,9 +112,11 @@ impl<'a> Source<'a> {
             .collect()
     }
 
-    const fn start(&self) -> Start {
+    const fn start(&self, config: &Config) -> Start {
         match self.origin {
             Origin::Bootstrap => Start::Bootstrap,
+            // No peer checks the data of a gossip node.
+            Origin::Store if self.may_be_copy || config.gossip.is_some() => Start::Copied,
             Origin::Store => Start::Restore,
             Origin::Others => Start::Recover,
         }
@@ -172,7 +188,8 @@ pub fn open_file(
             );
         }
         let stored = |space, id| Some(Box::new(store.partition(space, id)) as Box<dyn Storage>);
-        let started = build(&Source::new(origin, &stored)).and_then(|changes| match origin {
+        let source = Source::new(origin, &stored).copied(file.may_be_copy());
+        let started = build(&source).and_then(|changes| match origin {
             Origin::Store | Origin::Others => store.start(&changes),
             Origin::Bootstrap => store.start_empty(&changes),
         });
@@ -182,6 +199,7 @@ pub fn open_file(
             aside = Some(file.put_aside(&cause)?);
             continue;
         }
+        file.mark_original();
         store.reader().count_lost(lost);
         return Ok(Box::new(store));
     }

@@ -165,7 +165,8 @@ impl Home for StorageHome {
         );
         let stored =
             |_, id| Some(Box::new(partitions.borrow_mut().remove(&id)?) as Box<dyn Storage>);
-        let changes = build(&Source::new(origin, &stored))?;
+        // Nothing tells a `Storage` from a backup of it.
+        let changes = build(&Source::new(origin, &stored).copied(true))?;
         self.record.started = true;
         self.commit(merge(changes))?;
         Ok(Box::new(StorageDisk(self.storage.take())))

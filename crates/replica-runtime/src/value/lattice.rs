@@ -71,9 +71,9 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
     /// ```
     ///
     /// The value includes every change that was ever made under the given ID, and nobody else uses that
-    /// ID. A node keeps its ID for a key until the key is deleted, the node loses its data, or a
+    /// ID. A node keeps its ID for a key until the key is deleted, the node restarts, or a
     /// layout change moves the key to or from the node. A node that is not a replica of the key also
-    /// takes a new ID after a restart or a failed update.
+    /// takes a new ID after a failed update.
     pub fn update_as<'a, R: Send + 'a>(
         &self,
         key: impl AsRef<[u8]>,
@@ -173,7 +173,7 @@ async fn read_and_write<R>(
             .incarnation()
     };
     let epoch = remote
-        .or_else(|| incarnation().map(|id| id.0))
+        .or_else(|| incarnation().map(|id| engine.writers.local(id)))
         .unwrap_or_else(crate::random);
     let (Plan { command, floor }, result) = plan(Read {
         max_value_bytes: engine.config.max_value_bytes,

@@ -1,6 +1,7 @@
 //! Orders a node's own updates of each key.
 
 use bytes::Bytes;
+use crdt::ReplicaId;
 use replica::{Floor, Guarantees, Outcome, Placement, Session};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -14,6 +15,8 @@ const MIN_SWEPT: usize = 64;
 /// Makes each update of a key read the results of the node's earlier updates of it.
 pub(crate) struct Writers {
     placement: Placement,
+    /// Random for each start of the node, so no backup can bring it back.
+    boot_id: u64,
     locks: Mutex<Locks>,
     remote: Mutex<Remote>,
 }
@@ -36,6 +39,7 @@ impl Writers {
     pub(crate) fn new(placement: Placement) -> Self {
         Self {
             placement,
+            boot_id: random(),
             locks: Mutex::default(),
             remote: Mutex::new(Remote::new(placement)),
         }
@@ -45,6 +49,11 @@ impl Writers {
     pub(crate) async fn lock(&self, key: &Bytes) -> OwnedMutexGuard<()> {
         let mutex = lock(&self.locks).mutex_of(key);
         mutex.lock_owned().await
+    }
+
+    /// Returns the epoch of the keys that this node replicates as `incarnation`.
+    pub(super) const fn local(&self, incarnation: ReplicaId) -> u64 {
+        self.boot_id ^ incarnation.0
     }
 
     /// Returns the current epoch, and the forwarded writes that a read of `key` must observe.

@@ -9,6 +9,7 @@ mod layouts;
 mod panics;
 mod presets;
 mod requests;
+mod restores;
 mod rows;
 mod scenarios;
 mod sizes;

@@ -114,7 +114,7 @@ impl LayoutAgent {
         let is_upgraded = stored.is_some();
         let is_doubted = match start {
             Start::Bootstrap => false,
-            Start::Restore => stored.is_none(),
+            Start::Restore | Start::Copied => stored.is_none(),
             Start::Recover => true,
         };
         let layout = stored.unwrap_or_else(|| Layout::first(config));

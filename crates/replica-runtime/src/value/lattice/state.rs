@@ -37,8 +37,8 @@ const WRITER_BYTES: usize = 32;
 /// A replica ID that one node uses for one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Writer {
-    /// A period in which the node's reads include all its writes. For a replica of the key, this is its
-    /// incarnation.
+    /// A period in which the node's reads include all its writes. For a replica of the key, this is one
+    /// incarnation within one start of the node.
     epoch: u64,
     id: ReplicaId,
 }

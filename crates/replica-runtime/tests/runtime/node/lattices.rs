@@ -81,13 +81,14 @@ async fn deleted_counter_starts_from_zero_and_takes_no_space() -> Result<(), Err
 }
 
 #[tokio::test]
-async fn node_keeps_its_replica_id_across_restarts() -> Result<(), Error> {
+async fn node_keeps_its_replica_id_until_it_restarts() -> Result<(), Error> {
     let directory = tempfile::tempdir().expect("a directory");
     let mut cluster = Cluster::<PnCounter>::start_with(3, on_disk(directory.path())).await;
     increment(cluster.node(1).clone(), "n", Level::Quorum).await?;
     let before = cluster.node(1).update_as("n", |_, me| me).await?;
-    cluster.restart(1).await;
     assert_eq!(cluster.node(1).update_as("n", |_, me| me).await?, before);
+    cluster.restart(1).await;
+    assert_ne!(cluster.node(1).update_as("n", |_, me| me).await?, before);
     assert_ne!(cluster.node(2).update_as("n", |_, me| me).await?, before);
     cluster.shutdown().await;
     Ok(())

@@ -18,6 +18,13 @@ pub enum Start {
     Restore,
     /// The storage may be incomplete or out of date, as for [`Node::recover_with`].
     Recover,
+    /// The storage may be a copy of this node's storage, and the original may have run since.
+    ///
+    /// The node starts as with [`Restore`](Self::Restore), but takes new replica IDs before it
+    /// serves. It then reuses no dot, even if no peer can reveal the rollback. Each such start adds
+    /// an incarnation to the history for good. Except with gossip, a replica that has had 512
+    /// incarnations therefore keeps its ID.
+    Copied,
 }
 
 impl<P: Policy> Node<P> {
@@ -46,7 +53,7 @@ impl<P: Policy> Node<P> {
                 Start::Bootstrap => Ok(Self::bootstrap(config, random, now)?),
                 _ if !config.durable => Ok(Self::recover(config, random, now)?),
                 Start::Restore => Self::restore(config, storage, random, now),
-                Start::Recover => Self::recover_with(config, storage, random, now),
+                Start::Recover | Start::Copied => Self::recover_with(config, storage, random, now),
             };
         }
         Self::check_first_layout(&config)?;

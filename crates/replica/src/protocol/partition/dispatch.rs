@@ -66,7 +66,9 @@ impl<P: Policy> Partition<P> {
             }
             self.coordinator.forget_fenced(&mut self.cx);
             let own = self.incarnation();
-            if own.is_some_and(|own| self.cx.members.is_fenced(own)) {
+            if own.is_some_and(|own| self.cx.members.is_fenced(own))
+                || self.lifecycle.copied_id().was_fenced(&self.cx)
+            {
                 self.give_up_identity();
             }
         }

@@ -1,5 +1,6 @@
 //! The lifecycle of a replica: whether it serves, and under which replica ID.
 
+mod copied_id;
 mod copying;
 mod entering;
 mod identity;
@@ -15,6 +16,7 @@ use super::membership::Role;
 use crate::protocol::message::Message;
 use crate::storage::StorageError;
 use crate::{Config, NodeId, Policy, RequestError};
+use copied_id::CopiedId;
 use copying::Copying;
 use recovery::Recovery;
 pub(super) use seats::{Tenure, Transition};
@@ -28,6 +30,7 @@ const MIN_ID_INTERVALS: u64 = 10;
 pub(super) struct Lifecycle {
     phase: Phase,
     tenure: Tenure,
+    copied_id: CopiedId,
     /// Whether the node certainly has everything that it acknowledged under its replica ID. That is
     /// so if this process chose the ID, or if peers have confirmed the data since the restart.
     is_confirmed: bool,
@@ -62,6 +65,7 @@ impl Lifecycle {
         Self {
             phase: Phase::Recovering(Recovery::after_loss()),
             tenure: Tenure::default(),
+            copied_id: CopiedId::default(),
             is_confirmed: false,
             renamed_ms: None,
             is_unsaved: false,
@@ -235,7 +239,7 @@ impl Lifecycle {
     }
 
     /// Starts the timeout of a rejoining node, or serves at once if the node waits for no peers.
-    pub(super) fn start_waiting<P: Policy>(&mut self, cx: &Context<P>) {
+    pub(super) fn start_waiting<P: Policy>(&mut self, cx: &mut Context<P>) {
         let Some(recovery) = self.recovery_mut().filter(|r| r.is_returning()) else {
             return;
         };
@@ -245,6 +249,7 @@ impl Lifecycle {
             // Storage holds the same state for a rejoining node and a serving one.
             false => self.phase = self.phase_of_whole(cx),
         }
+        self.replace_copied_id(cx);
     }
 
     /// Takes the next step of a recovery: chooses a replica ID if possible, then requests data.
@@ -304,6 +309,7 @@ impl Lifecycle {
             (_, false) => return None,
         }
         self.enter(self.phase_of_whole(cx));
+        self.replace_copied_id(cx);
         if !self.is_ready() {
             return Some(Transition::Sealed);
         }

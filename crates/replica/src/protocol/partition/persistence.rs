@@ -27,6 +27,9 @@ const STATE: &[u8] = b"state";
 /// The key in [`Table::Meta`] of the [`StoredSeat`]. It exists once a layout assigns the replicas.
 const SEAT: &[u8] = b"seat";
 
+/// The key in [`Table::Meta`] of an empty row, which exists while the replica ID is from a copy.
+const COPIED_ID: &[u8] = b"copied id";
+
 /// The prefix of the keys of remembered operations in [`Table::Meta`]. The operation ID follows.
 const OPERATION: &[u8] = b"operation ";
 
@@ -125,6 +128,9 @@ impl<P: Policy> Partition<P> {
             );
             changes.push((Table::Meta, SEAT.to_vec(), Some(encode(&seat, 0))));
         }
+        if let Some(is_copied) = self.lifecycle.copied_id_mut().take_unsaved() {
+            changes.push((Table::Meta, COPIED_ID.to_vec(), is_copied.then(Vec::new)));
+        }
         (!changes.is_empty()).then_some(WriteBatch { changes })
     }
 
@@ -136,6 +142,7 @@ impl<P: Policy> Partition<P> {
     /// Discards all data, and returns the batch that removes every row of this partition.
     pub(super) fn take_removal(&mut self) -> Option<WriteBatch> {
         self.cx.local.reset(0);
+        self.lifecycle.copied_id_mut().set(false);
         let mut batch = self.take_batch()?;
         let operations = self.coordinator.operations().latest(usize::MAX).into_iter();
         let rows = operations.map(|(id, _)| operation_key(id));
@@ -200,12 +207,15 @@ impl<P: Policy> Partition<P> {
         identity: Identity,
     ) -> Result<bool, StorageError> {
         let (mut stored, mut seat, mut ranges) = (None, None, Vec::new());
+        let mut is_copied = false;
         let (mut operations, mut deltas) = (Vec::new(), StoredDeltas::<P::Cell>::default());
         storage.scan(Table::Meta, &mut |name, bytes| {
             if name == STATE {
                 stored = Some(self.decode_state(bytes)?);
             } else if name == SEAT {
                 seat = Some(decode::<StoredSeat>("seat", bytes)?);
+            } else if name == COPIED_ID {
+                is_copied = true;
             } else if let Some(id) = operation_of(name) {
                 operations.push((id, decode("operation", bytes)?));
             } else if let Some(number) = deltas::number_of(name) {
@@ -256,6 +266,7 @@ impl<P: Policy> Partition<P> {
         let table = self.coordinator.operations_mut();
         table.restore(operations, stored.remembers_since);
         self.lifecycle = Lifecycle::restored(cx, stored.reconciled, tenure);
+        self.lifecycle.copied_id_mut().restore(is_copied);
         Ok(true)
     }
 

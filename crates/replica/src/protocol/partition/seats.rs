@@ -75,11 +75,14 @@ impl<P: Policy> Partition<P> {
         let mut partition = Self::unchecked(config, random, now);
         partition.cx.doubts_layout = is_doubted;
         let identity = match start {
-            Start::Restore => Identity::Kept,
+            Start::Restore | Start::Copied => Identity::Kept,
             Start::Bootstrap | Start::Recover => Identity::GivenUp,
         };
         if !partition.restore_from(storage, identity)? {
             return Ok(None);
+        }
+        if start == Start::Copied {
+            partition.lifecycle.copied_id_mut().set(true);
         }
         match identity {
             Identity::Kept => partition.request_confirmation(),

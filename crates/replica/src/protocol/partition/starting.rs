@@ -191,12 +191,13 @@ impl<P: Policy> Partition<P> {
     fn forget_identity(&mut self) {
         self.coordinator.abort_all(&mut self.cx);
         self.cx.local.set_id(None);
+        self.lifecycle.copied_id_mut().set(false);
         self.cx.members.forget_progress();
     }
 
     /// Asks the peers to confirm that the data of a rejoining node is current.
     pub(super) fn request_confirmation(&mut self) {
-        self.lifecycle.start_waiting(&self.cx);
+        self.lifecycle.start_waiting(&mut self.cx);
         if matches!(self.state(), State::Returning | State::Entering) {
             self.advance_recovery();
             self.check_reconciled();

@@ -46,7 +46,9 @@ impl<P: Policy> Partition<P> {
         remote: &Knowledge<Bytes>,
         want_entries: bool,
     ) {
-        if self.cx.local.lacks_own_events_of(remote) {
+        if self.cx.local.lacks_own_events_of(remote)
+            || self.lifecycle.copied_id().lacks_events_of(remote)
+        {
             self.give_up_identity();
         }
         anti_entropy::note_base(&mut self.cx, sender, remote.base());
@@ -150,7 +152,12 @@ impl<P: Policy> Partition<P> {
         if let Some(clock) = cx.members.peers_mut().clock_mut(from) {
             clock.note_reply(answer.unix_ms.max(origin.unix_ms));
         }
-        if cx.local.lacks_own_events_of(&answer.knowledge) {
+        if cx.local.lacks_own_events_of(&answer.knowledge)
+            || self
+                .lifecycle
+                .copied_id()
+                .lacks_events_of(&answer.knowledge)
+        {
             return self.give_up_identity();
         }
         if answer.extent != Extent::KnowledgeOnly {

@@ -1,0 +1,44 @@
+//! Tells a store from a copy of it.
+//!
+//! Each start creates the file `store.original`, which holds its own inode number and creation time.
+//! A copy of that file is another file, so its contents do not describe it. In any doubt the store
+//! counts as a copy, which only costs an incarnation.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use super::create::{create_file, with_suffix};
+
+const SUFFIX: &str = "original";
+
+/// Returns whether a node has last started from the files at `store`, and not from other ones.
+pub(super) fn is_marked(store: &Path) -> bool {
+    let path = with_suffix(store, SUFFIX);
+    matches!((fs::read_to_string(&path), describe(&path)), (Ok(kept), Ok(found)) if kept == found)
+}
+
+/// Marks `store` as the original. The file is new, so an older mark that overwrites it does not fit.
+pub(super) fn mark(store: &Path) -> io::Result<()> {
+    let path = with_suffix(store, SUFFIX);
+    if path.try_exists()? {
+        fs::remove_file(&path)?;
+    }
+    create_file(&path)?.write_all(describe(&path)?.as_bytes())
+}
+
+#[cfg(unix)]
+fn describe(path: &Path) -> io::Result<String> {
+    let file = fs::metadata(path)?;
+    let inode = std::os::unix::fs::MetadataExt::ino(&file);
+    let created = file.created()?.duration_since(std::time::UNIX_EPOCH);
+    Ok(format!(
+        "{inode} {}\n",
+        created.map_err(io::Error::other)?.as_nanos()
+    ))
+}
+
+#[cfg(not(unix))]
+fn describe(_: &Path) -> io::Result<String> {
+    Err(io::ErrorKind::Unsupported.into())
+}

@@ -1,0 +1,127 @@
+//! Nodes that start from a copied directory or from a snapshot.
+
+use replica_runtime::crdt::{AddWinsSet, Causal, Lattice as _};
+use replica_runtime::testing::Cluster;
+use replica_runtime::{Level, Siblings, Value};
+use std::fs;
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use crate::node::{TestResult, Text, on_disk, text, until};
+
+/// Stops the nodes, copies their directories from `from` over those in `to`, and starts them.
+async fn copy<V: Value>(
+    cluster: &mut Cluster<V>,
+    nodes: RangeInclusive<u32>,
+    from: impl AsRef<Path>,
+    to: impl AsRef<Path>,
+) -> TestResult {
+    for id in nodes.clone() {
+        cluster.stop(id).await;
+        let to = to.as_ref().join(id.to_string());
+        fs::create_dir_all(&to)?;
+        for file in fs::read_dir(from.as_ref().join(id.to_string()))? {
+            let file = file?;
+            fs::copy(file.path(), to.join(file.file_name()))?;
+        }
+    }
+    for id in nodes {
+        cluster.restart(id).await;
+    }
+    Ok(())
+}
+
+async fn until_all_have(cluster: &Cluster<Text>, keys: &[&str]) {
+    for node in cluster.nodes() {
+        until(async || node.local_keys("").await.is_ok_and(|found| found == keys)).await;
+    }
+}
+
+#[tokio::test]
+async fn restored_node_that_writes_before_it_meets_its_peer_loses_no_write() -> TestResult {
+    for is_gossip in [true, false] {
+        let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let on_disk = on_disk(data.path());
+        let configure = move |id, builder| match is_gossip {
+            true => on_disk(id, builder).gossip(1),
+            false => on_disk(id, builder)
+                .partitions(1)
+                .configure(|it| it.restart_patience_ms = 200),
+        };
+        let mut cluster = Cluster::<Text>::start_with(2, configure).await;
+        let value = text("v");
+        cluster.node(1).put("a", &value).await?;
+        copy(&mut cluster, 1..=1, &data, &backup).await?;
+        cluster.node(1).put("b", &value).await?;
+        until_all_have(&cluster, &["a", "b"]).await;
+        cluster.stop(2).await;
+        copy(&mut cluster, 1..=1, &backup, &data).await?;
+        cluster.node(1).put("c", &value).level(Level::One).await?;
+        cluster.restart(2).await;
+        until_all_have(&cluster, &["a", "b", "c"]).await;
+        cluster.shutdown().await;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn value_from_before_a_restore_of_all_nodes_merges_with_later_edits() -> TestResult {
+    let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let mut cluster = Cluster::<Causal<AddWinsSet<u32>>>::start_with(3, on_disk(data.path())).await;
+    cluster.node(1).edit("k", |set| set.add(1)).await?;
+    copy(&mut cluster, 1..=3, &data, &backup).await?;
+    cluster.node(1).edit("k", |set| set.add(2)).await?;
+    let kept = cluster.node(1).get("k").await?.expect("a value");
+    copy(&mut cluster, 1..=3, &backup, &data).await?;
+    cluster.node(1).edit("k", |set| set.add(3)).await?;
+    cluster.node(1).update("k", |set| set.join(&kept)).await?;
+    let merged = cluster.node(2).get("k").await?.expect("a value");
+    assert_eq!(merged.len(), 3, "{merged:?}");
+    cluster.shutdown().await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn read_from_before_a_restore_of_all_nodes_replaces_no_later_sibling() -> TestResult {
+    for nodes in [1, 3] {
+        let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let mut cluster = Cluster::<Siblings<u32>>::start_with(nodes, on_disk(data.path())).await;
+        copy(&mut cluster, 1..=nodes, &data, &backup).await?;
+        cluster.node(1).put("k", &1).await?;
+        let kept = cluster.node(1).get("k").await?;
+        for id in 2..=nodes {
+            cluster.stop(id).await;
+        }
+        // Node 1 first starts alone, and restarts before any peer has confirmed its data.
+        copy(&mut cluster, 1..=1, &backup, &data).await?;
+        cluster.restart(1).await;
+        copy(&mut cluster, 2..=nodes, &backup, &data).await?;
+        cluster.node(1).put("k", &2).await?;
+        let replaced = cluster.node(1).replace(&kept, &3).await;
+        assert!(replaced.is_err(), "the read has seen a lost write");
+        assert_eq!(cluster.node(1).get("k").await?.values, [2]);
+        cluster.shutdown().await;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn copied_directory_costs_one_incarnation_and_a_restart_costs_none() -> TestResult {
+    let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let mut cluster = Cluster::<Text>::start_with(1, on_disk(data.path())).await;
+    for (from, to, expected) in [
+        (&data, &backup, 0),
+        (&backup, &data, 1),
+        (&data, &backup, 1),
+    ] {
+        copy(&mut cluster, 1..=1, from, to).await?;
+        let mut session = cluster.node(1).session();
+        let put = cluster.node(1).put("k", &text("v"));
+        put.session(&mut session).await?;
+        let written = session.floor_of_reads(b"k").context;
+        let writer = written.ranges().map(|range| range.replica).max();
+        assert_eq!(writer.map(replica::incarnation_number), Some(expected));
+    }
+    cluster.shutdown().await;
+    Ok(())
+}
