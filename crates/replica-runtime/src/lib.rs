@@ -42,6 +42,7 @@
 //! | Set a request's level, timeout, session or idempotency key | [`Call`] |
 //! | Add, remove or replace nodes | [`Builder::join`], [`Node::plan`] |
 //! | Watch keys for changes | [`Node::subscribe`] |
+//! | Back up and restore | [`Node::snapshot`] |
 //! | Monitor a node | [`Node::status`], and [`tracing`] events |
 //! | Start a cluster in a test | [`testing::Cluster`] |
 //! | Use another network or storage | [`net::Transport`], [`replica::Storage`] |
@@ -66,8 +67,8 @@ pub use {crdt, replica};
 pub use cluster::JoinError;
 pub use host::{LayoutError, NodeState};
 pub use node::{
-    Builder, Call, Error, IdempotencyKey, Mismatch, Node, PeerStatus, StartError, Status,
-    Subscription,
+    Builder, Call, Error, IdempotencyKey, Mismatch, Node, PeerStatus, SnapshotError, StartError,
+    Status, Subscription,
 };
 pub use value::{
     Batch, Edits, LastWriterWins, Page, Pages, Raw, Scan, Siblings, SortKey, Table, Value, Versions,

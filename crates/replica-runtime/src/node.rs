@@ -10,6 +10,7 @@ mod machine;
 mod outdated;
 mod place;
 mod service;
+mod snapshot;
 mod status;
 mod steps;
 mod storage;
@@ -30,6 +31,7 @@ pub use call::{Call, IdempotencyKey};
 pub(crate) use engine::Engine;
 pub use error::{Error, StartError};
 pub use identity::Mismatch;
+pub use snapshot::SnapshotError;
 pub use status::{PeerStatus, Status};
 pub use subscription::Subscription;
 #[cfg(test)]
@@ -146,7 +148,8 @@ impl<V: Value> Node<V> {
     /// the missing replicas held are lost.
     ///
     /// A node that has lost its data recovers by itself. This is needed only after a majority of the
-    /// nodes has lost its data at once. Call it on those nodes, and only on an operator's decision.
+    /// nodes has lost its data at once, or was restored from [snapshots](Self::snapshot). Call it on
+    /// those nodes, and only on an operator's decision.
     ///
     /// # Errors
     /// Fails if the node is not running.

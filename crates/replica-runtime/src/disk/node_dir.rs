@@ -373,13 +373,14 @@ pub(super) fn write_restored(
     path: &Path,
     owner: StoreOwner,
     terms: Option<StoreTerms>,
+    value_type: Option<String>,
 ) -> Result<(), NodeDirError> {
     // A node that was added later finds the members in the layout that its store holds.
     let added_later = terms.filter(|terms| owner.node.0 > terms.nodes);
     let invitation = added_later.map(|terms| Invitation {
         cluster: owner.cluster,
         terms,
-        value_type: None,
+        value_type: value_type.clone(),
         layout_version: 0,
         members: Vec::new(),
     });
@@ -389,7 +390,7 @@ pub(super) fn write_restored(
         started: true,
         restored: true,
         terms,
-        value_type: None,
+        value_type,
         invitation,
     };
     write_manifest(path, &manifest)

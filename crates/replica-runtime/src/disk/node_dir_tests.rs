@@ -78,7 +78,7 @@ fn data_is_read_only_under_the_terms_that_it_was_written_under() {
         .expect("it is there");
     assert_eq!(kept.terms, Some(stricter));
     // What is restored was written under terms that are not known; the first start says them.
-    write_restored(path, kept.owner, None).expect("written");
+    write_restored(path, kept.owner, None, None).expect("written");
     open(path).keep_terms(other).expect("nothing is known");
     let refused = open(path).keep_terms(terms).expect_err("known now");
     assert!(matches!(refused, NodeDirError::Terms { .. }), "{refused}");
@@ -176,9 +176,9 @@ fn reads_ask_fewer_nodes_only_after_writes_have_gone_to_more() {
         start(write, read).expect("no read asks fewer and promises what it cannot keep");
     }
     let owner = read_manifest(path).expect("whole").expect("there").owner;
-    write_restored(path, owner, Some(usual)).expect("written");
+    write_restored(path, owner, Some(usual), None).expect("written");
     start(3, 1).expect("an old snapshot is a head start");
-    write_restored(path, owner, Some(usual)).expect("written");
+    write_restored(path, owner, Some(usual), None).expect("written");
     start(2, 2).expect("the same");
     start(3, 1).expect_err("it has served since");
 }

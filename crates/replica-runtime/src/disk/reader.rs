@@ -68,7 +68,16 @@ impl StoreReader {
     /// Fails if the store cannot be read or the copy cannot be written. Nothing is then left at
     /// `to`.
     pub fn snapshot(&self, to: &Path) -> Result<SnapshotReport, StorageError> {
-        self.engine.snapshot(to)
+        self.engine.snapshot(to, None)
+    }
+
+    /// Takes a [snapshot](Self::snapshot) that records the value type of a [`Node`](crate::Node).
+    pub(crate) fn snapshot_of(
+        &self,
+        value_type: String,
+        to: &Path,
+    ) -> Result<SnapshotReport, StorageError> {
+        self.engine.snapshot(to, Some(value_type))
     }
 }
 

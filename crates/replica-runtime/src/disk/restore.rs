@@ -10,7 +10,7 @@ use super::create::{create_directory, create_file, holds_only, rename};
 use super::database::guarded_open;
 use super::node_dir::{self, LOCK, MANIFEST, NodeDirError, STORE};
 use super::record::note_life;
-use super::snapshot::{SnapshotManifest, copy_bytes, read_snapshot_manifest};
+use super::snapshot::{ManifestFile, SnapshotManifest, copy_bytes, read_manifest_file};
 use super::state::Life;
 use super::{Standing, Store, StoreError, StoreOptions, StoreOwner};
 
@@ -86,7 +86,10 @@ pub fn restore_snapshot(
     owner: Option<StoreOwner>,
 ) -> Result<SnapshotManifest, RestoreError> {
     check_empty(data_dir)?;
-    let manifest = read_snapshot_manifest(snapshot)?;
+    let ManifestFile {
+        manifest,
+        value_type,
+    } = read_manifest_file(snapshot)?;
     let owner = owner.unwrap_or(manifest.owner);
     let is_new = !data_dir.exists();
     create_directory(data_dir).map_err(|e| StoreError::io(data_dir, e))?;
@@ -97,7 +100,12 @@ pub fn restore_snapshot(
     let (partial, store) = (data_dir.join(PARTIAL), data_dir.join(STORE));
     let restored = copy_store(&partial, snapshot, &manifest, owner).and_then(|()| {
         rename(&partial, &store).map_err(|e| StoreError::io(&store, e))?;
-        Ok(node_dir::write_restored(data_dir, owner, manifest.terms)?)
+        Ok(node_dir::write_restored(
+            data_dir,
+            owner,
+            manifest.terms,
+            value_type,
+        )?)
     });
     if restored.is_err() {
         // Files that cannot be removed are harmless. The manifest exists if only the directory sync

@@ -62,6 +62,16 @@ pub struct SnapshotManifest {
     pub checksum: String,
 }
 
+/// The contents of the manifest file.
+#[derive(Serialize, Deserialize)]
+pub(super) struct ManifestFile {
+    #[serde(flatten)]
+    pub(super) manifest: SnapshotManifest,
+    /// The value type of a [`Node`](crate::Node). The Redis server has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) value_type: Option<String>,
+}
+
 /// The location and metadata of a completed snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotReport {
@@ -77,6 +87,10 @@ pub struct SnapshotReport {
 /// # Errors
 /// Fails if the manifest is missing, cannot be read, or has an unsupported format.
 pub fn read_snapshot_manifest(snapshot: &Path) -> Result<SnapshotManifest, StoreError> {
+    Ok(read_manifest_file(snapshot)?.manifest)
+}
+
+pub(super) fn read_manifest_file(snapshot: &Path) -> Result<ManifestFile, StoreError> {
     let path = snapshot.join(MANIFEST);
     let io = |e| StoreError::io(&path, e);
     let mut text = String::new();
@@ -101,7 +115,11 @@ pub fn read_snapshot_manifest(snapshot: &Path) -> Result<SnapshotManifest, Store
 impl Engine {
     /// Copies the current contents of the store to a new directory. The directory gets its name,
     /// durably, once it is complete.
-    pub(super) fn snapshot(&self, to: &Path) -> Result<SnapshotReport, StorageError> {
+    pub(super) fn snapshot(
+        &self,
+        to: &Path,
+        value_type: Option<String>,
+    ) -> Result<SnapshotReport, StorageError> {
         let failed = |cause: &dyn std::fmt::Display| failure("snapshot", to, cause);
         if to.extension().is_some_and(|end| end == "partial") {
             return Err(failed(
@@ -116,10 +134,12 @@ impl Engine {
         }
         let partial = with_suffix(to, "partial");
         remove_leftover(&partial).map_err(|e| failed(&e))?;
-        let made = self.snapshot_into(&partial).and_then(|manifest| {
-            rename(&partial, to).map_err(|e| failed(&e))?;
-            Ok(manifest)
-        });
+        let made = self
+            .snapshot_into(&partial, value_type)
+            .and_then(|manifest| {
+                rename(&partial, to).map_err(|e| failed(&e))?;
+                Ok(manifest)
+            });
         match made {
             Ok(manifest) => Ok(SnapshotReport {
                 path: to.to_owned(),
@@ -133,7 +153,11 @@ impl Engine {
         }
     }
 
-    fn snapshot_into(&self, directory: &Path) -> Result<SnapshotManifest, StorageError> {
+    fn snapshot_into(
+        &self,
+        directory: &Path,
+        value_type: Option<String>,
+    ) -> Result<SnapshotManifest, StorageError> {
         let failed = |cause: &dyn std::fmt::Display| failure("snapshot", directory, cause);
         private_directory()
             .create(directory)
@@ -161,12 +185,16 @@ impl Engine {
                 bytes,
                 checksum,
             };
+            let contents = ManifestFile {
+                manifest,
+                value_type,
+            };
             let mut file = create_file(&directory.join(MANIFEST))?;
-            serde_json::to_writer_pretty(&mut file, &manifest)?;
+            serde_json::to_writer_pretty(&mut file, &contents)?;
             file.write_all(b"\n")?;
             file.sync_all()?;
             sync_directory(directory)?;
-            Ok(manifest)
+            Ok(contents.manifest)
         };
         manifest().map_err(|e| failed(&e))
     }

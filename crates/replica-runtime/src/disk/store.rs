@@ -274,7 +274,7 @@ impl Store {
     /// Fails if the store cannot be read or the copy cannot be written. Nothing is then left at
     /// `to`.
     pub fn snapshot(&self, to: &Path) -> Result<SnapshotReport, StorageError> {
-        self.engine.snapshot(to)
+        self.engine.snapshot(to, None)
     }
 
     /// Returns a handle through which other threads can read the store concurrently.

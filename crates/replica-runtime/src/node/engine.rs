@@ -30,6 +30,8 @@ pub(crate) struct Engine<P: Policy> {
     pub(super) host: Arc<Host>,
     pub(super) service: Arc<NodeService<P>>,
     pub(super) transport: OnceLock<Arc<dyn Transport>>,
+    /// Locked while a snapshot is written. Two with one path would remove each other's files.
+    pub(super) snapshots: Arc<tokio::sync::Mutex<()>>,
     /// Why the node could not start after it joined its cluster.
     pub(super) start_error: Arc<OnceLock<String>>,
 }

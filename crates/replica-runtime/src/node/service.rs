@@ -66,6 +66,10 @@ impl<P: Policy> NodeService<P> {
         }
     }
 
+    pub(super) fn identity(&self) -> Identity {
+        self.identity.clone()
+    }
+
     pub(super) fn mailbox(&self) -> Option<&Mailbox<Single<P>>> {
         self.running.get().map(|(_, mailbox)| mailbox)
     }

@@ -69,6 +69,7 @@ impl Builder {
             writers: Writers::new(config.placement()),
             runtime: Handle::current(),
             transport: OnceLock::new(),
+            snapshots: Arc::default(),
             start_error: Arc::default(),
             service,
             config,

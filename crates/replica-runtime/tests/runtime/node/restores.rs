@@ -1,8 +1,9 @@
 //! Nodes that start from a copied directory or from a snapshot.
 
 use replica_runtime::crdt::{AddWinsSet, Causal, Lattice as _};
+use replica_runtime::disk::restore_snapshot;
 use replica_runtime::testing::Cluster;
-use replica_runtime::{Level, Siblings, Value};
+use replica_runtime::{Change, Level, Siblings, SnapshotError, StartError, Value};
 use std::fs;
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -123,5 +124,58 @@ async fn copied_directory_costs_one_incarnation_and_a_restart_costs_none() -> Te
         assert_eq!(writer.map(replica::incarnation_number), Some(expected));
     }
     cluster.shutdown().await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn cluster_serves_from_snapshots_that_were_taken_in_turn_between_writes() -> TestResult {
+    for nodes in [1, 3, 4] {
+        let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let mut cluster = Cluster::<Text>::start_with(nodes.min(3), on_disk(data.path())).await;
+        if nodes == 4 {
+            let fourth = cluster.join().await;
+            cluster.change(Change::new().add(fourth)).await?;
+        }
+        for round in 1..=nodes {
+            for (id, node) in cluster.nodes().enumerate() {
+                node.put(format!("{round}/{id}"), &text("v")).await?;
+            }
+            let path = backup.path().join(round.to_string());
+            cluster.node(round).snapshot(path).await?;
+        }
+        cluster.node(1).put("late", &text("v")).await?;
+        for id in 1..=nodes {
+            cluster.stop(id).await;
+            let [from, to] = [&backup, &data].map(|root| root.path().join(id.to_string()));
+            fs::remove_dir_all(&to)?;
+            restore_snapshot(&from, &to, None)?;
+        }
+        let other_type = cluster.builder(1).start::<Siblings<u32>>().await;
+        assert!(matches!(other_type, Err(StartError::Mismatch(_))));
+        for id in 1..=nodes {
+            cluster.restart(id).await;
+        }
+        for node in cluster.nodes() {
+            node.accept_data_loss().await?;
+        }
+        assert_eq!(cluster.node(1).get("late").await?, None);
+        for (id, node) in cluster.nodes().enumerate() {
+            node.ready().await?;
+            assert_eq!(node.get(format!("1/{id}")).await?, Some(text("v")));
+            node.put("late", &text("w")).level(Level::All).await?;
+        }
+        cluster.change(Change::new().zone(1, "a")).await?;
+        let exists = cluster.node(1).snapshot(backup.path()).await;
+        assert!(matches!(exists, Err(SnapshotError::Storage(_))));
+        cluster.shutdown().await;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn node_without_a_directory_refuses_a_snapshot() -> TestResult {
+    let (cluster, backup) = (Cluster::<Text>::start(1).await, tempfile::tempdir()?);
+    let refused = cluster.node(1).snapshot(backup.path().join("1")).await;
+    assert!(matches!(refused, Err(SnapshotError::NoDirectory)));
     Ok(())
 }
