@@ -92,6 +92,11 @@ pub trait Service: Send + Sync + 'static {
         let _ = (peer, versions);
     }
 
+    /// Updates `home` just before a node without a cluster joins one. The default does nothing.
+    fn before_joining(&self, home: &mut dyn Home) {
+        let _ = home;
+    }
+
     /// Returns whether the node joins a cluster that the transport reports through
     /// [`Handler::cluster`]. That is safe only if the transport has compared all cluster-wide settings.
     fn trusts_handshake(&self) -> bool {

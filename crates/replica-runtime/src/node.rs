@@ -93,7 +93,7 @@ impl<V: Value> Node<V> {
     /// To continue a session in another process, send its [token](Session::token) there and
     /// [join](replica::Token::join) it into a new session.
     pub fn session(&self) -> Session {
-        Session::new(self.engine.config.placement(), Guarantees::default())
+        Session::new(self.engine.service.placement(), Guarantees::default())
     }
 
     /// Returns a stream of the keys with the given prefix that change on this node.

@@ -205,6 +205,18 @@ impl NodeDir {
         self.terms
     }
 
+    /// Returns the terms under which the data was written.
+    pub(crate) fn stored_terms(&self) -> Option<StoreTerms> {
+        self.manifest.as_ref()?.terms
+    }
+
+    /// Changes the number of partitions that [`join`](Self::join) records.
+    pub(crate) const fn set_partitions(&mut self, partitions: u32) {
+        if let Some(terms) = &mut self.terms {
+            terms.partitions = partitions;
+        }
+    }
+
     pub(crate) fn value_type(&self) -> Option<&str> {
         self.value_type.as_deref()
     }

@@ -45,6 +45,11 @@ pub trait Home: Send {
         None
     }
 
+    /// Changes the number of partitions of a node that has no cluster yet. The default does nothing.
+    fn set_partitions(&mut self, partitions: u32) {
+        let _ = partitions;
+    }
+
     /// Durably records that the node accepts a bootstrap proposal, instead of any earlier one.
     ///
     /// # Errors
@@ -109,6 +114,13 @@ impl Home for Directory {
 
     fn invitation(&self) -> Option<&Invitation> {
         self.dir.invitation()
+    }
+
+    fn set_partitions(&mut self, partitions: u32) {
+        self.dir.set_partitions(partitions);
+        for (_, config) in &mut self.keyspaces {
+            config.partitions = partitions;
+        }
     }
 
     fn keep_offer(&mut self, offer: Offer) -> Result<(), BeginError> {

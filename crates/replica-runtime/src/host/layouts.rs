@@ -172,7 +172,11 @@ impl Host {
             .map(|(id, member)| (id, self.address_of(id).or_else(|| member.address.clone())));
         Ok(Invitation {
             cluster: *ours,
-            terms: self.membership.terms.ok_or(JoinError::Fixed)?,
+            terms: StoreTerms {
+                // The node may have taken the number from its peers when it joined.
+                partitions: layout.partitions().count() as u32,
+                ..self.membership.terms.ok_or(JoinError::Fixed)?
+            },
             value_type: self.membership.value_type.clone(),
             layout_version: layout.version(),
             members: members.collect(),

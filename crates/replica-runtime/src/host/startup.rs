@@ -94,6 +94,7 @@ impl Host {
                     continue;
                 }
                 Step::Begin(cluster) | Step::Recover(cluster) => {
+                    self.service.before_joining(&mut **home);
                     blocking(|| home.join(cluster))?;
                     return Ok(cluster);
                 }

@@ -188,8 +188,8 @@ impl Builder {
     /// Splits the keys into this many partitions, for the life of the cluster. A partition is the
     /// unit that moves between nodes, so choose a few for each node that the cluster may grow to.
     ///
-    /// The default is 16 with one or two founding nodes. With more, it is 4 per node if the data is
-    /// [sharded](Self::replication_factor), and otherwise 1.
+    /// The default is 4 per node if three or more founding nodes [shard](Self::replication_factor)
+    /// the data. Otherwise it is 16 for a new cluster, and an existing cluster keeps its number.
     pub const fn partitions(mut self, partitions: u32) -> Self {
         self.partitions = Some(partitions);
         self

@@ -257,6 +257,8 @@ impl<P: Policy> Context<'_, P> {
         let (key, is_write) = (command.key().clone(), command.is_write());
         let mut request = match &mut self.options.session {
             Some(session) => {
+                self.engine.joined(self.deadline).await?;
+                session.set_placement(self.engine.service.placement());
                 fit(session, &self.engine)?;
                 session.request(command, self.options.level)
             }

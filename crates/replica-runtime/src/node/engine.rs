@@ -24,6 +24,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running node. Dropping it stops the node.
 pub(crate) struct Engine<P: Policy> {
+    /// The builder's settings. Only the service knows the final number of partitions.
     pub(crate) config: Config,
     pub(crate) runtime: Handle,
     pub(crate) writers: Writers,
@@ -91,6 +92,19 @@ impl<P: Policy> Engine<P> {
         }
     }
 
+    /// Waits until the node has joined its cluster, or until the deadline.
+    pub(super) async fn joined(&self, deadline: Instant) -> Result<(), Error> {
+        while self.service.mailbox().is_none() {
+            match self.mailbox().map(drop) {
+                Err(error) if !error.is_transient() || Instant::now() >= deadline => {
+                    return Err(error);
+                }
+                _ => time::sleep(FIRST_PAUSE).await,
+            }
+        }
+        Ok(())
+    }
+
     /// Executes a request. While too few nodes are up, tries again until the deadline.
     ///
     /// Only an attempt that has certainly changed nothing is repeated, so no write executes twice.
@@ -154,7 +168,7 @@ impl<P: Policy> Engine<P> {
 
     /// Returns whether this node is a replica of `key` in its latest layout.
     pub(crate) fn replicates(&self, key: &[u8]) -> bool {
-        let placement = self.config.placement();
+        let placement = self.service.placement();
         let partition = placement.partition_of(key);
         let owners = match self.host.layout() {
             Some(layout) => layout.owners(partition),

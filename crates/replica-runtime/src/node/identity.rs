@@ -44,6 +44,12 @@ pub(super) struct Identity {
 pub(super) type Stamp = [u8; 8];
 
 impl Identity {
+    pub(super) fn with_partitions(&self, partitions: u32) -> Self {
+        let mut identity = self.clone();
+        identity.terms.partitions = partitions;
+        identity
+    }
+
     pub(super) fn check_peer(&self, theirs: &Self) -> Result<(), Mismatch> {
         self.check_value_type(theirs)?;
         Ok(self.terms.check_peer(&theirs.terms)?)

@@ -7,7 +7,7 @@ use super::StartError;
 use super::identity::Identity;
 use super::machine::SPACE;
 use super::storage::Stored;
-use crate::cluster::{ClusterId, Invitation};
+use crate::cluster::{ClusterId, Invitation, StoreTerms};
 use crate::disk::{NodeDir, StoreSettings};
 use crate::host::{Directory, Home};
 
@@ -55,6 +55,14 @@ impl Opened {
         match self {
             Self::Directory(dir) => dir.invitation(),
             Self::Storage(stored) => stored.invitation(),
+        }
+    }
+
+    /// Returns the terms under which the data was written.
+    pub(super) fn terms(&self) -> Option<StoreTerms> {
+        match self {
+            Self::Directory(dir) => dir.stored_terms(),
+            Self::Storage(stored) => stored.terms(),
         }
     }
 

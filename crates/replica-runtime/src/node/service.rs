@@ -4,7 +4,7 @@
 //! its peers with these frames, so the checks work over any transport.
 
 use bytes::Bytes;
-use replica::{Config, MessageOf, NodeId, Policy, map_values, visit_values};
+use replica::{Config, MessageOf, NodeId, Placement, Policy, map_values, visit_values};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -48,6 +48,9 @@ pub(crate) struct NodeService<P: Policy> {
     config: Config,
     identity: Identity,
     pub(super) outdated: Outdated,
+    /// Overrides the number of partitions in `config` and `identity`. Until it is set, the node takes
+    /// the number from the first member that it hears from.
+    partitions: OnceLock<u32>,
     running: OnceLock<(Stamp, Mailbox<Single<P>>)>,
     /// The peers whose latest frame did not fit this node.
     mismatches: Mutex<BTreeMap<NodeId, Mismatch>>,
@@ -61,13 +64,32 @@ impl<P: Policy> NodeService<P> {
             config,
             identity,
             outdated: Outdated::default(),
+            partitions: OnceLock::new(),
             running: OnceLock::new(),
             mismatches: Mutex::default(),
         }
     }
 
     pub(super) fn identity(&self) -> Identity {
-        self.identity.clone()
+        self.identity.with_partitions(self.partitions())
+    }
+
+    pub(super) fn placement(&self) -> Placement {
+        let Config {
+            nodes,
+            replication_factor,
+            ..
+        } = self.config;
+        Placement::new(nodes, replication_factor, self.partitions())
+    }
+
+    /// Makes the current number of partitions final, and returns it.
+    pub(super) fn fix_partitions(&self) -> u32 {
+        *self.partitions.get_or_init(|| self.config.partitions)
+    }
+
+    fn partitions(&self) -> u32 {
+        *self.partitions.get().unwrap_or(&self.config.partitions)
     }
 
     pub(super) fn mailbox(&self) -> Option<&Mailbox<Single<P>>> {
@@ -78,8 +100,23 @@ impl<P: Policy> NodeService<P> {
         lock(&self.mismatches).get(&peer).cloned()
     }
 
+    /// Compares a peer's identity with this node's, and takes a member's number of partitions.
+    fn check_identity(&self, host: &Host, hello: &Hello) -> Result<(), Mismatch> {
+        let (theirs, partitions) = (&hello.identity, hello.identity.terms.partitions);
+        let is_valid = (1..=replica::MAX_PARTITIONS).contains(&partitions);
+        if is_valid && *theirs == self.identity.with_partitions(partitions) {
+            if matches!(hello.standing, ClusterStanding::Member(_)) {
+                self.partitions.get_or_init(|| partitions);
+            } else if host.cluster().is_some() || *theirs == self.identity {
+                // The peer will take the cluster's number, or report that it cannot.
+                return Ok(());
+            }
+        }
+        self.identity().check_peer(theirs)
+    }
+
     fn handle_hello(&self, host: &Host, from: NodeId, hello: &Hello) {
-        let fits = self.identity.check_peer(&hello.identity);
+        let fits = self.check_identity(host, hello);
         let fits = fits.and(match (host.cluster(), hello.standing) {
             (Some(ours), ClusterStanding::Member(theirs)) if ours != theirs => {
                 Err(Mismatch::Cluster { ours, theirs })
@@ -107,14 +144,18 @@ impl<P: Policy> Service for NodeService<P> {
         cluster: ClusterId,
         home: &mut dyn Home,
     ) -> Result<(Control, Option<StoreReader>), BeginError> {
+        let config = Config {
+            partitions: self.partitions(),
+            ..self.config.clone()
+        };
         let build = |source: &Source<'_>| {
-            let mut node = source.node(SPACE, &self.config)?;
+            let mut node = source.node(SPACE, &config)?;
             // No release of this crate has the protocol of version 0.1.0.
             node.handle_upgraded();
             Ok(Single::new(node, Arc::clone(&self.subscribers)))
         };
         let (machine, disk) = host::load(|build| home.open(build), build)?;
-        let (store, stamp) = (disk.reader(), self.identity.stamp(cluster));
+        let (store, stamp) = (disk.reader(), self.identity().stamp(cluster));
         // A strong reference would keep the mailbox open, and the actor would never end by itself.
         let (host, mut last) = (Arc::downgrade(host), LastFrame::default());
         let router = move |to, message| {
@@ -161,10 +202,14 @@ impl<P: Policy> Service for NodeService<P> {
         Ok(())
     }
 
+    fn before_joining(&self, home: &mut dyn Home) {
+        home.set_partitions(self.fix_partitions());
+    }
+
     fn encode_standing(&self, standing: ClusterStanding) -> Frame {
         let hello = Hello {
             kind: HELLO,
-            identity: self.identity.clone(),
+            identity: self.identity(),
             standing,
         };
         postcard::to_stdvec(&hello)

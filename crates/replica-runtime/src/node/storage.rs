@@ -61,6 +61,11 @@ impl Stored {
         self.record.as_ref()?.invitation.as_ref()
     }
 
+    pub(super) fn terms(&self) -> Option<StoreTerms> {
+        let record = self.record.as_ref()?;
+        record.cluster.map(|_| record.identity.terms)
+    }
+
     /// Checks the stored identity, and records the invitation durably.
     pub(super) fn into_home(
         self,
@@ -127,6 +132,10 @@ impl Home for StorageHome {
 
     fn invitation(&self) -> Option<&Invitation> {
         self.record.invitation.as_ref()
+    }
+
+    fn set_partitions(&mut self, partitions: u32) {
+        self.record.identity.terms.partitions = partitions;
     }
 
     fn keep_offer(&mut self, offer: Offer) -> Result<(), BeginError> {

@@ -7,6 +7,7 @@ mod joining;
 mod lattices;
 mod layouts;
 mod panics;
+mod partitions;
 mod presets;
 mod requests;
 mod restores;

@@ -261,6 +261,11 @@ impl Session {
         &mut self.token
     }
 
+    /// Replaces the placement, for a session that was created before the cluster's was known.
+    pub const fn set_placement(&mut self, placement: Placement) {
+        self.placement = placement;
+    }
+
     /// Builds a request for `command` that carries the causal dependencies required by this
     /// session's guarantees.
     pub fn request<W>(&self, command: Command<W>, level: Level) -> Request<W> {

@@ -30,8 +30,8 @@ const AUDIT_INTERVAL_MS: u64 = 600_000;
 /// The number of partitions per node in a sharded cluster.
 const PARTITIONS_PER_NODE: u32 = 4;
 
-/// The number of partitions of a cluster that starts with one or two nodes, and is likely to grow.
-const SMALL_CLUSTER_PARTITIONS: u32 = 16;
+/// The number of partitions of any other new cluster with quorums, so that it can grow.
+const DEFAULT_PARTITIONS: u32 = 16;
 
 /// A node whose settings are complete, and whose home belongs to it.
 struct Prepared {
@@ -60,6 +60,9 @@ impl Builder {
         } = self.prepare::<V>().await?;
         let is_member = home.cluster().is_some();
         let service = Arc::new(NodeService::new(config.clone(), identity));
+        if is_member || !self.has_default_partitions(&config) {
+            service.fix_partitions();
+        }
         // The detector relies on the heartbeats of the TCP transport.
         let detector = PhiAccrual::new(PhiConfig::default())
             .ok()
@@ -100,6 +103,11 @@ impl Builder {
         }
         let place = std::mem::replace(&mut self.place, Place::Memory);
         let opened = blocking(move || place.open(node)).await?;
+        if let Some(stored) = opened.terms()
+            && self.has_default_partitions(&config)
+        {
+            config.partitions = stored.partitions;
+        }
         let invitation = self.find_invitation(&opened, &config).await?;
         let mut peers: Vec<NodeId> = self.others().map(|(id, _)| id).collect();
         if let Some(invitation) = &invitation {
@@ -208,17 +216,27 @@ impl Builder {
             config = config.with_owners(replicas);
             config.partitions = nodes * PARTITIONS_PER_NODE;
         }
-        let small = (nodes < 3).then_some(SMALL_CLUSTER_PARTITIONS);
-        config.partitions = self.partitions.or(small).unwrap_or(config.partitions);
+        if self.fanout.is_none() && (nodes < 3 || config.replication_factor == nodes) {
+            config.partitions = DEFAULT_PARTITIONS;
+        }
+        config.partitions = self.partitions.unwrap_or(config.partitions);
         self.configure
             .drain(..)
             .for_each(|change| change(&mut config));
+        if config.gossip.is_some() && self.has_default_partitions(&config) {
+            config.partitions = 1;
+        }
         Config {
             node: self.node,
             nodes,
             durable: !matches!(self.place, Place::Memory),
             ..config
         }
+    }
+
+    /// Returns whether the number of partitions yields to that of an existing cluster.
+    const fn has_default_partitions(&self, config: &Config) -> bool {
+        self.partitions.is_none() && config.partitions == DEFAULT_PARTITIONS
     }
 
     fn check(&self, config: &Config, by_time: bool, is_invited: bool) -> Result<(), StartError> {
