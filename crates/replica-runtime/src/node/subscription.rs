@@ -3,11 +3,13 @@
 use bytes::Bytes;
 use futures_core::Stream;
 use replica::{NodeId, SubscriptionError};
+use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::ops::Bound;
 use std::pin::Pin;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 use tokio::sync::mpsc::{self, error::TrySendError};
 
@@ -31,6 +33,9 @@ pub struct Subscription {
     node: NodeId,
     keys: mpsc::Receiver<Bytes>,
     missed: Arc<AtomicU64>,
+    subscribers: Weak<Subscribers>,
+    prefix: Bytes,
+    id: u64,
 }
 
 impl Subscription {
@@ -59,66 +64,112 @@ impl Stream for Subscription {
     }
 }
 
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        if let Some(subscribers) = self.subscribers.upgrade() {
+            subscribers.remove(&self.prefix, self.id);
+        }
+    }
+}
+
 /// The subscriptions of one node.
 #[derive(Debug)]
 pub(crate) struct Subscribers {
     node: NodeId,
-    /// `None` once the node has stopped.
-    all: Mutex<Option<Vec<Subscriber>>>,
+    all: Mutex<All>,
+}
+
+#[derive(Debug, Default)]
+struct All {
+    by_prefix: BTreeMap<Bytes, BTreeMap<u64, Subscriber>>,
+    last_id: u64,
+    is_closed: bool,
 }
 
 #[derive(Debug)]
 struct Subscriber {
-    prefix: Bytes,
     keys: mpsc::Sender<Bytes>,
     missed: Arc<AtomicU64>,
 }
 
 impl Subscribers {
-    pub(crate) const fn new(node: NodeId) -> Self {
+    pub(crate) fn new(node: NodeId) -> Self {
         Self {
             node,
-            all: Mutex::new(Some(Vec::new())),
+            all: Mutex::default(),
         }
     }
 
-    pub(super) fn add(&self, prefix: Bytes) -> Subscription {
+    pub(super) fn add(self: &Arc<Self>, prefix: Bytes) -> Subscription {
         let ((sender, keys), missed) = (mpsc::channel(CAPACITY), Arc::default());
-        if let Some(all) = &mut *lock(&self.all) {
-            all.retain(|subscriber| !subscriber.keys.is_closed());
-            all.push(Subscriber {
-                prefix,
-                keys: sender,
-                missed: Arc::clone(&missed),
-            });
+        let subscriber = Subscriber {
+            keys: sender,
+            missed: Arc::clone(&missed),
+        };
+        let all = &mut *lock(&self.all);
+        all.last_id += 1;
+        if !all.is_closed {
+            let group = all.by_prefix.entry(prefix.clone()).or_default();
+            group.insert(all.last_id, subscriber);
         }
         Subscription {
             node: self.node,
             keys,
             missed,
+            subscribers: Arc::downgrade(self),
+            prefix,
+            id: all.last_id,
         }
     }
 
     pub(super) fn notify(&self, changed: &[Bytes]) {
-        if changed.is_empty() {
-            return;
-        }
-        for subscriber in lock(&self.all).iter().flatten() {
-            for key in changed
-                .iter()
-                .filter(|key| key.starts_with(&subscriber.prefix))
-            {
-                if let Err(TrySendError::Full(key)) = subscriber.keys.try_send(key.clone()) {
-                    subscriber.missed.fetch_add(1, SeqCst);
-                    // Wakes a subscriber that has emptied the buffer in the meantime.
-                    let _still_full = subscriber.keys.try_send(key);
-                }
-            }
+        let all = lock(&self.all);
+        for key in changed {
+            all.visit_matching(key, |subscriber| subscriber.send(key.clone()));
         }
     }
 
     pub(super) fn close(&self) {
-        *lock(&self.all) = None;
+        let mut all = lock(&self.all);
+        all.is_closed = true;
+        all.by_prefix.clear();
+    }
+
+    fn remove(&self, prefix: &Bytes, id: u64) {
+        let mut all = lock(&self.all);
+        if let Some(group) = all.by_prefix.get_mut(prefix) {
+            group.remove(&id);
+            if group.is_empty() {
+                all.by_prefix.remove(prefix);
+            }
+        }
+    }
+}
+
+impl All {
+    /// Visits the subscribers to the prefixes of `key`, without a scan of the other prefixes.
+    fn visit_matching(&self, key: &[u8], visit: impl Fn(&Subscriber)) {
+        let below = |end| self.by_prefix.range::<[u8], _>((Bound::Unbounded, end));
+        let mut end = Bound::Included(key);
+        while let Some((prefix, group)) = below(end).next_back() {
+            let common = prefix.iter().zip(key).take_while(|(a, b)| a == b).count();
+            if common == prefix.len() {
+                group.values().for_each(&visit);
+                end = Bound::Excluded(&key[..common]);
+            } else {
+                end = Bound::Included(&key[..common]);
+            }
+        }
+    }
+}
+
+impl Subscriber {
+    fn send(&self, item: Bytes) {
+        if let Err(TrySendError::Full(item)) = self.keys.try_send(item) {
+            self.missed.fetch_add(1, SeqCst);
+            // Wakes a subscriber that has emptied the buffer in the meantime.
+            let _still_full = self.keys.try_send(item);
+        }
     }
 }
 
@@ -126,10 +177,24 @@ impl Subscribers {
 mod tests {
     use super::*;
 
+    #[test]
+    fn key_reaches_exactly_its_prefixes_and_a_dropped_subscription_leaves_nothing() {
+        let subscribers = Arc::new(Subscribers::new(NodeId(1)));
+        let prefixes = ["", "a", "a", "aa", "ab", "aba", "abc", "abcd", "b"];
+        let mut all = prefixes.map(|prefix| subscribers.add(prefix.into()));
+        for key in ["", "0", "a", "abb", "abc", "abcc", "ac", "c"] {
+            subscribers.notify(&[key.into()]);
+            let reached = all.each_mut().map(|it| it.keys.try_recv().is_ok());
+            assert_eq!(reached, prefixes.map(|it| key.starts_with(it)), "{key}");
+        }
+        drop(all);
+        assert!(lock(&subscribers.all).by_prefix.is_empty());
+    }
+
     #[tokio::test]
     async fn slow_subscriber_is_told_once_and_then_gets_later_changes() {
         let (node, limit) = (NodeId(1), CAPACITY);
-        let subscribers = Subscribers::new(node);
+        let subscribers = Arc::new(Subscribers::new(node));
         let mut subscription = subscribers.add("a".into());
         subscribers.notify(&vec!["a1".into(); CAPACITY + 2]);
         let missed = CAPACITY as u64 + 2;

@@ -231,7 +231,11 @@ impl Subscribers {
     }
 
     pub(super) fn add(&mut self, queue: &Arc<Queue>) {
-        self.0.retain(|queue| queue.strong_count() > 0);
+        // A sweep leaves space for as many additions as it has kept subscribers.
+        if self.0.len() == self.0.capacity() {
+            self.0.retain(|queue| queue.strong_count() > 0);
+            self.0.reserve(self.0.len());
+        }
         self.0.push(Arc::downgrade(queue));
     }
 
