@@ -92,6 +92,11 @@ pub trait Service: Send + Sync + 'static {
         let _ = (peer, versions);
     }
 
+    /// Reports that `peer` has become reachable. It MUST NOT block. The default does nothing.
+    fn connected(&self, peer: NodeId) {
+        let _ = peer;
+    }
+
     /// Updates `home` just before a node without a cluster joins one. The default does nothing.
     fn before_joining(&self, home: &mut dyn Home) {
         let _ = home;
@@ -212,6 +217,17 @@ impl Host {
     /// Returns whether messages flow in both directions between this node and `peer`.
     pub fn is_reachable(&self, peer: NodeId) -> bool {
         lock(&self.links).is_reachable(peer)
+    }
+
+    /// Returns the reachable nodes, including those that are not members.
+    pub(crate) fn reachable_nodes(&self) -> Vec<NodeId> {
+        lock(&self.links).reachable()
+    }
+
+    pub(crate) fn set_learned_peers(&self, peers: &[(NodeId, Option<String>)]) {
+        if let Some(transport) = self.transport.get() {
+            transport.set_learned_peers(peers);
+        }
     }
 
     /// Returns the number of reachable [members](Self::current_peers).
@@ -345,6 +361,7 @@ impl Handler for Arrivals {
             lock(&host.links).set_reachable(node, reachable);
             if reachable {
                 let _full = host.events.try_send(Event::Connected);
+                host.service.connected(node);
             }
         }
     }

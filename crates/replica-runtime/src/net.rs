@@ -44,6 +44,15 @@ pub trait Transport: Send + Sync + 'static {
         let _ = peers;
     }
 
+    /// Replaces the peers that a gossip node has learned besides those that it lists. Each address is
+    /// from another node's [`address_of`](Self::address_of). It MUST NOT block.
+    ///
+    /// The node uses a learned peer once that is [reachable](Handler::reachable). The default does
+    /// nothing, which suits a transport that reports all nodes by itself.
+    fn set_learned_peers(&self, peers: &[(NodeId, Option<String>)]) {
+        let _ = peers;
+    }
+
     /// Returns the address at which `node` can be reached, which may be this node. Plans record
     /// these addresses in the layout. The default is `None`, for a transport without addresses.
     fn address_of(&self, node: NodeId) -> Option<String> {

@@ -2,11 +2,13 @@
 
 mod builder;
 mod call;
+mod changes;
 mod engine;
 mod error;
 mod identity;
 mod layouts;
 mod machine;
+mod notices;
 mod outdated;
 mod place;
 mod service;
@@ -35,7 +37,7 @@ pub use snapshot::SnapshotError;
 pub use status::{PeerStatus, Status};
 pub use subscription::Subscription;
 #[cfg(test)]
-pub(crate) use {machine::Single, subscription::Subscribers};
+pub(crate) use {changes::Changes, machine::Single};
 
 use crate::host::{Signal, milliseconds};
 use crate::value::{Raw, Value};
@@ -96,9 +98,15 @@ impl<V: Value> Node<V> {
         Session::new(self.engine.service.placement(), Guarantees::default())
     }
 
-    /// Returns a stream of the keys with the given prefix that change on this node.
+    /// Returns a stream of the keys with the given prefix that change anywhere in the cluster.
     pub fn subscribe(&self, prefix: impl AsRef<[u8]>) -> Subscription {
-        self.engine.service.subscribers.add(key(prefix))
+        self.engine.service.changes.cluster.add(key(prefix))
+    }
+
+    /// Returns a stream of the changed keys with the given prefix that this node replicates. Unlike
+    /// [`subscribe`](Self::subscribe), it causes no traffic.
+    pub fn subscribe_local(&self, prefix: impl AsRef<[u8]>) -> Subscription {
+        self.engine.service.changes.local.add(key(prefix))
     }
 
     /// Returns the keys with the given prefix that hold a value on this node, in ascending order.

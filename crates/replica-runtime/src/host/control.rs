@@ -36,6 +36,8 @@ pub enum Signal {
     Stop,
     /// No node runs version 0.1.0 any more. See [`replica::Node::handle_upgraded`].
     Upgraded,
+    /// Start or stop gossiping with a node. See [`replica::Node::handle_gossip_peer`].
+    GossipPeer(NodeId, bool),
 }
 
 /// The lifecycle state of a node.

@@ -38,6 +38,10 @@ impl Links {
         self.reachable.contains(&node)
     }
 
+    pub(super) fn reachable(&self) -> Vec<NodeId> {
+        self.reachable.iter().copied().collect()
+    }
+
     pub(super) fn is_suspected(&self, node: NodeId) -> bool {
         self.suspects.contains(node)
     }

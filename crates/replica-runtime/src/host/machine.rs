@@ -198,6 +198,7 @@ impl<P: Policy> Keyspace for replica::Node<P> {
             Signal::RaiseHorizon(horizon) => self.handle_horizon(horizon, now),
             Signal::Leave => self.handle_leave(),
             Signal::Upgraded => self.handle_upgraded(),
+            Signal::GossipPeer(node, is_peer) => self.handle_gossip_peer(node, is_peer),
             Signal::Save | Signal::Stop => {}
         }
     }

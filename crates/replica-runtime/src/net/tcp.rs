@@ -421,6 +421,10 @@ impl Transport for TcpTransport {
         self.shared.set_peers(peers);
     }
 
+    fn set_learned_peers(&self, peers: &[(NodeId, Option<String>)]) {
+        self.shared.set_learned_peers(peers);
+    }
+
     fn address_of(&self, node: NodeId) -> Option<String> {
         let shared = &self.shared;
         if node != shared.options.node {

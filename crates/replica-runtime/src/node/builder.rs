@@ -199,8 +199,8 @@ impl Builder {
     ///
     /// A node serves as soon as it starts, and [`peers`](Self::peers) needs to list only some nodes. A
     /// node also accepts nodes that it does not list, and replies to the address that they give for
-    /// themselves. The IDs can be any distinct numbers from 1 to
-    /// [`MAX_NODES`](replica::MAX_NODES).
+    /// themselves. It learns up to 8 further peers from its peers. The IDs can be any distinct numbers
+    /// from 1 to [`MAX_NODES`](replica::MAX_NODES).
     pub const fn gossip(mut self, fanout: u32) -> Self {
         self.fanout = Some(fanout);
         self

@@ -182,13 +182,10 @@ impl<P: Policy> Engine<P> {
     }
 
     pub(super) fn spawn_stop(&self) -> JoinHandle<()> {
-        let (host, subscribers) = (
-            Arc::clone(&self.host),
-            Arc::clone(&self.service.subscribers),
-        );
+        let (host, changes) = (Arc::clone(&self.host), Arc::clone(&self.service.changes));
         self.runtime.spawn(async move {
             host.stop(LEAVE_TIMEOUT).await;
-            subscribers.close();
+            changes.close();
         })
     }
 }

@@ -49,8 +49,20 @@ impl<V: Value> Node<V> {
     /// # Errors
     /// Fails if the change is impossible or unsafe, if a new node has neither connected nor an address
     /// in `change`, or if this node is not running.
-    pub async fn plan(&self, change: Change) -> Result<Plan, LayoutError> {
-        self.when_possible(|| self.engine.host.plan(&change)).await
+    pub async fn plan(&self, mut change: Change) -> Result<Plan, LayoutError> {
+        let started = Instant::now();
+        self.layout_control().await?;
+        loop {
+            match self.engine.host.plan(&change) {
+                // A new node connects only to the members, and this node may be new too.
+                Err(LayoutError::NoAddress(node)) if self.may_wait(started) => {
+                    if let Some(address) = self.engine.service.notices.locate(node).await {
+                        change = change.address(node, address);
+                    }
+                }
+                result => return result,
+            }
+        }
     }
 
     /// Asks the cluster to agree on `plan`, and returns the version of the new layout.
@@ -101,31 +113,18 @@ impl<V: Value> Node<V> {
     }
 
     pub(crate) async fn layout_control(&self) -> Result<&Control, LayoutError> {
-        let host = &self.engine.host;
-        self.when_possible(|| host.current_layout()).await?;
+        let (host, started) = (&self.engine.host, Instant::now());
+        while host.current_layout() == Err(LayoutError::NotRunning) && self.may_wait(started) {
+            time::sleep(PAUSE).await;
+        }
+        host.current_layout()?;
         host.control().ok_or(LayoutError::NotRunning)
     }
 
-    /// Repeats `attempt` while it lacks something that is about to arrive, up to the request timeout.
-    async fn when_possible<T>(
-        &self,
-        attempt: impl Fn() -> Result<T, LayoutError>,
-    ) -> Result<T, LayoutError> {
+    /// Returns whether the node has not ended, and a call from `started` is within the request timeout.
+    fn may_wait(&self, started: Instant) -> bool {
         let timeout = Duration::from_millis(self.engine.config.request_timeout_ms);
-        let started = Instant::now();
-        loop {
-            let has_ended = matches!(
-                self.engine.host.state(),
-                NodeState::Failed | NodeState::Stopped
-            );
-            match attempt() {
-                Err(LayoutError::NotRunning | LayoutError::NoAddress(_))
-                    if !has_ended && started.elapsed() < timeout =>
-                {
-                    time::sleep(PAUSE).await;
-                }
-                result => return result,
-            }
-        }
+        let state = self.engine.host.state();
+        !matches!(state, NodeState::Failed | NodeState::Stopped) && started.elapsed() < timeout
     }
 }

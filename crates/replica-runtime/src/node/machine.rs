@@ -8,7 +8,7 @@ use std::iter::once;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-use super::subscription::Subscribers;
+use super::changes::Changes;
 use crate::disk::Space;
 use crate::host::{self, Admission, Batches, Flush, Keyspace, Machine, Output, Permit};
 
@@ -18,15 +18,15 @@ pub(super) const SPACE: Space = Space::Strings;
 /// One [`replica::Node`] and its subscribers.
 pub(crate) struct Single<P: Policy> {
     pub(crate) node: replica::Node<P>,
-    subscribers: Arc<Subscribers>,
+    changes: Arc<Changes>,
 }
 
 impl<P: Policy> Single<P> {
-    pub(crate) fn new(mut node: replica::Node<P>, subscribers: Arc<Subscribers>) -> Self {
+    pub(crate) fn new(mut node: replica::Node<P>, changes: Arc<Changes>) -> Self {
         node.watch_changes(true);
         node.batch_writes(true);
         node.hedge_reads(true);
-        Self { node, subscribers }
+        Self { node, changes }
     }
 }
 
@@ -69,7 +69,8 @@ impl<P: Policy> Machine for Single<P> {
             NodeOutput::Reply { request, result } => Output::Reply(request, result),
         }));
         // A notification has no value. The read that follows it waits for the commit.
-        self.subscribers.notify(&self.node.take_changed());
+        self.changes
+            .publish(self.node.take_changed(), self.node.layout());
     }
 
     fn take_batches(&mut self, flush: Flush, batches: &mut Batches) {

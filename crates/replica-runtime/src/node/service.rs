@@ -1,7 +1,8 @@
 //! The wire format of a node with one value type, and the start of its actor.
 //!
 //! A frame is a [`Hello`] or a [`Packet`] in postcard format. Its first byte tells which. A node checks
-//! its peers with these frames, so the checks work over any transport.
+//! its peers with these frames, so the checks work over any transport. [`notices`] defines a
+//! further kind of packet.
 
 use bytes::Bytes;
 use replica::{Config, MessageOf, NodeId, Placement, Policy, map_values, visit_values};
@@ -9,10 +10,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
+use super::changes::Changes;
 use super::identity::{Identity, Mismatch, Stamp};
 use super::machine::{SPACE, Single};
+use super::notices::{self, Event, Notices};
 use super::outdated::Outdated;
-use super::subscription::Subscribers;
 use crate::cluster::{ClusterId, ClusterStanding};
 use crate::disk::{StoreReader, caught};
 use crate::host::wire::{self, InvalidMessage, LastFrame, WireFormat};
@@ -24,7 +26,7 @@ use crate::net::Frame;
 
 /// The first bytes of the two kinds of frame. No frame of the Redis server starts with them.
 const HELLO: u8 = 0x70;
-const PACKET: u8 = 0x71;
+pub(super) const PACKET: u8 = 0x71;
 
 /// Introduces a node to a peer.
 #[derive(Serialize, Deserialize)]
@@ -54,13 +56,15 @@ pub(crate) struct NodeService<P: Policy> {
     running: OnceLock<(Stamp, Mailbox<Single<P>>)>,
     /// The peers whose latest frame did not fit this node.
     mismatches: Mutex<BTreeMap<NodeId, Mismatch>>,
-    pub(super) subscribers: Arc<Subscribers>,
+    pub(super) changes: Arc<Changes>,
+    pub(super) notices: Notices,
 }
 
 impl<P: Policy> NodeService<P> {
     pub(super) fn new(config: Config, identity: Identity) -> Self {
         Self {
-            subscribers: Arc::new(Subscribers::new(config.node)),
+            changes: Arc::new(Changes::new(config.node)),
+            notices: Notices::new(),
             config,
             identity,
             outdated: Outdated::default(),
@@ -116,6 +120,7 @@ impl<P: Policy> NodeService<P> {
     }
 
     fn handle_hello(&self, host: &Host, from: NodeId, hello: &Hello) {
+        self.notices.push(Event::Greeted(from));
         let fits = self.check_identity(host, hello);
         let fits = fits.and(match (host.cluster(), hello.standing) {
             (Some(ours), ClusterStanding::Member(theirs)) if ours != theirs => {
@@ -152,14 +157,14 @@ impl<P: Policy> Service for NodeService<P> {
             let mut node = source.node(SPACE, &config)?;
             // No release of this crate has the protocol of version 0.1.0.
             node.handle_upgraded();
-            Ok(Single::new(node, Arc::clone(&self.subscribers)))
+            Ok(Single::new(node, Arc::clone(&self.changes)))
         };
         let (machine, disk) = host::load(|build| home.open(build), build)?;
         let (store, stamp) = (disk.reader(), self.identity().stamp(cluster));
         // A strong reference would keep the mailbox open, and the actor would never end by itself.
-        let (host, mut last) = (Arc::downgrade(host), LastFrame::default());
+        let (weak, mut last) = (Arc::downgrade(host), LastFrame::default());
         let router = move |to, message| {
-            if let Some(host) = host.upgrade() {
+            if let Some(host) = weak.upgrade() {
                 let packet = Packet::<P> {
                     kind: PACKET,
                     stamp,
@@ -178,6 +183,9 @@ impl<P: Policy> Service for NodeService<P> {
             .map_err(|error| BeginError::Interrupted(error.to_string()))?;
         let control = mailbox.control().clone();
         self.running.get_or_init(|| (stamp, mailbox));
+        let (host, changes) = (Arc::downgrade(host), Arc::clone(&self.changes));
+        self.notices
+            .start(host, control.clone(), stamp, &config, changes);
         Ok((control, store))
     }
 
@@ -192,6 +200,12 @@ impl<P: Policy> Service for NodeService<P> {
                 let bytes = packet.weight();
                 mailbox.deliver(from, packet.message, bytes);
             }
+            (Some((&PACKET, rest)), Some((stamp, _)))
+                if rest.starts_with(&notices::inverted(*stamp)) =>
+            {
+                let notice = wire::decode_copied(&rest[stamp.len()..])?;
+                self.notices.push(Event::Received(from, notice));
+            }
             (Some((&PACKET, _)), _) => host.announce_cluster(from),
             _ => {
                 return Err(InvalidMessage::Malformed(
@@ -200,6 +214,10 @@ impl<P: Policy> Service for NodeService<P> {
             }
         }
         Ok(())
+    }
+
+    fn connected(&self, peer: NodeId) {
+        self.notices.push(Event::Connected(peer));
     }
 
     fn before_joining(&self, home: &mut dyn Home) {

@@ -31,6 +31,8 @@ pub struct Status {
     pub is_clock_ahead: bool,
     /// The other members of the current layout. In a gossip cluster, the configured peers.
     pub peers: Vec<PeerStatus>,
+    /// The further reachable peers that a gossip node has learned from other nodes.
+    pub learned_peers: Vec<NodeId>,
 }
 
 /// What a node knows about one of its peers.
@@ -90,6 +92,7 @@ impl Status {
             is_disk_full: host.control().is_some_and(Control::is_disk_full),
             is_clock_ahead: host.control().is_some_and(Control::is_clock_ahead),
             peers: host.current_peers().iter().map(peer).collect(),
+            learned_peers: service.notices.learned_peers(),
         }
     }
 }

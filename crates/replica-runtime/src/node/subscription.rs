@@ -11,27 +11,38 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
+use tokio::sync::Notify;
 use tokio::sync::mpsc::{self, error::TrySendError};
+use tokio::time::Instant;
 
 use crate::lock;
 
 /// The number of notifications that a subscription buffers.
 const CAPACITY: usize = 4_096;
 
-/// A [`Stream`] of the keys that change on one node, whichever node they were written through.
+type Item = Result<Bytes, SubscriptionError>;
+
+/// A [`Stream`] of the keys that change, whichever node they were written through.
 ///
-/// A notification has only the key. A later read through the same node returns that change or a newer
-/// one. A key may be reported although its value is unchanged. A recovering node reports the keys that
-/// it fetched once it serves again. A key that expires is reported when its value is removed, shortly
+/// A notification has only the key. If the node replicates the key, a later read through it returns
+/// that change or a newer one. Any other key is reported once for each replica that gets the change.
+///
+/// A key may be reported although its value is unchanged. A node that recovers or gains a partition
+/// reports the keys that it fetched. A key that expires is reported when its value is removed, shortly
 /// after its deadline.
 ///
-/// Writers never wait for a subscriber. A subscriber that falls 4,096 notifications behind gets
-/// [`SubscriptionError::Lagged`], and must [list the keys](super::Node::local_keys) again. The stream
-/// continues after that error, and ends when the node stops.
+/// Writers never wait for a subscriber. The stream reports every gap as an error and continues. It
+/// ends when the node stops.
+///
+/// | Error | Cause | Remedy |
+/// |---|---|---|
+/// | [`Lagged`](SubscriptionError::Lagged) | The subscriber is 4,096 notifications behind. | Read the keys again. |
+/// | [`Missed`](SubscriptionError::Missed) | A replica of other keys has restarted or is too far ahead, or this node has given up a partition. | Read the keys again. |
+/// | [`Unreachable`](SubscriptionError::Unreachable) | No replica of some keys has reported for 3 seconds. | Start or upgrade that node. |
 #[derive(Debug)]
 pub struct Subscription {
     node: NodeId,
-    keys: mpsc::Receiver<Bytes>,
+    keys: mpsc::Receiver<Item>,
     missed: Arc<AtomicU64>,
     subscribers: Weak<Subscribers>,
     prefix: Bytes,
@@ -51,7 +62,7 @@ impl Stream for Subscription {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let mut missed = self.missed.swap(0, SeqCst);
         if missed == 0 {
-            return self.keys.poll_recv(context).map(|key| key.map(Ok));
+            return self.keys.poll_recv(context);
         }
         for _ in 0..self.keys.len() {
             missed += u64::from(self.keys.try_recv().is_ok());
@@ -72,32 +83,43 @@ impl Drop for Subscription {
     }
 }
 
-/// The subscriptions of one node.
+/// A set of subscriptions on one node.
 #[derive(Debug)]
-pub(crate) struct Subscribers {
+pub(super) struct Subscribers {
     node: NodeId,
     all: Mutex<All>,
+    /// Notified when the first subscription opens.
+    pub(super) opened: Notify,
 }
 
 #[derive(Debug, Default)]
 struct All {
     by_prefix: BTreeMap<Bytes, BTreeMap<u64, Subscriber>>,
     last_id: u64,
+    /// When `by_prefix` last stopped being empty.
+    since: Option<Instant>,
     is_closed: bool,
 }
 
 #[derive(Debug)]
 struct Subscriber {
-    keys: mpsc::Sender<Bytes>,
+    keys: mpsc::Sender<Item>,
     missed: Arc<AtomicU64>,
 }
 
 impl Subscribers {
-    pub(crate) fn new(node: NodeId) -> Self {
+    pub(super) fn new(node: NodeId) -> Self {
         Self {
             node,
             all: Mutex::default(),
+            opened: Notify::new(),
         }
+    }
+
+    /// Returns since when there have been subscriptions, or `None` if there are none.
+    pub(super) fn since(&self) -> Option<Instant> {
+        let all = lock(&self.all);
+        all.since.filter(|_| !all.by_prefix.is_empty())
     }
 
     pub(super) fn add(self: &Arc<Self>, prefix: Bytes) -> Subscription {
@@ -108,6 +130,10 @@ impl Subscribers {
         };
         let all = &mut *lock(&self.all);
         all.last_id += 1;
+        if all.by_prefix.is_empty() {
+            all.since = Some(Instant::now());
+            self.opened.notify_one();
+        }
         if !all.is_closed {
             let group = all.by_prefix.entry(prefix.clone()).or_default();
             group.insert(all.last_id, subscriber);
@@ -125,8 +151,14 @@ impl Subscribers {
     pub(super) fn notify(&self, changed: &[Bytes]) {
         let all = lock(&self.all);
         for key in changed {
-            all.visit_matching(key, |subscriber| subscriber.send(key.clone()));
+            all.visit_matching(key, |subscriber| subscriber.send(Ok(key.clone())));
         }
+    }
+
+    pub(super) fn report(&self, error: SubscriptionError) {
+        let all = lock(&self.all);
+        let subscribers = all.by_prefix.values().flat_map(BTreeMap::values);
+        subscribers.for_each(|subscriber| subscriber.send(Err(error)));
     }
 
     pub(super) fn close(&self) {
@@ -164,7 +196,7 @@ impl All {
 }
 
 impl Subscriber {
-    fn send(&self, item: Bytes) {
+    fn send(&self, item: Item) {
         if let Err(TrySendError::Full(item)) = self.keys.try_send(item) {
             self.missed.fetch_add(1, SeqCst);
             // Wakes a subscriber that has emptied the buffer in the meantime.

@@ -3,6 +3,7 @@
 mod atomic;
 mod backends;
 mod expiry;
+mod gossip;
 mod joining;
 mod lattices;
 mod layouts;
@@ -16,6 +17,7 @@ mod scenarios;
 mod sizes;
 mod starting;
 mod stores;
+mod subscriptions;
 mod tables;
 mod unchanged;
 mod versions;

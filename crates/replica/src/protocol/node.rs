@@ -385,6 +385,14 @@ impl<P: Policy> Node<P> {
         }
     }
 
+    /// Adds `node` to the [peers](crate::Gossip::peers) of a gossip node, or removes it. Does nothing
+    /// without gossip.
+    pub fn handle_gossip_peer(&mut self, node: NodeId, is_peer: bool) {
+        for partition in self.partitions.values_mut() {
+            partition.handle_gossip_peer(node, is_peer);
+        }
+    }
+
     /// Lets every recovering partition finish recovery from fewer replicas than normal, at the risk
     /// of losing acknowledged writes.
     ///

@@ -300,6 +300,12 @@ impl<P: Policy> Partition<P> {
         self.cx.members.peers_mut().set_suspected(node, suspected);
     }
 
+    pub(crate) fn handle_gossip_peer(&mut self, node: NodeId, is_peer: bool) {
+        if self.cx.is_gossip() && node != self.cx.config.node {
+            self.cx.members.peers_mut().set_peer(node, is_peer);
+        }
+    }
+
     /// Lets a recovering node finish recovery from fewer replicas than normal, at the risk of
     /// losing acknowledged writes.
     ///

@@ -10,7 +10,7 @@ use super::*;
 use crate::disk::Room;
 use crate::host::NodeState;
 use crate::lock;
-use crate::node::{Single, Subscribers};
+use crate::node::{Changes, Single};
 
 const NODE: NodeId = NodeId(1);
 
@@ -93,7 +93,7 @@ fn actor(
             lock(&seen.sent).push(message);
         }
     };
-    let machine = Single::new(node, Arc::new(Subscribers::new(NODE)));
+    let machine = Single::new(node, Arc::new(Changes::new(NODE)));
     let (actor, mailbox) = Actor::new(machine, Box::new(disk), Box::new(router), limits);
     log.mailbox.get_or_init(|| mailbox);
     (actor, log)

@@ -103,8 +103,17 @@ impl Shared {
     /// Replaces the list of peers. See [`Transport::set_peers`](crate::net::Transport::set_peers).
     pub(super) fn set_peers(self: &Arc<Self>, listed: &[(NodeId, Option<String>)]) {
         self.peers.is_complete.store(true, Relaxed);
-        let others = listed.iter().filter(|(node, _)| *node != self.options.node);
-        let listed: BTreeMap<_, _> = others.cloned().collect();
+        self.list(listed.iter().cloned().collect());
+    }
+
+    /// Lists the configured peers and the `learned` ones. Any number of other nodes may connect.
+    pub(super) fn set_learned_peers(self: &Arc<Self>, learned: &[(NodeId, Option<String>)]) {
+        let configured = self.peers.configured.keys().map(|node| (*node, None));
+        self.list(configured.chain(learned.iter().cloned()).collect());
+    }
+
+    fn list(self: &Arc<Self>, mut listed: BTreeMap<NodeId, Option<String>>) {
+        listed.remove(&self.options.node);
         for (node, address) in &listed {
             if let Some(peer) = self.peer_or_new(*node) {
                 peer.addresses().set_listed(address.clone());

@@ -289,3 +289,16 @@ async fn snapshot_is_checked_against_its_layout_and_not_against_layout_0() -> Te
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn joined_node_plans_and_applies_the_addition_of_another_joined_node() -> TestResult {
+    let mut cluster = Cluster::<Text>::start_with(1, patient).await;
+    let (second, third) = (cluster.join().await, cluster.join().await);
+    let node = cluster.node(second);
+    let plan = node.plan(Change::new().add(second).add(third)).await?;
+    node.apply_plan(plan).await?;
+    let layout = node.settled().await?;
+    let addresses = layout.members().map(|(_, it)| it.address.clone());
+    assert!(addresses.eq([1, second, third].map(|id| Some(cluster.address(id).to_string()))));
+    Ok(())
+}

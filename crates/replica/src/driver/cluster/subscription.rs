@@ -77,6 +77,15 @@ pub enum SubscriptionError {
     /// The cluster has been dropped, so no more notifications will arrive.
     #[error("the subscription is closed because the cluster was dropped")]
     Closed,
+    /// This node and all other replicas of some keys do not report their changes. The error repeats
+    /// while that lasts. Afterwards the subscription reports the changes, or [`Missed`](Self::Missed).
+    #[error(
+        "the subscription does not cover the keys of {0}, which is unreachable or needs an upgrade"
+    )]
+    Unreachable(NodeId),
+    /// Changes on this node may not have been reported. The subscriber must read its keys again.
+    #[error("the subscription may have missed changes on {0}; read the keys again")]
+    Missed(NodeId),
 }
 
 /// What waits for a subscriber.

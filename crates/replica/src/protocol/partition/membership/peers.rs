@@ -155,6 +155,15 @@ impl Peers {
         peer.is_some_and(|peer| std::mem::replace(&mut peer.is_reachable, reachable) != reachable)
     }
 
+    /// Adds a reachable peer, or removes a peer.
+    pub(crate) fn set_peer(&mut self, node: NodeId, is_peer: bool) {
+        match is_peer {
+            true => self.peers.entry(node).or_default().is_reachable = true,
+            false => drop(self.peers.remove(&node)),
+        }
+        self.ids = self.peers.keys().copied().collect();
+    }
+
     pub(crate) fn set_suspected(&mut self, node: NodeId, suspected: bool) {
         self.update(node, |peer| peer.is_suspected = suspected);
     }
