@@ -7,6 +7,9 @@ use std::fmt::Display;
 /// The maximum length of a cluster name, which every frame carries.
 pub(crate) const MAX_NAME_BYTES: usize = 64;
 
+/// Ends the token of a node that can join the parts of a frame. Version 0.1.1 cannot.
+pub(crate) const JOINS_PARTS: &str = ".parts";
+
 /// Builds the key expressions of one cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct Keys {
@@ -30,7 +33,10 @@ impl Keys {
     }
 
     pub(crate) fn token(&self, node: NodeId, session: impl Display) -> String {
-        format!("replica/{}/node/{}/{session}", self.name, node.0)
+        format!(
+            "replica/{}/node/{}/{session}{JOINS_PARTS}",
+            self.name, node.0
+        )
     }
 
     pub(crate) fn tokens(&self) -> String {

@@ -12,15 +12,25 @@ use zenoh::bytes::ZBytes;
 use zenoh::qos::{CongestionControl, Priority};
 use zenoh::{Session, Wait as _};
 
+use crate::parts;
+
 const QUEUE_FRAMES: usize = 16_384;
 
 /// A queue that holds less than this accepts one more frame of any size.
 const QUEUE_BYTES: usize = 64 << 20;
 
+/// A frame to publish.
+#[derive(Debug)]
+pub(crate) struct Outgoing {
+    pub(crate) key: String,
+    pub(crate) frame: Frame,
+    pub(crate) is_split: bool,
+}
+
 /// Publishes frames in order, with one quality of service.
 #[derive(Debug)]
 pub(crate) struct Lane {
-    queue: mpsc::SyncSender<(String, Frame)>,
+    queue: mpsc::SyncSender<Outgoing>,
     bytes: Arc<AtomicUsize>,
     ended: oneshot::Receiver<()>,
 }
@@ -31,14 +41,30 @@ impl Lane {
         priority: Priority,
         congestion: CongestionControl,
     ) -> io::Result<Self> {
-        let (queue, frames) = mpsc::sync_channel::<(String, Frame)>(QUEUE_FRAMES);
+        let (queue, frames) = mpsc::sync_channel::<Outgoing>(QUEUE_FRAMES);
         let (bytes, (end, ended)) = (Arc::<AtomicUsize>::default(), oneshot::channel());
         let queued = Arc::clone(&bytes);
         let thread = std::thread::Builder::new().name("replica-zenoh".into());
         thread.spawn(move || {
-            for (key, frame) in frames {
-                let put = session.put(key, payload(&frame)).priority(priority);
-                if let Err(error) = put.congestion_control(congestion).wait() {
+            for Outgoing {
+                key,
+                frame,
+                is_split,
+            } in frames
+            {
+                let put = |payload: ZBytes| {
+                    let put = session.put(&key, payload).priority(priority);
+                    put.congestion_control(congestion)
+                };
+                let published = match is_split {
+                    true => parts::split(&frame)
+                        .into_iter()
+                        .try_for_each(|(header, part)| {
+                            put(part.into()).attachment(header.to_vec()).wait()
+                        }),
+                    false => put(payload(&frame)).wait(),
+                };
+                if let Err(error) = published {
                     tracing::debug!(%error, "zenoh has refused a frame");
                 }
                 queued.fetch_sub(frame.len(), Relaxed);
@@ -53,10 +79,10 @@ impl Lane {
     }
 
     /// Queues a frame, or drops it if the queue is full.
-    pub(crate) fn send(&self, key: String, frame: Frame) {
-        let size = frame.len();
+    pub(crate) fn send(&self, outgoing: Outgoing) {
+        let size = outgoing.frame.len();
         let has_space = self.bytes.fetch_add(size, Relaxed) < QUEUE_BYTES;
-        if !has_space || self.queue.try_send((key, frame)).is_err() {
+        if !has_space || self.queue.try_send(outgoing).is_err() {
             self.bytes.fetch_sub(size, Relaxed);
         }
     }

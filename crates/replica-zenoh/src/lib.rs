@@ -2,6 +2,7 @@
 
 mod keys;
 mod lane;
+mod parts;
 mod presence;
 mod transport;
 

@@ -13,11 +13,12 @@ use zenoh::sample::{Sample, SampleKind};
 
 use crate::Network;
 use crate::keys::{Keys, last_node, node_of_token};
-use crate::lane::Lane;
+use crate::lane::{Lane, Outgoing};
+use crate::parts::Joiner;
 use crate::presence::Presence;
 
-/// The size from which a frame waits for a congested link. zenoh splits such a frame into
-/// fragments, and could drop one of them on every attempt over a slow link.
+/// The size from which a frame waits for a congested link. Such a frame travels in parts,
+/// and zenoh could drop one of them on every attempt over a slow link.
 const LARGE_FRAME_BYTES: usize = 64 << 10;
 
 /// How long a stopping transport waits for its queued frames.
@@ -73,12 +74,19 @@ impl ZenohTransport {
 
 impl Transport for ZenohTransport {
     fn send(&self, to: NodeId, frame: Frame) {
+        let is_large = frame.len() >= LARGE_FRAME_BYTES;
+        let is_split = is_large && lock(&self.presence).joins_parts(to);
         if let Some(running) = &*lock(&self.running) {
-            let lane = match frame.len() < LARGE_FRAME_BYTES {
-                true => &running.small,
-                false => &running.large,
+            let lane = match is_large {
+                true => &running.large,
+                false => &running.small,
             };
-            lane.send(self.keys.frame(to, self.node.0), frame);
+            let key = self.keys.frame(to, self.node.0);
+            lane.send(Outgoing {
+                key,
+                frame,
+                is_split,
+            });
         }
     }
 
@@ -103,9 +111,18 @@ impl Transport for ZenohTransport {
 }
 
 fn on_frame(handler: Arc<dyn Handler>) -> impl Fn(Sample) {
+    let joiner = Mutex::new(Joiner::default());
     move |sample| {
-        if let Some(from) = last_node(sample.key_expr().as_str()) {
-            handler.message(from, sample.payload().to_bytes().into_owned().into());
+        let Some(from) = last_node(sample.key_expr().as_str()) else {
+            return;
+        };
+        let payload = sample.payload().to_bytes();
+        let frame = match sample.attachment() {
+            Some(header) => lock(&joiner).add(from, &header.to_bytes(), &payload),
+            None => Some(payload.into_owned().into()),
+        };
+        if let Some(frame) = frame {
+            handler.message(from, frame);
         }
     }
 }

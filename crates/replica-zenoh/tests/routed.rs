@@ -1,10 +1,12 @@
 //! Runs nodes whose sessions connect only to zenoh routers on loopback.
 
 use replica_runtime::crdt::SetUnion;
-use replica_runtime::{JoinError, LastWriterWins, Node, NodeId, testing};
+use replica_runtime::net::{Handler, Transport as _};
+use replica_runtime::{Bytes, JoinError, LastWriterWins, Node, NodeId, testing};
 use replica_zenoh::{Error, Network};
-use std::net::TcpListener;
-use std::sync::Arc;
+use std::io::{self, Read as _};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use zenoh::{Config, Session};
 
@@ -150,4 +152,51 @@ async fn node_joins_a_quorum_cluster_with_an_invitation_from_the_network() {
     let second = second.await.expect("it starts");
     second.ready().await.expect("it joins");
     assert_eq!(second.get("answer").await.expect("it forwards"), Some(42));
+}
+
+/// Returns an endpoint that passes one connection on to `router`, at about 1 MB/s in each direction.
+fn slow_link(router: &str) -> String {
+    let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let endpoint = format!("tcp/{}", socket.local_addr().expect("an address"));
+    let far = TcpStream::connect(router.trim_start_matches("tcp/")).expect("the router listens");
+    let pass = |from: &TcpStream, mut to: &TcpStream| {
+        while io::copy(&mut from.take(10_000), &mut to).is_ok_and(|bytes| bytes > 0) {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    };
+    std::thread::spawn(move || {
+        let (near, _) = socket.accept().expect("a connection");
+        std::thread::scope(|scope| {
+            scope.spawn(|| pass(&near, &far));
+            pass(&far, &near);
+        });
+    });
+    endpoint
+}
+
+#[derive(Default)]
+struct FirstFrame(OnceLock<Bytes>);
+
+impl Handler for FirstFrame {
+    fn message(&self, _: NodeId, frame: Bytes) {
+        self.0.get_or_init(|| frame);
+    }
+
+    fn reachable(&self, _: NodeId, _: bool) {}
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn frame_of_16_mb_crosses_a_link_of_1_mb_per_second() -> io::Result<()> {
+    let endpoint = free_endpoint();
+    let _router = open("router", &[&endpoint], &[]).await;
+    let (here, there) = (client(&slow_link(&endpoint)).await, client(&endpoint).await);
+    let received = Arc::<FirstFrame>::default();
+    let sender = here.transport(NodeId(1), Arc::<FirstFrame>::default())?;
+    let _receiver = there.transport(NodeId(2), received.clone())?;
+    until("node 2 runs", async || sender.trouble(NodeId(2)).is_none()).await;
+    let frame = Vec::from_iter((0..=250u8).cycle().take(16_000_000));
+    sender.send(NodeId(2), frame.clone().into());
+    until("the frame arrives", async || received.0.get().is_some()).await;
+    assert!(received.0.get().is_some_and(|bytes| *bytes == frame));
+    Ok(())
 }
