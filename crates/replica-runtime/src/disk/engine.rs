@@ -312,11 +312,6 @@ impl Engine {
         }
     }
 
-    pub(super) fn compact(&mut self) -> Result<(), StoreError> {
-        let database = Arc::get_mut(&mut self.database);
-        database.expect("no log was started").compact()
-    }
-
     pub(super) fn damage(&self) -> Option<&str> {
         self.database.damage()
     }

@@ -119,7 +119,8 @@ impl Store {
 
     /// Returns the unused space of the store at `path` to the file system.
     ///
-    /// The data and the start-up state do not change. The time is linear in the size of the file.
+    /// This first applies and removes any log. The data and the start-up state do not change. The
+    /// time is linear in the size of the file.
     ///
     /// # Errors
     /// Fails in the same cases as [`open`](Self::open).

@@ -1,4 +1,4 @@
-//! The start and the end of a run, and the start of its log.
+//! The start and the end of a run, the start of its log, and compaction between runs.
 
 use replica::{PartitionId, StorageError, WriteBatch};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::disk::log::{EarlierLog, Log};
 use crate::disk::record::put_state;
 use crate::disk::state::Life;
 use crate::disk::tables::{clear, put_changes};
-use crate::disk::{Room, Space};
+use crate::disk::{Room, Space, StoreError};
 use crate::lock;
 
 impl Engine {
@@ -145,6 +145,29 @@ impl Engine {
             let _removed = self.location.remove();
         }
         Ok(())
+    }
+
+    /// Moves the commits that the last run has left into the tables, and shrinks the file. A run
+    /// that ends on a full disk leaves its deletes in the log.
+    pub(in crate::disk) fn compact(&mut self) -> Result<(), StoreError> {
+        let io = |error| StoreError::io(&self.path, error);
+        let applied = self.apply_left_over();
+        applied.map_err(|error| io(std::io::Error::other(error)))?;
+        self.location.remove().map_err(io)?;
+        let database = Arc::get_mut(&mut self.database);
+        database.expect("no log was started").compact()
+    }
+
+    fn apply_left_over(&self) -> Result<(), StorageError> {
+        let Front::LeftOver(changes, _) = self.front() else {
+            unreachable!("no run was started");
+        };
+        let writer = self.database.writer();
+        writer.apply_in_steps(&changes, &mut |_| ())?;
+        writer.transact(Durability::Confirmed, |transaction| {
+            transaction.delete_table(JOURNAL)?;
+            put_state(transaction, self.options.owner, self.found, None)
+        })
     }
 
     const fn running(&self) -> Life {

@@ -102,9 +102,11 @@ fn a_store_starts_and_is_read_on_a_disk_that_is_nearly_full() {
 
 #[test]
 fn a_compacted_store_has_given_back_what_was_deleted_and_vouches_for_no_more_than_before() {
-    for closes in [true, false] {
+    for (closes, has_log) in [(true, true), (true, false), (false, true), (false, false)] {
         let directory = tempfile::tempdir().expect("a directory");
-        let (path, options) = (directory.path().join("store"), options(SyncPolicy::None));
+        let (path, mut options) = (directory.path().join("store"), options(SyncPolicy::None));
+        // The disk counts as full, so the deletes stay in the log or the journal.
+        options.reserve_bytes = u64::MAX;
         let mut store = Store::open(&path, options).expect("it opens");
         store.start(&[]).expect("it starts");
         for (keys, value) in [(0..80, Some(vec![7; 100_000])), (0..78, None)] {
@@ -114,6 +116,9 @@ fn a_compacted_store_has_given_back_what_was_deleted_and_vouches_for_no_more_tha
             store
                 .commit([(Space::Strings, PartitionId(0), WriteBatch { changes })])
                 .expect("there is room");
+            if has_log {
+                store.start_log().expect("the log starts");
+            }
         }
         if closes {
             store.close().expect("it closes");
@@ -127,8 +132,8 @@ fn a_compacted_store_has_given_back_what_was_deleted_and_vouches_for_no_more_tha
         let bytes = || std::fs::metadata(&path).expect("it is there").len();
         let (held, before) = (found(), bytes());
         Store::compact(&path, options).expect("it is compacted");
-        // Otherwise the deletions are still in the journal.
-        assert!(!closes || bytes() < before / 4, "{} of {before}", bytes());
+        assert!(bytes() < before / 4, "{} of {before}", bytes());
+        assert!(!path.with_extension("log").exists());
         assert!(found() == held);
     }
 }
