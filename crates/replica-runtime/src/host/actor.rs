@@ -397,6 +397,7 @@ impl<M: Machine> Actor<M> {
         }
         let (waits, disk) = (self.disk.waits(), &mut self.disk);
         let changes = mem::take(&mut self.batch.changes);
+        self.space.note_commit(&changes);
         let commit = || match saves {
             true => disk.sync_soon(changes),
             false => disk.commit(changes),

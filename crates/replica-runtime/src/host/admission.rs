@@ -1,19 +1,21 @@
 //! Rejects expired requests, and writes for which the disk has no space.
 //!
 //! A node with a nearly full disk rejects writes before it executes them, including forwarded ones.
-//! It drops the peer messages that carry entries, as if they were lost, and it still serves reads.
+//! It drops the peer messages that add data, as if they were lost, and it still serves reads.
 //! Anti-entropy delivers the missed writes once there is space again.
 //!
-//! Deletes are still accepted, because an operator needs them to free space. They take some space
-//! too, so they stop before they could use up the space that the store has preallocated.
+//! Requests and messages that add no data are still accepted, because deletes, deadline changes and
+//! expiry need them to free space. They take some space too, so they stop before they could use up
+//! the space that the store has preallocated.
 
-use crdt::Listing;
+use bytes::Bytes;
+use crdt::{DotStore as _, Listing};
 use replica::{
     Message, MessageOf, Node, NodeId, NodeMessage, Now, Policy, Request, RequestError, RequestId,
 };
 use std::time::{Duration, Instant};
 
-use super::Disk;
+use super::{Batches, Disk};
 use crate::disk::Room;
 
 /// How often the free space is checked. A disk writes less than the reserve in this time.
@@ -26,12 +28,21 @@ pub(super) const LOW_INTERVAL: Duration = Duration::from_millis(500);
 /// the preallocated space.
 const RESERVE_PART_FOR_READS: u64 = 8;
 
+/// Anti-entropy may add data until the node has stored the reserve divided by this number. Expiry
+/// waits for the writes of other replicas, which include those in flight when the disks filled.
+const RESERVE_PART_FOR_CATCHING_UP: u64 = 32;
+
+/// The most that a deadline adds to the weight of a cell.
+const DEADLINE_BYTES: usize = 64;
+
 /// The conditions under which a [`Machine`](super::Machine) receives one input.
 #[derive(Debug, Clone, Copy)]
 pub struct Admission {
     now: Now,
     waited_ms: u64,
     room: Room,
+    /// Whether anti-entropy may add data although the disk is nearly full.
+    may_catch_up: bool,
 }
 
 impl Admission {
@@ -40,6 +51,7 @@ impl Admission {
         Self {
             now,
             waited_ms: 0,
+            may_catch_up: false,
             room: Room::Enough,
         }
     }
@@ -80,7 +92,7 @@ impl Admission {
 
     /// Passes a peer's message to `node`, unless the disk has no space for its entries.
     pub fn message<P: Policy>(self, node: &mut Node<P>, from: NodeId, message: MessageOf<P>) {
-        let refusal = self.refusal(node.config().node, || is_removal(node, &message));
+        let refusal = self.refusal(node.config().node, || self.is_exempt(node, &message));
         if refusal.is_none() || !carries_entries(&message) {
             return node.handle_message_refusing(from, message, refusal, self.now);
         }
@@ -99,6 +111,32 @@ impl Admission {
         }
     }
 
+    /// Returns whether a nearly full disk accepts a message wherever it accepts a delete.
+    fn is_exempt<P: Policy>(self, node: &Node<P>, message: &MessageOf<P>) -> bool {
+        if let NodeMessage::Forward { request, .. } = message {
+            return request.command.written().is_some_and(P::is_removal);
+        }
+        let Some((_, envelope)) = message.envelope() else {
+            return false;
+        };
+        let is_whole = match envelope.message {
+            Message::SyncAnswer(_) | Message::ExtendedSyncAnswer { .. } if self.may_catch_up => {
+                return true;
+            }
+            Message::Write { .. } | Message::WriteBack { .. } => true,
+            _ => P::BY_TIME,
+        };
+        let adds = |key, cell| adds_data(node, key, cell, is_whole);
+        !envelope
+            .message
+            .listings()
+            .iter()
+            .any(|listing| match listing {
+                Listing::Key(one) => adds(one.key(), one.cell()),
+                Listing::Interval(range) => range.cells().iter().any(|(key, cell)| adds(key, cell)),
+            })
+    }
+
     /// Returns the error for a write that the disk has no space for.
     fn refusal(self, node: NodeId, is_removal: impl FnOnce() -> bool) -> Option<RequestError> {
         let Room::Low { free, reserve } = self.room else {
@@ -113,30 +151,19 @@ impl Admission {
     }
 }
 
-/// Returns whether a message is a forwarded or replicated write that removes data.
-fn is_removal<P: Policy>(node: &Node<P>, message: &MessageOf<P>) -> bool {
-    match message {
-        NodeMessage::Forward { request, .. } => {
-            request.command.written().is_some_and(P::is_removal)
-        }
-        NodeMessage::Partition { envelope, .. } | NodeMessage::Replication { envelope, .. } => {
-            let (listing, is_whole) = match &envelope.message {
-                Message::Write { listing, .. } => (listing, true),
-                Message::Delta { listing, .. } => (listing, false),
-                _ => return false,
-            };
-            let Listing::Key(delta) = &**listing else {
-                return false;
-            };
-            // A replicated write carries the key's new state, or only the events that it adds.
-            let (key, new) = (delta.key(), delta.cell());
-            let old = node
-                .partition_for(key)
-                .and_then(|partition| partition.replica().map().get(key));
-            P::is_deleted(new) || is_whole && old.is_some_and(|old| P::weight(new) < P::weight(old))
-        }
-        _ => false,
-    }
+/// Returns whether joining `new` may add more than metadata to `key`. `is_whole` says that `new` is
+/// the key's state, and not only some of its events.
+fn adds_data<P: Policy>(node: &Node<P>, key: &Bytes, new: &P::Cell, is_whole: bool) -> bool {
+    let Some(replica) = node.partition_for(key).map(replica::Partition::replica) else {
+        return !P::is_deleted(new);
+    };
+    let replaces = |old: &P::Cell| {
+        let allowed = usize::from(P::deadline(new) != P::deadline(old)) * DEADLINE_BYTES;
+        is_whole && P::weight(new) <= P::weight(old) + allowed
+    };
+    !P::is_deleted(new)
+        && !replica.map().get(key).is_some_and(replaces)
+        && !P::is_deleted(&new.unknown_to(&replica.knowledge().of_key(key)))
 }
 
 /// Returns whether a message carries entries that need disk space. Replies to this node's reads do
@@ -165,6 +192,8 @@ pub(super) struct FreeSpace {
     node: NodeId,
     room: Room,
     checked: Instant,
+    /// The bytes of the rows that were committed since the disk last had enough space.
+    stored_bytes: u64,
 }
 
 impl FreeSpace {
@@ -173,6 +202,7 @@ impl FreeSpace {
             node,
             room: Room::Enough,
             checked: Instant::now(),
+            stored_bytes: 0,
         };
         space.update(room);
         space
@@ -191,6 +221,15 @@ impl FreeSpace {
         }
     }
 
+    pub(super) fn note_commit(&mut self, batches: &Batches) {
+        let rows = batches.iter().flat_map(|(_, _, batch)| &batch.changes);
+        let bytes = rows.map(|(_, key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
+        self.stored_bytes = match self.is_low() {
+            true => self.stored_bytes + bytes.sum::<usize>() as u64,
+            false => 0,
+        };
+    }
+
     pub(super) const fn is_low(&self) -> bool {
         matches!(self.room, Room::Low { .. })
     }
@@ -198,6 +237,12 @@ impl FreeSpace {
     pub(super) const fn admission(&self, now: Now) -> Admission {
         Admission {
             room: self.room,
+            may_catch_up: match self.room {
+                Room::Low { reserve, .. } => {
+                    self.stored_bytes < reserve / RESERVE_PART_FOR_CATCHING_UP
+                }
+                Room::Enough => true,
+            },
             ..Admission::at(now)
         }
     }
@@ -221,6 +266,7 @@ impl FreeSpace {
 mod tests {
     use super::*;
     use replica::policies::register::{Register, RegisterWrite, Step};
+    use replica::{NodeOutput, PartitionId, Table, WriteBatch};
     use std::io::{Read as _, Seek as _};
     use std::sync::Arc;
 
@@ -254,6 +300,50 @@ mod tests {
                 .is_ok()
         });
         assert!(accepted.eq([true, true, false]));
+    }
+
+    /// Lets two nodes exchange messages for some seconds.
+    fn exchange(nodes: &mut [Node<Register>; 2], space: &FreeSpace, now: &mut Now) {
+        for (from, to) in [(0, 1), (1, 0)].repeat(200) {
+            (now.elapsed_ms, now.unix_ms) = (now.elapsed_ms + 50, now.unix_ms + 50);
+            nodes[from].handle_timeout(*now);
+            let (sender, receiver) = (nodes[from].config().node, nodes[to].config().node);
+            for output in nodes[from].take_ready().outputs {
+                match output {
+                    NodeOutput::Send { to: id, message } if id == receiver => {
+                        space
+                            .admission(*now)
+                            .message(&mut nodes[to], sender, message);
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn full_disks_catch_up_within_a_budget_and_expire_values_beyond_it() {
+        let mut now = Now::default();
+        let mut nodes = [1, 2].map(|id| {
+            let config = replica::Config::new(NodeId(id), 3);
+            let mut node = Node::<Register>::bootstrap(config, id.into(), now).expect("valid");
+            node.handle_upgraded();
+            node.handle_reachable(NodeId(3), false, now);
+            let put = RegisterWrite::put_with_ttl("v", 45_000).into_command(id.to_string());
+            node.handle_request(RequestId(1), Request::new(put, replica::Level::One), now);
+            node
+        });
+        let (fresh, mut spent) = (low(10), low(10));
+        let changes = vec![(Table::Cells, vec![1], Some(vec![2]))];
+        let space = crate::disk::Space::Strings;
+        spent.note_commit(&vec![(space, PartitionId(0), WriteBatch { changes })]);
+        for (space, keys) in [(&spent, 1), (&fresh, 2), (&spent, 0)] {
+            exchange(&mut nodes, space, &mut now);
+            assert_eq!(
+                nodes.each_ref().map(crate::host::Keyspace::key_count),
+                [keys; 2]
+            );
+        }
     }
 
     #[test]

@@ -161,8 +161,9 @@ pub trait Policy: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Returns whether `write` only removes data. A driver whose disk is nearly full can still accept
-    /// such writes, and `max_cell_bytes` never refuses them. The default returns `false`.
+    /// Returns whether `write` only removes data or changes a deadline. A driver whose disk is
+    /// nearly full can still accept such writes, and `max_cell_bytes` never refuses them. The
+    /// default returns `false`.
     fn is_removal(write: &Self::Write) -> bool {
         let _none = write;
         false

@@ -155,9 +155,9 @@ impl Policy for Register {
         match write {
             RegisterWrite::Delete { .. } => true,
             RegisterWrite::Put { .. } => false,
-            RegisterWrite::Steps(steps) => steps
-                .iter()
-                .all(|step| step.is_read() || matches!(step, Step::Delete { .. })),
+            RegisterWrite::Steps(steps) => steps.iter().all(|step| {
+                step.is_read() || matches!(step, Step::Delete { .. } | Step::SetDeadline { .. })
+            }),
         }
     }
 

@@ -66,7 +66,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "string",
         "Returns a value, and changes its deadline.",
         |_, arguments| getex(arguments),
-    ),
+    )
+    .removes(Removal::Steps),
     planned(
         "GETDEL key",
         2,

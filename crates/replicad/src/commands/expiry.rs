@@ -5,7 +5,7 @@ use replica::policies::register::{DeadlineCondition, Expiry, Step};
 use std::time::SystemTime;
 
 use super::plan::{Op, Outcome, Plan};
-use super::table::{Keys, READ, Spec, WRITE, planned};
+use super::table::{Keys, READ, Removal, Spec, WRITE, planned};
 use super::{integer, is, quoted};
 use crate::resp::reply::Reply;
 
@@ -18,7 +18,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "generic",
         "Makes a key expire after a number of seconds.",
         |_, arguments| expire(arguments, Unit::Seconds, "expire"),
-    ),
+    )
+    .removes(Removal::Steps),
     planned(
         "PEXPIRE key milliseconds [NX|XX|GT|LT]",
         -3,
@@ -27,7 +28,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "generic",
         "Makes a key expire after a number of milliseconds.",
         |_, arguments| expire(arguments, Unit::Milliseconds, "pexpire"),
-    ),
+    )
+    .removes(Removal::Steps),
     planned(
         "EXPIREAT key unix-seconds [NX|XX|GT|LT]",
         -3,
@@ -36,7 +38,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "generic",
         "Makes a key expire at a Unix time in seconds.",
         |_, arguments| expire(arguments, Unit::UnixSeconds, "expireat"),
-    ),
+    )
+    .removes(Removal::Steps),
     planned(
         "PEXPIREAT key unix-milliseconds [NX|XX|GT|LT]",
         -3,
@@ -45,7 +48,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "generic",
         "Makes a key expire at a Unix time in milliseconds.",
         |_, arguments| expire(arguments, Unit::UnixMilliseconds, "pexpireat"),
-    ),
+    )
+    .removes(Removal::Steps),
     planned(
         "PERSIST key",
         2,
@@ -54,7 +58,8 @@ pub(super) static COMMANDS: &[Spec] = &[
         "generic",
         "Removes the deadline of a key.",
         |_, arguments| Ok(change(&arguments[0], Step::persist())),
-    ),
+    )
+    .removes(Removal::Steps),
     planned(
         "TTL key",
         2,

@@ -75,7 +75,7 @@ pub(super) enum Removal {
     AfterRead,
     /// It writes a tombstone without reading.
     Blind,
-    /// Its steps remove data at the key's coordinator.
+    /// Its steps remove data or change a deadline at the key's coordinator.
     Steps,
 }
 

@@ -225,8 +225,7 @@ impl<W: CausalWrite<Store: Clear>> Policy for ExpiringValue<W> {
     fn is_removal(write: &Operation<W>) -> bool {
         write.steps.iter().all(|step| match step {
             Step::Apply(write) => CausalValue::is_removal(write),
-            Step::Key(step) => *step == KeyStep::Delete,
-            Step::Ttl => true,
+            Step::Key(_) | Step::Ttl => true,
         })
     }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use crdt::{Dot, Edit, HybridClock, Timestamp};
 
 use super::{FieldMap, Operation, Reply, Step, StepError};
-use crate::policies::expiring::{Expiring, KeyStep};
+use crate::policies::expiring::Expiring;
 use crate::policies::replies;
 use crate::{Execution, Policy, Verdict};
 
@@ -123,7 +123,7 @@ impl Policy for Table {
 
     fn is_removal(write: &Operation) -> bool {
         write.steps().iter().all(|step| match step {
-            Step::Delete(_) | Step::DeleteRange(_) | Step::Key(KeyStep::Delete) => true,
+            Step::Delete(_) | Step::DeleteRange(_) | Step::Key(_) => true,
             step => step.is_read(),
         })
     }

@@ -232,7 +232,7 @@ fn query_reads_the_deadline_and_applies_no_write() {
     );
     assert_eq!(operation.mode(), Mode::AfterRead);
     assert_eq!(Operation::<RecordWrite>::from(Step::Ttl).mode(), Mode::Read);
-    assert!(Records::is_removal(&operation) && !Records::is_removal(&PERSIST.into()));
+    assert!(Records::is_removal(&operation) && Records::is_removal(&PERSIST.into()));
 }
 
 #[derive(Debug, Clone)]

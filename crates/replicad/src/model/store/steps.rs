@@ -146,7 +146,11 @@ impl Steps {
     /// Returns whether any step can add data to the key.
     pub(crate) fn adds_data(&self) -> bool {
         let adds = |step: &register::Step| {
-            !step.is_read() && !matches!(step, register::Step::Delete { .. })
+            !step.is_read()
+                && !matches!(
+                    step,
+                    register::Step::Delete { .. } | register::Step::SetDeadline { .. }
+                )
         };
         match self {
             Self::String(steps) => steps.iter().any(adds),

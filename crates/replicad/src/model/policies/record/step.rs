@@ -228,7 +228,7 @@ impl RecordStep {
     pub(crate) fn adds_data(&self) -> bool {
         let removes = matches!(
             self,
-            Self::Delete | Self::SetRemove(_) | Self::HashDelete(_)
+            Self::Delete | Self::SetDeadline { .. } | Self::SetRemove(_) | Self::HashDelete(_)
         );
         !removes && self.mode() != Mode::Read
     }

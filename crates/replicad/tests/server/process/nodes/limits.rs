@@ -24,12 +24,12 @@ fn ask(cluster: &Cluster, line: &str) -> Value {
     cluster.ask(0, &words).expect("a reply")
 }
 
-fn assert_contains(shown: impl std::fmt::Debug, expected: &str) {
+pub(super) fn assert_contains(shown: impl std::fmt::Debug, expected: &str) {
     let shown = format!("{shown:?}");
     assert!(shown.contains(expected), "no {expected} in {shown}");
 }
 
-fn http_get(port: u16, path: &str) -> String {
+pub(super) fn http_get(port: u16, path: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("the node listens");
     write!(stream, "GET {path} HTTP/1.1\r\nhost: node\r\n\r\n").expect("sent");
     let mut response = String::new();
@@ -71,6 +71,32 @@ fn keys_of_every_type_can_be_deleted_while_all_disks_are_nearly_full() {
     assert_eq!(ask(&cluster, "SREM s a"), Value::Integer(1));
     assert_eq!(ask(&cluster, "DEL v n s"), Value::Integer(3));
     assert_eq!(ask(&cluster, "EXISTS v n s"), Value::Integer(0));
+}
+
+#[test]
+fn conditional_deletes_deadlines_and_expiry_work_while_disks_or_memory_are_full() {
+    for is_memory in [false, true] {
+        let mut cluster = Cluster::begun();
+        let large = format!("SADD large {}", "m".repeat(5_000));
+        for line in ["MSET lock a v 1", "INCR n", "HSET h f v", &large] {
+            ask(&cluster, line);
+        }
+        let setting = match is_memory {
+            true => "limits.max_memory_bytes=1000".to_owned(),
+            false => nearly_full(&cluster),
+        };
+        restart_all(&mut cluster, &setting);
+        assert_eq!(ask(&cluster, "DELEX lock IFEQ b"), Value::Integer(0));
+        assert_eq!(ask(&cluster, "DELEX lock IFEQ a"), Value::Integer(1));
+        assert_eq!(ask(&cluster, "GETEX v EX 5000"), text("1"));
+        for key in ["v", "n", "h", "large"] {
+            for line in ["EXPIRE _ 9000", "PERSIST _", "PEXPIRE _ 200"] {
+                let line = line.replace('_', key);
+                assert_eq!(ask(&cluster, &line), Value::Integer(1), "{line}");
+            }
+        }
+        until(|| (0..3).all(|i| cluster.ask(i, &[b"DBSIZE"]) == Some(Value::Integer(0))));
+    }
 }
 
 #[test]
