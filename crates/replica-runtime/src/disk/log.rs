@@ -62,6 +62,8 @@ struct Positions {
     end: u64,
     /// The position that the store records as applied.
     applied: u64,
+    /// The end of the latest checkpoint that has begun.
+    applying: Option<u64>,
     /// Advances from `applied` as a checkpoint proceeds. Appends stay within half of the capacity from
     /// here, so a writer that is faster than the checkpoints waits briefly and often.
     credited: u64,
@@ -72,7 +74,24 @@ struct Positions {
 }
 
 impl LogState {
-    pub(super) fn is_valid(&self) -> bool {
+    /// Decodes a stored state, or returns `None` if it is invalid.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        // The zeros stand for the fields that version 0.1.1 lacks.
+        let state = postcard::from_bytes(&[bytes, &[0, 0]].concat());
+        state.ok().filter(Self::is_valid)
+    }
+
+    /// Durably records that a checkpoint is about to write the changes up to `end` to the tables.
+    pub(super) fn begin_checkpoint(
+        mut self,
+        writer: &Writer<'_>,
+        end: u64,
+    ) -> Result<(), StorageError> {
+        self.applying = Some(end);
+        writer.transact(Durability::Synced, |it| put_log(it, self))
+    }
+
+    fn is_valid(&self) -> bool {
         (MIN_CAPACITY..=MAX_CAPACITY).contains(&self.capacity) && self.applied < 1 << 63
     }
 }
@@ -93,6 +112,8 @@ impl Log {
             id: getrandom::u64().map_err(io::Error::other)?,
             capacity: (options.waiting_bytes as u64).clamp(MIN_CAPACITY, MAX_CAPACITY),
             applied: 0,
+            applying: Some(0),
+            has_separate_slots: true,
         };
         let (initial, end) = earlier.map_or((empty, 0), |it| (it.state, it.end));
         let (ring, applied) = (Arc::new(Ring::new(medium, initial)), initial.applied);
@@ -107,6 +128,7 @@ impl Log {
             positions: Mutex::new(Positions {
                 end,
                 applied,
+                applying: initial.applying,
                 credited: applied,
                 ..Positions::default()
             }),
@@ -116,9 +138,10 @@ impl Log {
 
     /// Returns what the store must record about this log.
     pub(super) fn state(&self) -> LogState {
-        let applied = lock(&self.positions).applied;
+        let positions = lock(&self.positions);
         LogState {
-            applied,
+            applied: positions.applied,
+            applying: positions.applying,
             ..self.initial
         }
     }
@@ -233,6 +256,8 @@ impl Log {
         }
         let read = || decode(self.ring.read(positions.clone())?);
         let changes = self.database.checked(read)?;
+        lock(&self.positions).applying = Some(positions.end);
+        self.state().begin_checkpoint(writer, positions.end)?;
         let length = positions.end - positions.start;
         writer.apply_in_steps(&changes, &mut |done| {
             let share = u128::from(length) * done as u128 / changes.len() as u128;
@@ -242,7 +267,7 @@ impl Log {
         let applied = positions.end;
         let state = LogState {
             applied,
-            ..self.initial
+            ..self.state()
         };
         writer.transact(Durability::Synced, |it| put_log(it, state))?;
         let mut positions = lock(&self.positions);

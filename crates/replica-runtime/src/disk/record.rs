@@ -9,7 +9,7 @@ use std::path::Path;
 
 use super::entry::TableName;
 use super::log::LogState;
-use super::state::{FORMAT, FORMAT_WITH_LOG, Life, StoreState};
+use super::state::{FORMAT, FORMAT_WITH_LOG, FORMAT_WITH_OLD_LOG, Life, StoreState};
 use super::tables::ReadError;
 use super::{Space, StoreError, StoreOwner};
 
@@ -52,7 +52,11 @@ pub(super) fn put_state(
     log: Option<LogState>,
 ) -> Result<(), redb::Error> {
     let state = StoreState {
-        format: log.map_or(FORMAT, |_| FORMAT_WITH_LOG),
+        format: match log {
+            None => FORMAT,
+            Some(log) if log.has_separate_slots => FORMAT_WITH_LOG,
+            Some(_) => FORMAT_WITH_OLD_LOG,
+        },
         owner,
         life,
     };
@@ -96,9 +100,8 @@ pub(super) fn find_log(transaction: &ReadTransaction) -> Result<Option<LogState>
 /// Decodes and checks the state of a log.
 pub(super) fn read_log(stored: &[u8]) -> Result<LogState, ReadError> {
     let bytes = TableName::of(RECORD_TABLE.to_owned()).open(LOG_KEY, stored);
-    let state = bytes.and_then(|bytes| postcard::from_bytes(bytes).ok());
     let invalid = || ReadError::Damaged("the store's record of its log is invalid".into());
-    state.filter(LogState::is_valid).ok_or_else(invalid)
+    bytes.and_then(LogState::decode).ok_or_else(invalid)
 }
 
 /// Reads the state record, or creates one if the database is empty.

@@ -6,8 +6,10 @@
 //! salvaged from the other partitions, because a replica that lacks writes that it has reported
 //! must not keep its incarnation.
 //!
-//! Nothing is salvaged if the state record, the log or the journal is corrupt. Without the record, it
-//! is unknown how the last run ended. The other two may hold later changes of any partition.
+//! Nothing is salvaged if the state record or the journal is corrupt. Without the record, it is
+//! unknown how the last run ended. The journal may hold later changes of any partition.
+//!
+//! A corrupt log yields the commits before the corruption, and the new store is marked as incomplete.
 //!
 //! If the layout is lost, the new store is marked as incomplete. A node with an intact
 //! store would take a missing layout for layout 0, and serve with replicas that have left.
@@ -118,15 +120,19 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
             }
         }
         let record = read_record(&mut pages, record).map_err(io)?;
-        let life = match read_life(path, &record.state, owner) {
+        let mut life = match read_life(path, &record.state, owner) {
             Ok(life) => life,
             Err(StoreError::Damaged { .. }) => return Ok(None),
             Err(error) => return Err(error),
         };
         let journal_name = TableName::of(JOURNAL_TABLE.to_owned());
-        let later = match record.log.as_deref().map(|it| log.recover(read_log(it)?)) {
+        let later = match record
+            .log
+            .as_deref()
+            .map(|it| read_changes(log, it, &mut life))
+        {
             _ if record.has_gap => None,
-            Some(Ok((changes, _))) => Some(changes),
+            Some(Ok(changes)) => changes,
             Some(Err(ReadError::Damaged(_))) => None,
             Some(Err(error)) => return Err(error.at_opening(path)),
             None if gaps.iter().any(|gap| gap.covers(&journal_name)) => None,
@@ -300,6 +306,22 @@ fn read_record<F: Read + Seek>(pages: &mut Pages<F>, tree: Option<Tree>) -> io::
     let mut record = Record::default();
     tree.map_or(Ok(()), |tree| pages.visit(tree, &mut record))?;
     Ok(record)
+}
+
+/// Reads the usable changes in the log whose state is `stored`. Updates `life` if some may be lost.
+fn read_changes(
+    log: &Location,
+    stored: &[u8],
+    life: &mut Life,
+) -> Result<Option<Vec<u8>>, ReadError> {
+    let state = read_log(stored)?;
+    match log.recover(state) {
+        Err(ReadError::Damaged(_)) => {
+            *life = Life::RunningUnsynced;
+            log.salvage(state)
+        }
+        recovered => Ok(Some(recovered?.0)),
+    }
 }
 
 /// Reads the changes in the journal, or returns `None` if the journal is corrupt.

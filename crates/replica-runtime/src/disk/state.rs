@@ -7,9 +7,12 @@ use super::{StoreOwner, SyncPolicy};
 /// The version of the table layout. Version 1 has no journal, and version 2 has no split values.
 pub(super) const FORMAT: u32 = 3;
 
-/// The version while the store refers to a log. Version 0.1.0 would miss the commits in the log, and
-/// rejects this version.
-pub(super) const FORMAT_WITH_LOG: u32 = 4;
+/// The version while the store refers to a log. Earlier releases would miss the commits in the log,
+/// and reject this version.
+pub(super) const FORMAT_WITH_LOG: u32 = 5;
+
+/// The version while the store refers to a log that version 0.1.1 has created.
+pub(super) const FORMAT_WITH_OLD_LOG: u32 = 4;
 
 /// The start-up state of a store, which determines how a node may use the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +30,7 @@ pub enum Standing {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HeadStart {
     /// The last run had a weak sync policy and did not shut down cleanly, or corruption has
-    /// destroyed the layout.
+    /// destroyed the layout or a part of the log.
     UncleanStop,
     /// The store was restored from a snapshot.
     Restored,
@@ -48,7 +51,7 @@ pub(super) enum Life {
     New,
     /// A run under `Always` has not been closed.
     RunningSynced,
-    /// A run under a weaker policy has not been closed, or a salvage has lost the layout.
+    /// A run under a weaker policy has not been closed, or a salvage has lost the layout or commits.
     RunningUnsynced,
     /// The last run was closed.
     Closed,

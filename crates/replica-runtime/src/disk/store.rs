@@ -191,7 +191,7 @@ impl Store {
     ///
     /// A commit is then one append, and a background thread updates the tables. Without the log, each
     /// commit is a transaction of the database. [`close`](Self::close) removes the log.
-    /// Until then, later runs continue the log, and version 0.1.0 refuses to open the store.
+    /// Until then, later runs continue the log, and earlier releases refuse to open the store.
     ///
     /// Does nothing if the log is already in use, or if the store has no place for one.
     ///

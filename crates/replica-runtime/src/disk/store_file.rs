@@ -41,7 +41,8 @@ pub struct PutAside {
     pub path: PathBuf,
     /// A description of the corruption.
     pub cause: String,
-    /// The partitions that were copied unchanged to the new store. All others have lost their data.
+    /// The partitions that were copied to the new store. All others have lost their data. If the
+    /// log was corrupt, the copies lack the commits from the corruption on.
     pub saved: BTreeSet<(Space, PartitionId)>,
 }
 

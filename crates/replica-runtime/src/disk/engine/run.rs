@@ -159,10 +159,13 @@ impl Engine {
     }
 
     fn apply_left_over(&self) -> Result<(), StorageError> {
-        let Front::LeftOver(changes, _) = self.front() else {
+        let Front::LeftOver(changes, log) = self.front() else {
             unreachable!("no run was started");
         };
         let writer = self.database.writer();
+        if let Some(log) = log {
+            log.state.begin_checkpoint(&writer, log.end)?;
+        }
         writer.apply_in_steps(&changes, &mut |_| ())?;
         writer.transact(Durability::Confirmed, |transaction| {
             transaction.delete_table(JOURNAL)?;

@@ -31,15 +31,29 @@ impl Location {
     /// Returns the encoded changes that the tables lack, and the position of their end.
     pub(in crate::disk) fn recover(&self, state: LogState) -> Result<(Vec<u8>, u64), ReadError> {
         let missing = || ReadError::Damaged("the log is missing".into());
+        self.ring(state)?
+            .ok_or_else(missing)?
+            .recover(state.applied)
+    }
+
+    /// Returns the usable changes of a corrupt or missing log. See [`Ring::salvage`].
+    pub(in crate::disk) fn salvage(&self, state: LogState) -> Result<Option<Vec<u8>>, ReadError> {
+        match self.ring(state)? {
+            Some(ring) => ring.salvage(state),
+            None => Ok((state.applying == Some(state.applied)).then(Vec::new)),
+        }
+    }
+
+    fn ring(&self, state: LogState) -> io::Result<Option<Ring>> {
         let medium = match self {
             Self::File(path) if path.try_exists()? => {
                 self.reload()?;
                 backend(private_file().open(path)?)?
             }
             Self::Medium(medium) => Arc::clone(medium),
-            _ => return Err(missing()),
+            _ => return Ok(None),
         };
-        Ring::new(medium, state).recover(state.applied)
+        Ok(Some(Ring::new(medium, state)))
     }
 
     /// Makes the next read of the log come from the disk. See [`PageCache`].

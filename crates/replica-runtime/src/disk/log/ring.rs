@@ -1,9 +1,11 @@
 //! The format of the log file: a header, and a ring of records.
 //!
 //! ```text
-//! offset 0, 512   two slots, written in turn: an end position (8 bytes) and its checksum (8)
-//! offset 4096     the ring. A record is a length (4), a checksum (8) and encoded changes.
+//! offset 0, 4096  two slots, written in turn: an end position (8 bytes) and its checksum (8)
+//! offset 8192     the ring. A record is a length (4), a checksum (8) and encoded changes.
 //! ```
+//!
+//! In a log that version 0.1.1 has created, the second slot is at 512 and the ring at 4096.
 //!
 //! A *position* counts all bytes that were ever appended. Numbers are little-endian. Each checksum
 //! covers the log's random ID and a position, so no bytes of another log or an earlier lap are valid.
@@ -22,8 +24,8 @@ use crate::disk::error::is_unreadable;
 use crate::disk::reserve::Reserve;
 use crate::disk::tables::ReadError;
 
-const SLOT_OFFSETS: [u64; 2] = [0, 512];
-const RING_OFFSET: u64 = 4096;
+/// The unit that a disk may tear or lose.
+const SECTOR_BYTES: u64 = 4096;
 
 /// The bytes of a record before its changes.
 pub(super) const RECORD_HEADER_BYTES: usize = 12;
@@ -43,6 +45,11 @@ pub(in crate::disk) struct LogState {
     pub(super) capacity: u64,
     /// The position up to which the tables have all changes.
     pub(super) applied: u64,
+    /// The position behind which the tables have no change. It is above `applied` during a
+    /// checkpoint. Version 0.1.1 stores neither this field nor the next.
+    pub(super) applying: Option<u64>,
+    /// Whether each slot has a sector of its own.
+    pub(in crate::disk) has_separate_slots: bool,
 }
 
 /// A log file.
@@ -51,6 +58,9 @@ pub(super) struct Ring {
     medium: Arc<dyn StorageBackend>,
     id: u64,
     capacity: u64,
+    slot_offsets: [u64; 2],
+    /// Where the records start in the file.
+    offset: u64,
 }
 
 /// The state of the only writer of a ring.
@@ -66,10 +76,16 @@ pub(super) struct Appender {
 impl Ring {
     pub(super) const fn new(medium: Arc<dyn StorageBackend>, state: LogState) -> Self {
         let LogState { id, capacity, .. } = state;
+        let (slot_offsets, offset) = match state.has_separate_slots {
+            true => ([0, SECTOR_BYTES], 2 * SECTOR_BYTES),
+            false => ([0, 512], SECTOR_BYTES),
+        };
         Self {
             medium,
             id,
             capacity,
+            slot_offsets,
+            offset,
         }
     }
 
@@ -100,22 +116,46 @@ impl Ring {
     pub(super) fn recover(&self, start: u64) -> Result<(Vec<u8>, u64), ReadError> {
         let mut end = self.read_end()?.max(start);
         let mut bytes = self.read(start..end)?;
-        while let Some(record) = self.read_record(end)? {
-            let Some(changes) = self.changes_of(end, &record) else {
-                break;
-            };
-            bytes.extend_from_slice(changes);
-            end += record.len() as u64;
-        }
+        self.read_on(&mut end, &mut bytes)?;
         Ok((bytes, end))
+    }
+
+    /// Returns the changes that precede the first corrupt record, or `None` if a checkpoint may have
+    /// written later ones to the tables.
+    pub(super) fn salvage(&self, state: LogState) -> Result<Option<Vec<u8>>, ReadError> {
+        let (mut end, mut bytes) = (state.applied, Vec::new());
+        match self.read_on(&mut end, &mut bytes) {
+            Err(ReadError::Damaged(_)) => {}
+            read => read?,
+        }
+        let is_due = |written| written >= state.applied + self.capacity / 4;
+        let is_mixed = match state.applying {
+            Some(applying) => end < applying,
+            None => self.read_end().map_or(true, is_due),
+        };
+        Ok((!is_mixed).then_some(bytes))
+    }
+
+    /// Advances `end` over valid records, and appends their changes to `bytes`.
+    fn read_on(&self, end: &mut u64, bytes: &mut Vec<u8>) -> Result<(), ReadError> {
+        while let Some(record) = self.read_record(*end)?
+            && let Some(changes) = self.changes_of(*end, &record)
+        {
+            bytes.extend_from_slice(changes);
+            *end += record.len() as u64;
+        }
+        Ok(())
     }
 
     /// Returns the highest end position in the slots. A crash can tear only one of them.
     pub(super) fn read_end(&self) -> Result<u64, ReadError> {
         let mut highest = None;
-        for offset in SLOT_OFFSETS {
+        for offset in self.slot_offsets {
             let mut slot = [0; 16];
-            self.read_at(offset, &mut slot)?;
+            match self.read_at(offset, &mut slot) {
+                Err(ReadError::Damaged(_)) => continue,
+                read => read?,
+            }
             let end = u128::from_le_bytes(slot) as u64;
             highest = highest.max((slot == self.slot(end)).then_some(end));
         }
@@ -167,8 +207,8 @@ impl Ring {
         let start = position % self.capacity;
         let first = (length as u64).min(self.capacity - start) as usize;
         let pieces = [
-            (RING_OFFSET + start, 0..first),
-            (RING_OFFSET, first..length),
+            (self.offset + start, 0..first),
+            (self.offset, first..length),
         ];
         pieces.into_iter().filter(|(_, part)| !part.is_empty())
     }
@@ -205,7 +245,7 @@ impl Appender {
         kept: Range<u64>,
         may_have_gaps: bool,
     ) -> io::Result<Self> {
-        let file_bytes = ring.medium.len()?.min(RING_OFFSET + ring.capacity);
+        let file_bytes = ring.medium.len()?.min(ring.offset + ring.capacity);
         ring.medium.set_len(file_bytes)?;
         let mut appender = Self {
             ring: Arc::clone(ring),
@@ -221,7 +261,7 @@ impl Appender {
             }
         }
         ring.sync()?;
-        for _ in SLOT_OFFSETS {
+        for _ in ring.slot_offsets {
             appender.write_slot()?;
             ring.sync()?;
         }
@@ -247,14 +287,17 @@ impl Appender {
     /// Records the end position. It reaches the disk with the next sync.
     fn write_slot(&mut self) -> io::Result<()> {
         self.next_slot ^= 1;
-        self.write(SLOT_OFFSETS[self.next_slot], &self.ring.slot(self.end))
+        self.write(
+            self.ring.slot_offsets[self.next_slot],
+            &self.ring.slot(self.end),
+        )
     }
 
     fn write(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let end = offset + bytes.len() as u64;
         if end > self.file_bytes {
             let grown = end.next_multiple_of(GROWTH_BYTES);
-            let grown = grown.min(RING_OFFSET + self.ring.capacity);
+            let grown = grown.min(self.ring.offset + self.ring.capacity);
             self.reserve
                 .make_room(0, || self.ring.medium.set_len(grown))?;
             self.erase(end..grown)?;
@@ -273,5 +316,30 @@ impl Appender {
     fn write_in_file(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let write = || self.ring.medium.write(offset, bytes);
         self.reserve.make_room(bytes.len(), write)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redb::backends::InMemoryBackend;
+
+    #[test]
+    fn log_of_version_0_1_1_is_read_and_continued_in_its_own_format() {
+        let state = LogState::decode(&[7, 0x80, 0x80, 4, 0]).expect("valid");
+        let ring = Arc::new(Ring::new(Arc::new(InMemoryBackend::new()), state));
+        let record = [&[3, 0, 0, 0][..], &ring.checksum(0, b"old"), b"old"].concat();
+        ring.medium.set_len(8192).expect("resized");
+        ring.medium.write(512, &ring.slot(15)).expect("written");
+        ring.medium.write(4096, &record).expect("written");
+        assert_eq!(ring.recover(0).ok(), Some((b"old".to_vec(), 15)));
+        let appender = Appender::open(&ring, Arc::default(), 0..15, false);
+        appender
+            .and_then(|mut it| it.append(b"new", true))
+            .expect("appended");
+        assert_eq!(ring.recover(0).ok(), Some((b"oldnew".to_vec(), 30)));
+        ring.medium.write(4096 + 29, b"!").expect("written");
+        assert!(ring.recover(0).is_err());
+        assert_eq!(ring.salvage(state).ok(), Some(Some(b"old".to_vec())));
     }
 }

@@ -103,7 +103,7 @@ fn power_loss_at_any_stage_of_a_checkpoint_leaves_every_commit() {
             store = media.start(SyncPolicy::Always);
             assert_eq!(store.standing(), Standing::Intact);
         }
-        assert!(media.log.len().expect("a length") <= CAPACITY as u64 + 4096);
+        assert!(media.log.len().expect("a length") <= CAPACITY as u64 + 8192);
     }
     store.close().expect("it closes");
     assert_eq!(media.log.len().expect("a length"), 0);

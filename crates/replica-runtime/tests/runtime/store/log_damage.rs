@@ -2,14 +2,14 @@
 
 use redb::StorageBackend as _;
 use replica::{Table, WriteBatch};
-use replica_runtime::disk::{Standing, Store, StoreError, StoreFile, SyncPolicy};
+use replica_runtime::disk::{HeadStart, Standing, Store, StoreError, StoreFile, SyncPolicy};
 use std::fs;
 
 use super::log::Media;
-use super::{Contents, PLACES, contents, medium::Medium, options};
+use super::{Contents, PLACES, commit, contents, medium::Medium, options};
 
 /// The offset of the first record, and the size of each record here.
-const RING: usize = 4096;
+const RING: usize = 8192;
 const RECORD: usize = 12 + 4 + 2 + 2 + 20;
 const COMMITS: u8 = 3;
 
@@ -48,7 +48,7 @@ fn flipped_bit_in_any_record_is_detected_and_one_elsewhere_changes_nothing() {
     let (tables, log) = (media.tables.bytes(), media.log.bytes());
     let records = RING..RING + usize::from(COMMITS) * RECORD;
     for at in (0..16)
-        .chain(512..528)
+        .chain(4096..4112)
         .chain(records.start..records.end + 16)
     {
         let mut altered = log.clone();
@@ -100,10 +100,10 @@ fn log_that_is_missing_cut_zeroed_or_of_another_run_is_detected() {
     for length in [0, 100, RING, RING + RECORD, RING + 3 * RECORD - 1] {
         assert_eq!(open(&tables, &log[..length]), None, "{length} bytes");
     }
-    for page in [0, RING] {
+    for pages in [0..RING, RING..RING + 4096] {
         let mut zeroed = log.clone();
-        zeroed[page..page + 4096].fill(0);
-        assert_eq!(open(&tables, &zeroed), None, "page at {page}");
+        zeroed[pages.clone()].fill(0);
+        assert_eq!(open(&tables, &zeroed), None, "bytes {pages:?}");
     }
     assert_eq!(open(&tables, &running().0.log.bytes()), None);
 }
@@ -137,7 +137,7 @@ fn verification_finds_a_record_that_decays_while_the_store_runs() {
 }
 
 #[test]
-fn salvage_applies_an_intact_log_and_keeps_nothing_without_one() {
+fn salvage_applies_an_intact_log_and_the_records_before_a_corrupt_one() {
     for is_log_damaged in [false, true] {
         let directory = tempfile::tempdir().expect("a directory");
         let path = |name: &str| directory.path().join(name);
@@ -152,7 +152,7 @@ fn salvage_applies_an_intact_log_and_keeps_nothing_without_one() {
         let mut expected = contents(&store).expect("it is read");
         drop(store);
         let (name, letter) = if is_log_damaged {
-            ("store.log", b'c')
+            ("store.log", b'd')
         } else {
             ("store", b'b')
         };
@@ -164,8 +164,72 @@ fn salvage_applies_an_intact_log_and_keeps_nothing_without_one() {
 
         let opened = file.open().expect("it opens");
         assert!(opened.put_aside.is_some() && path("store.damaged-1.log").exists());
-        expected.retain(|(_, partition, ..), _| *partition == 0 && !is_log_damaged);
+        expected
+            .retain(|(_, partition, _, key), _| *partition == 0 || is_log_damaged && *key == [1]);
         assert_eq!(contents(&opened.store).expect("it is read"), expected);
-        assert_eq!(opened.store.standing() == Standing::Empty, is_log_damaged);
+        let standing = match is_log_damaged {
+            true => Standing::HeadStart(HeadStart::UncleanStop),
+            false => Standing::Intact,
+        };
+        assert_eq!(opened.store.standing(), standing);
+    }
+}
+
+#[test]
+fn loss_of_either_sector_of_the_header_loses_no_commit() {
+    let (media, _store, states) = running();
+    for sector in [0..4096, 4096..RING] {
+        let mut log = media.log.bytes();
+        log[sector].fill(0);
+        assert_eq!(open(&media.tables.bytes(), &log).as_ref(), states.last());
+    }
+}
+
+/// Returns what a salvage keeps of a store with these bytes.
+fn salvaged(tables: &[u8], log: Option<&[u8]>) -> Contents {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("store");
+    fs::write(&path, tables).expect("written");
+    if let Some(log) = log {
+        fs::write(path.with_extension("log"), log).expect("written");
+    }
+    let opened = StoreFile::new(&path, options(SyncPolicy::Always)).open();
+    let store = opened.expect("it opens").store;
+    assert_ne!(store.standing(), Standing::Intact);
+    contents(&store).expect("it is read")
+}
+
+#[test]
+fn salvage_keeps_all_records_without_a_header_and_the_tables_without_a_log() {
+    let (media, store, states) = running();
+    let mut log = media.log.bytes();
+    log[..RING].fill(0);
+    assert_eq!(
+        Some(&salvaged(&media.tables.bytes(), Some(&log))),
+        states.last()
+    );
+    store.close().expect("it closes");
+    put(&mut media.start(SyncPolicy::Always), 0, 9);
+    assert_eq!(Some(&salvaged(&media.tables.bytes(), None)), states.last());
+}
+
+/// The tables of an interrupted checkpoint have rows from behind the corrupt record.
+#[test]
+fn salvage_after_an_interrupted_checkpoint_never_mixes_two_states() {
+    for syncs in 0..3 {
+        let (media, mut expected) = (Media::default(), Contents::new());
+        let (mut store, mut states) = (media.start(SyncPolicy::Always), vec![Contents::new()]);
+        media.tables.fail_after(syncs);
+        while commit(&mut store, states.len() as u32, &mut expected).is_ok() {
+            states.push(expected.clone());
+        }
+        let survived = media.after_power_loss();
+        let mut log = survived.log.bytes();
+        log[RING + 8_000] ^= 1;
+        let found = salvaged(&survived.tables.bytes(), Some(&log));
+        assert!(
+            found == states[usize::from(syncs == 0)],
+            "after {syncs} syncs"
+        );
     }
 }
