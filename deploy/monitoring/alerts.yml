@@ -60,6 +60,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejects writes because its disk is nearly full."
           runbook: operations.md#the-disk-is-full
+      - alert: ReplicadDiskStalled
+        expr: replicad_storage_stalled == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The requests to {{ $labels.instance }} time out because its disk does not respond."
+          runbook: operations.md#the-disk-does-not-respond
       - alert: ReplicadMemoryFilling
         expr: replicad_memory_resident_bytes > 0.9 * (replicad_memory_limit_bytes > 0)
         for: 5m

@@ -15,6 +15,7 @@ tests:
       - { series: 'replicad_peer_dropped_length_total{instance="a",peer="2"}', values: 3x70 }
       - { series: 'replicad_storage_free_bytes{instance="a"}', values: 5000000000x70 }
       - { series: 'replicad_storage_writes_refused{instance="a"}', values: 0x70 }
+      - { series: 'replicad_storage_stalled{instance="a"}', values: 0x69 1 }
       - { series: 'replicad_memory_resident_bytes{instance="a"}', values: 95x70 }
       - { series: 'replicad_memory_limit_bytes{instance="a"}', values: 0x70 }
       - { series: 'replicad_storage_quarantined_stores{instance="a"}', values: 0x70 }
@@ -44,6 +45,7 @@ tests:
       - { series: 'replicad_peer_dropped_length_total{instance="a",peer="2"}', values: 0+1x70 }
       - { series: 'replicad_storage_free_bytes{instance="a"}', values: 500000000x70 }
       - { series: 'replicad_storage_writes_refused{instance="a"}', values: 1x70 }
+      - { series: 'replicad_storage_stalled{instance="a"}', values: 1x70 }
       - { series: 'replicad_memory_resident_bytes{instance="a"}', values: 95x70 }
       - { series: 'replicad_memory_limit_bytes{instance="a"}', values: 100x70 }
       - { series: 'replicad_storage_quarantined_stores{instance="a"}', values: 1x70 }
@@ -59,4 +61,4 @@ tests:
     promql_expr_test:
       - expr: count(count by (alertname) (ALERTS{alertstate="firing"}))
         eval_time: 70m
-        exp_samples: [{ labels: "{}", value: 17 }]
+        exp_samples: [{ labels: "{}", value: 18 }]

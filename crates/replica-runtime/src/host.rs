@@ -26,6 +26,7 @@ mod saving;
 mod startup;
 mod suspects;
 mod watch;
+mod watchdog;
 pub mod wire;
 
 use bytes::Bytes;

@@ -149,7 +149,9 @@ impl<V: Value> Node<V> {
             keys.sort_unstable();
             Ok(keys)
         });
-        keys.await.ok_or(Error::Stopped)?
+        let stall = || self.engine.host.control()?.disk_stall();
+        keys.await
+            .ok_or_else(|| stall().map_or(Error::Stopped, Error::from))?
     }
 
     /// Lets a recovering node finish from fewer replicas than is safe. Acknowledged writes that only

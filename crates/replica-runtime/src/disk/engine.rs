@@ -7,7 +7,7 @@ use redb::{ReadTransaction, StorageBackend};
 use replica::{PartitionId, StorageError, Table, Visitor, WriteBatch};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::changes::{Changes, Encoded};
 use super::create;
@@ -23,6 +23,10 @@ use super::tables::{ReadError, View, put_changes};
 use super::{Room, Space, StoreError, StoreMetrics, StoreOptions, SyncPolicy};
 use crate::lock;
 use progress::Progress;
+
+/// How long a background sync may run before the next one waits for it. A disk that hangs would
+/// otherwise go unnoticed until the buffer is full.
+const MAX_SYNC_TIME: Duration = Duration::from_secs(10);
 
 /// The database, its log, its options and the state of the current run.
 pub(super) struct Engine {
@@ -113,7 +117,10 @@ impl Engine {
         }
         match self.progress.try_lock() {
             // One batch is much smaller than the buffer.
-            Ok(progress) => progress.waiting.bytes.len() > self.options.waiting_bytes / 2,
+            Ok(progress) => {
+                progress.waiting.bytes.len() > self.options.waiting_bytes / 2
+                    || progress.is_writing_for(MAX_SYNC_TIME / 2)
+            }
             // A reader that holds the lock first syncs the buffered commits.
             Err(_) => true,
         }
@@ -143,6 +150,9 @@ impl Engine {
     ) -> Result<(), StorageError> {
         let mut progress = lock(&self.progress);
         progress.add(batches)?;
+        if progress.is_writing_for(MAX_SYNC_TIME) {
+            progress.reap(true)?;
+        }
         if progress.waiting.is_empty() {
             return Ok(());
         }
@@ -153,7 +163,8 @@ impl Engine {
         let thread = std::thread::Builder::new().name("store".into());
         let thread = thread.spawn(move || engine.write(waiting, true));
         progress.failed = thread.is_err();
-        progress.writing = Some(thread.map_err(|e| StorageError::new("starting a thread", e))?);
+        let thread = thread.map_err(|e| StorageError::new("starting a thread", e))?;
+        progress.writing = Some((thread, Instant::now()));
         Ok(())
     }
 

@@ -244,7 +244,8 @@ impl Store {
     /// Commits changes, and starts to sync all commits in the background.
     ///
     /// The store accepts further commits during the sync. No new sync starts while an earlier one
-    /// is running. If the sync fails, the next commit returns the error.
+    /// is running, and the call waits for one that has run for 10 s. If the sync fails, the
+    /// next commit returns the error.
     ///
     /// # Errors
     /// Fails if an earlier sync has failed, or if the changes had to wait for the disk and could

@@ -23,6 +23,7 @@ use super::mailbox::{Input, Inspection, Shared, URGENT_MESSAGES, Weighed};
 use super::plans::Plans;
 use super::saving::Saving;
 use super::watch::Watch;
+use super::watchdog::Watchdog;
 use super::{
     Batches, Control, Disk, Flush, InboxLimits, Keyspace, LayoutError, Machine, Mailbox, Output,
     Signal,
@@ -74,6 +75,7 @@ pub struct Actor<M: Machine> {
     space: FreeSpace,
     saving: Saving,
     watch: Watch,
+    watchdog: Arc<Watchdog<M>>,
     is_stopping: bool,
     has_failed: bool,
     /// Whether the disk knows that all nodes are upgraded.
@@ -126,6 +128,7 @@ impl<M: Machine> Actor<M> {
             space: FreeSpace::new(node, disk.room()),
             saving: Saving::new(disk.interval()),
             watch: Watch::new(node),
+            watchdog: Watchdog::new(&shared, &health),
             disk,
             shared,
             health,
@@ -163,10 +166,11 @@ impl<M: Machine> Actor<M> {
     /// # Errors
     /// Fails if the operating system cannot start a thread.
     pub fn spawn(self) -> io::Result<()> {
-        match self.disk.waits() {
-            true => drop(self.spawn_thread()?),
-            false => drop(tokio::spawn(self.run())),
+        if self.disk.waits() {
+            return self.spawn_thread().map(drop);
         }
+        self.watchdog.spawn()?;
+        tokio::spawn(self.run());
         Ok(())
     }
 
@@ -175,6 +179,7 @@ impl<M: Machine> Actor<M> {
     /// # Errors
     /// Fails if the operating system cannot start a thread.
     pub fn spawn_thread(self) -> io::Result<thread::JoinHandle<()>> {
+        self.watchdog.spawn()?;
         let thread = thread::Builder::new().name(format!("node-{}", self.node.0));
         thread.spawn(move || match tokio::runtime::Builder::new_current_thread().enable_time().build() {
             Ok(runtime) => runtime.block_on(self.run()),
@@ -238,7 +243,10 @@ impl<M: Machine> Actor<M> {
     }
 
     fn run_batch(&mut self, first: Option<Weighed<M>>) {
-        self.space.refresh(&*self.disk);
+        self.space.refresh(|| {
+            self.watchdog
+                .during(&mut self.inbox, &mut self.clients, || self.disk.room())
+        });
         if self.watch.is_due() {
             self.watch.check(&mut self.shared.read().keyspaces());
         }
@@ -403,7 +411,10 @@ impl<M: Machine> Actor<M> {
             false => disk.commit(changes),
         };
         match waits {
-            true => blocking(commit),
+            true => blocking(|| {
+                self.watchdog
+                    .during(&mut self.inbox, &mut self.clients, commit)
+            }),
             false => commit(),
         }
     }
@@ -413,7 +424,9 @@ impl<M: Machine> Actor<M> {
             return Ok(());
         }
         self.is_disk_upgraded = true;
-        blocking(|| self.disk.handle_upgraded())
+        let upgrade = || blocking(|| self.disk.handle_upgraded());
+        self.watchdog
+            .during(&mut self.inbox, &mut self.clients, upgrade)
     }
 
     /// Stops serving, and replaces the outputs that depended on the failed commit with errors.

@@ -15,7 +15,8 @@ use replica::{
 };
 use std::time::{Duration, Instant};
 
-use super::{Batches, Disk};
+use super::Batches;
+use super::watchdog::timed_out;
 use crate::disk::Room;
 
 /// How often the free space is checked. A disk writes less than the reserve in this time.
@@ -73,11 +74,7 @@ impl Admission {
         let limit_ms = node.config().request_timeout_ms;
         let allowed_ms = request.timeout_ms.map_or(limit_ms, |ms| ms.min(limit_ms));
         if allowed_ms <= self.waited_ms {
-            return Err(RequestError::Deadline {
-                answered: 0,
-                needed: 1,
-                may_take_effect: false,
-            });
+            return Err(timed_out(false));
         }
         request.timeout_ms = Some(allowed_ms - self.waited_ms);
         if let Some(write) = request.command.written()
@@ -209,7 +206,7 @@ impl FreeSpace {
     }
 
     /// Checks the disk again if the reading is old.
-    pub(super) fn refresh(&mut self, disk: &dyn Disk) {
+    pub(super) fn refresh(&mut self, measure: impl FnOnce() -> Room) {
         let interval = if self.is_low() {
             LOW_INTERVAL
         } else {
@@ -217,7 +214,7 @@ impl FreeSpace {
         };
         if self.checked.elapsed() >= interval {
             self.checked = Instant::now();
-            self.update(disk.room());
+            self.update(measure());
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crdt::Timestamp;
 use replica::layout::{ApplyError, Layout, LayoutStatus, Plan};
-use replica::{NodeId, State, StorageError};
+use replica::{NodeId, RequestError, State, StorageError};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
@@ -88,6 +88,7 @@ pub(super) struct Health {
     is_upgraded: AtomicBool,
     layout: watch::Sender<Option<Arc<Layout>>>,
     pub(super) is_disk_full: AtomicBool,
+    pub(super) is_disk_stalled: AtomicBool,
     pub(super) is_clock_ahead: AtomicBool,
 }
 
@@ -229,6 +230,13 @@ impl Control {
     /// Returns whether the node rejects writes because its disk is nearly full.
     pub fn is_disk_full(&self) -> bool {
         self.health.is_disk_full.load(Relaxed)
+    }
+
+    /// Returns the error with which requests fail, while a disk operation has been running for
+    /// longer than the request timeout.
+    pub fn disk_stall(&self) -> Option<RequestError> {
+        let is_stalled = self.health.is_disk_stalled.load(Relaxed);
+        is_stalled.then(|| super::watchdog::timed_out(false))
     }
 
     /// Returns whether the node rejects writes because its clock is ahead of most other nodes.

@@ -141,7 +141,7 @@ impl<M: Machine> Mailbox<M> {
     }
 
     /// Calls `read` on the actor's thread once all earlier inputs are committed. Returns `None` if the
-    /// actor has stopped.
+    /// actor has stopped, or if its [disk has stalled](Control::disk_stall).
     ///
     /// Waits while the inbox is full, so that a busy node is not mistaken for a failed one.
     pub async fn inspect<T: Send + 'static>(

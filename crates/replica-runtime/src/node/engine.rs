@@ -75,7 +75,12 @@ impl<P: Policy> Engine<P> {
 
     pub(super) async fn ready(&self) -> Result<(), Error> {
         loop {
+            let stall = self
+                .host
+                .control()
+                .and_then(crate::host::Control::disk_stall);
             match self.mailbox().map(|mailbox| mailbox.control().state()) {
+                Ok(_) if stall.is_some() => time::sleep(FIRST_PAUSE).await,
                 Ok(NodeState::Up) if self.config.gossip.is_some() || self.host.reaches_quorum() => {
                     return Ok(());
                 }

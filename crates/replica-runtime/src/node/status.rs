@@ -27,6 +27,8 @@ pub struct Status {
     pub pending_requests: usize,
     /// Whether the node rejects writes because its disk is nearly full.
     pub is_disk_full: bool,
+    /// Whether requests time out because the disk does not respond.
+    pub is_disk_stalled: bool,
     /// Whether the node rejects writes because its clock is ahead of most other nodes.
     pub is_clock_ahead: bool,
     /// The other members of the current layout. In a gossip cluster, the configured peers.
@@ -90,6 +92,7 @@ impl Status {
                 .sum(),
             pending_requests: partitions.iter().map(|partition| partition.pending).sum(),
             is_disk_full: host.control().is_some_and(Control::is_disk_full),
+            is_disk_stalled: host.control().and_then(Control::disk_stall).is_some(),
             is_clock_ahead: host.control().is_some_and(Control::is_clock_ahead),
             peers: host.current_peers().iter().map(peer).collect(),
             learned_peers: service.notices.learned_peers(),

@@ -11,7 +11,7 @@ const MARKER: &str = "; rejects writes: ";
 /// Follows the causal context in [`NodeStatus::context`] until the upgrade is complete.
 const UPGRADE_PENDING: &str = "; upgrade pending";
 
-/// A condition under which a node serves reads but rejects writes.
+/// A condition under which a running node rejects writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Impairment {
@@ -19,16 +19,19 @@ pub enum Impairment {
     DiskFull,
     /// The node's clock is more than `store.drift_bound_ms` ahead of most other nodes' clocks.
     ClockAhead,
+    /// A disk operation has outlasted `timeouts.request_ms`. Reads fail too.
+    DiskStalled,
 }
 
 impl Impairment {
-    const ALL: [Self; 2] = [Self::DiskFull, Self::ClockAhead];
+    const ALL: [Self; 3] = [Self::DiskFull, Self::ClockAhead, Self::DiskStalled];
 
     /// Returns the name of the condition in `INFO` and `replicad status`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::DiskFull => "disk_full",
             Self::ClockAhead => "clock_ahead",
+            Self::DiskStalled => "disk_stalled",
         }
     }
 
@@ -44,6 +47,7 @@ impl fmt::Display for Impairment {
         f.write_str(match self {
             Self::DiskFull => "its disk is nearly full",
             Self::ClockAhead => "its clock is ahead of most other nodes",
+            Self::DiskStalled => "its disk does not respond",
         })
     }
 }

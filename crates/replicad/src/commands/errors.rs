@@ -53,6 +53,7 @@ pub(super) fn unhealthy(backend: &dyn Backend) -> Option<Reply> {
     let code = match impairment {
         Impairment::DiskFull => "NOROOM",
         Impairment::ClockAhead => "CLOCKAHEAD",
+        Impairment::DiskStalled => "DEADLINE",
     };
     let message = format!("{code} {} is rejecting writes: {impairment}", node());
     Some(Reply::Error(message))

@@ -195,7 +195,11 @@ impl NodeBackend {
         read: impl FnOnce(View<'_>) -> Result<T, RequestError> + Send + 'static,
     ) -> BoxFuture<Result<T, RequestError>> {
         let (inbox, stopped) = (self.inbox(), RequestError::NodeFailed(self.options.node()));
-        Box::pin(async move { inbox?.inspect(read).await.ok_or(stopped)? })
+        Box::pin(async move {
+            let inbox = inbox?;
+            let result = inbox.inspect(read).await;
+            result.ok_or_else(|| inbox.control().disk_stall().unwrap_or(stopped))?
+        })
     }
 }
 

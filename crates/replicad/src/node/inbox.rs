@@ -40,7 +40,8 @@ pub(super) trait Inbox: Send + Sync {
 }
 
 impl dyn Inbox {
-    /// Reads the node once all earlier inputs are committed. Returns `None` if the node has stopped.
+    /// Reads the node once all earlier inputs are committed. Returns `None` if the node has stopped,
+    /// or if its disk has stalled.
     pub(super) async fn inspect<T: Send + 'static>(
         &self,
         read: impl FnOnce(View<'_>) -> T + Send + 'static,
@@ -64,7 +65,8 @@ impl dyn Inbox {
         let control = self.control();
         let disk = control.is_disk_full().then_some(Impairment::DiskFull);
         let clock = control.is_clock_ahead().then_some(Impairment::ClockAhead);
-        disk.into_iter().chain(clock).collect()
+        let stall = control.disk_stall().map(|_| Impairment::DiskStalled);
+        stall.into_iter().chain(disk).chain(clock).collect()
     }
 }
 

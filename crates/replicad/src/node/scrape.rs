@@ -96,6 +96,11 @@ pub(super) async fn scrape(network: &Network) -> String {
     );
     network.metrics.show(&mut figures);
     if let Ok(inbox) = network.own_inbox() {
+        figures.gauge(
+            "storage_stalled",
+            "1 while requests time out because the disk does not respond",
+            inbox.control().disk_stall().is_some().into(),
+        );
         let held = time::timeout(PATIENCE, inbox.inspect(held)).await;
         if let Ok(Some(held)) = held {
             show_held(&mut figures, &held);

@@ -70,7 +70,7 @@ pub(super) async fn status(
         .inspect(|view| (view.key_count(), view.partitions(), view.is_upgraded))
         .await
     else {
-        return failed;
+        return failed.with_impairments(&inbox.impairments());
     };
     let status = NodeStatus {
         keys,

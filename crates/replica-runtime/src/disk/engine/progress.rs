@@ -2,6 +2,7 @@
 
 use replica::{PartitionId, StorageError, WriteBatch};
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use crate::disk::Space;
 use crate::disk::changes::Encoded;
@@ -16,8 +17,8 @@ pub(super) struct Progress {
     pub(super) is_unsynced: bool,
     /// Commits that have not been written yet. Only the interval policy buffers commits.
     pub(super) waiting: Encoded,
-    /// The background thread that writes earlier commits.
-    pub(super) writing: Option<JoinHandle<Result<(), StorageError>>>,
+    /// The background thread that writes earlier commits, and when it started.
+    pub(super) writing: Option<(JoinHandle<Result<(), StorageError>>, Instant)>,
 }
 
 impl Progress {
@@ -28,6 +29,12 @@ impl Progress {
         let cause =
             "the store has failed or was closed, and accepts no writes until it is reopened";
         Err(StorageError::new("writing to the store", cause))
+    }
+
+    /// Returns whether the background thread has been running for longer than `limit`.
+    pub(super) fn is_writing_for(&self, limit: Duration) -> bool {
+        let writing = self.writing.as_ref();
+        writing.is_some_and(|(thread, since)| !thread.is_finished() && since.elapsed() > limit)
     }
 
     /// Runs a write, unless an earlier one has failed.
@@ -44,7 +51,7 @@ impl Progress {
     /// Collects the result of the background thread if it has finished, or waits for it if `waits`
     /// is set.
     pub(super) fn reap(&mut self, waits: bool) -> Result<(), StorageError> {
-        let Some(thread) = self.writing.take_if(|it| waits || it.is_finished()) else {
+        let Some((thread, _)) = self.writing.take_if(|(it, _)| waits || it.is_finished()) else {
             return Ok(());
         };
         let panicked = |_| StorageError::new("writing to the store", "the writer thread panicked");

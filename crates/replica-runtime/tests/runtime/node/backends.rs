@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
-use crate::node::{Text, patient, text};
+use crate::node::{LIMIT, Text, patient, text, until};
 
 /// Passes frames directly to the handlers of the other nodes, but drops every seventh and panics on
 /// every eleventh.
@@ -104,11 +104,17 @@ pub(super) struct SharedStorage {
     data: Arc<Mutex<MemoryStorage>>,
     is_broken: Arc<AtomicBool>,
     panics: Arc<AtomicBool>,
+    /// Whether the commit of a value hangs.
+    hangs: Arc<AtomicBool>,
 }
 
 impl Storage for SharedStorage {
     fn commit(&mut self, batch: &WriteBatch) -> Result<(), StorageError> {
         assert!(!self.panics.load(Relaxed), "a bug in the storage");
+        let has_value = batch.changes.iter().any(|row| row.0 == Table::Cells);
+        while has_value && self.hangs.load(Relaxed) {
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
         match self.is_broken.load(Relaxed) {
             true => Err(StorageError::new("commit", "the disk is on fire")),
             false => self.data.lock().expect("not poisoned").commit(batch),
@@ -188,6 +194,31 @@ async fn custom_storage_keeps_all_partitions_and_reports_its_failure() -> Result
         "the write never left the node"
     );
     Ok(())
+}
+
+#[tokio::test]
+async fn requests_time_out_while_a_commit_hangs_and_the_node_serves_afterwards() {
+    let disk = SharedStorage::default();
+    let hangs = Arc::clone(&disk.hangs);
+    let cluster = Cluster::<Text>::start_with(1, move |_, it| it.storage(disk.clone())).await;
+    let node = cluster.node(1);
+    hangs.store(true, Relaxed);
+    for (key, is_started) in [("started", true), ("queued", false)] {
+        let reply = tokio::time::timeout(LIMIT, node.put(key, &text("v"))).await;
+        let Ok(Err(Error::Request(error @ RequestError::Deadline { .. }))) = reply else {
+            panic!("{key}: {reply:?}");
+        };
+        assert_eq!(error.may_take_effect(), is_started);
+    }
+    assert!(node.status().is_disk_stalled);
+    let keys = node.local_keys("").await;
+    assert!(matches!(
+        keys,
+        Err(Error::Request(RequestError::Deadline { .. }))
+    ));
+    hangs.store(false, Relaxed);
+    until(async || node.local_keys("").await.is_ok_and(|it| it == ["started"])).await;
+    assert!(!node.status().is_disk_stalled);
 }
 
 #[cfg(feature = "certificates")]

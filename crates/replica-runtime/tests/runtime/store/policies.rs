@@ -245,3 +245,18 @@ fn a_store_that_is_open_is_in_use() {
         "{refused:?}"
     );
 }
+
+#[test]
+fn commits_start_to_wait_if_a_background_sync_hangs() {
+    let medium = Medium::default();
+    let mut store = started(medium.clone(), NEVER);
+    commit(&mut store, 1, &mut Contents::new()).expect("it stays in memory");
+    medium.hold_up(true);
+    store.sync_soon([]).expect("the sync starts");
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while !store.waits() {
+        assert!(Instant::now() < deadline, "the store ignores the sync");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    medium.hold_up(false);
+}

@@ -1,0 +1,127 @@
+//! Times out requests while the actor waits for a disk that does not respond.
+//!
+//! The actor lends its inbox and its clients to a second thread for the duration of each disk
+//! operation. That thread touches them only once the operation has outlasted the request timeout.
+
+use replica::{NodeId, RequestError, RequestId};
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use std::{io, mem, thread};
+use tokio::sync::mpsc;
+
+use super::Machine;
+use super::control::Health;
+use super::machine::leader;
+use super::mailbox::{Input, Shared, Weighed};
+use crate::lock;
+
+/// The time between checks.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// A shorter operation is no stall, however short the request timeout is.
+const MIN_STALL: Duration = Duration::from_secs(1);
+
+type Inbox<M> = mpsc::Receiver<Weighed<M>>;
+type Clients<M> = BTreeMap<RequestId, <M as Machine>::Client>;
+
+/// Watches the disk operations of one actor.
+pub(super) struct Watchdog<M: Machine> {
+    node: NodeId,
+    limit: Duration,
+    shared: Arc<Shared<M>>,
+    health: Arc<Health>,
+    lent: Mutex<Lent<M>>,
+}
+
+/// The actor's inbox and clients during a disk operation, and empty ones otherwise.
+struct Lent<M: Machine> {
+    since: Option<Instant>,
+    inbox: Inbox<M>,
+    clients: Clients<M>,
+}
+
+impl<M: Machine> Watchdog<M> {
+    pub(super) fn new(shared: &Arc<Shared<M>>, health: &Arc<Health>) -> Arc<Self> {
+        let machine = shared.read();
+        let config = leader(&*machine).config();
+        Arc::new(Self {
+            node: config.node,
+            limit: Duration::from_millis(config.request_timeout_ms).max(MIN_STALL),
+            shared: Arc::clone(shared),
+            health: Arc::clone(health),
+            lent: Mutex::new(Lent {
+                since: None,
+                inbox: mpsc::channel(1).1,
+                clients: BTreeMap::new(),
+            }),
+        })
+    }
+
+    /// Starts the thread, which ends after the watchdog is dropped.
+    pub(super) fn spawn(self: &Arc<Self>) -> io::Result<()> {
+        let watchdog = Arc::downgrade(self);
+        let run = move || {
+            while watchdog.upgrade().map(|it| it.check()).is_some() {
+                thread::sleep(INTERVAL);
+            }
+        };
+        thread::Builder::new()
+            .name("watchdog".into())
+            .spawn(run)
+            .map(drop)
+    }
+
+    /// Runs a disk operation.
+    pub(super) fn during<T>(
+        &self,
+        inbox: &mut Inbox<M>,
+        clients: &mut Clients<M>,
+        operation: impl FnOnce() -> T,
+    ) -> T {
+        let mut swap = |since| {
+            let mut lent = lock(&self.lent);
+            lent.since = since;
+            mem::swap(&mut lent.inbox, inbox);
+            mem::swap(&mut lent.clients, clients);
+        };
+        swap(Some(Instant::now()));
+        let result = operation();
+        swap(None);
+        if self.health.is_disk_stalled.swap(false, Relaxed) {
+            tracing::info!(node = %self.node, "the disk responds again");
+        }
+        result
+    }
+
+    fn check(&self) {
+        let (node, limit, mut lent) = (self.node, self.limit, lock(&self.lent));
+        if lent.since.is_none_or(|since| since.elapsed() < limit) {
+            return;
+        }
+        if !self.health.is_disk_stalled.swap(true, Relaxed) {
+            tracing::error!(%node, ?limit, "the disk does not respond: requests time out");
+        }
+        for (id, client) in mem::take(&mut lent.clients) {
+            drop(M::reply(client, node, id, Err(timed_out(true))));
+        }
+        let queued = lent.inbox.len();
+        for (input, bytes) in (0..queued).map_while(|_| lent.inbox.try_recv().ok()) {
+            self.shared.dequeue(bytes);
+            // Peers send their messages again, and a dropped inspection returns `None`.
+            if let Input::Request { client, .. } = input {
+                drop(M::reply(client, node, RequestId(0), Err(timed_out(false))));
+            }
+        }
+    }
+}
+
+/// Returns the error for a request that has waited too long for its own node.
+pub(super) const fn timed_out(may_take_effect: bool) -> RequestError {
+    RequestError::Deadline {
+        answered: 0,
+        needed: 1,
+        may_take_effect,
+    }
+}
