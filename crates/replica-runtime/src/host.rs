@@ -384,6 +384,12 @@ impl Handler for Arrivals {
         host.invite(node, cluster)
     }
 
+    fn other_cluster(&self, from: NodeId, cluster: ClusterId) {
+        if let Some(host) = self.0.upgrade() {
+            host.handle_other_cluster(from, cluster);
+        }
+    }
+
     fn cluster(&self, from: NodeId, cluster: ClusterId) {
         if let Some(host) = self
             .0

@@ -107,6 +107,12 @@ pub trait Handler: Send + Sync + 'static {
         let _ = (from, cluster);
     }
 
+    /// Reports that `from` has dialled this node as its peer, but belongs to another `cluster` of
+    /// the same name. The default does nothing.
+    fn other_cluster(&self, from: NodeId, cluster: ClusterId) {
+        let _ = (from, cluster);
+    }
+
     /// Replies to `node`, which asks to [join](tcp::join) and has the data of `cluster`, if any.
     ///
     /// # Errors

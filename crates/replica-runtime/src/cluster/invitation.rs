@@ -66,7 +66,7 @@ pub enum JoinError {
     InvalidId(NodeId),
     /// A node with this ID was removed or declared dead.
     #[error(
-        "{0} was removed from the cluster, and IDs are not reused; join with a new ID and an empty directory"
+        "{0} was removed from the cluster, and IDs are not reused; join with a new ID and another directory"
     )]
     Removed(NodeId),
     /// A running node has this ID.
@@ -75,7 +75,7 @@ pub enum JoinError {
     /// The joining node has the data of another cluster.
     #[error(
         "the node's data belongs to cluster {ours}, but the member belongs to cluster {theirs}; \
-         use an empty directory, or a member of the right cluster"
+         keep the data, which may be the last copy, and join a member of its own cluster"
     )]
     OtherCluster {
         /// The cluster of the joining node's data.

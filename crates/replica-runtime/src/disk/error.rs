@@ -66,7 +66,7 @@ pub enum StoreError {
     /// The store is corrupt, and the limit on quarantined stores has been reached.
     #[error(
         "{path} is corrupt ({cause}) and cannot be quarantined, because {DAMAGED_STORES} \
-         quarantined stores already exist: check the disk, remove the store.damaged-* files, and \
+         quarantined stores already exist: check the disk, move the store.damaged-* files away, and \
          restart the node"
     )]
     DamagedAgain {

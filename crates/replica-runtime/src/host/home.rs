@@ -1,11 +1,17 @@
 //! Where a node keeps its cluster membership and its data.
 
 use replica::{Config, StorageError};
+use std::path::PathBuf;
 
 use super::Disk;
 use super::loading::{Build, OpenError, Origin, open_file};
 use crate::cluster::{ClusterId, Invitation, Offer, StoreTerms};
-use crate::disk::{NodeDir, NodeDirError, Space, Standing, StoreSettings};
+use crate::disk::{
+    NodeDir, NodeDirError, Space, Standing, StoreSettings, create_file, sync_directory,
+};
+
+/// The empty file that keeps the node of a second cluster from starting.
+const SECOND_CLUSTER: &str = "second-cluster";
 
 /// The reason why a node could not join its cluster or load its data. The stored data is unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -20,6 +26,16 @@ pub enum BeginError {
     /// The node was stopped while it was starting, or a thread failed.
     #[error("startup was interrupted: {0}")]
     Interrupted(String),
+    /// The node has created a cluster of its own, although it is a member of another.
+    #[error(
+        "this node has created a second cluster, and a node of the first still lists it as a \
+         member; to return to the first, move the data directory aside and join one of its nodes; \
+         to keep the second, stop those nodes and remove the empty file {marker}"
+    )]
+    SecondCluster {
+        /// The file that records the conflict.
+        marker: PathBuf,
+    },
 }
 
 /// The durable state of a node: its cluster membership and its store. Every method may block.
@@ -61,6 +77,15 @@ pub trait Home: Send {
     /// # Errors
     /// Fails if the record may not be durable, or the node belongs to another cluster.
     fn join(&mut self, cluster: ClusterId) -> Result<(), BeginError>;
+
+    /// Durably records that the node has created a [second cluster](BeginError::SecondCluster), so
+    /// that [`open`](Self::open) fails from now on. The default records nothing.
+    ///
+    /// # Errors
+    /// Fails if the record may not be durable.
+    fn note_second_cluster(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
 
     /// Opens the store, calls `build` on its data, and commits the changes that `build` returns.
     ///
@@ -131,7 +156,16 @@ impl Home for Directory {
         Ok(self.dir.join(cluster)?)
     }
 
+    fn note_second_cluster(&mut self) -> std::io::Result<()> {
+        create_file(&self.dir.path().join(SECOND_CLUSTER))?;
+        sync_directory(self.dir.path())
+    }
+
     fn open(&mut self, build: &mut Build<'_>) -> Result<Box<dyn Disk>, BeginError> {
+        let marker = self.dir.path().join(SECOND_CLUSTER);
+        if marker.exists() {
+            return Err(BeginError::SecondCluster { marker });
+        }
         let file = self
             .dir
             .store_file(|options| self.settings.apply(options))?;

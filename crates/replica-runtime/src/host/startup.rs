@@ -7,7 +7,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time;
 
 use super::actor::blocking;
-use super::{BeginError, Home, Host};
+use super::{BeginError, Home, Host, NodeState, Signal};
 use crate::cluster::{ClusterId, ClusterStanding, Formation, Step};
 
 /// How often a node without a cluster sends its bootstrap state to its peers.
@@ -66,6 +66,36 @@ impl Host {
             let _cancelled = operator.send(cluster);
         }
         Ok(())
+    }
+
+    /// Stops a node that is alone in a new cluster, because `peer` takes it for a member of `theirs`.
+    ///
+    /// The founder of a cluster that has grown creates a second one if it loses its disk while the
+    /// other nodes are down. Any other cluster ignores such a peer.
+    pub(crate) fn handle_other_cluster(&self, peer: NodeId, theirs: ClusterId) {
+        let is_new = self.layout().is_some_and(|it| it.version() == 0);
+        if is_new
+            && self.current_peers().is_empty()
+            && let Some(control) = self.control().cloned()
+            && control.state() != NodeState::Stopped
+            // The peer tries again if the lock is taken.
+            && let Ok(mut startup) = Arc::clone(&self.startup).try_lock_owned()
+        {
+            tracing::error!(
+                node = self.node.0,
+                peer = peer.0,
+                %theirs,
+                "stopping: this node has created a second cluster, and a node of the first lists it \
+                 as a member; move this node's data aside, and let it join that node"
+            );
+            control.send(Signal::Stop);
+            // `stop` waits for the lock, so the record is durable before the process ends.
+            std::thread::spawn(move || {
+                if let Some(Err(error)) = startup.as_mut().map(|it| it.home.note_second_cluster()) {
+                    tracing::error!(%error, "cannot record that the node must not start again");
+                }
+            });
+        }
     }
 
     /// Runs the bootstrap protocol until the node has joined a cluster.

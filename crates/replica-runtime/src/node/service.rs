@@ -124,6 +124,7 @@ impl<P: Policy> NodeService<P> {
         let fits = self.check_identity(host, hello);
         let fits = fits.and(match (host.cluster(), hello.standing) {
             (Some(ours), ClusterStanding::Member(theirs)) if ours != theirs => {
+                host.handle_other_cluster(from, theirs);
                 Err(Mismatch::Cluster { ours, theirs })
             }
             _ => Ok(()),
@@ -134,6 +135,8 @@ impl<P: Policy> NodeService<P> {
         };
         if lock(&self.mismatches).insert(from, cause.clone()).as_ref() != Some(&cause) {
             tracing::error!(node = host.node().0, peer = from.0, %cause, "cannot replicate with a peer");
+            // A peer that is alone in its cluster sends no packets, so it would never find out.
+            host.announce_cluster(from);
         }
         // A member learns of the mismatch when its next packet is rejected.
         if !matches!(hello.standing, ClusterStanding::Member(_)) {

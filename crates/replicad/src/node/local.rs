@@ -62,8 +62,8 @@ pub enum StartError {
     Config(#[from] ConfigError),
     /// No node has any data left.
     #[error(
-        "no node has a store under {data_dir}, so the cluster's data is lost; remove the \
-         directory to start a new cluster"
+        "no node has a store under {data_dir}, so the cluster's data is lost; move the \
+         directory aside to start a new cluster"
     )]
     AllLost {
         /// The data directory.

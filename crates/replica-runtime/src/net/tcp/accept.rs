@@ -248,6 +248,13 @@ fn admit(
     if hello.to == joining::ANY_MEMBER {
         return hello.check_name(name);
     }
+    let ours = *shared.cluster.borrow();
+    if let Err(Refusal::Cluster { theirs, .. }) = handshake::same_cluster(ours, hello.cluster)
+        && hello.to == shared.options.node
+        && hello.cluster_name == *name
+    {
+        shared.handler.other_cluster(hello.node, theirs);
+    }
     hello.check(shared)?;
     match hello.address_from(source) {
         Some(address) if shared.own_address.is_some() => shared.learn(hello, address),

@@ -48,7 +48,7 @@ enum Reply {
 ///
 /// # Errors
 /// Fails if the member is unreachable or declines. With a `stored` invitation, fails only if the
-/// node was removed or belongs to another cluster.
+/// node was removed, or if the seed belongs to another cluster and the invitation does not list it.
 pub async fn join(
     seed: &str,
     options: &TransportOptions,
@@ -65,6 +65,10 @@ pub async fn join(
             Err(error) => failure(seed, &error),
         };
         match (&error, stored.as_ref()) {
+            (JoinError::OtherCluster { .. }, Some(stored)) if is_member(seed, stored).await => {
+                tracing::warn!(%error, "a member has created a second cluster; starting without it");
+                return Ok(stored.clone());
+            }
             (JoinError::Removed(_) | JoinError::OtherCluster { .. }, _) => return Err(error),
             (_, Some(stored)) => {
                 tracing::info!(%error, "starting with the members that the node already knows");
@@ -74,6 +78,19 @@ pub async fn join(
             _ => return Err(error),
         }
     }
+}
+
+/// Returns whether `invitation` lists a member at the address `seed`, however that is spelled.
+async fn is_member(seed: &str, invitation: &Invitation) -> bool {
+    let resolver = Resolver::system();
+    let wanted = resolver.resolve(seed).await.unwrap_or_default();
+    for (_, address) in invitation.peers(ANY_MEMBER) {
+        let found = resolver.resolve(&address).await.unwrap_or_default();
+        if found.iter().any(|it| wanted.contains(it)) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns the frame with which a member replies to a request that has passed its checks.

@@ -2,7 +2,7 @@
 
 use replica_runtime::crdt::PnCounter;
 use replica_runtime::testing::Cluster;
-use replica_runtime::{Builder, Change, JoinError, Mismatch, Node, NodeId, StartError};
+use replica_runtime::{Builder, Change, JoinError, Mismatch, Node, NodeId, NodeState, StartError};
 use std::net::TcpListener;
 
 use crate::node::{TestResult, Text, join_error, on_disk, patient, text, until, until_reaches};
@@ -110,6 +110,37 @@ async fn refused_node_is_told_why_and_stores_nothing() -> TestResult {
     let error = join_error(joining(3, seed).start().await);
     assert!(matches!(error, JoinError::OtherCluster { .. }), "{error}");
     cluster.node(2).put("k", &text("v")).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn wiped_founder_stops_its_second_cluster_when_a_node_with_data_starts() -> TestResult {
+    let root = tempfile::tempdir()?;
+    let mut cluster = Cluster::<Text>::start_with(1, on_disk(root.path())).await;
+    let seed = cluster.address(1);
+    let second = || on_disk(root.path())(2, alone(2)).join(seed).start::<Text>();
+    let node = second().await?;
+    node.put("k", &text("v")).await?;
+    cluster
+        .change(Change::new().add(2).replication_factor(2))
+        .await?;
+    node.shutdown().await;
+    cluster.stop(1).await;
+    std::fs::remove_dir_all(root.path().join("1"))?;
+    cluster.restart(1).await;
+    cluster.node(1).ready().await?;
+
+    let node = second().await?;
+    until(async || cluster.node(1).status().state == NodeState::Stopped).await;
+    assert_eq!(node.status().keys, 1);
+    cluster.stop(1).await;
+    let error = cluster
+        .builder(1)
+        .start::<Text>()
+        .await
+        .expect_err("it must not serve");
+    assert!(error.to_string().contains("a second cluster"), "{error}");
+    node.shutdown().await;
     Ok(())
 }
 

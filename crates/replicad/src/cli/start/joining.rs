@@ -106,10 +106,7 @@ pub(super) fn ask(
 }
 
 const fn is_final(error: &JoinError) -> bool {
-    matches!(
-        error,
-        JoinError::Removed(_) | JoinError::OtherCluster { .. }
-    )
+    matches!(error, JoinError::Removed(_))
 }
 
 #[cfg(test)]

@@ -124,6 +124,13 @@ impl Cluster {
         assert_eq!(ended, None, "node {node} had ended by itself");
     }
 
+    /// Waits until a node has ended by itself with status 1.
+    pub(super) fn until_failed(&mut self, node: u32) {
+        let mut child = self.children.remove(&node).expect("the node was started");
+        until(|| child.0.try_wait().is_ok_and(|ended| ended.is_some()));
+        assert_eq!(child.0.wait().expect("it has ended").code(), Some(1));
+    }
+
     /// Kills a node and deletes its data directory.
     pub(super) fn wipe(&mut self, node: u32) {
         self.kill(node);

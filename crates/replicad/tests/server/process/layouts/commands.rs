@@ -156,3 +156,25 @@ fn node_moves_to_another_address_while_the_others_keep_running() {
     until(|| cluster.ask(2, "SET moved yes") == Some(text("OK")));
     check_keys(&cluster, 3);
 }
+
+#[test]
+fn wiped_founder_that_bootstraps_again_stops_serving_and_the_nodes_with_data_start() {
+    let mut cluster = three_nodes();
+    cluster.kill(2);
+    cluster.kill(3);
+    cluster.wipe(1);
+    cluster.restart(1);
+    cluster.until_up(1);
+    cluster.restart(2);
+    cluster.until_failed(1);
+    cluster.kill(2);
+    cluster.restart(1);
+    cluster.until_failed(1);
+
+    std::fs::rename(cluster.data(1), cluster.path("aside")).expect("it is moved");
+    cluster.restart(2);
+    cluster.restart(3);
+    cluster.until_up(2);
+    cluster.join(&[1], 2);
+    check_keys(&cluster, 1);
+}
