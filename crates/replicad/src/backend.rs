@@ -30,7 +30,7 @@ use replica_runtime::disk::SnapshotReport;
 
 pub use crate::model::BoxFuture;
 pub use impairment::Impairment;
-pub(crate) use membership::Membership;
+pub(crate) use membership::{Membership, partitions_without_quorum};
 
 /// One node as its front end sees it. No method blocks the calling thread for longer than a lock of
 /// bounded duration.

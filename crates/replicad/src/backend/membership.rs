@@ -1,4 +1,4 @@
-//! Whether a node is part of the current layout.
+//! Whether a node is part of the current layout, and whether its partitions have quorums.
 
 use replica::NodeId;
 use replica::layout::Layout;
@@ -47,6 +47,17 @@ impl Membership {
             Self::Removed => Some("removed, can be switched off"),
         }
     }
+}
+
+/// Counts the partitions in which too few replicas serve for a read or for a write.
+pub(crate) fn partitions_without_quorum(layout: &Layout, serving: &[NodeId]) -> usize {
+    let lacks_quorum = |partition: &replica::PartitionId| {
+        let owners = layout.owners(*partition);
+        let up = owners.iter().filter(|node| serving.contains(node)).count();
+        let quorums = layout.quorums_of(*partition);
+        quorums.is_some_and(|it| up < it.write.max(it.read) as usize)
+    };
+    layout.partitions().filter(lacks_quorum).count()
 }
 
 impl NodeStatus {

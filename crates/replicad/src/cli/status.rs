@@ -7,7 +7,9 @@ use std::fmt::Write;
 
 use super::table::columns;
 use super::{CliError, Target, ask_json, layout, print_json, say};
-use crate::backend::{ClusterStatus, Impairment, Lack, NodeState, NodeStatus};
+use crate::backend::{
+    ClusterStatus, Impairment, Lack, NodeState, NodeStatus, partitions_without_quorum,
+};
 use crate::client::Client;
 
 #[derive(Debug, Args)]
@@ -19,16 +21,37 @@ pub(super) struct StatusOptions {
     target: Target,
 }
 
+/// The output of `--json`.
+#[derive(serde::Serialize)]
+struct Report {
+    #[serde(flatten)]
+    status: ClusterStatus,
+    partitions_without_quorum: Option<usize>,
+}
+
 pub(super) async fn status(options: &StatusOptions) -> Result<(), CliError> {
     let mut client = options.target.connect().await?;
     let status = cluster_status(&mut client).await?;
+    // A node of version 0.1.0, or one without a cluster, has no layout to report.
+    let layout = layout::current(&mut client).await.ok();
+    let up = status.nodes.iter().filter(|it| it.state == NodeState::Up);
+    let up: Vec<NodeId> = up.map(|it| it.node).collect();
+    let lacking = layout.as_ref().map(|it| partitions_without_quorum(it, &up));
     if options.json {
-        return print_json(&status);
+        return print_json(&Report {
+            status,
+            partitions_without_quorum: lacking,
+        });
     }
     say(table(&status).trim_end())?;
-    // A node of version 0.1.0, or one without a cluster, has no layout to report.
-    match layout::current(&mut client).await {
-        Ok(layout) if layout.is_changing() => say(
+    if let Some(lacking @ 1..) = lacking {
+        say(format_args!(
+            "{lacking} of {} partitions LACK A QUORUM: too few of their replicas are up",
+            status.partitions
+        ))?;
+    }
+    match layout {
+        Some(layout) if layout.is_changing() => say(
             "a layout change is running, so the nodes can hold different keys; `replicad layout \
              status` shows its progress",
         ),

@@ -17,7 +17,7 @@ use super::inbox::Inbox;
 use super::network::Network;
 use super::status::lacks;
 use super::view::{SpaceView, View};
-use crate::backend::{Backend, Membership, NodeState};
+use crate::backend::{Backend, Membership, NodeState, partitions_without_quorum};
 use crate::backpressure::memory::resident_bytes;
 use crate::telemetry::metrics::{DURATION_BOUNDS, RequestMetrics, Totals};
 
@@ -29,6 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 #[serde(default)]
 pub(super) struct Report {
     state: String,
+    is_disk_stalled: bool,
     version: String,
     uptime_ms: u64,
     /// The reasons why the node is unhealthy.
@@ -82,6 +83,7 @@ pub(super) async fn report(
         report.add_problem("its memory is above limits.max_memory_bytes");
     }
     let Ok(inbox) = inbox else { return report };
+    report.is_disk_stalled = inbox.control().disk_stall().is_some();
     report.keys = inbox.control().key_count();
     if let Some(error) = inbox.control().storage_failure() {
         report.add_problem(error.to_string());
@@ -95,6 +97,15 @@ pub(super) async fn report(
         Err(_) => report.add_problem("it is overloaded, or its disk is slow"),
     }
     report
+}
+
+impl Row {
+    fn is_serving(&self) -> bool {
+        match &self.report {
+            Ok(report) => report.state == NodeState::Up.as_str() && !report.is_disk_stalled,
+            Err((state, _)) => *state == "connected",
+        }
+    }
 }
 
 impl Report {
@@ -178,6 +189,8 @@ pub(super) async fn overview(backend: &dyn Backend, rows: Vec<Row>, is_local: bo
     let layout = backend.layout().ok();
     let status = time::timeout(TIMEOUT, backend.layout_status()).await;
     let status = status.ok().and_then(Result::ok);
+    let serving = rows.iter().filter(|row| row.is_serving());
+    let serving: Vec<NodeId> = serving.map(|row| row.node).collect();
     let mut held = BTreeMap::<NodeId, usize>::new();
     if let Some(layout) = &layout {
         for node in layout.partitions().flat_map(|it| layout.owners(it)) {
@@ -213,12 +226,12 @@ pub(super) async fn overview(backend: &dyn Backend, rows: Vec<Row>, is_local: bo
         "seen_by": (!is_local).then(|| backend.info().node),
         "latency_bounds": DURATION_BOUNDS,
         "nodes": Vec::from_iter(nodes),
-        "layout": layout.as_ref().map(|layout| describe(layout, status.as_ref())),
+        "layout": layout.as_ref().map(|layout| describe(layout, status.as_ref(), &serving)),
     });
     overview.to_string()
 }
 
-fn describe(layout: &Layout, status: Option<&LayoutStatus>) -> Value {
+fn describe(layout: &Layout, status: Option<&LayoutStatus>, serving: &[NodeId]) -> Value {
     let change = status.filter(|status| status.is_changing).map(|status| {
         let mut waits = BTreeMap::<String, usize>::new();
         for wait in &status.waits {
@@ -237,6 +250,7 @@ fn describe(layout: &Layout, status: Option<&LayoutStatus>) -> Value {
     json!({
         "version": layout.version(),
         "partitions": layout.partitions().count(),
+        "partitions_without_quorum": partitions_without_quorum(layout, serving),
         "replication_factor": quorums.replication_factor,
         "write_quorum": quorums.write,
         "read_quorum": quorums.read,

@@ -27,6 +27,7 @@ import { bytes, colourOf, count, draw, duration } from "./plots.js";
  * @typedef {object} Layout
  * @property {number} version
  * @property {number} partitions
+ * @property {number} partitions_without_quorum
  * @property {number} replication_factor
  * @property {number} write_quorum
  * @property {number} read_quorum
@@ -209,7 +210,10 @@ function showVerdict(text, isHealthy) {
 function show({ cluster, seen_by, nodes, layout }) {
   addBrokenLinks(nodes);
   const healthy = nodes.filter((node) => node.problems.length === 0).length;
-  showVerdict(`${healthy} of ${nodes.length} nodes healthy`, healthy === nodes.length);
+  const outage = layout?.partitions_without_quorum
+    ? `; ${layout.partitions_without_quorum} of ${layout.partitions} partitions lack a quorum`
+    : "";
+  showVerdict(`${healthy} of ${nodes.length} nodes healthy${outage}`, healthy === nodes.length);
   const source = seen_by === null ? "in one process" : `as node ${seen_by} sees it`;
   byId("source").textContent = cluster ? `Cluster ${cluster}, ${source}` : "No cluster yet";
   // Replacing the rows would clear a selection, for example of an error that is being copied.

@@ -1,5 +1,6 @@
 //! A cluster whose nodes are processes, as an operator and a client see it.
 
+mod failures;
 mod limits;
 
 use crate::common::{complaint, free_ports, replicad, run, runtime};
