@@ -23,6 +23,7 @@ pub(super) fn request_error(error: &RequestError) -> Reply {
         RequestError::NoRoom { .. } => "NOROOM",
         RequestError::Overloaded { .. }
         | RequestError::TooMuchWaiting { .. }
+        | RequestError::Moving { .. }
         | RequestError::Preempted
         | RequestError::SessionUnmet { .. } => "TRYAGAIN",
         RequestError::SessionLost { .. } => "SESSIONLOST",

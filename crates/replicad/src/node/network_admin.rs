@@ -209,14 +209,13 @@ impl Cluster for Network {
                      this command to that node instead of {}",
                     self.host.node()
                 ))),
-                Some(inbox) if inbox.state() == NodeState::Recovering => {
-                    if accept_loss {
-                        inbox.control().send(Signal::AcceptLoss);
-                    }
+                // A node that is up may still wait in a partition that has switched, or in the one
+                // that stores the layout.
+                Some(inbox) if accept_loss && inbox.state() != NodeState::Failed => {
+                    inbox.control().send(Signal::AcceptLoss);
                     Ok(())
                 }
-                // It has recovered from those at which the loss was accepted before.
-                Some(inbox) if inbox.state() == NodeState::Up && accept_loss => Ok(()),
+                Some(inbox) if inbox.state() == NodeState::Recovering => Ok(()),
                 Some(inbox) if inbox.state() == NodeState::Up => Err(AdminError::NotFailed(node)),
                 Some(_) => Err(AdminError::Other(format!(
                     "{node} has failed; check its log and restart its process"

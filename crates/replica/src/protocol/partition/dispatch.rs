@@ -92,9 +92,13 @@ impl<P: Policy> Partition<P> {
             ) => {
                 if life == cx.boot_id()
                     && let Some(recovery) = self.lifecycle.recovery_mut()
-                    && recovery.note_hello(cx, from, reconciled, returning)
                 {
-                    self.advance_recovery();
+                    if !reconciled && !returning && envelope.view == *cx.members.view() {
+                        recovery.note_empty(from);
+                    }
+                    if recovery.note_hello(cx, from, reconciled, returning) {
+                        self.advance_recovery();
+                    }
                 }
             }
             (_, None) | (Message::Hint(_), _) => {}

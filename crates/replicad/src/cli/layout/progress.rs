@@ -25,6 +25,10 @@ const MAX_OUTAGE: Duration = Duration::from_secs(600);
 /// The most partitions that one line lists.
 const LISTED_PARTITIONS: usize = 8;
 
+const DEADLOCK_ADVICE: &str = "if the key counts stop growing and these nodes still do not serve, \
+    too many replicas have lost their data: run `replicad node recover N --accept-loss` against \
+    each node N, first those that have kept their disks; writes that only lost disks held are then lost";
+
 #[derive(Debug, Args)]
 pub(super) struct WaitArgs {
     /// Wait until the change is complete. Shows a progress bar on a terminal, and reconnects if the
@@ -44,7 +48,15 @@ pub(super) async fn status(client: &mut Client) -> Result<LayoutStatus, CliError
 pub(super) fn text(status: &LayoutStatus) -> String {
     let lines = [status.to_string()].into_iter();
     let lines = lines.chain(waits(status).into_iter().map(|(_, _, line)| line));
-    Vec::from_iter(lines).join("\n")
+    let advice = may_be_deadlocked(status).then(|| DEADLOCK_ADVICE.to_owned());
+    Vec::from_iter(lines.chain(advice)).join("\n")
+}
+
+/// Returns whether all nodes run, and a partition waits for replicas that do not serve.
+fn may_be_deadlocked(status: &LayoutStatus) -> bool {
+    let mut reasons = status.waits.iter().map(|wait| wait.reason);
+    reasons.clone().any(|it| it == WaitReason::NotServing)
+        && !reasons.any(|it| matches!(it, WaitReason::Silent { .. }))
 }
 
 /// Waits until the node knows at least layout `version` and no change is running.
@@ -187,5 +199,27 @@ impl Report {
 impl Drop for Report {
     fn drop(&mut self) {
         self.bar.finish_and_clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn status_advises_accepting_loss_only_while_no_node_is_silent() {
+        let silent = json!({ "silent": { "for_ms": 9000 } });
+        for (reason, is_advised) in [(json!("not_serving"), true), (silent, false)] {
+            let status = serde_json::from_value(json!({
+                "version": 2, "is_changing": true, "settled": 0, "copying": 0, "switched": 1,
+                "percent": 90,
+                "waits": [
+                    { "partition": 0, "node": 1, "reason": "not_serving" },
+                    { "partition": 0, "node": 2, "reason": reason },
+                ],
+            }));
+            let text = super::text(&status.expect("a status"));
+            assert_eq!(text.contains("--accept-loss"), is_advised, "{text}");
+        }
     }
 }

@@ -4,9 +4,12 @@
 //! epoch once it has adopted a later one. A whole replica enters the new epoch when it has the
 //! events, idempotency keys and fences of enough whole, sealed replicas of the previous epoch, or
 //! of one replica that has entered. A replica that is not whole recovers as after any loss of data.
+//!
+//! `K - W + 1` whole replicas have every write. Any further seals only keep the previous epoch from
+//! serving again, so a replica that has lost its data can provide one.
 
 use crdt::{CausalContext, Lattice as _};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::protocol::message::SyncAnswer;
 use crate::protocol::partition::context::Context;
@@ -26,6 +29,9 @@ pub(super) struct Entering {
     sources: BTreeMap<NodeId, (bool, Retired)>,
     /// The events that any source has reported.
     pub(super) reported: CausalContext,
+    /// The nodes that have reported in this epoch, and under the current view, that they have no data.
+    /// One that recovers in the previous epoch afterwards changes the view.
+    pub(super) empty: BTreeSet<NodeId>,
     ticks: u32,
 }
 
@@ -62,8 +68,12 @@ impl Entering {
             return (usize::from(has_entered), 1);
         };
         let own = (!self.is_newcomer).then_some(&cx.config.node);
-        let sealed = covered.iter().chain(own);
-        (sealed.filter(|node| former.contains(**node)).count(), seals)
+        let is_former = |node: &&NodeId| former.contains(**node);
+        let mut sealed: BTreeSet<_> = covered.iter().chain(own).filter(is_former).collect();
+        if sealed.len() >= former.quorums().meeting_writes() {
+            sealed.extend(self.empty.iter().filter(is_former));
+        }
+        (sealed.len(), seals)
     }
 
     pub(super) const fn tick(&mut self) -> u32 {

@@ -215,6 +215,7 @@ impl Recovery {
         self.targets.retain(|_, (id, _)| !members.is_fenced(*id));
         if let Some(entering) = &mut self.entering {
             entering.retain(|source| self.targets.contains_key(source));
+            entering.empty.clear();
         }
     }
 
@@ -245,6 +246,13 @@ impl Recovery {
                 true => returning.without_data.remove(&from),
                 false => returning.without_data.insert(from),
             };
+        }
+    }
+
+    /// Records that a peer with this node's epoch and view has no data.
+    pub(crate) fn note_empty(&mut self, from: NodeId) {
+        if let Some(entering) = &mut self.entering {
+            entering.empty.insert(from);
         }
     }
 
@@ -367,11 +375,11 @@ impl Recovery {
                 cx.request_knowledge(peer);
             }
             // A replica without data greets only the owners, so it must be asked for its state.
-            let is_former = cx
-                .members
-                .former()
-                .is_some_and(|(set, _)| set.contains(peer));
-            if !is_source && (repeats_hello || (is_former && self.is_returning())) {
+            let is_awaited = cx.members.former().is_some_and(|(set, seals)| {
+                let counts_empty = self.is_entering() && seals > set.quorums().meeting_writes();
+                set.contains(peer) && (self.is_returning() || counts_empty)
+            });
+            if !is_source && (repeats_hello || is_awaited) {
                 self.send_hello(cx, peer);
             }
         }
