@@ -18,4 +18,4 @@ ENV REPLICAD_NODE__DATA_DIR=/var/lib/replicad/data
 ENV REPLICAD_METRICS__LISTEN=0.0.0.0:7201
 EXPOSE 7001 7101 7201
 ENTRYPOINT ["replicad"]
-CMD ["start", "--config", "/etc/replicad/node.toml"]
+CMD ["start", "--config", "/etc/replicad/node.toml", "--exit-on-failure"]

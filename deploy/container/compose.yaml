@@ -28,7 +28,7 @@ services:
 
   node-1:
     <<: *node
-    command: [start, --config, /etc/replicad/node.toml, --bootstrap]
+    command: [start, --config, /etc/replicad/node.toml, --exit-on-failure, --bootstrap]
     ports: ["127.0.0.1:7001:7001", "127.0.0.1:7201:7201"]
     volumes:
       - { type: volume, source: cluster, target: /etc/replicad, read_only: true, volume: { subpath: cluster/node-1 } }

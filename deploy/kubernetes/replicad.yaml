@@ -10,6 +10,9 @@ spec:
   # No pod is ready without a quorum, so the pods must start together.
   podManagementPolicy: Parallel
   minReadySeconds: 5
+  # A rolling update ignores the disruption budget, and can stop a pod while another is down.
+  # Run the script `rollout` after you change the template.
+  updateStrategy: { type: OnDelete }
   selector:
     matchLabels: { app.kubernetes.io/name: replicad }
   template:
@@ -38,9 +41,24 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: { app.kubernetes.io/name: replicad }
+      # Compaction needs a stopped node. The file `compact` on the volume requests it.
+      initContainers:
+        - name: compact
+          image: &image replicad:0.1.2 # Push the image to your registry, and name it here.
+          command: [sh, -c, "if test -e compact; then rm compact && replicad compact --config /etc/replicad/node.toml; fi"]
+          resources: &resources
+            requests: { cpu: 500m, memory: 2Gi }
+            limits: { memory: 2Gi }
+          securityContext: &security
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts: &mounts
+            - { name: config, mountPath: /etc/replicad, readOnly: true }
+            - { name: data, mountPath: /var/lib/replicad }
       containers:
         - name: replicad
-          image: replicad:0.1.2 # Push the image to your registry, and name it here.
+          image: *image
           args:
             - start
             - --config=/etc/replicad/node.toml
@@ -72,16 +90,9 @@ spec:
             httpGet: { path: /ready, port: metrics }
             periodSeconds: 2
             timeoutSeconds: 2
-          resources:
-            requests: { cpu: 500m, memory: 2Gi }
-            limits: { memory: 2Gi }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          volumeMounts:
-            - { name: config, mountPath: /etc/replicad, readOnly: true }
-            - { name: data, mountPath: /var/lib/replicad }
+          resources: *resources
+          securityContext: *security
+          volumeMounts: *mounts
       volumes:
         - name: config
           secret: { secretName: replicad, defaultMode: 288 } # 0440
@@ -112,6 +123,20 @@ kind: Service
 metadata:
   name: replicad
 spec:
+  # A cursor of SCAN is valid only on the node that returned it.
+  sessionAffinity: ClientIP
+  selector: { app.kubernetes.io/name: replicad }
+  ports:
+    - { name: clients, port: 7001, targetPort: clients }
+---
+# Also reaches nodes that are not ready. If all disks are full, they still serve reads and deletes.
+apiVersion: v1
+kind: Service
+metadata:
+  name: replicad-all
+spec:
+  publishNotReadyAddresses: true
+  sessionAffinity: ClientIP
   selector: { app.kubernetes.io/name: replicad }
   ports:
     - { name: clients, port: 7001, targetPort: clients }

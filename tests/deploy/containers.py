@@ -79,6 +79,9 @@ class StatefulSet:
                 for mount in self.container["volumeMounts"]
             ]
             host = f"{name}.{self.manifest['spec']['serviceName']}"
+            for init in self.pod["initContainers"]:
+                container = Container(self.network, host, init["command"], mounts, {})
+                assert container.process.wait() == 0, container.log.read_text()
             command = ENTRYPOINT + arguments
             self.pods[ordinal] = Container(self.network, host, command, mounts, environment)
 
@@ -123,6 +126,11 @@ def run_stateful_set(network: Network, work: Path) -> None:
     pods.expect(1, 2, 3)
     pods.kubectl_exec("sh -c 'kill")
     until("the node reloads", lambda: "reloaded the certificates" in pods.pods[0].log.read_text())
+
+    pods.kubectl_exec("touch compact")
+    pods.delete(0, with_claim=False)
+    pods.start(0)
+    assert not (work / "claim-0/compact").exists()
 
     pods.start(3, 4)
     pods.expect(1, 2, 3, 4, 5)

@@ -45,6 +45,10 @@ pub(super) struct StartArgs {
     /// is stored in the data directory.
     #[arg(long, value_name = "N|NAME-N", value_parser = ordinal::parse)]
     ordinal: Option<u32>,
+    /// Exit with status 1 if the node's storage fails, so that a supervisor restarts the node.
+    /// Otherwise the process keeps running, and reports the failure at /health.
+    #[arg(long)]
+    exit_on_failure: bool,
 }
 
 #[derive(Debug, Args)]
@@ -79,7 +83,7 @@ pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
     }
     let own = (settings.node_id(), advertised.to_owned());
     options.transport.peers.push(own);
-    let arguments = arguments.settings.clone();
+    let (exits_on_failure, arguments) = (arguments.exit_on_failure, arguments.settings.clone());
     start::start_from(
         options,
         clients,
@@ -87,6 +91,7 @@ pub(super) fn start(arguments: &StartArgs) -> Result<(), CliError> {
             arguments,
             settings,
         }),
+        exits_on_failure,
     )
     .map_err(other)
 }

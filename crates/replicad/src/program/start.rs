@@ -29,6 +29,9 @@ const QUORUM_PATIENCE: Duration = Duration::from_secs(2);
 /// How often that is looked at.
 const QUORUM_INTERVAL: Duration = Duration::from_millis(10);
 
+/// How often a node that exits on a storage failure checks for one.
+const FAILURE_INTERVAL: Duration = Duration::from_millis(200);
+
 /// The number of peers for which file descriptors are reserved beyond the configured ones.
 const LATER_PEERS: usize = 8;
 
@@ -101,7 +104,7 @@ pub fn start(options: StartOptions) -> Result<(), StartNodeError> {
 /// # Errors
 /// If an address, the data directory or the store cannot be used, or the system refuses.
 pub fn start_with(options: StartOptions, clients: ClientOptions) -> Result<(), StartNodeError> {
-    start_from(options, clients, None)
+    start_from(options, clients, None, false)
 }
 
 /// Runs a node like [`start_with`]. With an `origin`, SIGHUP reloads the node's certificates.
@@ -109,6 +112,7 @@ pub(crate) fn start_from(
     options: StartOptions,
     clients: ClientOptions,
     origin: Option<Origin>,
+    exits_on_failure: bool,
 ) -> Result<(), StartNodeError> {
     let threads = match options.threads {
         0 => (std::thread::available_parallelism().map_or(1, usize::from) / 2).max(1),
@@ -118,13 +122,14 @@ pub(crate) fn start_from(
         .worker_threads(threads)
         .enable_all()
         .build()?;
-    run_to_the_end(runtime, run(options, clients, origin))
+    run_to_the_end(runtime, run(options, clients, origin, exits_on_failure))
 }
 
 async fn run(
     options: StartOptions,
     client_options: ClientOptions,
     origin: Option<Origin>,
+    exits_on_failure: bool,
 ) -> Result<(), StartNodeError> {
     let StartOptions {
         threads: _,
@@ -203,7 +208,7 @@ async fn run(
     );
     let result = tokio::select! {
         signal = wait_for_signal() => signal.map_err(StartNodeError::from),
-        failed = failure(begins, &node) => Err(failed),
+        failed = failure(begins, &node, exits_on_failure) => Err(failed),
     };
     shut_down(
         &node,
@@ -304,12 +309,20 @@ fn serve(
     })
 }
 
-/// Completes when the node cannot begin, or has ended by itself.
+/// Completes when the node cannot begin, has ended by itself, or optionally has lost its storage.
 async fn failure(
     begins: JoinHandle<Result<(), BeginError>>,
     node: &AnyProcessNode,
+    includes_storage: bool,
 ) -> StartNodeError {
     match begins.await {
+        Ok(Ok(())) if includes_storage => {
+            // A node that has ended counts as failed too.
+            while node.state() != NodeState::Failed {
+                time::sleep(FAILURE_INTERVAL).await;
+            }
+            StartNodeError::Ended
+        }
         Ok(Ok(())) => {
             node.ended().await;
             StartNodeError::Ended
