@@ -84,7 +84,7 @@ fn written<S: StringPolicy>(values: &[Bytes]) -> MapReplica<Bytes, S::Cell> {
     replica
 }
 
-fn partition<S: StringPolicy>(message: Message<S::Cell>) -> MessageOf<S> {
+fn partition<S: replica::Policy>(message: Message<S::Cell>) -> MessageOf<S> {
     NodeMessage::Partition {
         partition: PartitionId(0),
         envelope: Envelope {
@@ -386,4 +386,37 @@ fn a_node_answers_with_a_large_set_without_copying_it() {
     };
     assert!(bytes < LITTLE, "{bytes} bytes");
     assert_eq!(record.members.len(), 10_000);
+}
+
+/// A node that catches up fills its inbox with such messages.
+#[test]
+fn inbox_counts_the_memory_of_small_sets_and_hashes_within_a_factor_of_two() {
+    use replica::Policy as _;
+    use replica_runtime::host::wire::{decode_copied, memory_bytes};
+    use replicad::policies::{RecordStep, RecordWrite, Records};
+
+    for elements in [1, 10, 100] {
+        let names = || (0..elements).map(|n| Bytes::from(n.to_string()));
+        let hash = RecordStep::HashSet(names().zip(names()).collect());
+        for step in [RecordStep::SetAdd(names().collect()), hash] {
+            let command = RecordWrite::command(key(), vec![step], LARGE);
+            let write = command.written().expect("a write");
+            let mut replica = MapReplica::new(crdt::ReplicaId(1));
+            let _written = replica.edit(key(), None, |it| Records::apply(it, write, Timestamp(1)));
+            let message = partition::<Records>(Message::TransferAnswer {
+                from: Cut::BelowAll,
+                listings: vec![replica.list_key(key()); 100],
+                next: None,
+                closed: Arc::default(),
+            });
+            let (frame, mut decoded) = (postcard::to_stdvec(&message).expect("encoded"), None);
+            let heap = allocation_counter::measure(|| decoded = decode_copied(&frame).ok());
+            let counted = memory_bytes::<Records>(&decoded.expect("decoded"));
+            let used = usize::try_from(heap.bytes_current).expect("positive");
+            assert!(
+                (used / 2..used * 2).contains(&counted),
+                "{elements}: {counted} of {used}"
+            );
+        }
+    }
 }

@@ -21,7 +21,8 @@ pub(super) const URGENT_MESSAGES: usize = 256;
 pub struct InboxLimits {
     /// The number of requests and messages. The maximum is 2^29.
     pub inputs: usize,
-    /// The bytes of their values. An empty inbox accepts one larger value.
+    /// The bytes of the requests' values, plus the [memory](super::wire::memory_bytes) of the
+    /// messages. An empty inbox accepts one larger value.
     pub bytes: usize,
 }
 

@@ -13,6 +13,7 @@ mod pieces;
 mod slices;
 
 use bytes::Bytes;
+use crdt::DotStore as _;
 use replica::{Command, MessageOf, NodeMessage, Outcome, Policy, StoreListing};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -152,6 +153,28 @@ pub fn weight<P: Policy>(message: &MessageOf<P>) -> usize {
         } => reply.len(),
         _ => 0,
     }
+}
+
+/// Estimates the memory of a decoded protocol message, in bytes. A set or map of small elements
+/// takes many times its [`weight`].
+pub fn memory_bytes<P: Policy>(message: &MessageOf<P>) -> usize {
+    let of_entry = |cell: &P::Cell| size_of::<StoreListing<P::Cell>>() + cell.heap_bytes();
+    let of_listing = |listing: &StoreListing<P::Cell>| match listing {
+        crdt::Listing::Key(one) => one.key().len() + of_entry(one.cell()),
+        crdt::Listing::Interval(range) => range.cells().iter().map(|(_, it)| of_entry(it)).sum(),
+    };
+    let overhead = match (message, message.envelope()) {
+        (_, Some((_, envelope))) => envelope.message.listings().iter().map(of_listing).sum(),
+        (
+            NodeMessage::Answer {
+                result: Ok(Outcome::Read { cell, .. }),
+                ..
+            },
+            _,
+        ) => cell.heap_bytes(),
+        _ => 0,
+    };
+    weight::<P>(message) + overhead
 }
 
 fn listing_weight<P: Policy>(listing: &StoreListing<P::Cell>) -> usize {

@@ -200,7 +200,7 @@ impl<P: Policy> Service for NodeService<P> {
                 let decoded = decoded.map_err(InvalidMessage::Malformed)?;
                 let packet = decoded.inspect_err(|_| self.outdated.note_message(from))?;
                 lock(&self.mismatches).remove(&from);
-                let bytes = packet.weight();
+                let bytes = wire::memory_bytes::<P>(&packet.message);
                 mailbox.deliver(from, packet.message, bytes);
             }
             (Some((&PACKET, rest)), Some((stamp, _)))

@@ -305,7 +305,7 @@ impl Shared {
         let inboxes = Arc::clone(&self.inboxes);
         let router = move |to, message: Traced<Register>| {
             if let Some(mailbox) = inboxes.get(to) {
-                let bytes = message.0.weight();
+                let bytes = message.0.memory_bytes();
                 mailbox.deliver(node, message, bytes);
             }
         };

@@ -123,7 +123,7 @@ impl<S: StringPolicy> Server<S> {
 
     fn deliver(&self, from: NodeId, message: Traced<S>) {
         if let Some(mailbox) = self.mailbox.get() {
-            let bytes = message.0.weight();
+            let bytes = message.0.memory_bytes();
             mailbox.deliver(from, message, bytes);
         }
     }

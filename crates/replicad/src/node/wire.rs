@@ -171,6 +171,14 @@ impl<S: StringPolicy> KeyspaceMessage<S> {
             Self::Records(message) => weight::<Records>(message),
         }
     }
+
+    /// Estimates the memory of the decoded message.
+    pub(super) fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Strings(message) | Self::Probed(message) => wire::memory_bytes::<S>(message),
+            Self::Records(message) => wire::memory_bytes::<Records>(message),
+        }
+    }
 }
 
 impl<S: StringPolicy> WireFormat for PeerMessage<S> {

@@ -32,6 +32,9 @@ const QUORUM_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a node that exits on a storage failure checks for one.
 const FAILURE_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The memory limit leaves the inbox at least this size, which fits the largest default command.
+const MIN_INBOX_BYTES: usize = 64 << 20;
+
 /// The number of peers for which file descriptors are reserved beyond the configured ones.
 const LATER_PEERS: usize = 8;
 
@@ -144,6 +147,7 @@ async fn run(
     } = options;
     let hangups = Hangups::new()?;
     fit_to_descriptors(&mut network, &transport);
+    fit_to_memory(&mut network, client_options.max_memory_bytes);
     let node = network.configs.strings.node;
     let dir = NodeDir::open(&network.data_dir, node)?;
     transport.cluster = dir.cluster();
@@ -254,6 +258,15 @@ async fn bootstrap_alone(backend: Arc<dyn Backend>, delay: Duration) {
     time::sleep(delay).await;
     if let Err(error) = backend.bootstrap().await {
         tracing::warn!(%error, "ignoring --bootstrap");
+    }
+}
+
+/// Lowers the size of the inbox to a quarter of the memory limit. A node that catches up fills its
+/// inbox, and the memory limit stops only clients.
+fn fit_to_memory(network: &mut NetworkOptions, max_memory_bytes: u64) {
+    if let Ok(limit @ 1..) = usize::try_from(max_memory_bytes) {
+        let inbox = &mut network.configs.inbox;
+        inbox.bytes = inbox.bytes.min(MIN_INBOX_BYTES.max(limit / 4));
     }
 }
 
