@@ -30,6 +30,8 @@ pub struct Source<'a> {
     origin: Origin,
     may_be_copy: bool,
     now: Now,
+    /// Whether the node is the only member, and corruption may have destroyed acknowledged writes.
+    needs_operator: bool,
     stored: &'a dyn Fn(Space, PartitionId) -> Option<Box<dyn Storage>>,
 }
 
@@ -58,6 +60,7 @@ impl<'a> Source<'a> {
             origin,
             may_be_copy: false,
             now: now(Instant::now()),
+            needs_operator: false,
             stored,
         }
     }
@@ -75,13 +78,11 @@ impl<'a> Source<'a> {
     pub fn node<P: Policy>(&self, space: Space, config: &Config) -> Result<Node<P>, StorageError> {
         let stores = self.stores(space, config);
         let stored = |id| stores.get(&id).map(|store| &**store);
-        Node::open(
-            config.clone(),
-            self.start(config),
-            stored,
-            random(),
-            self.now,
-        )
+        let (start, mut config) = (self.start(config), config.clone());
+        if self.needs_operator {
+            config.restart_patience_ms = u64::MAX;
+        }
+        Node::open(config, start, stored, random(), self.now)
     }
 
     /// Starts the protocol for a second keyspace, which uses the layout of `leader`.
@@ -172,6 +173,14 @@ pub fn open_file(
     loop {
         let opened = file.open()?;
         let mut store = opened.store;
+        let is_alone = |(_, config): &(Space, Config)| {
+            store
+                .layout(config)
+                .is_ok_and(|it| it.members().count() == 1)
+        };
+        let needs_operator = (aside.is_some() || opened.put_aside.is_some())
+            && matches!(store.standing(), Standing::HeadStart(_))
+            && keyspaces.first().is_some_and(is_alone);
         for aside in aside.take().iter().chain(&opened.put_aside) {
             lost += report_lost(node, keyspaces, &store, aside);
         }
@@ -188,7 +197,10 @@ pub fn open_file(
             );
         }
         let stored = |space, id| Some(Box::new(store.partition(space, id)) as Box<dyn Storage>);
-        let source = Source::new(origin, &stored).copied(file.may_be_copy());
+        let source = Source {
+            needs_operator,
+            ..Source::new(origin, &stored).copied(file.may_be_copy())
+        };
         let started = build(&source).and_then(|changes| match origin {
             Origin::Store | Origin::Others => store.start(&changes),
             Origin::Bootstrap => store.start_empty(&changes),

@@ -3,6 +3,7 @@
 use super::limits::{assert_contains, http_get};
 use super::{Cluster, append, until};
 use crate::common::{free_ports, run};
+use replicad::client::Value;
 use std::process::{Command, Stdio};
 
 #[test]
@@ -50,4 +51,25 @@ fn node_whose_storage_fails_exits_with_status_1_if_asked_to() {
     until(|| cluster.ask(0, &[b"SET", b"k", &vec![7; 500_000]]).is_none());
     let child = cluster.children.get_mut(&0).expect("it was started");
     assert_eq!(child.wait().expect("it ends").code(), Some(1));
+}
+
+#[test]
+fn sole_node_with_a_corrupt_log_record_serves_the_earlier_keys_once_loss_is_accepted() {
+    let settings = "[timeouts]\nrequest_ms = 6000\nrestart_patience_ms = 1\n";
+    let mut cluster = Cluster::of(1, settings).begin();
+    for key in ["first", "second", "corrupt"] {
+        cluster.ask(0, &[b"SET", key.as_bytes(), b"v"]);
+    }
+    cluster.kill(0);
+    let path = cluster.data(0).join("store.log");
+    let mut log = std::fs::read(&path).expect("it is read");
+    let at = log.windows(7).position(|it| it == b"corrupt");
+    log[at.expect("the log has the key")] ^= 1;
+    std::fs::write(path, log).expect("written");
+    cluster.start(0);
+    until(|| format!("{:?}", cluster.ask(0, &[b"INFO"])).contains("state:recovering"));
+    assert_contains(cluster.ask(0, &[b"GET", b"first"]), "LOADING");
+    cluster.ask(0, &[b"REPLICAD", b"RECOVER", b"1", b"ACCEPT-LOSS"]);
+    cluster.until_up();
+    assert_eq!(cluster.ask(0, &[b"DBSIZE"]), Some(Value::Integer(2)));
 }
