@@ -88,9 +88,10 @@ test("a killed node turns unhealthy and recovers, and a layout change shows", { 
   // The page gets a report in which node 2 cannot reach the running node 3.
   const json = await (await fetch("http://127.0.0.1:7201/overview.json")).json();
   json.nodes[1].report.unreachable = [3];
+  json.layout.partitions_without_quorum = 5;
   await page.route("**/overview.json", (route) => route.fulfill({ json }));
   await shows('[data-node="2"] .problem', "no connection to node 3");
-  await shows("#verdict.unhealthy", "2 of 3 nodes healthy");
+  await shows("#verdict.unhealthy", "2 of 3 nodes healthy; 5 of 16 partitions lack a quorum");
   await page.unrouteAll({ behavior: "wait" });
 
   // A change that waits for a node which never starts, and a name that looks like HTML.
