@@ -184,7 +184,8 @@ impl NodeBackend {
                     Some(Err(RequestError::Moving { .. })) if started.elapsed() < timeout => {
                         time::sleep(SWITCH_INTERVAL).await;
                     }
-                    page => return page.unwrap_or(Err(stopped)),
+                    Some(page) => return page,
+                    None => return Err(inbox.control().disk_stall().unwrap_or(stopped)),
                 }
             }
         })

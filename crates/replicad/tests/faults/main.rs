@@ -27,6 +27,7 @@ mod load;
 mod metrics;
 #[path = "../common/needs.rs"]
 mod needs;
+mod one_server;
 mod porcupine;
 mod races;
 mod raw;
@@ -41,6 +42,11 @@ use cluster::{Plan, STORAGE};
 use deletes::concurrent_dels_count_a_key_once;
 use faults::Fault;
 use load::Work;
+use one_server::{
+    far_node_follows_every_acknowledged_write,
+    hash_that_replaces_a_string_survives_a_concurrent_expire,
+    lock_has_one_holder_and_gives_no_error, random_commands_through_all_nodes_agree_with_redis,
+};
 use races::set_nx_never_has_two_winners;
 use replica::{ClockKind, Config};
 use rounds::play;
@@ -61,6 +67,9 @@ const SHORT: &[(&str, fn())] = tests![
     c7_a_node_that_comes_back_gets_what_it_missed,
     set_nx_never_has_two_winners,
     concurrent_dels_count_a_key_once,
+    far_node_follows_every_acknowledged_write,
+    hash_that_replaces_a_string_survives_a_concurrent_expire,
+    lock_has_one_holder_and_gives_no_error,
 ];
 
 /// `tests/faults` also runs these.
@@ -86,6 +95,7 @@ const LONG: &[(&str, fn())] = tests![
     lies_of_a_peer_harm_nobody_for_long,
     scenarios_of_system_d,
     c3_the_last_writer_wins_whatever_the_clocks_say,
+    random_commands_through_all_nodes_agree_with_redis,
 ];
 
 /// These tests set the clocks of nodes.

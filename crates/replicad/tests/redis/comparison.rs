@@ -10,8 +10,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::generator::{ABSOLUTE_SECONDS, Generator, NAMES, Words};
-use crate::scripts::{ALIKE, DIFFERENT};
+use super::generator::{ABSOLUTE_SECONDS, Generator, NAMES, Words};
+use super::scripts::{ALIKE, DIFFERENT};
 
 /// The two forms of replies, each with what decodes it.
 mod resp2 {
@@ -338,15 +338,17 @@ pub(crate) fn compare_scripts(ours: SocketAddr, theirs: SocketAddr, resp: Resp) 
     }
 }
 
-/// Compares the replies to random commands in pipelines of random length, and then all data.
+/// Compares the replies to random commands in pipelines of random length, and then all data. Each
+/// pipeline goes to a random one of our nodes.
 pub(crate) fn compare(
-    ours: SocketAddr,
+    ours: &[SocketAddr],
     theirs: SocketAddr,
     resp: Resp,
     seed: u64,
     commands: usize,
 ) {
-    let mut clients = [ours, theirs].map(|address| Client::connect(address, resp));
+    let connect = |node: &SocketAddr| [*node, theirs].map(|address| Client::connect(address, resp));
+    let mut clients: Vec<_> = ours.iter().map(connect).collect();
     let mut generator = Generator::new(seed, format!(":{resp:?}:{seed}"));
     let again = format!("with RESP {resp:?}; REPLICAD_DIFFERENTIAL_SEED={seed} repeats it");
     let mut answered = BTreeSet::new();
@@ -354,7 +356,8 @@ pub(crate) fn compare(
     while number < commands {
         let length = 1 + generator.below(PIPELINE);
         let pipeline: Vec<Words> = (0..length).flat_map(|_| generator.commands()).collect();
-        let replies = exchange(&mut clients, &pipeline);
+        let node = generator.below(ours.len() as u64) as usize;
+        let replies = exchange(&mut clients[node], &pipeline);
         let replies = replies.unwrap_or_else(|found| panic!("{found}\n{again}"));
         for (words, reply) in pipeline.iter().zip(replies) {
             if reply != Reply::status(b"QUEUED") {
@@ -363,7 +366,7 @@ pub(crate) fn compare(
         }
         number += pipeline.len();
     }
-    compare_data(&mut clients, &again);
+    compare_data(&mut clients[0], &again);
     if commands >= 2_000 {
         let names = NAMES.split(' ').chain(["MULTI", "EXEC"]);
         for name in names.filter(|name| *name != "NONSENSE") {

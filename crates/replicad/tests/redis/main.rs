@@ -42,7 +42,7 @@ fn cluster_replies_as_redis_does() -> Result<(), String> {
     }
     for seed in seeds(&[1]) {
         for resp in [Resp::Two, Resp::Three] {
-            compare(ours, redis.address, resp, seed, commands());
+            compare(&[ours], redis.address, resp, seed, commands());
         }
     }
     Ok(())

@@ -105,5 +105,6 @@ fn a_reply_without_budget_is_read_again_at_its_turn() {
         };
         assert_eq!(ready(&mut reply), Reply::text(value.clone()));
     }
-    assert_eq!(c.request_count(), 3);
+    // Each command reads both keyspaces.
+    assert_eq!(c.request_count(), 2 * 2 + 1);
 }

@@ -100,14 +100,14 @@ fn conditional_writes_are_atomic_steps_at_level_one() {
 }
 
 #[test]
-fn a_new_record_is_created_only_after_a_read_unless_the_level_is_one() {
+fn a_record_is_written_only_after_a_read_unless_the_level_is_one() {
     for line in ["INCR k", "SADD k a", "HSET k f v"] {
         for (level, first) in [("QUORUM", 2), ("ONE", 1)] {
             let mut c = Connection::new();
             c.script(&format!("R.LEVEL {level} => OK; {line} => 1"));
             assert_eq!(c.request_count(), first, "{line} at {level}");
             c.run(line);
-            let reads = 2 * usize::from(line.starts_with("HSET") && level == "QUORUM");
+            let reads = 2 * usize::from(level == "QUORUM");
             assert_eq!(c.request_count(), first + reads + 1, "{line} at {level}");
         }
     }

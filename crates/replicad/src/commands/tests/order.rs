@@ -99,8 +99,9 @@ fn steps_and_probes_carry_and_extend_the_session() {
         c.run(first);
         c.forget_requests();
         c.run(second);
-        let request = c.node.state().submitted_steps.remove(0);
-        assert_eq!(request.steps.space(), space);
+        let requests = std::mem::take(&mut c.node.state().submitted_steps);
+        let request = requests.iter().find(|it| it.steps.space() == space);
+        let request = request.expect("a request in the keyspace");
         assert_eq!(request.floor.context, seen.context, "{first}");
     }
 }

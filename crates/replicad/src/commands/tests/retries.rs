@@ -225,8 +225,8 @@ fn an_unknown_outcome_of_a_later_key_makes_the_whole_command_uncertain() {
 fn a_write_is_uncertain_if_the_node_stops_before_replying() {
     for mode in [Upgraded, Legacy] {
         let mut c = Connection::in_mode(mode);
-        // With an existing counter, the first request is the write.
-        c.run("INCR n");
+        // At level `One`, the first request is the write.
+        c.run("R.LEVEL ONE");
         c.node.state().holding = true;
         let Started::Waiting(mut reply) = c.start("INCR n") else {
             panic!("a write waits")
