@@ -225,17 +225,17 @@ pub(crate) fn the_last_writer_wins_whatever_the_clocks_say() {
         assert_eq!(value(&cluster, 3, "k", "QUORUM"), None);
     }
     // Beyond the drift bound a node gives no times, which others could not write above.
-    let hset = |field: &str| redis::Cmd::hset("h", field, 1);
+    let hset = |field: &str| Cmd::hset("h", field, 1);
     cluster.ask::<()>(1, &hset("a")).expect("a quorum");
     cluster
-        .ask::<()>(1, &redis::Cmd::expire("h", 3_600))
+        .ask::<()>(1, &Cmd::expire("h", 3_600))
         .expect("a quorum");
     cluster.set_clock(3, 7_200);
     let refused = cluster
         .ask::<()>(3, &hset("b"))
         .expect_err("it knows the other clocks");
     assert_eq!(refused.code(), Some("CLOCKAHEAD"), "{refused}");
-    let fields = cluster.ask::<Vec<String>>(2, &redis::Cmd::hkeys("h"));
+    let fields = cluster.ask::<Vec<String>>(2, &Cmd::hkeys("h"));
     assert_eq!(fields.expect("a quorum"), ["a"]);
     let refused = cluster.ask::<i64>(3, &put("k", "ahead", "QUORUM"));
     let refused = refused.expect_err("it knows the other clocks");
