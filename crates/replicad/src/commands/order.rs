@@ -262,7 +262,7 @@ impl Entry {
         is_immediate: bool,
         write: impl Future<Output = T>,
     ) -> T {
-        match &mut self.ticket {
+        match &self.ticket {
             Some(ticket) => ticket.submit(is_immediate, write).await,
             None => write.await,
         }

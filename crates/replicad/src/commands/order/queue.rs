@@ -16,8 +16,8 @@ struct Writes {
     next: u64,
     /// The writes that are not submitted yet, by their numbers.
     waiting: BTreeMap<u64, Arc<Notify>>,
-    /// The number of submitted writes for which the coordinator reads the key first.
-    reading: usize,
+    /// The submitted writes for which the coordinator reads the key first.
+    reading: BTreeMap<u64, Arc<Notify>>,
 }
 
 /// The position of a write in its queue. Dropping it leaves the queue.
@@ -25,14 +25,12 @@ pub(super) struct Ticket {
     queue: WriteQueue,
     number: u64,
     woken: Arc<Notify>,
-    /// Whether the write counts in [`Writes::reading`].
-    is_reading: bool,
 }
 
 impl WriteQueue {
     pub(super) fn is_empty(&self) -> bool {
         let writes = self.lock();
-        writes.waiting.is_empty() && writes.reading == 0
+        writes.waiting.is_empty() && writes.reading.is_empty()
     }
 
     pub(super) fn join(&self) -> Ticket {
@@ -44,7 +42,6 @@ impl WriteQueue {
             queue: self.clone(),
             number,
             woken,
-            is_reading: false,
         }
     }
 
@@ -55,14 +52,14 @@ impl WriteQueue {
 
 impl Ticket {
     /// Waits until the earlier writes are submitted. A write that takes effect immediately also
-    /// waits until they have taken effect.
+    /// waits until they have taken effect, and so does every round of a write after its first.
     pub(super) async fn turn(&self, is_immediate: bool) {
         let is_due = || {
             let writes = self.queue.lock();
-            let is_first = writes.waiting.keys().next() == Some(&self.number);
-            // A write of several rounds waits only before the first.
-            !writes.waiting.contains_key(&self.number)
-                || is_first && !(is_immediate && writes.reading > 0)
+            let is_first_of =
+                |writes: &BTreeMap<u64, _>| writes.range(..self.number).next().is_none();
+            let may_overlap = !is_immediate && writes.waiting.contains_key(&self.number);
+            is_first_of(&writes.waiting) && (may_overlap || is_first_of(&writes.reading))
         };
         while !is_due() {
             self.woken.notified().await;
@@ -70,11 +67,7 @@ impl Ticket {
     }
 
     /// Runs `write` at its turn. The first poll of `write` must submit its request.
-    pub(super) async fn submit<T>(
-        &mut self,
-        is_immediate: bool,
-        write: impl Future<Output = T>,
-    ) -> T {
+    pub(super) async fn submit<T>(&self, is_immediate: bool, write: impl Future<Output = T>) -> T {
         self.turn(is_immediate).await;
         let mut write = pin!(write);
         let first = poll_fn(|context| Poll::Ready(write.as_mut().poll(context))).await;
@@ -86,12 +79,19 @@ impl Ticket {
     }
 
     /// Stops waiting, and wakes the next write.
-    fn leave(&mut self, is_reading: bool) {
+    fn leave(&self, is_reading: bool) {
         let mut writes = self.queue.lock();
         writes.waiting.remove(&self.number);
-        writes.reading += usize::from(is_reading);
-        writes.reading -= usize::from(std::mem::replace(&mut self.is_reading, is_reading));
-        if let Some(next) = writes.waiting.values().next() {
+        match is_reading {
+            true => writes.reading.insert(self.number, Arc::clone(&self.woken)),
+            false => writes.reading.remove(&self.number),
+        };
+        for next in writes
+            .waiting
+            .values()
+            .take(1)
+            .chain(writes.reading.values().take(1))
+        {
             next.notify_one();
         }
     }

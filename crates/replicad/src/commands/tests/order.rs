@@ -125,3 +125,23 @@ async fn a_write_follows_its_read_without_waiting_for_earlier_replies() {
     c.session.under_way.idle().await;
     assert_eq!(c.node.state().records.len(), 2);
 }
+
+#[test]
+fn increments_that_repeat_because_their_string_is_gone_keep_their_order() {
+    let mut c = Connection::new();
+    c.put("k", "0");
+    let [mut first, mut second] = ["INCRBY k 1", "INCRBY k 10"].map(|line| match c.start(line) {
+        Started::Waiting(reply) => reply,
+        _ => panic!("{line} holds the connection"),
+    });
+    c.node.state().values.clear();
+    c.node.state().holding = true;
+    assert!(poll(&mut first).is_none());
+    c.node.state().holding = false;
+    assert!(poll(&mut second).is_none());
+    while c.node.release() {}
+    assert_eq!(
+        [ready(&mut first), ready(&mut second)],
+        [1, 11].map(Reply::Integer)
+    );
+}
