@@ -15,7 +15,6 @@ mod hashes;
 mod keys;
 mod keyspace;
 mod legacy;
-mod lookahead;
 mod options;
 mod order;
 mod plan;
@@ -49,7 +48,6 @@ use crate::telemetry::metrics::RequestMetrics;
 
 use ask::{Asker, Guarantees};
 use cursors::Cursors;
-pub(crate) use lookahead::Lookahead;
 pub(crate) use options::context_text;
 use order::UnderWay;
 pub(crate) use started::Started;
@@ -271,11 +269,6 @@ impl Session {
 /// Starts a command: its name and arguments.
 pub(crate) fn start(session: &mut Session, words: &[Bytes]) -> Started {
     session.note_upgrade();
-    dispatch(session, words)
-}
-
-/// Rejects, queues or runs a command.
-fn dispatch(session: &mut Session, words: &[Bytes]) -> Started {
     match check(session, words) {
         Ok(spec) => match transactions::queue(session, spec, words) {
             Some(reply) => reply.into(),

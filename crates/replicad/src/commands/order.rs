@@ -33,6 +33,7 @@ use super::table::{Removal, Spec, Start};
 use super::types::{DataType, TYPES};
 use super::{Session, Started};
 use crate::backend::BoxFuture;
+use crate::backpressure::share::Share;
 use crate::model::store::Space;
 use crate::resp::reply::Reply;
 use queue::{Ticket, WriteQueue};
@@ -129,7 +130,8 @@ impl Kind {
             Sort::Steps(None) => 0,
             Sort::Steps(space) => touched.steps[lane(space)],
         };
-        // DEL reads its keys as soon as it starts.
+        // DEL reads its keys as soon as it starts. So does SREM, but a replica computes its reply
+        // when it applies the removal.
         let reads_now = !self.is_write || self.sort == Sort::Plain(None);
         self.is_write && touched.reads > 0
             || reads_now && touched.queued > 0
@@ -192,11 +194,12 @@ impl UnderWay {
         kind.is_write && !self.queue.is_empty()
     }
 
-    /// Queues a plain write, which `start` submits at its turn.
+    /// Queues a plain write, which `start` submits at its turn. Holds `share` until then.
     fn enqueue(
         self: &Arc<Self>,
         kind: Kind,
         keys: Vec<Bytes>,
+        share: Share,
         start: impl FnOnce() -> Started + Send + 'static,
     ) -> Started {
         let mut entry = self.begin(kind.queued(), keys);
@@ -206,7 +209,7 @@ impl UnderWay {
             while let Started::Held(rest) = started {
                 started = rest.await;
             }
-            drop(ticket);
+            drop((ticket, share));
             match started {
                 Started::Ready(reply) => reply,
                 Started::Waiting(reply) => reply.await,
@@ -348,29 +351,26 @@ fn noted(
     words: &[Bytes],
     keys: Vec<Bytes>,
 ) -> Started {
-    let (kind, reads_first) = (Kind::of(spec), spec.removal == Some(Removal::AfterRead));
-    if !keys.is_empty() && !reads_first && session.under_way.must_queue(kind) {
+    let kind = Kind::of(spec);
+    if keys.is_empty() {
+        return start(session, &words[1..]);
+    }
+    if spec.removal == Some(Removal::AfterRead) {
+        let (read, share) = (start(session, &words[1..]), session.share.clone());
+        return session.under_way.enqueue(kind, keys, share, || read);
+    }
+    // Forwarded writes have no order across keys.
+    if session.under_way.must_queue(kind) && session.backend().owns_everything() {
         let (mut copy, arguments) = (session.for_later_write(), words[1..].to_vec());
         let start = move || start(&mut copy, &arguments);
-        return session.under_way.enqueue(kind, keys, start);
+        return session
+            .under_way
+            .enqueue(kind, keys, session.share.clone(), start);
     }
-    match start(session, &words[1..]) {
-        Started::Waiting(reply) if !keys.is_empty() => {
-            Started::Waiting(until_known(reply, session.under_way.begin(kind, keys)))
-        }
-        Started::Held(rest) if !keys.is_empty() => {
-            let entry = session.under_way.begin(kind, keys);
-            // A removal can start ahead of earlier commands, so it joins the queue only when the
-            // connection continues it.
-            Started::held(async move {
-                let (under_way, keys) = (&entry.under_way, &entry.keys);
-                match under_way.must_queue(kind) {
-                    true => under_way.enqueue(kind, keys.clone(), || Started::Held(rest)),
-                    false => guarded(rest.await, entry),
-                }
-            })
-        }
-        started => started,
+    let started = start(session, &words[1..]);
+    match started {
+        Started::Ready(_) => started,
+        _ => guarded(started, session.under_way.begin(kind, keys)),
     }
 }
 
@@ -386,12 +386,9 @@ pub(super) fn start(
         true => under_way.is_idle(),
         false => !under_way.touches(keys),
     };
-    let begin = move |session: &mut Session, words: &[Bytes], keys| {
-        let started = start(session, &words[1..]);
-        match is_alone {
-            true => started.awaited(),
-            false => guarded(started, session.under_way.begin(Kind::of(spec), keys)),
-        }
+    let begin = move |session: &mut Session, words: &[Bytes], keys| match is_alone {
+        true => start(session, &words[1..]).awaited(),
+        false => noted(session, (spec, start), words, keys),
     };
     if is_free(&session.under_way, &keys) {
         return begin(session, words, keys);
@@ -406,16 +403,11 @@ pub(super) fn start(
 /// The same, under way until the reply is known.
 fn guarded(started: Started, entry: Entry) -> Started {
     match started {
-        Started::Waiting(reply) => Started::Waiting(until_known(reply, entry)),
+        Started::Waiting(reply) => Started::waiting(async move {
+            let _held = entry;
+            reply.await
+        }),
         Started::Held(rest) => Started::held(async move { guarded(rest.await, entry) }),
         other => other,
     }
-}
-
-fn until_known(reply: BoxFuture<Reply>, entry: Entry) -> BoxFuture<Reply> {
-    Box::pin(async move {
-        let reply = reply.await;
-        drop(entry);
-        reply
-    })
 }

@@ -106,18 +106,6 @@ fn steps_and_probes_carry_and_extend_the_session() {
     }
 }
 
-#[test]
-fn removals_do_not_start_early_as_steps_or_inside_a_transaction() {
-    let mut c = Connection::new();
-    c.script("PING => PONG");
-    let accepts = |c: &Connection, words: [&'static str; 3]| {
-        Lookahead::<()>::default().accepts(&c.session, &words.map(Bytes::from))
-    };
-    assert!(accepts(&c, ["DEL", "a", "b"]) && !accepts(&c, ["SREM", "s", "a"]));
-    c.script("MULTI => OK");
-    assert!(!accepts(&c, ["DEL", "a", "b"]));
-}
-
 #[tokio::test]
 async fn a_write_follows_its_read_without_waiting_for_earlier_replies() {
     let mut c = Connection::new();

@@ -11,7 +11,7 @@ use tokio::time::{self, Instant};
 
 use super::{LONG_BYTES, Pending, Replying};
 use crate::backpressure::share::{Allowance, Share, Unread};
-use crate::commands::{self, Lookahead, Session, Shared, Started, size_of_command};
+use crate::commands::{self, Session, Shared, Started, size_of_command};
 use crate::model::password::Queue;
 use crate::resp::admit::{Admitted, Admitter};
 use crate::resp::reply::Reply;
@@ -35,8 +35,6 @@ pub(super) struct Reading<R> {
     shutdown: watch::Receiver<bool>,
     admitter: Admitter,
     session: Session,
-    /// Commands that have arrived behind a removal. Empty whenever the connection is read.
-    lookahead: Lookahead<Watch>,
     queue: mpsc::Sender<Pending>,
     /// Commands whose answers the writing half still waits for.
     unanswered: Arc<AtomicUsize>,
@@ -85,7 +83,6 @@ impl<R: AsyncRead + Unpin> Reading<R> {
             // A time too far to be reckoned with is none.
             introduction: Instant::now().checked_add(limits.handshake_timeout),
             session,
-            lookahead: Lookahead::default(),
             queue,
             unanswered: Arc::clone(unanswered),
             encoded: BytesMut::new(),
@@ -202,14 +199,10 @@ impl<R: AsyncRead + Unpin> Reading<R> {
             was_stranger = is_stranger;
             self.is_short = false;
             self.admitter.set_stranger(is_stranger);
-            let next = self.admitter.next(buffer);
-            if !matches!(next, Ok(Some(Admitted::Command(_)))) && !self.catch_up().await {
-                return false;
-            }
-            match next {
+            match self.admitter.next(buffer) {
                 Ok(None) => return true,
                 Ok(Some(Admitted::Command(words))) => {
-                    if !self.admit(words).await {
+                    if !self.start(&words).await {
                         return false;
                     }
                 }
@@ -229,34 +222,9 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         }
     }
 
-    /// Starts a command, or adds it to the lookahead. False if no more commands are to be read.
-    async fn admit(&mut self, words: Vec<Bytes>) -> bool {
+    /// Starts a command, and waits until the next one may start. False if no more are to be read.
+    async fn start(&mut self, words: &[Bytes]) -> bool {
         let watch = commands::watch(words.first().map_or(b"", |name| name));
-        let is_small = size_of_command(&words) < LONG_BYTES;
-        let can_wait = |this: &Self| is_small && this.lookahead.accepts(&this.session, &words);
-        if !self.lookahead.is_empty() && !can_wait(self) && !self.catch_up().await {
-            return false;
-        }
-        if !can_wait(self) {
-            return self.start(&words, None, watch).await;
-        }
-        self.lookahead.push(&mut self.session, words, watch);
-        true
-    }
-
-    /// Continues the commands of the lookahead in order. False if no more commands are to be read.
-    async fn catch_up(&mut self) -> bool {
-        for (words, started, watch) in self.lookahead.take() {
-            if !self.start(&words, started, watch).await {
-                return false;
-            }
-        }
-        self.is_short = false;
-        true
-    }
-
-    /// Starts a command unless it is `started`, and waits until the next command may start.
-    async fn start(&mut self, words: &[Bytes], started: Option<Started>, watch: Watch) -> bool {
         let size = size_of_command(words);
         let of_keys = commands::many_keys(words).saturating_mul(self.key_bytes);
         let Some(permit) = self.permit(size.max(of_keys)).await else {
@@ -271,7 +239,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         }
         self.session
             .set_behind(self.unanswered.load(Ordering::Relaxed) > 0);
-        let mut started = started.unwrap_or_else(|| commands::start(&mut self.session, words));
+        let mut started = commands::start(&mut self.session, words);
         loop {
             match started {
                 Started::Ready(reply) => {

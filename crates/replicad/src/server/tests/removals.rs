@@ -113,8 +113,7 @@ async fn mixed_pipelined_writes_share_their_rounds() {
     for (template, expected) in [
         ("INCR a#\nSADD b# x\nSET c# v", vec![200, 300]),
         ("INCR a\nSADD b x#\nSET c v", vec![200, 300]),
-        // The commands behind the first DEL start when its read has completed.
-        ("DEL a#\nHSET b# f v", vec![100, 101, 199]),
+        ("DEL a#\nHSET b# f v", vec![300, 200]),
     ] {
         let rounds = rounds(Upgraded, Limits::default(), "", &repeated(template)).await;
         assert_eq!(rounds, expected, "{template}");
@@ -147,6 +146,21 @@ async fn pipelined_writes_keep_their_order_if_their_reads_complete_in_reverse() 
     assert_eq!(fake.state().written_keys.concat(), b"abcdefghijk");
 }
 
+#[tokio::test]
+async fn pipelined_removals_complete_if_the_upgrade_completes_meanwhile() {
+    let fake = Arc::new(Fake::default());
+    fake.state().mode = Legacy;
+    fake.state().holding = true;
+    let upgrade = async {
+        until(|| fake.state().request_count() > 0).await;
+        fake.state().mode = Upgraded;
+        fake.state().holding = false;
+        while fake.release() {}
+    };
+    let (replies, ()) = tokio::join!(converse(&fake, "SREM s a\nSADD s a\nSREM s a\n"), upgrade);
+    assert_eq!(replies, ":0\r\n:1\r\n:1\r\n");
+}
+
 const COMMANDS: [&str; 16] = [
     "DEL #",
     "DEL # b",
@@ -177,7 +191,6 @@ proptest! {
         let lines: Vec<String> = lines.collect();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         let runtime = runtime.expect("a runtime");
-        // With a limit of one command in flight, the connection cannot look ahead.
         let [pipelined, serial] = [4096, 1].map(|max_pipeline| {
             let fake = Arc::new(Fake::new(Limits { max_pipeline, ..Limits::default() }));
             fake.state().forwards = forwards;
