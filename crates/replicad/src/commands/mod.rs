@@ -49,7 +49,7 @@ use crate::telemetry::metrics::RequestMetrics;
 use ask::{Asker, Guarantees};
 use cursors::Cursors;
 pub(crate) use options::context_text;
-use order::UnderWay;
+use order::{UnderWay, WriteGuard};
 pub(crate) use started::Started;
 pub(crate) use table::watch;
 use table::{Removal, Spec};
@@ -205,6 +205,11 @@ impl Session {
             allowance: self.allowance.clone(),
             ..Self::with_id(Arc::clone(&self.shared), self.auth_queue.clone(), self.id)
         }
+    }
+
+    /// Returns a guard that must live until the connection has sent its last reply.
+    pub(crate) fn write_guard(&self) -> WriteGuard {
+        self.under_way.guard()
     }
 
     /// Whether the client has still to name the password.

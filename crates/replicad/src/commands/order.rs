@@ -36,6 +36,7 @@ use crate::backend::BoxFuture;
 use crate::backpressure::share::Share;
 use crate::model::store::Space;
 use crate::resp::reply::Reply;
+pub(crate) use queue::WriteGuard;
 use queue::{Ticket, WriteQueue};
 
 /// The keys of the commands of a connection that are under way. Their number is bounded as that of the commands is.
@@ -171,7 +172,7 @@ impl UnderWay {
     }
 
     /// Starts steps with `start`: at once, unless they would overtake a queued write.
-    pub(super) fn start_steps<T: Send + 'static>(
+    pub(super) fn start_steps<T: Default + Send + 'static>(
         self: &Arc<Self>,
         kind: Kind,
         key: Bytes,
@@ -183,11 +184,17 @@ impl UnderWay {
         }
         let mut entry = self.begin(kind.queued(), vec![key]);
         detached(async move {
-            let ticket = entry.turn().await;
+            let Ok(ticket) = entry.turn().await else {
+                return T::default();
+            };
             let results = start(entry);
             drop(ticket);
             results.await
         })
+    }
+
+    pub(super) fn guard(&self) -> WriteGuard {
+        WriteGuard(self.queue.clone())
     }
 
     fn must_queue(&self, kind: Kind) -> bool {
@@ -204,10 +211,13 @@ impl UnderWay {
     ) -> Started {
         let mut entry = self.begin(kind.queued(), keys);
         Started::Waiting(detached(async move {
-            let ticket = entry.turn().await;
+            let ticket = match entry.turn().await {
+                Ok(ticket) => ticket,
+                Err(error) => return error,
+            };
             let mut started = start();
             while let Started::Held(rest) = started {
-                started = rest.await;
+                started = ticket.while_open(rest).await.unwrap_or_else(Started::from);
             }
             drop((ticket, share));
             match started {
@@ -263,8 +273,8 @@ impl Entry {
     pub(super) async fn write<T>(
         &mut self,
         is_immediate: bool,
-        write: impl Future<Output = T>,
-    ) -> T {
+        write: impl Future<Output = Result<T, Reply>>,
+    ) -> Result<T, Reply> {
         match &self.ticket {
             Some(ticket) => ticket.submit(is_immediate, write).await,
             None => write.await,
@@ -272,10 +282,10 @@ impl Entry {
     }
 
     /// Waits until the earlier writes have taken effect. Later writes wait for the returned ticket.
-    async fn turn(&mut self) -> Option<Ticket> {
-        let ticket = self.ticket.take()?;
-        ticket.turn(true).await;
-        Some(ticket)
+    async fn turn(&mut self) -> Result<Ticket, Reply> {
+        let ticket = self.ticket.take().ok_or_else(super::errors::mismatch)?;
+        ticket.turn(true).await?;
+        Ok(ticket)
     }
 }
 

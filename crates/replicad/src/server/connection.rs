@@ -93,6 +93,7 @@ pub(crate) async fn run(
         &unanswered,
         unread,
     );
+    let _writes = reading.session.write_guard();
     let replies = send_replies(output, pending, &unanswered, &shared.throttle);
     let (reader, ()) = tokio::try_join!(reading.run(), replies)?;
     let _in_time = time::timeout(LINGER, skip_all(reader)).await;

@@ -7,6 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use tokio::sync::Notify;
 
+use crate::resp::reply::Reply;
+
 /// Lets writes reach the node in the order in which they joined.
 #[derive(Debug, Clone, Default)]
 pub(super) struct WriteQueue(Arc<Mutex<Writes>>);
@@ -14,6 +16,8 @@ pub(super) struct WriteQueue(Arc<Mutex<Writes>>);
 #[derive(Debug, Default)]
 struct Writes {
     next: u64,
+    /// Whether the connection has ended.
+    is_closed: bool,
     /// The writes that are not submitted yet, by their numbers.
     waiting: BTreeMap<u64, Arc<Notify>>,
     /// The submitted writes for which the coordinator reads the key first.
@@ -25,6 +29,18 @@ pub(super) struct Ticket {
     queue: WriteQueue,
     number: u64,
     woken: Arc<Notify>,
+}
+
+/// Fails the writes that are not submitted yet when it is dropped. They could otherwise overwrite
+/// what the client writes after it reconnects.
+pub(crate) struct WriteGuard(pub(super) WriteQueue);
+
+impl Drop for WriteGuard {
+    fn drop(&mut self) {
+        let mut writes = self.0.lock();
+        writes.is_closed = true;
+        writes.waiting.values().for_each(|write| write.notify_one());
+    }
 }
 
 impl WriteQueue {
@@ -53,7 +69,7 @@ impl WriteQueue {
 impl Ticket {
     /// Waits until the earlier writes are submitted. A write that takes effect immediately also
     /// waits until they have taken effect, and so does every round of a write after its first.
-    pub(super) async fn turn(&self, is_immediate: bool) {
+    pub(super) async fn turn(&self, is_immediate: bool) -> Result<(), Reply> {
         let is_due = || {
             let writes = self.queue.lock();
             let is_first_of =
@@ -61,14 +77,35 @@ impl Ticket {
             let may_overlap = !is_immediate && writes.waiting.contains_key(&self.number);
             is_first_of(&writes.waiting) && (may_overlap || is_first_of(&writes.reading))
         };
-        while !is_due() {
-            self.woken.notified().await;
-        }
+        self.while_open(async {
+            while !is_due() {
+                self.woken.notified().await;
+            }
+        })
+        .await
+    }
+
+    /// Awaits `future`, but fails if the connection ends before this write is submitted.
+    pub(super) async fn while_open<T>(&self, future: impl Future<Output = T>) -> Result<T, Reply> {
+        let is_cancelled = || {
+            let writes = self.queue.lock();
+            writes.is_closed && writes.waiting.contains_key(&self.number)
+        };
+        let mut future = pin!(future);
+        poll_fn(|context| match is_cancelled() {
+            true => Poll::Ready(Err(Reply::error("the connection has ended"))),
+            false => future.as_mut().poll(context).map(Ok),
+        })
+        .await
     }
 
     /// Runs `write` at its turn. The first poll of `write` must submit its request.
-    pub(super) async fn submit<T>(&self, is_immediate: bool, write: impl Future<Output = T>) -> T {
-        self.turn(is_immediate).await;
+    pub(super) async fn submit<T>(
+        &self,
+        is_immediate: bool,
+        write: impl Future<Output = Result<T, Reply>>,
+    ) -> Result<T, Reply> {
+        self.turn(is_immediate).await?;
         let mut write = pin!(write);
         let first = poll_fn(|context| Poll::Ready(write.as_mut().poll(context))).await;
         self.leave(!is_immediate);

@@ -34,7 +34,7 @@ pub(super) struct Reading<R> {
     reader: R,
     shutdown: watch::Receiver<bool>,
     admitter: Admitter,
-    session: Session,
+    pub(super) session: Session,
     queue: mpsc::Sender<Pending>,
     /// Commands whose answers the writing half still waits for.
     unanswered: Arc<AtomicUsize>,

@@ -161,6 +161,37 @@ async fn pipelined_removals_complete_if_the_upgrade_completes_meanwhile() {
     assert_eq!(replies, ":0\r\n:1\r\n:1\r\n");
 }
 
+#[tokio::test]
+async fn a_failed_connection_submits_no_more_writes_but_a_closed_one_does() {
+    for first in ["DEL b", "INCR b"] {
+        let pipeline = format!("PING\nSET a v\n{first}\nSET c v\nSET d v EX 9\nINCR e\n");
+        for end in ["", "QUIT\n"] {
+            let fake = Arc::new(Fake::default());
+            converse(&fake, &format!("{pipeline}{end}")).await;
+            assert_eq!(fake.state().written_keys.concat(), b"abcde");
+        }
+        let fake = Arc::new(Fake::default());
+        fake.state().holding = true;
+        let shared = Arc::new(Shared::new(Arc::clone(&fake) as Arc<dyn Backend>, None));
+        let ((_stop, stopped), (output, client)) = (watch::channel(false), tokio::io::duplex(1));
+        let served = connection::run(
+            pipeline.as_bytes(),
+            output,
+            shared,
+            Queue::default(),
+            stopped,
+        );
+        let reset = async {
+            tokio::task::yield_now().await;
+            drop(client);
+        };
+        assert!(tokio::join!(served, reset).0.is_err());
+        // Each queued write holds the node.
+        until(|| !fake.release() && Arc::strong_count(&fake) == 1).await;
+        assert_eq!(fake.state().written_keys, ["a"], "{first}");
+    }
+}
+
 const COMMANDS: [&str; 16] = [
     "DEL #",
     "DEL # b",
