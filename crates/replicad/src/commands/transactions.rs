@@ -60,7 +60,7 @@ const SHARE_BYTES: usize = 64 * 1024;
 /// connection's bytes in flight.
 const OVERLAPPED_BYTES: usize = 4 * 1024;
 /// The memory that EXEC needs for each key of a command. The limit on the number of commands covers
-/// the first key.
+/// the first key. It counts only under a memory limit.
 const KEY_BYTES: usize = 448;
 /// A reply is copied several times on its way, so it may take only the memory limit divided by this.
 const REPLY_MEMORY_PART: u64 = 4;
@@ -118,7 +118,10 @@ impl Block {
     fn push(&mut self, shared: &Shared, spec: &'static Spec, words: &[Bytes]) -> Result<(), Reply> {
         let words = all_stored(words);
         let keys = order::keys_of(spec, &words);
-        let of_keys = keys.len().saturating_sub(1) * KEY_BYTES;
+        let of_keys = match shared.options.max_memory_bytes {
+            0 => 0,
+            _ => keys.len().saturating_sub(1) * KEY_BYTES,
+        };
         self.reserve(shared, size_of_command(&words) + of_keys)?;
         let is_barrier = is_barrier(spec);
         self.barriers += usize::from(is_barrier);

@@ -132,15 +132,19 @@ fn a_transaction_that_reads_many_small_members_stays_within_the_reply_limit() {
 }
 
 #[test]
-fn the_keys_of_a_transaction_count_with_their_memory() {
+fn the_keys_of_a_transaction_count_with_their_memory_only_under_a_memory_limit() {
     let limits = Limits {
         max_frame_bytes: 100_000,
         ..Limits::default()
     };
-    Connection::with(limits).script(&format!(
-        "MULTI => OK; EXISTS{} => -ERR the transaction is over the limit",
-        " k".repeat(1_000)
-    ));
+    for (max_memory_bytes, reply) in [(0, "QUEUED"), (1 << 40, "-ERR the transaction is over")] {
+        let options = ClientOptions {
+            max_memory_bytes,
+            ..ClientOptions::default()
+        };
+        let script = format!("MULTI => OK; EXISTS{} => {reply}", " k".repeat(1_000));
+        Real::replica_with(limits.clone(), options).script(&script);
+    }
 }
 
 #[test]
