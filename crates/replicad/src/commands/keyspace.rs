@@ -1,7 +1,8 @@
 //! The commands for all keys: SCAN, DBSIZE, KEYS, FLUSHDB and FLUSHALL.
 //!
 //! DBSIZE, and SCAN with `LOCAL`, cover the connected node's replica. The others cover every
-//! partition of the cluster, or fail.
+//! partition of the cluster, or fail. Only where the node cannot list the keys of its peers, as
+//! early in a rolling upgrade, is every SCAN local.
 
 use bytes::Bytes;
 use std::sync::Arc;
@@ -76,13 +77,15 @@ fn scan_error(error: ScanError) -> Reply {
     }
 }
 
-/// Returns a page of the cluster's keys. Reads the keys on which the replicas disagree.
+/// Returns a page of the cluster's keys.
 async fn page(asker: &Asker, after: Option<Bytes>, count: usize) -> Result<Page<Kinds>, Reply> {
     let page = asker.shared.backend.scan_cluster(after, count, asker.level);
-    let KeyPage {
-        keys: mut elements,
-        next,
-    } = page.await.map_err(scan_error)?;
+    resolve(asker, page.await.map_err(scan_error)?).await
+}
+
+/// Reads the keys on which the replicas disagree, and drops those that do not exist.
+async fn resolve(asker: &Asker, page: KeyPage) -> Result<Page<Kinds>, Reply> {
+    let (mut elements, next) = (page.keys, page.next);
     let disputed = elements.iter_mut().filter(|(_, kinds)| kinds.is_empty());
     let (disputed, kinds): (_, Vec<_>) = disputed.map(|(key, kinds)| (key.clone(), kinds)).unzip();
     for (read, kinds) in keys::reads(asker, disputed).zip(kinds) {
@@ -92,26 +95,24 @@ async fn page(asker: &Asker, after: Option<Bytes>, count: usize) -> Result<Page<
     Ok(Page { elements, next })
 }
 
-/// Returns a page of the local replica's keys.
-async fn local_page(
-    asker: &Asker,
-    after: Option<Bytes>,
-    count: usize,
-) -> Result<Page<Kinds>, Reply> {
-    let page = asker.shared.backend.scan_kinds(after, count).await;
-    let page = page.map_err(|error| request_error(&error))?;
-    let (elements, next) = (page.keys, page.next);
-    Ok(Page { elements, next })
+/// Returns the next page of a scan, from the cluster or else from the local replica.
+async fn scan_page(asker: &Asker, scan: &Scan) -> Result<KeyPage, ScanError> {
+    let (backend, after) = (&asker.shared.backend, || scan.after.clone());
+    if !scan.is_local {
+        match backend.scan_cluster(after(), scan.count, asker.level).await {
+            Err(ScanError::LocalOnly) => {}
+            page => return page,
+        }
+    }
+    Ok(backend.scan_kinds(after(), scan.count).await?)
 }
 
 fn scan(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
     let asker = session.asker();
     let scan = Scan::parse(&asker.shared, "SCAN", arguments)?;
     Ok(alone(session, async move {
-        let page = match scan.is_local {
-            true => local_page(&asker, scan.after.clone(), scan.count).await?,
-            false => page(&asker, scan.after.clone(), scan.count).await?,
-        };
+        let page = scan_page(&asker, &scan).await.map_err(scan_error)?;
+        let page = resolve(&asker, page).await?;
         let of_type = |(key, kinds)| {
             let name = DataType::of(kinds).map(|it| it.name);
             let is_wanted = |wanted: &Bytes| name.is_some_and(|name| is(wanted, name));

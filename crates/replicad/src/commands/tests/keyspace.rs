@@ -63,7 +63,7 @@ fn flush_and_keys_are_refused_where_they_are_forbidden_or_would_be_incomplete() 
     c.node.state().forwards = true;
     c.script(
         "FLUSHDB => -ERR this node stores only some keys
-         KEYS * => -ERR this node stores only some keys; SCAN 0 => -ERR this node stores only some
+         KEYS * => -ERR this node stores only some keys; SCAN 0 => ['0' ['k']]
          SCAN 0 LOCAL => ['0' ['k']]; GET k => 'v'
          SELECT 1 => -ERR; FLUSHDB => -ERR this connection selected a database",
     );

@@ -44,7 +44,8 @@ pub enum ScanError {
         /// The replicas that the consistency level requires.
         needed: usize,
     },
-    /// The backend stores only some keys and does not implement scans of the cluster.
-    #[error("this node stores only some keys and cannot list the others; use SCAN with LOCAL")]
+    /// The backend stores only some keys. It does not implement scans of the cluster, or the
+    /// reachable replicas of a partition all run version 0.1.1 or older.
+    #[error("this node stores only some keys and cannot list the others; use SCAN on every node")]
     LocalOnly,
 }
