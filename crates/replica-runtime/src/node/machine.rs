@@ -26,6 +26,7 @@ impl<P: Policy> Single<P> {
         node.watch_changes(true);
         node.batch_writes(true);
         node.hedge_reads(true);
+        node.require_encoding();
         Self { node, changes }
     }
 }

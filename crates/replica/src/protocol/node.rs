@@ -59,6 +59,10 @@ type Answer<P> = Result<Outcome<<P as Policy>::Cell>, RequestError>;
 ///
 /// To stop a node without leaving the outcome of forwarded writes unknown, call
 /// [`handle_leave`](Self::handle_leave) first.
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the settings are independent"
+)]
 pub struct Node<P: Policy = Lww> {
     config: Config,
     placement: Placement,
@@ -85,6 +89,7 @@ pub struct Node<P: Policy = Lww> {
     is_watched: bool,
     is_batching: bool,
     is_hedging: bool,
+    is_encoded: bool,
     /// The time of the latest request, message or timeout.
     now: Now,
 }
@@ -244,6 +249,15 @@ impl<P: Policy> Node<P> {
         for partition in self.partitions.values_mut() {
             partition.watch_changes(is_watched);
         }
+    }
+
+    /// Makes a write fail if postcard cannot encode its change, as on a
+    /// [durable](Config::durable) node. Call this if the driver sends messages in that format.
+    pub fn require_encoding(&mut self) {
+        self.is_encoded = true;
+        self.partitions
+            .values_mut()
+            .for_each(Partition::require_encoding);
     }
 
     /// Turns hedged reads on or off in every partition. See [`Partition::hedge_reads`].

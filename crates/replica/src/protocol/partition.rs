@@ -167,6 +167,10 @@ impl<P: Policy> Partition<P> {
         self.cx.local.watch(is_watched);
     }
 
+    pub(crate) const fn require_encoding(&mut self) {
+        self.cx.local.require_encoding();
+    }
+
     /// Turns hedged reads on or off. They are off by default, and a quorum read then queries all
     /// replicas.
     ///

@@ -3,7 +3,7 @@
 use replica_runtime::testing::Cluster;
 use replica_runtime::{Edits, IdempotencyKey, Level};
 
-use crate::node::visits::{UNEXPECTED, UNWRITABLE, Visit};
+use crate::node::visits::{UNENCODABLE, UNEXPECTED, UNWRITABLE, Visit};
 use crate::node::{HOUR, TestResult, on_disk, patient, restart_all_but_node_3};
 
 /// The numbers of visits that make an absent, a small and a large value.
@@ -73,5 +73,20 @@ async fn panic_while_a_node_inspects_a_value_does_not_stop_the_node() -> TestRes
     assert_eq!(node.local_keys("").await?, ["k"]);
     node.delete("k").await?;
     assert_eq!(node.get("k").await?, None);
+    Ok(())
+}
+
+#[tokio::test]
+async fn cluster_without_disks_refuses_a_change_that_it_cannot_send() -> TestResult {
+    let cluster = Cluster::<Edits<Visit>>::start_with(3, patient).await;
+    let node = cluster.node(1);
+    for visitors in SIZES {
+        visit(&cluster, visitors).await?;
+        let before = node.get("k").await?;
+        let apply = node.apply("k", Visit::By(UNENCODABLE)).level(Level::One);
+        let error = apply.await.expect_err("it is refused").to_string();
+        assert!(error.contains("cannot be encoded"), "{error}");
+        assert_eq!(node.get("k").level(Level::One).await?, before);
+    }
     Ok(())
 }

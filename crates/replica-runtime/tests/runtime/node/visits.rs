@@ -2,7 +2,7 @@
 
 use replica::CausalWrite;
 use replica_runtime::crdt::{AddWinsSet, Counter, Edit, Text};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer, ser};
 
 /// A visitor whose `Serialize` panics.
 pub(super) const UNWRITABLE: u32 = u32::MAX;
@@ -13,14 +13,20 @@ pub(super) const UNREADABLE: u32 = u32::MAX - 1;
 /// A visitor whose presence makes `is_deleted` panic.
 pub(super) const UNEXPECTED: u32 = u32::MAX - 2;
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(into = "u32", try_from = "u32")]
+/// A visitor whose `Serialize` returns an error.
+pub(super) const UNENCODABLE: u32 = u32::MAX - 3;
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
+#[serde(try_from = "u32")]
 pub(super) struct Visitor(u32);
 
-impl From<Visitor> for u32 {
-    fn from(visitor: Visitor) -> Self {
-        assert!(visitor.0 != UNWRITABLE, "a bug in the application");
-        visitor.0
+impl Serialize for Visitor {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            UNWRITABLE => panic!("a bug in the application"),
+            UNENCODABLE => Err(ser::Error::custom("refused")),
+            id => serializer.serialize_u32(id),
+        }
     }
 }
 

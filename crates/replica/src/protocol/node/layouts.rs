@@ -271,6 +271,9 @@ impl<P: Policy> Node<P> {
             {
                 partition.watch_changes(self.is_watched);
                 partition.hedge_reads(self.is_hedging);
+                if self.is_encoded {
+                    partition.require_encoding();
+                }
                 if layouts.is_upgraded {
                     partition.handle_upgraded();
                 }

@@ -260,6 +260,7 @@ impl<P: Policy> Node<P> {
             layouts: None,
             waiting: Waiting::default(),
             is_watched: false,
+            is_encoded: false,
             is_batching: false,
             is_hedging: false,
             hints: Vec::new(),

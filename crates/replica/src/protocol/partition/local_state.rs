@@ -37,6 +37,10 @@ const NO_ID: ReplicaId = ReplicaId(0);
 /// change for the next batch, invalidates the digest if the causal context grew, and notifies
 /// watchers.
 #[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the settings are independent"
+)]
 pub(super) struct LocalState<P: Policy> {
     replica: MapReplica<Bytes, P::Cell>,
     clock: Clock,
@@ -53,6 +57,8 @@ pub(super) struct LocalState<P: Policy> {
     is_upgraded: bool,
     is_gossip: bool,
     is_packing: bool,
+    /// Whether the cells are saved or sent in postcard format.
+    is_encoded: bool,
 }
 
 impl<P: Policy> LocalState<P> {
@@ -69,11 +75,16 @@ impl<P: Policy> LocalState<P> {
             is_upgraded: false,
             is_gossip: config.gossip.is_some(),
             is_packing: packing::packs::<P>(config),
+            is_encoded: config.durable,
         }
     }
 
     pub(super) const fn is_upgraded(&self) -> bool {
         self.is_upgraded
+    }
+
+    pub(super) const fn require_encoding(&mut self) {
+        self.is_encoded = true;
     }
 
     pub(super) const fn deadlines(&self) -> &Deadlines {

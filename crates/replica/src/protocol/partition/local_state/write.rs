@@ -98,7 +98,7 @@ impl<P: Policy> LocalState<P> {
         let (limit, mut is_modified) = (limit_of::<P>(request.write, config), false);
         let mut time = given.ok_or(RequestError::TimestampNeeded);
         let (mut held, mut took_effect, mut fits) = (None, false, Ok(()));
-        let (clock, mut reply) = (&mut self.clock, Bytes::new());
+        let (clock, mut reply, is_encoded) = (&mut self.clock, Bytes::new(), self.is_encoded);
         // Everything that needs the cell runs inside the edit, so that one look-up suffices.
         let change = |edit: &mut Edit<'_, P::Cell>| {
             if given.is_none() {
@@ -112,7 +112,7 @@ impl<P: Policy> LocalState<P> {
             held = P::time_of(edit);
             let before = P::weight(edit);
             let mut execution = Execution::new(*time, now.unix_ms);
-            took_effect = execute::<P>(edit, request.write, &mut execution, config);
+            took_effect = execute::<P>(edit, request.write, &mut execution, is_encoded);
             reply = execution.reply;
             if !took_effect {
                 return false;
@@ -214,7 +214,7 @@ impl<P: Policy> LocalState<P> {
         let held = self.cell(key).and_then(P::time_of).unwrap_or_default();
         let next = self.clock.tick_for_key(held, request.above, now);
         let mut execution = Execution::new(next.map_err(clock_error)?, now.unix_ms);
-        let limit = limit_of::<P>(write, config);
+        let (limit, is_encoded) = (limit_of::<P>(write, config), self.is_encoded);
         // Weighing the value takes linear time, so an upper estimate decides whether to do it.
         let estimate = self.histories.get(key).map_or(0, History::weight);
         let before = self
@@ -228,7 +228,7 @@ impl<P: Policy> LocalState<P> {
         }
         let (mut took_effect, mut fits) = (false, Ok(()));
         let written = self.change(key, request.context, |edit| {
-            took_effect = execute::<P>(edit, write, &mut execution, config);
+            took_effect = execute::<P>(edit, write, &mut execution, is_encoded);
             // The size of an application's write need not bound its effect.
             let (_, delta, _) = edit.parts();
             let adds_much = || !P::IS_TRUSTED && estimate.saturating_add(P::weight(delta)) > limit;
@@ -268,12 +268,12 @@ impl<P: Policy> LocalState<P> {
 ///
 /// # Panics
 /// If the application's types cannot encode the change. The write can still be undone here, but
-/// not when it is saved.
+/// not when it is saved or sent.
 fn execute<P: Policy>(
     edit: &mut Edit<'_, P::Cell>,
     write: &P::Write,
     execution: &mut Execution,
-    config: &Config,
+    is_encoded: bool,
 ) -> bool {
     let took_effect = P::execute(edit, write, execution);
     let (_, delta, _) = edit.parts();
@@ -281,7 +281,7 @@ fn execute<P: Policy>(
         && !P::IS_TRUSTED
         && let Err(error) = encoded_size(delta)
     {
-        assert!(!config.durable, "the value cannot be encoded: {error}");
+        assert!(!is_encoded, "the value cannot be encoded: {error}");
     }
     took_effect
 }
