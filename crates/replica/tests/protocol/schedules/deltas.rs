@@ -10,6 +10,11 @@ use std::ops::Range;
 use crate::schedules::{A, B, C};
 use crate::support::{Bench, Flight, Mode};
 
+thread_local! {
+    /// The number of members in all sets that this thread has weighed.
+    static WEIGHED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
 /// A change of a set. Removing absent members does nothing.
 ///
 /// The schedules share this type, because each `CausalWrite` compiles the protocol again.
@@ -37,6 +42,7 @@ impl CausalWrite for Change {
     }
 
     fn weight(set: &Self::Store) -> usize {
+        WEIGHED.set(WEIGHED.get() + set.len());
         set.len() * 16
     }
 }
@@ -220,4 +226,20 @@ fn range_of_events_is_restored_from_one_row_and_removed_with_it() {
     bench.settle();
     bench.talk(&[A, B, C]);
     assert_eq!(log_rows(&bench), (0, 0));
+}
+
+#[test]
+fn value_above_half_of_the_limit_is_rarely_weighed() {
+    let mut bench: Sets = Bench::durable(3, |config| {
+        (config.max_value_bytes, config.max_cell_bytes) = (2_000, 40_000);
+    });
+    write(&mut bench, A, Change::Add(0..2_000));
+    bench.run(|_| true);
+    WEIGHED.set(0);
+    for member in 2_000..2_150 {
+        add(&mut bench, A, member);
+        bench.run(|_| true);
+    }
+    assert_eq!(len(&bench, B), 2_150);
+    assert!(WEIGHED.get() < 20 * 2_000, "{}", WEIGHED.get());
 }

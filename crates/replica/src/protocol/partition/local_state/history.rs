@@ -33,9 +33,11 @@ pub(super) struct History<C> {
     start: Version,
     steps: VecDeque<(Step<C>, Version)>,
     step_bytes: usize,
-    /// The weight of the value when it was last measured, and of all steps since.
+    /// The weight of the value when it was last [outgrown](Self::is_outgrown), and of all steps since.
     measured_bytes: usize,
     added_bytes: usize,
+    /// An upper estimate of the value's weight.
+    pub(super) estimate: usize,
     /// A copy of the value, with which a failed write is undone. Each step is joined into it.
     pub(super) backup: Option<C>,
 }
@@ -154,17 +156,13 @@ impl<C: Cell> History<C> {
             step_bytes: 0,
             measured_bytes: weight,
             added_bytes: 0,
+            estimate: weight,
             backup: None,
         }
     }
 
     pub(super) fn has_steps(&self) -> bool {
         !self.steps.is_empty()
-    }
-
-    /// Returns an upper estimate of the value's weight.
-    pub(super) const fn weight(&self) -> usize {
-        self.measured_bytes.saturating_add(self.added_bytes)
     }
 
     /// Returns whether the steps since the last measurement outweigh the value. Work that is linear
@@ -225,6 +223,7 @@ impl<C: Cell> History<C> {
         };
         self.step_bytes = self.step_bytes.saturating_add(step.bytes);
         self.added_bytes = self.added_bytes.saturating_add(step.bytes);
+        self.estimate = self.estimate.saturating_add(step.bytes);
         self.steps.push_back((step, version));
         while self.step_bytes > self.measured_bytes.max(MIN_KEPT_BYTES) && self.has_steps() {
             self.pop();
@@ -232,7 +231,7 @@ impl<C: Cell> History<C> {
     }
 
     pub(super) const fn set_weight(&mut self, weight: usize) {
-        (self.measured_bytes, self.added_bytes) = (weight, 0);
+        (self.measured_bytes, self.added_bytes, self.estimate) = (weight, 0, weight);
     }
 
     /// Drops the steps that every replica has.

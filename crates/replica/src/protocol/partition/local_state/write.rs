@@ -4,7 +4,7 @@ use bytes::Bytes;
 use crdt::{CausalContext, Cell as _, Dot, Edit, Listing, Timestamp};
 use std::sync::Arc;
 
-use super::history::{History, Step};
+use super::history::Step;
 use super::{LocalState, Update, notify};
 use crate::api::panics::caught;
 use crate::api::policy::encoded_size;
@@ -117,7 +117,7 @@ impl<P: Policy> LocalState<P> {
             if !took_effect {
                 return false;
             }
-            fits = check_growth::<P>(before, edit, limit);
+            fits = check_growth::<P>(before, P::weight(edit), limit);
             // A delete loses a tie, so nothing could ever delete this value.
             if given == Some(Timestamp(u64::MAX)) && edit.is_visible() {
                 let may_take_effect = false;
@@ -216,7 +216,10 @@ impl<P: Policy> LocalState<P> {
         let mut execution = Execution::new(next.map_err(clock_error)?, now.unix_ms);
         let (limit, is_encoded) = (limit_of::<P>(write, config), self.is_encoded);
         // Weighing the value takes linear time, so an upper estimate decides whether to do it.
-        let estimate = self.histories.get(key).map_or(0, History::weight);
+        let estimate = self
+            .histories
+            .get(key)
+            .map_or(0, |history| history.estimate);
         let before = self
             .cell(key)
             .filter(|_| estimate > limit)
@@ -226,18 +229,23 @@ impl<P: Policy> LocalState<P> {
         if is_near_limit {
             self.back_up(key);
         }
-        let (mut took_effect, mut fits) = (false, Ok(()));
+        let (mut took_effect, mut fits, mut measured) = (false, Ok(()), None);
         let written = self.change(key, request.context, |edit| {
             took_effect = execute::<P>(edit, write, &mut execution, is_encoded);
             // The size of an application's write need not bound its effect.
             let (_, delta, _) = edit.parts();
             let adds_much = || !P::IS_TRUSTED && estimate.saturating_add(P::weight(delta)) > limit;
             if took_effect && (is_near_limit || adds_much()) {
-                fits = check_growth::<P>(before, edit, limit);
+                fits = check_growth::<P>(before, *measured.insert(P::weight(edit)), limit);
             }
             took_effect && fits.is_ok()
         })?;
         fits?;
+        if let Some(weight) = measured
+            && let Some(history) = self.histories.get_mut(key)
+        {
+            history.estimate = weight;
+        }
         Ok(Applied {
             written,
             timestamp: execution.timestamp,
@@ -311,15 +319,9 @@ fn limit_of<P: Policy>(write: &P::Write, config: &Config) -> usize {
 ///
 /// Concurrent writes can take a cell beyond the limit, and such a cell must be able to shrink. A
 /// last-writer-wins cell holds one value, which has its own limit.
-fn check_growth<P: Policy>(
-    before: usize,
-    cell: &P::Cell,
-    limit: usize,
-) -> Result<(), RequestError> {
-    match P::weight(cell) {
-        size if !P::BY_TIME && size > limit.max(before) => {
-            Err(RequestError::CellTooLarge { size, limit })
-        }
-        _ => Ok(()),
+fn check_growth<P: Policy>(before: usize, size: usize, limit: usize) -> Result<(), RequestError> {
+    match !P::BY_TIME && size > limit.max(before) {
+        true => Err(RequestError::CellTooLarge { size, limit }),
+        false => Ok(()),
     }
 }
