@@ -16,7 +16,7 @@ pub use scan::{Page, Pages, Scan};
 
 use super::{Value, decode, expire_after};
 use crate::node::key as to_key;
-use crate::{Builder, Call, Error, Node};
+use crate::{Call, Error, Node};
 
 /// Stores values of any serde type `T` under two-part keys.
 ///
@@ -78,10 +78,6 @@ impl<K: SortKey, T: Serialize + DeserializeOwned + 'static> Value for Table<K, T
 
     fn name() -> &'static str {
         std::any::type_name::<(K, T)>()
-    }
-
-    fn preset(builder: Builder) -> Builder {
-        builder.configure(super::enforce_cell_limit)
     }
 }
 

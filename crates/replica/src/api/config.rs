@@ -79,7 +79,11 @@ pub struct Config {
     /// [`Policy::weight`](crate::Policy::weight).
     ///
     /// The limit applies to policies that keep or merge concurrent writes. A single value of
-    /// `max_value_bytes` is always allowed.
+    /// `max_value_bytes` is always allowed. The exception is `Edits` in `replica-runtime`, which
+    /// lowers `max_value_bytes` to fit this limit, unless you have raised it above its default.
+    ///
+    /// The default [weight](crate::CausalWrite::weight) of a causal value is its encoded size, and
+    /// at least 32 bytes for each range of dots.
     ///
     /// Replicas that cannot reach each other may each grow a key to this limit, and a key's merged
     /// state is sent in one message. The transport must therefore accept messages of

@@ -2,7 +2,7 @@
 
 use replica_runtime::crdt::{Causal, Text};
 use replica_runtime::testing::Cluster;
-use replica_runtime::{Edits, Error, Level, RequestError};
+use replica_runtime::{Edits, Error, Level, RequestError, Table};
 
 use crate::node::visits::Visit;
 use crate::node::{TestResult, on_disk, patient};
@@ -64,5 +64,13 @@ async fn operations_cannot_grow_a_value_beyond_the_cell_limit_but_can_remove() -
     let read = cluster.node(1).get("k").await?;
     assert_eq!(read.map(|(_, (_, book))| book.len()), Some(8_999));
     cluster.shutdown().await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn table_takes_a_single_value_above_the_cell_limit() -> TestResult {
+    let limited = |id, builder| patient(id, builder).configure(|it| it.max_cell_bytes = 10_000);
+    let cluster = Cluster::<Table<String, String>>::start_with(1, limited).await;
+    cluster.node(1).put("k", "a", &"x".repeat(20_000)).await?;
     Ok(())
 }
