@@ -29,7 +29,7 @@ use crate::{Builder, Call, Error, Node};
 /// Except under [`Edits`] and [`Raw`], values are stored as CBOR, which includes the names of
 /// fields. A newer version of a type can therefore add fields with `#[serde(default)]`. Upgrade all
 /// nodes before you write such fields, because a node refuses to update a value with a field that
-/// it does not know. For the same reason, keep a field while stored values have it.
+/// it does not know. To remove a field, call [`Builder::drop_unknown_fields`].
 #[diagnostic::on_unimplemented(
     message = "a node cannot replicate `{Self}`",
     note = "implement `Lattice`, `Serialize` and `Deserialize` for it, or use `LastWriterWins<{Self}>` or `Siblings<{Self}>`",

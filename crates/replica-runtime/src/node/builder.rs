@@ -44,6 +44,7 @@ pub struct Builder {
     fanout: Option<u32>,
     configure: Vec<Configure>,
     value_name: Option<String>,
+    drops_unknown_fields: bool,
 }
 
 /// Where a node gets its invitation to a running cluster.
@@ -71,6 +72,7 @@ impl Builder {
             fanout: None,
             configure: Vec::new(),
             value_name: None,
+            drops_unknown_fields: false,
         }
     }
 
@@ -213,6 +215,16 @@ impl Builder {
     /// hybrid logical clock by default.
     pub fn configure(mut self, change: impl FnOnce(&mut Config) + Send + 'static) -> Self {
         self.configure.push(Box::new(change));
+        self
+    }
+
+    /// Lets `update`, `update_as` and `edit` drop the stored fields that the value type does not
+    /// write back. Call this if you have removed a field, or made serde skip it.
+    ///
+    /// By default such a call fails with [`Error::Decode`](crate::Error::Decode), because the field
+    /// may come from a newer version of the type.
+    pub const fn drop_unknown_fields(mut self) -> Self {
+        self.drops_unknown_fields = true;
         self
     }
 

@@ -26,6 +26,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Engine<P: Policy> {
     /// The builder's settings. Only the service knows the final number of partitions.
     pub(crate) config: Config,
+    pub(crate) drops_unknown_fields: bool,
     pub(crate) runtime: Handle,
     pub(crate) writers: Writers,
     pub(super) host: Arc<Host>,

@@ -5,52 +5,81 @@
 
 use bytes::Bytes;
 use ciborium::Value as Cbor;
-use serde::Serialize;
 use std::collections::BTreeMap;
+use twox_hash::XxHash3_128;
 
 use super::{decode, encode};
 use crate::Error;
 
-/// Checks that `value`, which was decoded from `stored`, has kept all stored fields.
-pub(super) fn check_kept(stored: &Bytes, value: &impl Serialize) -> Result<(), Error> {
-    let kept = encode(value)?;
+/// For each depth and name of a field, and each [`fingerprint`] of its value: how many more such
+/// fields the stored encoding has than the new one. Positions would not do, because sets reorder.
+type Surplus<'v> = BTreeMap<(usize, &'v str), BTreeMap<u128, i64>>;
+
+/// Checks that `kept`, the result of decoding and encoding `stored`, has lost no non-empty field.
+///
+/// A lost field counts as renamed if a gained field has its value.
+pub(super) fn check_kept(stored: &Bytes, kept: &Bytes) -> Result<(), Error> {
     if kept == stored {
         return Ok(());
     }
-    let (stored, kept) = (decode(stored)?, decode(&kept)?);
-    let mut surplus = BTreeMap::new();
-    count_fields(&stored, 1, &mut surplus);
-    count_fields(&kept, -1, &mut surplus);
-    // A renamed field leaves the total unchanged.
-    let has_lost = surplus.values().sum::<i64>() > 0;
-    match surplus
-        .into_iter()
-        .find(|(_, count)| has_lost && *count > 0)
-    {
-        Some((name, _)) => Err(Error::Decode(format!(
-            "the write would drop the field `{name:.100}`"
-        ))),
-        None => Ok(()),
+    let (stored, kept) = (decode(stored)?, decode(kept)?);
+    let mut surplus = Surplus::new();
+    count_fields(&stored, 0, 1, &mut surplus);
+    count_fields(&kept, 0, -1, &mut surplus);
+    let total = |values: &BTreeMap<u128, i64>| values.values().sum::<i64>();
+    let mut gained = BTreeMap::<u128, i64>::new();
+    for (value, count) in surplus.values().filter(|it| total(it) < 0).flatten() {
+        *gained.entry(*value).or_default() -= count;
     }
+    for ((_, name), values) in &surplus {
+        let mut lost = total(values);
+        for (value, count) in values {
+            let available = gained.entry(*value).or_default();
+            let renamed = lost.min(*count).min(*available).max(0);
+            *available -= renamed;
+            lost -= renamed;
+        }
+        if lost > 0 {
+            return Err(Error::Decode(format!(
+                "the write would drop the field `{name:.100}` (if you have removed the field on \
+                 purpose, call `Builder::drop_unknown_fields`)"
+            )));
+        }
+    }
+    Ok(())
 }
 
-/// Adds `step` to the count of a name for each non-empty field with that name, at any depth.
-fn count_fields<'v>(value: &'v Cbor, step: i64, counts: &mut BTreeMap<&'v str, i64>) {
+/// Adds `step` to the count of each non-empty field in `value`.
+fn count_fields<'v>(value: &'v Cbor, depth: usize, step: i64, counts: &mut Surplus<'v>) {
     match value {
-        Cbor::Tag(_, inner) => count_fields(inner, step, counts),
+        Cbor::Tag(_, inner) => count_fields(inner, depth, step, counts),
         Cbor::Array(items) => items
             .iter()
-            .for_each(|item| count_fields(item, step, counts)),
+            .for_each(|item| count_fields(item, depth, step, counts)),
         Cbor::Map(fields) => {
             for (key, field) in fields {
                 if let Some(name) = key.as_text().filter(|_| !is_empty(field)) {
-                    *counts.entry(name).or_default() += step;
+                    let values = counts.entry((depth, name)).or_default();
+                    *values.entry(fingerprint(field)).or_default() += step;
                 }
-                count_fields(key, step, counts);
-                count_fields(field, step, counts);
+                count_fields(key, depth + 1, step, counts);
+                count_fields(field, depth + 1, step, counts);
             }
         }
         _ => {}
+    }
+}
+
+/// Hashes the non-empty scalars in `value`, regardless of their order and names.
+fn fingerprint(value: &Cbor) -> u128 {
+    match value {
+        Cbor::Array(items) => items.iter().map(fingerprint).fold(0, u128::wrapping_add),
+        Cbor::Map(fields) => fields
+            .iter()
+            .map(|(_, field)| fingerprint(field))
+            .fold(0, u128::wrapping_add),
+        _ if is_empty(value) => 0,
+        _ => XxHash3_128::oneshot(&encode(value).unwrap_or_default()),
     }
 }
 
@@ -58,7 +87,10 @@ fn is_empty(value: &Cbor) -> bool {
     match value {
         Cbor::Array(items) => items.is_empty(),
         Cbor::Map(fields) => fields.is_empty(),
-        _ => value.is_null(),
+        Cbor::Text(text) => text.is_empty(),
+        Cbor::Bytes(bytes) => bytes.is_empty(),
+        Cbor::Integer(number) => i128::from(*number) == 0,
+        _ => matches!(value, Cbor::Null | Cbor::Bool(false) | Cbor::Float(0.0)),
     }
 }
 
@@ -68,14 +100,28 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn only_a_lost_field_with_contents_is_an_error() {
-        let stored =
-            encode(&json!([{"a": 1, "b": {"c": 2, "d": 3}, "e": []}])).expect("it encodes");
-        let renamed = json!([{"z": 1, "b": {"c": 2, "d": 3}}]);
-        let added = json!([{"a": 1, "b": {"c": 2, "d": 3}, "f": 0}]);
-        assert_eq!(check_kept(&stored, &renamed), Ok(()));
-        assert_eq!(check_kept(&stored, &added), Ok(()));
-        let lost = check_kept(&stored, &json!([{"a": 1, "b": {"c": 2}}]));
-        assert!(lost.is_err_and(|error| error.to_string().contains("`d`")));
+    fn only_a_lost_field_with_contents_is_an_error() -> Result<(), Error> {
+        let empty = json!({"e": [], "f": 0, "g": false, "h": "", "i": null, "j": 0.0});
+        let stored = encode(&json!([{"a": [1, 4], "b": {"c": 2, "d": 3}}, empty]))?;
+        for kept in [
+            json!([{"z": [4, 1], "b": {"c": 2, "d": 3}}]),
+            json!([{"a": [1, 4], "z": {"c": 2, "y": 3, "x": 0}}]),
+            json!([{"a": [1, 4], "b": {"c": 2.0, "d": 3}, "z": 7}]),
+        ] {
+            assert_eq!(check_kept(&stored, &encode(&kept)?), Ok(()), "{kept}");
+        }
+        for lost in [
+            json!([{"a": [1, 4], "b": {"c": 2}}]),
+            json!([{"a": [1, 4], "b": {"c": 2, "z": 0}}]),
+            json!([{"a": [1, 4], "b": {"c": 2, "z": 7}}]),
+            json!([{"a": [1, 4], "b": {"c": 2}, "d": 7}]),
+        ] {
+            let result = check_kept(&stored, &encode(&lost)?);
+            assert!(
+                result.is_err_and(|it| it.to_string().contains("`d`")),
+                "{lost}"
+            );
+        }
+        Ok(())
     }
 }

@@ -177,6 +177,7 @@ async fn read_and_write<R>(
         .unwrap_or_else(crate::random);
     let (Plan { command, floor }, result) = plan(Read {
         max_value_bytes: engine.config.max_value_bytes,
+        drops_unknown_fields: engine.drops_unknown_fields,
         key: key.clone(),
         cell,
         seen,

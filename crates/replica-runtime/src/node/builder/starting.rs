@@ -70,6 +70,7 @@ impl Builder {
         let engine = Engine {
             host: Host::new(self.node, peers, detector, home, service.clone()),
             writers: Writers::new(config.placement()),
+            drops_unknown_fields: self.drops_unknown_fields,
             runtime: Handle::current(),
             transport: OnceLock::new(),
             snapshots: Arc::default(),

@@ -118,13 +118,16 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
             let mut expected = cell.value().cloned();
             loop {
                 let mut value = expected.as_ref().map(decode).transpose()?;
-                if let (Some(stored), Some(value)) = (&expected, &value) {
-                    check_kept(stored, value)?;
-                }
                 let before = value.as_ref().map(encode).transpose()?;
                 let result = change(&mut value);
                 let value = value.map(|value| encode_checked(&value)).transpose()?;
                 let value = value.map(|(bytes, _)| bytes);
+                if let (Some(stored), Some(kept), Some(new)) = (&expected, &before, &value)
+                    && new != kept
+                    && !engine.drops_unknown_fields
+                {
+                    check_kept(stored, kept)?;
+                }
                 let found = match value == before {
                     true => latest(&mut call, &key).await?,
                     false => swap(&mut call, &key, expected.clone(), value, Expiry::Keep).await?,
@@ -146,7 +149,7 @@ fn expiry(ttl: Option<Duration>, default: Expiry) -> Expiry {
 ///
 /// Replicas compare bytes, but equal values can have different encodings: a `HashMap` has no fixed
 /// order, and a type can gain a field.
-async fn swap_equal<T: Serialize + DeserializeOwned + PartialEq>(
+async fn swap_equal<T: DeserializeOwned + PartialEq>(
     mut call: Context<'_, Register>,
     key: Bytes,
     (mut encoded, expected): (Bytes, T),
@@ -164,10 +167,7 @@ async fn swap_equal<T: Serialize + DeserializeOwned + PartialEq>(
         .await?
         {
             Some(found) if found == encoded => return Ok(true),
-            Some(found) if decode::<T>(&found)? == expected => {
-                check_kept(&found, &decode::<T>(&found)?)?;
-                encoded = found;
-            }
+            Some(found) if decode::<T>(&found)? == expected => encoded = found,
             _ => return Ok(false),
         }
     }

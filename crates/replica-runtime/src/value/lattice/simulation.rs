@@ -51,6 +51,7 @@ impl World {
         let epoch = self.simulation.partition(node)?.incarnation()?.0;
         Some(Read {
             max_value_bytes: usize::MAX,
+            drops_unknown_fields: false,
             key: KEY,
             cell,
             seen,

@@ -98,6 +98,7 @@ pub(super) fn value<L: Lattice + DeserializeOwned>((states, _): &Cell) -> Result
 /// The result of the read that precedes a write.
 pub(super) struct Read {
     pub(super) max_value_bytes: usize,
+    pub(super) drops_unknown_fields: bool,
     pub(super) key: Bytes,
     pub(super) cell: Cell,
     pub(super) seen: Floor,
@@ -158,10 +159,10 @@ impl Read {
             confirm.floor.context = self.cell.dots().collect();
             return Ok((confirm, result));
         }
-        for state in self.cell.0.values() {
+        for state in self.cell.0.values().filter(|_| !self.drops_unknown_fields) {
             match self.cell.0.sibling_count() {
-                1 => check_kept(state, &before)?,
-                _ => check_kept(state, &decode::<L>(state)?)?,
+                1 => check_kept(state, &encode(&before)?)?,
+                _ => check_kept(state, &encode(&decode::<L>(state)?)?)?,
             }
         }
         if after.clone().joined(&before) != after {

@@ -61,20 +61,42 @@ async fn older_node_refuses_to_drop_a_field_of_a_lattice() -> TestResult {
     assert_asks_for_upgrade(&old, old.update("k", |score| score.best = Max::of(3)).await);
     assert_eq!(old.get("k").await?.map(|it| it.best), Some(Max::of(2)));
     assert_eq!(new.get("k").await?.and_then(|it| it.more.stars), Some(5));
+    assert!(format!("{:?}", old.status()).contains("drop_unknown_fields"));
+
+    old.shutdown().await;
+    let old: Node<Score<Old>> = cluster.builder(3).drop_unknown_fields().start().await?;
+    old.update("k", |score| score.best = Max::of(3)).await?;
+    assert_eq!(new.get("k").await?.map(|it| it.more.stars), Some(None));
     Ok(())
 }
 
 #[tokio::test]
-async fn older_node_refuses_to_drop_a_field_in_an_atomic_operation() -> TestResult {
+async fn older_node_refuses_to_drop_a_field_in_an_update_but_can_replace_and_delete() -> TestResult
+{
     let (cluster, old) = mixed::<LastWriterWins<Score<New>>, LastWriterWins<Score<Old>>>().await;
     let (mut starred, mut raised) = (Score::<New>::default(), Score::default());
     (starred.more.stars, raised.best) = (Some(5), Max::of(1));
     cluster.node(1).put("k", &starred).await?;
     let update = old.update("k", |score| *score = Some(raised.clone()));
     assert_asks_for_upgrade(&old, update.await);
-    let swap = old.compare_and_set("k", &Score::default(), &raised, None);
-    assert_asks_for_upgrade(&old, swap.await);
-    assert_eq!(cluster.node(1).get("k").await?, Some(starred));
+    assert_eq!(cluster.node(1).get("k").await?.as_ref(), Some(&starred));
+
+    old.update("k", |_| ()).await?;
+    assert!(
+        old.compare_and_set("k", &Score::default(), &raised, None)
+            .await?
+    );
+    cluster.node(1).put("k", &starred).await?;
+    assert!(old.compare_and_delete("k", &Score::default()).await?);
+    cluster.node(1).put("k", &starred).await?;
+    assert!(old.update("k", Option::take).await?.is_some());
+
+    cluster.node(1).put("k", &starred).await?;
+    old.shutdown().await;
+    let builder = cluster.builder(3).drop_unknown_fields();
+    let old: Node<LastWriterWins<Score<Old>>> = builder.start().await?;
+    old.update("k", |score| *score = Some(raised.clone()))
+        .await?;
     Ok(())
 }
 
