@@ -8,7 +8,7 @@ mod simulation;
 mod state;
 
 use bytes::Bytes;
-use crdt::{Causal, CausalReplica, DotStore, Edit, Lattice, ObjectId, ReplicaId};
+use crdt::{Causal, CausalContext, CausalReplica, DotStore, Edit, Lattice, ObjectId, ReplicaId};
 use replica::{CausalValue, Floor, RequestError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -80,7 +80,7 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
         change: impl FnOnce(&mut L, ReplicaId) -> R + Send + 'a,
     ) -> Call<'a, R> {
         self.modify(key, |read| {
-            read.update_as(|value, id| Ok(change(value, id)))
+            read.update_as(|_, _| false, |value, id| Ok(change(value, id)))
         })
     }
 
@@ -126,7 +126,7 @@ where
         change: impl FnOnce(&mut Edit<'_, S>) -> R + Send + 'a,
     ) -> Call<'a, R> {
         self.modify(key, |read| {
-            read.update_as(|value: &mut Causal<S>, id| {
+            read.update_as(is_removal, |value: &mut Causal<S>, id| {
                 // The replica lives for one change and never syncs, so its object ID is irrelevant.
                 let replica = CausalReplica::restore(ObjectId(0), id, std::mem::take(value));
                 let mut replica = replica.map_err(|error| Error::Decode(error.to_string()))?;
@@ -137,6 +137,16 @@ where
             })
         })
     }
+}
+
+/// Returns whether an edit has removed something visible, and has added nothing but tombstones.
+fn is_removal<S: DotStore>(before: &Causal<S>, after: &Causal<S>) -> bool {
+    let visible = |store: &S| {
+        let live: CausalContext = store.dot_ranges().collect();
+        live.event_count().saturating_sub(store.mark_count() as u64)
+    };
+    let added = after.store().unknown_to(before.context());
+    visible(&added) == 0 && visible(after.store()) < visible(before.store())
 }
 
 /// Reads a key and executes the write that `plan` derives from it, under the key's lock.

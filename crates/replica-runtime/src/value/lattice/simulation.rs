@@ -78,7 +78,9 @@ impl World {
             counter.increment(id, 1).expect("no overflow");
             Ok((id, before))
         };
-        let (plan, (id, before)) = read.update_as(increment).expect("a valid update");
+        let (plan, (id, before)) = read
+            .update_as(|_, _| false, increment)
+            .expect("a valid update");
         assert_eq!(
             before,
             self.counts.get(&id).copied().unwrap_or(0),

@@ -116,11 +116,13 @@ impl Read {
         self,
         change: impl FnOnce(&mut L) -> Result<R, Error>,
     ) -> Result<(Plan, R), Error> {
-        self.put(None, change)
+        self.put(None, |_, _| false, change)
     }
 
+    /// `is_removal` gets the old and the new value, and exempts the update from the size limit.
     pub(super) fn update_as<L: Lattice + Serialize + DeserializeOwned, R>(
         self,
+        is_removal: fn(&L, &L) -> bool,
         change: impl FnOnce(&mut L, ReplicaId) -> Result<R, Error>,
     ) -> Result<(Plan, R), Error> {
         let epoch = self.epoch;
@@ -134,7 +136,7 @@ impl Read {
             epoch,
             id: ReplicaId(random()),
         });
-        self.put(stored.is_none().then_some(writer), |value| {
+        self.put(stored.is_none().then_some(writer), is_removal, |value| {
             change(value, writer.id)
         })
     }
@@ -147,6 +149,7 @@ impl Read {
     fn put<L: Lattice + Serialize + DeserializeOwned, R>(
         self,
         writer: Option<Writer>,
+        is_removal: fn(&L, &L) -> bool,
         change: impl FnOnce(&mut L) -> Result<R, Error>,
     ) -> Result<(Plan, R), Error> {
         let before: L = value(&self.cell)?.unwrap_or_default();
@@ -174,7 +177,7 @@ impl Read {
         }
         // Concurrent updates can merge beyond the limit, and such a value must be able to shrink.
         let (size, limit) = (state.len(), self.max_value_bytes);
-        if size > limit && size > encode(&before)?.len() {
+        if size > limit && !is_removal(&before, &after) && size > encode(&before)?.len() {
             return Err(RequestError::ValueTooLarge { size, limit }.into());
         }
         Ok((

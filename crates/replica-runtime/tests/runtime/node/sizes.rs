@@ -22,6 +22,13 @@ async fn value_that_merged_beyond_the_limit_can_shrink_but_not_grow() -> TestRes
     remove.level(Level::All).await??;
     let read = cluster.node(1).get("k").await?;
     assert_eq!(read.map(|text| text.len()), Some(1_199_000));
+    // The tombstone takes more bytes than the character.
+    cluster
+        .node(1)
+        .edit("k", |text| text.remove(5..6))
+        .await??;
+    let replace = cluster.node(1).edit("k", |text| text.splice(50..52, "y"));
+    assert!(replace.await.is_err());
     assert!(matches!(
         append(1, 100).await,
         Err(Error::Request(RequestError::ValueTooLarge {
