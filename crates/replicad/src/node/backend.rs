@@ -162,18 +162,16 @@ impl NodeBackend {
     }
 
     /// Returns a page of this node's keys. Waits while one of its partitions switches.
-    pub(super) fn own_page(
+    pub(super) fn own_page<T: Send + 'static>(
         &self,
-        after: Option<Bytes>,
-        limit: usize,
-    ) -> BoxFuture<Result<NodePage, RequestError>> {
+        list: impl FnOnce(View<'_>) -> Result<T, RequestError> + Clone + Send + 'static,
+    ) -> BoxFuture<Result<T, RequestError>> {
         let (inbox, stopped) = (self.inbox(), RequestError::NodeFailed(self.options.node()));
         let timeout = Duration::from_millis(self.config().request_timeout_ms);
         Box::pin(async move {
             let (inbox, started) = (inbox?, Instant::now());
             loop {
-                let after = after.clone();
-                let page = inbox.inspect(move |view| view.node_page(after.as_ref(), limit));
+                let page = inbox.inspect(list.clone());
                 // An actor whose disk hangs never replies.
                 let late = RequestError::Deadline {
                     answered: 0,
@@ -290,8 +288,7 @@ impl Backend for NodeBackend {
         after: Option<Bytes>,
         limit: usize,
     ) -> BoxFuture<Result<KeyPage, RequestError>> {
-        let own = self.own_page(after, limit);
-        Box::pin(async { Ok(own.await?.page) })
+        self.own_page(move |view| view.scan(after.as_ref(), limit))
     }
 
     fn scan_cluster(

@@ -47,7 +47,9 @@ impl NodeBackend {
         let own = self.options.node();
         let deadline = Instant::now() + Duration::from_millis(self.config().request_timeout_ms);
         loop {
-            let own_page = self.own_page(after.clone(), limit).await?;
+            let from = after.clone();
+            let own_page = self.own_page(move |view| view.node_page(from.as_ref(), limit));
+            let own_page = own_page.await?;
             let mut pages = Pages::new(self.layout_or_first(), self.config().placement());
             pages.add(own_page);
             let peers = pages

@@ -76,13 +76,10 @@ pub(super) trait SpaceView: Keyspace {
     fn read_one(&self, request: &StoreRequest, clock: Clock) -> Option<StoreAnswer>;
 
     /// Returns each partition's keys in an interval, including deleted ones.
-    fn keys_within<'a>(
-        &'a self,
-        interval: &'a Interval<Bytes>,
-    ) -> Result<Vec<Keys<'a>>, RequestError>;
+    fn keys_within<'a>(&'a self, interval: &'a Interval<Bytes>) -> Vec<Keys<'a>>;
 
-    /// Describes the partitions that [`keys_within`](Self::keys_within) covers, in ascending order.
-    fn listed_partitions(&self) -> Vec<ListedPartition>;
+    /// Describes the partitions in ascending order, with an error for each that does not serve.
+    fn listed_partitions(&self) -> Vec<Result<ListedPartition, RequestError>>;
 
     /// Returns a key whose state exceeds `limit` bytes, and its size. Visits every key.
     fn key_beyond(&self, limit: usize) -> Option<(Bytes, usize)>;
@@ -131,15 +128,27 @@ impl View<'_> {
     }
 
     /// Returns up to `limit` keys that hold a value, in ascending order, starting after `after`.
+    /// Fails if a partition does not serve.
     pub(super) fn scan(self, after: Option<&Bytes>, limit: usize) -> Result<KeyPage, RequestError> {
+        for listed in self
+            .spaces
+            .into_iter()
+            .flat_map(SpaceView::listed_partitions)
+        {
+            listed?;
+        }
+        Ok(self.page(after, limit))
+    }
+
+    fn page(self, after: Option<&Bytes>, limit: usize) -> KeyPage {
         let from = after.map_or(Cut::BelowAll, |key| Cut::After(key.clone()));
         let mut page = KeyPage::default();
         let Some(rest) = Interval::new(from, Cut::AboveAll) else {
-            return Ok(page);
+            return page;
         };
         let mut parts = Vec::new();
         for space in self.spaces {
-            parts.append(&mut space.keys_within(&rest)?);
+            parts.append(&mut space.keys_within(&rest));
         }
         let first = parts.iter_mut().enumerate();
         let first = first.filter_map(|(part, keys)| Some(Reverse((keys.next()?, part))));
@@ -148,7 +157,7 @@ impl View<'_> {
         let mut last = None;
         for _ in 0..MAX_LOOKED_AT {
             let Some(Reverse((key, part))) = heads.pop() else {
-                return Ok(page);
+                return page;
             };
             // A key in both spaces comes twice.
             if last != Some(key) {
@@ -164,17 +173,23 @@ impl View<'_> {
             heads.extend(parts[part].next().map(|key| Reverse((key, part))));
         }
         page.next = last.cloned();
-        Ok(page)
+        page
     }
 
     /// Returns a page like [`scan`](Self::scan), with the partitions that it covers in both keyspaces.
+    /// A recovering partition is not covered, and the caller must ignore its keys.
     pub(super) fn node_page(
         self,
         after: Option<&Bytes>,
         limit: usize,
     ) -> Result<NodePage, RequestError> {
-        let page = self.scan(after, limit)?;
-        let [mut partitions, records] = self.spaces.map(SpaceView::listed_partitions);
+        let [strings, records] = self.spaces.map(|space| {
+            let mut listed = space.listed_partitions();
+            listed.retain(|it| !matches!(it, Err(RequestError::Recovering { .. })));
+            listed.into_iter().collect::<Result<Vec<_>, _>>()
+        });
+        let (mut partitions, records) = (strings?, records?);
+        let page = self.page(after, limit);
         partitions.retain(|strings| records.binary_search(strings).is_ok());
         Ok(NodePage { page, partitions })
     }
@@ -221,24 +236,22 @@ impl<P: StorePolicy> SpaceView for Node<P> {
         Some(P::answer(outcome.ok()??))
     }
 
-    fn keys_within<'a>(
-        &'a self,
-        interval: &'a Interval<Bytes>,
-    ) -> Result<Vec<Keys<'a>>, RequestError> {
+    fn keys_within<'a>(&'a self, interval: &'a Interval<Bytes>) -> Vec<Keys<'a>> {
         let partitions = self.partitions().map(|(_, partition)| {
-            // Fails if the partition does not serve.
-            partition.cell_local(b"")?;
             let entries = partition.replica().map().within(interval);
-            Ok(Box::new(entries.map(|(key, _)| key)) as Keys<'a>)
+            Box::new(entries.map(|(key, _)| key)) as Keys<'a>
         });
         partitions.collect()
     }
 
-    fn listed_partitions(&self) -> Vec<ListedPartition> {
-        let listed = self.partitions().map(|(id, partition)| ListedPartition {
-            id,
-            replicas: self.owners(id),
-            read_quorum: partition.config().read_quorum,
+    fn listed_partitions(&self) -> Vec<Result<ListedPartition, RequestError>> {
+        let listed = self.partitions().map(|(id, partition)| {
+            partition.cell_local(b"")?;
+            Ok(ListedPartition {
+                id,
+                replicas: self.owners(id),
+                read_quorum: partition.config().read_quorum,
+            })
         });
         listed.collect()
     }

@@ -380,3 +380,35 @@ fn steps_that_follow_a_read_take_effect_on_arrival() {
         assert_eq!(cluster.view(0).kinds(b"k").is_empty(), has_read);
     }
 }
+
+#[test]
+fn recovering_partition_is_omitted_from_a_page_for_peers_and_fails_a_local_scan() {
+    let config = Config {
+        partitions: 8,
+        ..Config::new(NodeId(1), 4).with_owners(3)
+    };
+    let open = |id, start| {
+        let (config, now) = (
+            Config {
+                node: NodeId(id),
+                ..config.clone()
+            },
+            Cluster::at(0),
+        );
+        let strings = Node::open(config.clone(), start, |_| None, id.into(), now).expect("valid");
+        let types = Node::open_following(&strings, config, start, |_| None, id.into(), now);
+        Spaces::new(strings, types.expect("valid"), Upgraded::always())
+    };
+    let mut cluster = Cluster::new(4, &Upgraded::always());
+    cluster.nodes = (1..=4).map(|id| open(id, Start::Bootstrap)).collect();
+    let mut expected = cluster.view(0).node_page(None, 9).expect("it serves");
+    expected
+        .partitions
+        .retain(|it| !it.replicas.contains(&NodeId(4)));
+    assert!(!expected.partitions.is_empty());
+    (cluster.nodes[0], cluster.isolated) = (open(1, Start::Recover), Some(3));
+    cluster.wait(5);
+    assert_eq!(cluster.view(0).node_page(None, 9), Ok(expected));
+    let local = cluster.view(0).scan(None, 9);
+    assert!(matches!(local, Err(RequestError::Recovering { .. })));
+}
