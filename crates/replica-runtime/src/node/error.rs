@@ -67,14 +67,14 @@ pub enum Error {
     /// The session token is over its size limit, because its writes have not reached all replicas.
     #[error(transparent)]
     Session(#[from] TokenTooLarge),
-    /// The request did not complete, and this node cannot decode some messages of a peer.
+    /// The request did not complete, and this node could not decode a recent message of a peer.
     #[error(
-        "this node cannot decode a message from {peer}, which probably has a newer value type; \
-         upgrade this node{}",
+        "this node cannot decode a message from {peer}, which probably has another value type; \
+         upgrade this node or that peer, whichever is older{}",
         if *.may_take_effect { "; the write may still take effect" } else { "" }
     )]
     Outdated {
-        /// The first peer that sent such a message.
+        /// The latest peer that sent such a message.
         peer: NodeId,
         /// Whether the request was a write that a replica may have stored.
         may_take_effect: bool,

@@ -1,22 +1,43 @@
-//! The signs that other nodes have a newer version of the value type.
+//! The signs that other nodes have another version of the value type.
 
-use replica::{NodeId, RequestError};
-use std::sync::OnceLock;
+use replica::{Config, NodeId, RequestError};
+use std::sync::Mutex;
+use std::time::Duration;
+use tokio::time::Instant;
 
 use super::Error;
+use crate::lock;
 
-/// The first message and the first value that this node could not decode since it started.
-#[derive(Default)]
+/// The number of sync intervals for which a sign outlasts the request that it may have stalled.
+const SYNC_INTERVALS: u64 = 4;
+
+type Latest<T> = Mutex<Option<(Instant, T)>>;
+
+/// The latest message and the latest value that this node could not decode. Both lapse.
 pub(super) struct Outdated {
-    sender: OnceLock<NodeId>,
-    value: OnceLock<Error>,
+    lifetime: Duration,
+    sender: Latest<NodeId>,
+    value: Latest<Error>,
 }
 
 impl Outdated {
-    pub(super) fn note_message(&self, from: NodeId) {
-        if self.sender.set(from).is_ok() {
-            tracing::error!(peer = from.0, "cannot decode a message; upgrade this node");
+    pub(super) fn new(config: &Config) -> Self {
+        let lifetime_ms = config.request_timeout_ms + SYNC_INTERVALS * config.sync_interval_ms;
+        Self {
+            lifetime: Duration::from_millis(lifetime_ms),
+            sender: Mutex::default(),
+            value: Mutex::default(),
         }
+    }
+
+    pub(super) fn note_message(&self, from: NodeId) {
+        if self.recent(&self.sender).is_none() {
+            tracing::error!(
+                peer = from.0,
+                "cannot decode a message; upgrade this node or the peer, whichever is older"
+            );
+        }
+        *lock(&self.sender) = Some((Instant::now(), from));
     }
 
     /// Records the error of a call, and returns the error for the caller. A reply that this node
@@ -25,7 +46,7 @@ impl Outdated {
         use RequestError::{Deadline, Recovering, SessionUnmet, Unreachable};
         match &error {
             Error::Decode(_) => {
-                self.value.get_or_init(|| error.clone());
+                *lock(&self.value) = Some((Instant::now(), error.clone()));
                 error
             }
             Error::Request(
@@ -36,7 +57,7 @@ impl Outdated {
     }
 
     pub(super) fn message_error(&self, may_take_effect: bool) -> Option<Error> {
-        let peer = *self.sender.get()?;
+        let peer = self.recent(&self.sender)?;
         Some(Error::Outdated {
             peer,
             may_take_effect,
@@ -45,6 +66,11 @@ impl Outdated {
 
     pub(super) fn reason(&self) -> Option<String> {
         let message = self.message_error(false);
-        message.as_ref().or(self.value.get()).map(Error::to_string)
+        Some(message.or_else(|| self.recent(&self.value))?.to_string())
+    }
+
+    fn recent<T: Clone>(&self, latest: &Latest<T>) -> Option<T> {
+        let (at, sign) = lock(latest).clone()?;
+        (at.elapsed() < self.lifetime).then_some(sign)
     }
 }

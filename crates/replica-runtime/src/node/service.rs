@@ -65,9 +65,9 @@ impl<P: Policy> NodeService<P> {
         Self {
             changes: Arc::new(Changes::new(config.node)),
             notices: Notices::new(),
+            outdated: Outdated::new(&config),
             config,
             identity,
-            outdated: Outdated::default(),
             partitions: OnceLock::new(),
             running: OnceLock::new(),
             mismatches: Mutex::default(),

@@ -17,7 +17,7 @@ pub struct Status {
     pub state: NodeState,
     /// The node's cluster, once it has joined one.
     pub cluster: Option<ClusterId>,
-    /// Why this node needs an upgrade, once it has met data that does not fit its value type.
+    /// Why this node or a peer needs an upgrade, if recent data did not fit this node's value type.
     pub outdated: Option<String>,
     /// The number of keys that hold a value on this node. Expired keys do not count.
     pub keys: usize,

@@ -122,3 +122,16 @@ async fn node_that_cannot_decode_its_peers_edits_asks_for_an_upgrade() -> TestRe
     assert_asks_for_upgrade(cluster.node(2), cluster.node(2).ready().await);
     Ok(())
 }
+
+#[tokio::test]
+async fn node_stops_asking_for_an_upgrade_once_the_peer_is_gone() -> TestResult {
+    let mut cluster = Cluster::<Edits<Visit>>::start(2).await;
+    let write = cluster.node(1).apply("k", Visit::By(UNREADABLE));
+    write.level(Level::One).await?;
+    until(async || cluster.node(2).status().outdated.is_some()).await;
+    cluster.stop(1).await;
+    until(async || cluster.node(2).status().outdated.is_none()).await;
+    let read = cluster.node(2).get("k").timeout(Duration::from_millis(50));
+    assert!(matches!(read.await, Err(Error::Request(_))));
+    Ok(())
+}
