@@ -30,8 +30,9 @@ impl Builder {
     }
 
     pub(crate) fn for_sibling_store(mut self) -> Self {
+        let nodes = self.ids().len() as u32;
         // A node counts its updates per partition.
-        if self.replication_factor.is_none() {
+        if self.replication_factor.is_none_or(|copies| copies == nodes) {
             self.partitions.get_or_insert(1);
         }
         self

@@ -136,3 +136,14 @@ async fn gossip_store_gives_a_tie_to_the_smaller_value() -> TestResult {
     cluster.shutdown().await;
     Ok(())
 }
+
+#[tokio::test]
+async fn sibling_store_with_a_copy_on_every_node_counts_updates_across_keys() -> TestResult {
+    let unsharded = |id, builder| patient(id, builder).replication_factor(2);
+    let cluster = Cluster::<Sibling>::start_with(2, unsharded).await;
+    for key in 1..=4 {
+        cluster.node(1).put([key], "v").await?;
+    }
+    assert_eq!(cluster.node(1).get([4]).await?, [("v".into(), vec![4, 0])]);
+    Ok(())
+}
