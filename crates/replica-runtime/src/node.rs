@@ -186,7 +186,9 @@ impl<V: Value> Node<V> {
         let _runtime_stopped = self.engine.spawn_stop().await;
     }
 
-    /// Returns a handle that takes the commands of the value type's policy. For tests only.
+    /// Returns a handle that takes the commands of the value type's policy.
+    ///
+    /// Only for this crate's tests. Any release may remove it.
     #[doc(hidden)]
     pub fn to_raw(&self) -> Node<Raw<V::Policy>> {
         Node {
@@ -195,7 +197,9 @@ impl<V: Value> Node<V> {
         }
     }
 
-    /// Reads the state machine once its pending messages are sent. For tests only.
+    /// Reads the state machine once its pending messages are sent.
+    ///
+    /// Only for this crate's tests. Any release may remove it.
     #[doc(hidden)]
     pub async fn inspect<T: Send + 'static>(
         &self,

@@ -86,8 +86,8 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
 
     /// Deletes the value that a read at the call's level finds.
     ///
-    /// A concurrent update wins, and keeps the whole value that it was based on. Once no such update is
-    /// left, the key takes no space.
+    /// A concurrent update that changes the value wins, and keeps the whole value that it was based
+    /// on. Once no such update is left, the key takes no space.
     pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
         self.modify(key, |read| Ok((read.delete(), ())))
     }
