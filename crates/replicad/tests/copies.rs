@@ -420,3 +420,23 @@ fn inbox_counts_the_memory_of_small_sets_and_hashes_within_a_factor_of_two() {
         }
     }
 }
+
+/// Each key of a partial delta leaves an exception, which every later key changes.
+#[test]
+fn partial_delta_is_joined_without_copying_each_exception_for_each_key() {
+    let (source, events) = (written::<MultiValue>(&vec![key(); 1_000]), 500);
+    let mut behind = MapReplica::new(crdt::ReplicaId(2));
+    let budget = Budget {
+        events,
+        bytes: LARGE,
+    };
+    let delta = source.delta_since(behind.knowledge(), budget, |_, _| 0);
+    let listings = delta.expect("the log is whole").listings;
+    let heap = allocation_counter::measure(|| {
+        for listing in &listings {
+            let _joined = behind.join(listing);
+        }
+    });
+    assert_eq!(behind.knowledge().exception_count(), events);
+    assert!(heap.count_total < 100 * events as u64, "{heap:?}");
+}

@@ -248,11 +248,9 @@ impl<K: Ord + Clone + Debug + Hash, C: Cell> CausalMap<K, C> {
         });
         let live = (count <= MAX_NAMED).then(|| listing.cell().dots());
         let of_key = listing.covered().iter().copied();
-        for dot in of_key.chain(live.into_iter().flatten()) {
-            if self.knowledge.insert(dot) {
-                joined.based.push((dot, key.clone()));
-            }
-        }
+        let dots = of_key.chain(live.into_iter().flatten());
+        self.knowledge
+            .insert_all(dots, |dot| joined.based.push((dot, key.clone())));
         joined.knowledge_grew = !joined.based.is_empty();
         if let Claim::Context(known) = listing.claim() {
             joined.knowledge_grew |= self.knowledge.join_within(&Interval::of_key(key), known);

@@ -115,8 +115,16 @@ impl<K: Ord + Clone> Exceptions<K> {
             return;
         }
         self.named = self.named.difference(base);
-        for step in self.steps.values_mut().filter(|step| step.intersects(base)) {
-            *step = Arc::new(step.difference(base));
+        // The keys of a partial delta all have the same exception, so they share one result.
+        let (mut before, mut after) = (Arc::default(), Arc::default());
+        for step in self.steps.values_mut().filter(|step| !step.is_empty()) {
+            if !Arc::ptr_eq(step, &before) && *step != before {
+                if !step.intersects(base) {
+                    continue;
+                }
+                (before, after) = (Arc::clone(step), Arc::new(step.difference(base)));
+            }
+            *step = Arc::clone(&after);
         }
         self.unite_equal_neighbours(&Interval::all());
     }

@@ -211,6 +211,23 @@ impl<K: Ord + Clone> Knowledge<K> {
         grew
     }
 
+    /// Adds events like [`insert`](Self::insert), with one pass over the exceptions. Calls `on_new`
+    /// for each event that the base lacked.
+    pub(crate) fn insert_all(
+        &mut self,
+        dots: impl Iterator<Item = Dot>,
+        mut on_new: impl FnMut(Dot),
+    ) {
+        let mut grew = false;
+        for dot in dots.filter(|dot| self.base.insert(*dot)) {
+            grew = true;
+            on_new(dot);
+        }
+        if grew {
+            self.settle();
+        }
+    }
+
     /// Counts all events that `writer` could ever number as known for every key; true if that was news.
     pub(crate) fn close(&mut self, writer: ReplicaId) -> bool {
         let grew = self.base.insert_range(DotRange {
