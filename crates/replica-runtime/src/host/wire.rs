@@ -160,7 +160,14 @@ pub fn weight<P: Policy>(message: &MessageOf<P>) -> usize {
 pub fn memory_bytes<P: Policy>(message: &MessageOf<P>) -> usize {
     let of_entry = |cell: &P::Cell| size_of::<StoreListing<P::Cell>>() + cell.heap_bytes();
     let of_listing = |listing: &StoreListing<P::Cell>| match listing {
-        crdt::Listing::Key(one) => one.key().len() + of_entry(one.cell()),
+        crdt::Listing::Key(one) => {
+            let ranges = match one.claim() {
+                crdt::Claim::Context(known) => known.range_count(),
+                crdt::Claim::Itself => 0,
+            };
+            let context = size_of_val(one.covered()) + ranges * size_of::<crdt::DotRange>();
+            one.key().len() + context + of_entry(one.cell())
+        }
         crdt::Listing::Interval(range) => range.cells().iter().map(|(_, it)| of_entry(it)).sum(),
     };
     let overhead = match (message, message.envelope()) {
