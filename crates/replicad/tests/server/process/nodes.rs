@@ -79,7 +79,7 @@ impl Cluster {
             self.start(i);
             until(|| self.ask(i, &[b"PING"]).is_some());
         }
-        let port = self.clients[1].to_string();
+        let port = self.clients[1 % self.clients.len()].to_string();
         let word = run(&["bootstrap", "--port", &port]);
         assert!(word.status.success(), "{}", complaint(&word));
         self.until_up();
