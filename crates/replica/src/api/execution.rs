@@ -28,8 +28,9 @@ pub enum Mode {
     Blind,
     /// Reads the key, and then writes it. Another coordinator may write the key in between.
     ///
-    /// An operation that has no effect takes only the first round. An operation that meets an
-    /// atomic one on the same key is repeated atomically, and keeps its first reply.
+    /// An operation that has no effect takes only the first round, unless it finds a causal value
+    /// that too few replicas hold. An operation that an atomic one has skipped is repeated
+    /// atomically, and keeps its first reply.
     AfterRead,
     /// Reads and writes the key in one linearizable step, without a leader.
     ///

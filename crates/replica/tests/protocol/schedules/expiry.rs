@@ -191,3 +191,21 @@ fn node_whose_wall_clock_is_ahead_does_not_take_a_lock_under_lamport_time() {
     ));
     assert_eq!(bench.stored(A), Some("a".into()));
 }
+
+#[test]
+fn delete_that_finds_nothing_succeeds_only_once_a_quorum_has_nothing() {
+    let request = |step, level| Request::new(Operation::from(step).into_command("k"), level);
+    let delete = |level| request(expiring::Step::Key(KeyStep::Delete), level);
+    let mut bench: Bench<Records> = Bench::durable(3, |_| ());
+    bench.ask(
+        A,
+        request(expiring::Step::Apply(RecordWrite::Add(0)), Level::All),
+    );
+    bench.settle();
+    bench.ask(A, delete(Level::One));
+    bench.lose_all();
+    let again = bench.ask(A, delete(Level::Quorum));
+    bench.run(|f| f.among(&[A, B]) && f.kind() != "repair");
+    assert!(matches!(bench.reply(again), Some(Ok(_))));
+    assert_eq!(bench.node(B).replica().map().visible().count(), 0);
+}

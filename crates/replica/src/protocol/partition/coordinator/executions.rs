@@ -44,7 +44,7 @@ impl<P: Policy> Coordinator<P> {
                 return self.jobs.remove_if_idle(key);
             };
             match self.next(cx, key, job) {
-                Next::Start => self.start_first(cx, key),
+                Next::Start => self.start_first(cx, key, P::BY_TIME),
                 Next::Fail(error) => self.fail_job(cx, key, 0, error),
                 Next::Query(needed) => return self.start_round(cx, key, needed),
                 // A write that completes wakes the queue. A write that fails does not.
@@ -53,15 +53,18 @@ impl<P: Policy> Coordinator<P> {
         }
     }
 
-    /// Executes the operations of a round without a ballot, whose query has completed.
-    pub(super) fn execute_after_read(&mut self, cx: &mut Context<P>, key: &Bytes) {
+    /// Executes the operations of a round without a ballot, whose query has completed. See
+    /// [`NewWrite::is_stored`].
+    pub(super) fn execute_after_read(&mut self, cx: &mut Context<P>, key: &Bytes, is_stored: bool) {
         let round = self.jobs.get_mut(key).and_then(|queue| queue.round.take());
         for _ in 0..round.map_or(0, |round| round.size) {
             let first = self.jobs.get(key).and_then(|queue| queue.jobs().front());
             if first.is_none_or(|job| meets_fence(cx, key, job)) || self.has_losing_write(cx, key) {
                 break;
             }
-            self.start_first(cx, key);
+            // An earlier operation of the round may have changed the state that was read.
+            let is_unchanged = P::BY_TIME || self.writes.requests(key).next().is_none();
+            self.start_first(cx, key, is_stored && is_unchanged);
         }
         self.advance(cx, key);
     }
@@ -197,7 +200,7 @@ impl<P: Policy> Coordinator<P> {
     }
 
     /// Takes the first operation out of its queue, and starts it as a read or a write.
-    fn start_first(&mut self, cx: &mut Context<P>, key: &Bytes) {
+    fn start_first(&mut self, cx: &mut Context<P>, key: &Bytes, is_stored: bool) {
         let Some((job, _)) = self.jobs.remove(key, 0) else {
             return;
         };
@@ -208,6 +211,7 @@ impl<P: Policy> Coordinator<P> {
                     request,
                     level,
                     mode: Some(job.mode),
+                    is_stored: is_stored && job.mode == Mode::AfterRead,
                     met: job.met,
                     above: job.floor.time,
                     ..NewWrite::unawaited(key.clone(), write, job.timer)

@@ -182,6 +182,8 @@ impl<P: Policy> Coordinator<P> {
             Some(Purpose::WriteBack(_)) => return,
             Some(Purpose::Reply(_) | Purpose::Write(_) | Purpose::Round { .. }) | None => {}
         }
+        let is_round = matches!(pending.purpose, Some(Purpose::Round { .. }));
+        let is_stored = is_round && (P::BY_TIME || is_at_write_quorum(cx, pending));
         repair(cx, pending);
         let is_silent = |peer| !pending.replies.contains_key(&peer) && pending.has_queried(peer);
         let awaits_replies = cx.peers().reachable().any(is_silent);
@@ -190,7 +192,7 @@ impl<P: Policy> Coordinator<P> {
             Some(Purpose::Reply(reader)) => {
                 cx.reply(reader.request, reader.outcome(cx, &key, replicas, met));
             }
-            Some(Purpose::Round { .. }) => self.execute_after_read(cx, &key),
+            Some(Purpose::Round { .. }) => self.execute_after_read(cx, &key, is_stored),
             Some(Purpose::Write(write)) => self.start_write(cx, &write),
             _ => {}
         }
@@ -209,6 +211,13 @@ impl<W> Reader<W> {
         let query = self.query.as_deref();
         caught::<P, _>(|| sessions::read_outcome(cx, key, query, (replicas, met), cx.now.unix_ms))
     }
+}
+
+/// Returns whether as many replicas as a write needs have replied with the local state of the key.
+fn is_at_write_quorum<P: Policy>(cx: &Context<P>, pending: &PendingRead<P>) -> bool {
+    let live = cx.local.live_digest(&pending.key);
+    let holders = pending.replies.values().filter(|it| **it == live).count() + 1;
+    holders >= replicas_needed(&cx.config, pending.met.level, cx.config.write_quorum)
 }
 
 /// Sends the local state of the key to each replica whose reply differs from it. Large values are

@@ -34,6 +34,9 @@ pub(super) struct NewWrite<W> {
     pub(super) level: Level,
     /// The mode, if the request is an execution.
     pub(super) mode: Option<Mode>,
+    /// Whether the operation has read the key, and is complete if it changes nothing. A causal
+    /// value must be at a write quorum for that, because it may already hold the operation's effect.
+    pub(super) is_stored: bool,
     /// The guarantees to report to the client.
     pub(super) met: Met,
     /// The timestamp of the event must be above this one.
@@ -55,6 +58,7 @@ impl<W> NewWrite<W> {
             context: None,
             level: Level::One,
             mode: None,
+            is_stored: false,
             met: Met::default(),
             above: Timestamp::default(),
             queried_after: None,
@@ -152,8 +156,7 @@ impl<P: Policy> Coordinator<P> {
             met: write.met,
             timer: write.timer,
         };
-        // An operation that has read the key and changed nothing is as complete as a read.
-        if needed > 1 && (issued.update.is_some() || !is_after_read) {
+        if needed > 1 && (issued.update.is_some() || !write.is_stored) {
             let existing = || Update::whole(cx.local.replica().list_key(write.key.clone()));
             let update = issued.update.unwrap_or_else(existing);
             self.writes.insert(&write.key, request, issued.attempt);
@@ -307,8 +310,7 @@ impl<P: Policy> Coordinator<P> {
             context: write.context.clone(),
             // This node confirms its own event, so the event must be above its own fence.
             above: write.above.max(cx.fences.bound(key)),
-            needs_event: write.operation.is_some()
-                || (needed > 1 && write.mode != Some(Mode::AfterRead)),
+            needs_event: write.operation.is_some() || (needed > 1 && !write.is_stored),
         };
         let applied = cx.local.write(local, &cx.config, cx.now)?;
         let own = (cx.local.id(), EventStatus::Held);
