@@ -45,6 +45,8 @@ enum Outcome {
     Issued {
         event: Dot,
         seen: SmallVec<[Dot; 1]>,
+        /// False if the coordinator runs version 0.1.1, which does not name those writes.
+        is_named: bool,
     },
 }
 
@@ -88,14 +90,16 @@ impl BallotLog {
                 Outcome::Open { until_ms, .. } if entry.shown.0.saturating_sub(1) <= time.0 => {
                     return Fate::Open(ballot.clone(), *until_ms);
                 }
-                Outcome::Issued { event, seen } if seen.contains(&heir) => {
-                    // An amendment has the timestamp of the event that it amends.
-                    skipping.retain(|amended| !seen.contains(amended));
+                Outcome::Issued { event, seen, .. } if seen.contains(&heir) => {
+                    // The write may amend an event with the same timestamp, or win the tie with it.
+                    skipping.retain(|tied| !seen.contains(tied));
                     heir = *event;
                 }
-                Outcome::Issued { event, .. } if entry.shown <= time => {
+                Outcome::Issued {
+                    event, is_named, ..
+                } if entry.shown <= time => {
                     skipping.push(*event);
-                    is_excluded |= entry.shown < time;
+                    is_excluded |= *is_named && entry.shown < time;
                 }
                 _ => {}
             }
@@ -108,6 +112,17 @@ impl BallotLog {
             (false, _) if is_excluded => Fate::Excluded,
             (false, _) => Fate::Skipped,
         }
+    }
+
+    /// Iterates over the events that ballots have issued for `key` at `time`.
+    pub(super) fn events_at(&self, key: &Bytes, time: Timestamp) -> impl Iterator<Item = Dot> {
+        let [first, last] = [0, u64::MAX].map(|owner| (key.clone(), time, ReplicaId(owner)));
+        self.entries
+            .range(first..=last)
+            .filter_map(|(_, entry)| match entry.outcome {
+                Outcome::Issued { event, .. } => Some(event),
+                Outcome::Open { .. } => None,
+            })
     }
 
     /// Records a promise that was made while the key had the timestamp `shown`.
@@ -135,12 +150,22 @@ impl BallotLog {
 
     /// Records the `event` of a ballot and the events that its delta covers. Returns the writes
     /// that have waited for the ballot.
-    pub(super) fn issue(&mut self, ballot: Ballot, event: Dot, covered: &[Dot]) -> Vec<Waiter> {
+    pub(super) fn issue(
+        &mut self,
+        ballot: Ballot,
+        event: Dot,
+        covered: &[Dot],
+        is_named: bool,
+    ) -> Vec<Waiter> {
         self.make_room();
         let promise = self.entries.get(&ballot);
         let shown = promise.map_or(Timestamp(u64::MAX), |entry| entry.shown);
         let seen = covered.iter().copied().filter(|it| *it != event).collect();
-        let outcome = Outcome::Issued { event, seen };
+        let outcome = Outcome::Issued {
+            event,
+            seen,
+            is_named,
+        };
         waiters(self.entries.insert(ballot, Entry { shown, outcome }))
     }
 
@@ -196,7 +221,7 @@ mod tests {
         let ballot = (KEY, Timestamp(time), ReplicaId(2));
         let event = Dot::new(ballot.2, time);
         log.open(ballot.clone(), Timestamp(0), 0);
-        log.issue(ballot, event, seen);
+        log.issue(ballot, event, seen, true);
         event
     }
 

@@ -128,6 +128,22 @@ fn put_that_a_forgotten_ballot_has_taken_fails_instead_of_returning() {
     assert_eq!(bench.stored(C), None);
 }
 
+#[test]
+fn put_that_wins_a_tie_with_a_ballot_and_is_then_taken_succeeds() {
+    let mut bench = cluster(3);
+    let put = bench.start_write(A, RegisterWrite::put("v"), Level::Quorum);
+    let late = bench.take(|_| true);
+    bench.write_among(&[B, C], take());
+    let taken = bench.start_write(B, take(), Level::Quorum);
+    bench.deliver(|f| f.goes(B, C));
+    late.into_iter().for_each(|flight| bench.arrive(flight));
+    bench.run(|f| f.among(&[B, C]));
+    assert_eq!(bench.result(taken).value, Some("v".into()));
+    bench.run(|_| true);
+    assert!(bench.is_written(put), "{:?}", bench.reply(put));
+    assert_eq!(bench.stored(A), None);
+}
+
 /// Runs puts and takes with messages in a random order, and returns the values that were taken.
 fn taken_in_a_race(seed: u64) -> Vec<Bytes> {
     let (mut rng, nodes) = (ChaCha8Rng::seed_from_u64(seed), 3 + (seed % 3) as u32);

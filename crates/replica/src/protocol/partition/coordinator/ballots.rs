@@ -10,7 +10,9 @@
 //! Refusing is always safe.
 
 use bytes::Bytes;
-use crdt::{Cell, Dot, DotStore, Edit, KeyListing, Listing, ReplicaId, Timestamp};
+use crdt::{
+    CausalContext, Cell, Claim, Dot, DotStore, Edit, KeyListing, Listing, ReplicaId, Timestamp,
+};
 use std::sync::Arc;
 
 use super::jobs::{Executed, Job};
@@ -25,7 +27,7 @@ use crate::protocol::partition::fences::Fence;
 use crate::{Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict};
 
 /// A replica waits for the event of a promised ballot for this part of the request timeout.
-const PATIENCE_DIVISOR: u64 = 4;
+pub(super) const PATIENCE_DIVISOR: u64 = 4;
 
 /// The longest pause after a refused ballot is this power of two times the response time.
 const MAX_BACKOFF_EXPONENT: u32 = 3;
@@ -124,10 +126,9 @@ impl<P: Policy> Coordinator<P> {
             && written.covered().contains(&event)
         {
             let (key, covered) = (written.key(), written.covered());
-            let waiting = cx
-                .fences
-                .log
-                .issue((key.clone(), time, event.replica), event, covered);
+            let ballot = (key.clone(), time, event.replica);
+            let is_named = matches!(written.claim(), Claim::Context(_));
+            let waiting = cx.fences.log.issue(ballot, event, covered, is_named);
             answer_waiting(cx, key, waiting);
             self.review_writes(cx, key, cx.local.id());
         }
@@ -363,19 +364,28 @@ fn execute<P: Policy>(
             reply: P::query(edit, query, execution.unix_ms),
             took_effect: false,
         },
-        Some(write) => Executed::Reply {
-            took_effect: P::execute(edit, write, &mut execution),
-            reply: execution.reply,
-        },
+        Some(write) => {
+            let before = edit.modification_count();
+            let took_effect = P::execute(edit, write, &mut execution);
+            // The operations share one event, so only a failure of the round can undo the change.
+            assert!(
+                P::IS_TRUSTED || took_effect || edit.modification_count() == before,
+                "an atomic operation has modified the value and returned false"
+            );
+            let reply = execution.reply;
+            Executed::Reply { reply, took_effect }
+        }
     }
 }
 
 /// Returns the events that an operation on `key` sees and that their writers may still repeat: the
-/// live event, and the write that it amends.
+/// live event, and the write that it amends. Also returns the ballots' events that lost a tie to it.
 fn live_writes<P: Policy>(cx: &Context<P>, key: &Bytes) -> Vec<Dot> {
     let (cell, mut dots) = (cx.local.cell(key), Vec::new());
+    let time = cell.and_then(P::time_of).unwrap_or_default();
     for (_, writer) in cx.members.view().currents() {
         let live = cell.into_iter().flat_map(DotStore::dots);
+        let live = live.chain(cx.fences.log.events_at(key, time));
         dots.extend(live.filter(|dot| dot.replica == writer));
         match P::verdict(cell, Dot::new(writer, 0)) {
             Verdict::Holds(amended) if amended.counter > 0 => dots.push(amended),
@@ -385,7 +395,8 @@ fn live_writes<P: Policy>(cx: &Context<P>, key: &Bytes) -> Vec<Dot> {
     dots
 }
 
-/// Makes the delta of a ballot's event cover the events that the ballot has `seen`.
+/// Makes the delta of a ballot's event cover the events that the ballot has `seen`. Its explicit
+/// causal context tells it from a delta of version 0.1.1.
 fn covering<C: Cell>(listing: Arc<StoreListing<C>>, mut seen: Vec<Dot>) -> Arc<StoreListing<C>> {
     let Listing::Key(delta) = &*listing else {
         return listing;
@@ -393,10 +404,14 @@ fn covering<C: Cell>(listing: Arc<StoreListing<C>>, mut seen: Vec<Dot>) -> Arc<S
     seen.extend(delta.covered());
     seen.sort_unstable();
     seen.dedup();
+    let mut known: CausalContext = seen.iter().copied().collect();
+    if let Claim::Context(claimed) = delta.claim() {
+        known.extend(claimed.ranges());
+    }
     let (key, cell, claim) = (
         delta.key().clone(),
         delta.cell().clone(),
-        delta.claim().clone(),
+        Claim::Context(known.into()),
     );
     KeyListing::new(key, cell, claim, seen).map_or(listing, |it| Arc::new(Listing::Key(it)))
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crdt::{Dot, ReplicaId, Timestamp};
 
 use super::attempt::{Attempt, EventStatus, Objection};
+use super::ballots::PATIENCE_DIVISOR;
 use super::jobs::Job;
 use super::responder::{ANY_FENCE, EARLIER_FENCE, fate, is_live};
 use super::{Context, Coordinator};
@@ -127,13 +128,18 @@ impl<P: Policy> Coordinator<P> {
     /// have had their time to settle that.
     fn is_in_doubt(&self, cx: &Context<P>, key: &Bytes) -> bool {
         let first = self.writes.requests(key).next();
-        let is_late = first.is_some_and(|it| it.timer.elapsed_ms(cx.now) >= cx.config.resend_ms);
+        let waited_ms = first.map_or(0, |request| request.timer.elapsed_ms(cx.now));
+        let is_late = waited_ms >= cx.config.resend_ms;
+        let is_overdue = waited_ms >= cx.config.request_timeout_ms / PATIENCE_DIVISOR;
         let is_doubted = |attempt: &Attempt<P::Cell>| {
+            let has_waited = is_late || cx.peers().reachable().all(|it| attempt.has_heard_from(it));
             let is_unknown = || fate(cx, key, (attempt.dot, attempt.time)) == Fate::Unknown;
-            !attempt.is_effective
-                && (is_late || cx.peers().reachable().all(|it| attempt.has_heard_from(it)))
-                && (attempt.with_objection(Objection::Doubt) > 0
-                    || attempt.original.is_some() && is_unknown())
+            let is_fenced = attempt.with_objection(Objection::Skipped) > 0;
+            // Version 0.1.1 reports a fence even if no event will ever replace the write.
+            let is_stuck = is_overdue && is_fenced && is_live(cx, key, attempt.dot);
+            let has_doubt = attempt.with_objection(Objection::Doubt) > 0
+                || attempt.original.is_some() && (is_unknown() || is_stuck);
+            !attempt.is_effective && has_waited && has_doubt
         };
         P::OFFERS_ATOMIC && self.writes.decisive_attempts(key).any(is_doubted)
     }
