@@ -8,7 +8,7 @@ use replica::Floor;
 use replica::policies::register::Step;
 use std::collections::BTreeSet;
 
-use super::ask::records::{RecordRead, remove_hidden};
+use super::ask::records::{Age, RecordRead, remove_hidden};
 use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
 use super::errors::{Writes, check_delete};
 use super::plan::{Op, OpResult, Plan};
@@ -198,7 +198,7 @@ pub(super) fn read_and_delete(
         }
         for (key, found) in keys.iter().zip(&found) {
             if found.kinds.string && found.kinds.has_record() {
-                remove_hidden(&asker, key, found.types.clone()).await?;
+                remove_hidden(&asker, key, found.types.clone(), Age::Unknown).await?;
             }
         }
         let count = found.iter().filter(|key| !key.kinds.is_empty()).count();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use replica::policies::register::{Expiry, Step};
 use replica::{Level, RequestError};
 
-use super::ask::records::RecordRead;
+use super::ask::records::{Age, RecordRead};
 use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
 use super::errors::{Writes, check_put, reply_too_large, request_error, siblings, wrong_type};
 use super::plan::{Op, OpResult, Outcome, Plan};
@@ -365,8 +365,9 @@ impl Put {
         }
         match self.replaced {
             Replaced::Nothing => {}
-            Replaced::Shown(asker, key, read) | Replaced::Elsewhere(asker, key, read) => {
-                read.remove(&asker, &key).await?
+            Replaced::Shown(asker, key, read) => read.remove(&asker, &key, Age::Older).await?,
+            Replaced::Elsewhere(asker, key, read) => {
+                read.remove(&asker, &key, Age::Unknown).await?
             }
         }
         Ok(true)

@@ -14,6 +14,16 @@ use crate::model::store::{
 };
 use crate::resp::reply::Reply;
 
+/// How often one command deletes a hidden record to which concurrent commands still write.
+const MAX_REMOVALS: usize = 4;
+
+/// Whether the writes that a read of a record has found precede the key's string.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::commands) enum Age {
+    Older,
+    Unknown,
+}
+
 /// A read of a key's record.
 pub(in crate::commands) enum RecordRead {
     /// A read of the whole record, in a cluster that is not upgraded.
@@ -101,55 +111,68 @@ impl RecordRead {
     }
 
     /// Deletes the record that the read finds, after a string has been written over it.
-    pub(in crate::commands) async fn remove(self, asker: &Asker, key: &Bytes) -> Result<(), Reply> {
-        match self.summary(asker, key).await.map_err(record_remains)? {
-            (record, seen) if record.kinds.has_record() => {
-                remove_record(asker, key, seen).await.map(drop)
-            }
-            _ => Ok(()),
+    pub(in crate::commands) async fn remove(
+        self,
+        asker: &Asker,
+        key: &Bytes,
+        age: Age,
+    ) -> Result<(), Reply> {
+        let (record, seen) = self.summary(asker, key).await.map_err(record_remains)?;
+        if record.kinds.has_record() {
+            remove_hidden(asker, key, seen, age)
+                .await
+                .map_err(record_remains)?;
         }
+        Ok(())
     }
 }
 
-/// Deletes the writes in `seen` from a record, after a string has been written over it. Returns
-/// what the delete has observed.
-pub(in crate::commands) async fn remove_record(
-    asker: &Asker,
-    key: &Bytes,
-    seen: Floor,
-) -> Result<Floor, Reply> {
-    remove_seen(asker, key, seen).await.map_err(record_remains)
-}
-
 /// Deletes the record that a string hides, so that it cannot reappear when the string goes. `seen`
-/// comes from a completed read of the record.
+/// comes from a completed read of the record. Returns the writes that were observed.
 ///
-/// The string must still exist after that read. Otherwise the record may be its replacement.
+/// Another client may be replacing the string with a new record. So only writes are deleted that
+/// are older than the string, or that were read before the string was found again.
 pub(in crate::commands) async fn remove_hidden(
     asker: &Asker,
     key: &Bytes,
-    seen: Floor,
-) -> Result<(), Reply> {
-    let has_string = match asker.shared.backend.conflict() {
+    mut seen: Floor,
+    mut age: Age,
+) -> Result<Floor, Reply> {
+    let backend = &asker.shared.backend;
+    for _ in 0..MAX_REMOVALS {
+        if age == Age::Unknown && !has_string(asker, key).await? {
+            break;
+        }
+        let drop =
+            StoreRequest::new(key.clone(), Operation::Drop).having_read(seen.context.clone());
+        let drop = asker.send(drop.at(asker.record_level()).after(seen));
+        seen = drop.written().await?.seen;
+        if backend.owns(key) && !backend.peek(Space::Types, key) {
+            break;
+        }
+        // A concurrent increment keeps its writer's whole total.
+        let (rest, later) = RecordRead::after(asker, key, seen)
+            .summary(asker, key)
+            .await?;
+        (seen, age) = (later, Age::Unknown);
+        if !rest.kinds.has_record() {
+            break;
+        }
+    }
+    Ok(seen)
+}
+
+async fn has_string(asker: &Asker, key: &Bytes) -> Result<bool, Reply> {
+    Ok(match asker.shared.backend.conflict() {
         ConflictPolicy::Hybrid | ConflictPolicy::Lamport if asker.is_upgraded => {
             let found = asker.string_steps(key, vec![Step::Exists], Floor::default(), None);
             found.await?.results.iter().any(|exists| exists.applied)
         }
         _ => !asker.get(key, None).values().await?.is_empty(),
-    };
-    if has_string {
-        remove_seen(asker, key, seen).await?;
-    }
-    Ok(())
+    })
 }
 
-async fn remove_seen(asker: &Asker, key: &Bytes, seen: Floor) -> Result<Floor, Reply> {
-    let request = StoreRequest::new(key.clone(), Operation::Drop).having_read(seen.context.clone());
-    let removed = asker.send(request.at(asker.record_level()).after(seen));
-    Ok(removed.written().await?.seen)
-}
-
-fn record_remains(error: Reply) -> Reply {
+pub(in crate::commands) fn record_remains(error: Reply) -> Reply {
     let done = "the value was written, but a counter, set or hash may remain under the same key";
     although(error, done)
 }

@@ -1,22 +1,26 @@
 //! Executes the operations on one key.
 
 use bytes::Bytes;
-use replica::policies::register::{Step, StepResult};
+use replica::policies::register::{Expiry, Step, StepResult};
 use replica::{Floor, Level};
 
 use super::route::{Round, Router, Rules};
 use super::{Op, OpResult, Outcome, overwrites, plain};
 use crate::backend::BoxFuture;
 use crate::commands::ask::Asker;
-use crate::commands::ask::records::{RecordRead, remove_hidden, remove_record};
+use crate::commands::ask::records::{Age, RecordRead, record_remains, remove_hidden};
 use crate::commands::ask::steps::Executed;
 use crate::commands::errors::although;
+use crate::commands::expiry::now_ms;
 use crate::commands::order::{Entry, Kind};
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
 use crate::model::store::{RecordProbe, Space};
 use crate::resp::reply::Reply;
 
 const HALF_DONE: &str = "the key's string or its counter, set or hash was changed, but not both";
+
+/// The longest time for two requests with the default timeout.
+const SOON_MS: u64 = 10_000;
 
 /// How the operations on a key are executed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -162,6 +166,11 @@ impl KeyRun {
     fn overwrite(self) -> BoxFuture<Result<Vec<OpResult>, Reply>> {
         let mut round = Router::new(self.rules, false, &RecordSummary::default()).route(&self.ops);
         let expires = self.ops.iter().any(Op::may_remove_string);
+        // A string that soon goes by itself cannot show that the record is still hidden.
+        let age = match round.strings.iter().any(removes_soon) {
+            true => Age::Older,
+            false => Age::Unknown,
+        };
         let asked = self.ask_strings(std::mem::take(&mut round.strings), None);
         // A record that the local replica lacks would reappear once the string is gone.
         let backend = &self.asker.shared.backend;
@@ -172,7 +181,7 @@ impl KeyRun {
         Box::pin(async move {
             let strings = asked.await?.results;
             if let Some(record) = record {
-                record.remove(&self.asker, &self.key).await?;
+                record.remove(&self.asker, &self.key, age).await?;
             }
             Ok(round.results((&self.ops, self.rules), strings, Vec::new()))
         })
@@ -240,7 +249,7 @@ impl KeyRun {
         self.seen_strings.join(&string.seen);
         self.seen_records.join(&seen);
         if has_string && record.kinds.has_record() && self.ops.iter().any(Op::may_remove_string) {
-            remove_hidden(&self.asker, &self.key, seen).await?;
+            remove_hidden(&self.asker, &self.key, seen, Age::Unknown).await?;
         }
         let needs_key = |step: &Step| step.is_read() || matches!(step, Step::SetDeadline { .. });
         let is_absent = !has_string && record.kinds.is_empty();
@@ -269,9 +278,13 @@ impl KeyRun {
         self.seen_strings.join(&strings.seen);
         self.has_changed |= strings.took_effect;
         if strings.took_effect && round.records == [RecordStep::Delete] && round.starts_as_record {
-            // Another client may already have replaced the new string with a new record.
-            let seen = remove_record(&self.asker, &self.key, self.seen_records.clone()).await?;
-            self.seen_records.join(&seen);
+            let removed = remove_hidden(
+                &self.asker,
+                &self.key,
+                self.seen_records.clone(),
+                Age::Older,
+            );
+            self.seen_records = removed.await.map_err(record_remains)?;
             return Ok((strings.results, vec![Ok(RecordReply::Flag(true))]));
         }
         let records = self.ask_records(round.records.clone()).await;
@@ -295,6 +308,18 @@ impl KeyRun {
     fn ask_records(&self, steps: Vec<RecordStep>) -> Pending<RecordResult> {
         let floor = self.seen_records.clone();
         self.asker.record_steps(&self.key, steps, floor)
+    }
+}
+
+/// Returns whether a step can remove a string before its command has ended.
+fn removes_soon(step: &Step) -> bool {
+    match *step {
+        Step::Put { expiry, .. } | Step::SetDeadline { expiry, .. } => match expiry {
+            Expiry::After(ttl_ms) => ttl_ms <= SOON_MS,
+            Expiry::At(deadline_ms) => deadline_ms.saturating_sub(SOON_MS) <= now_ms(),
+            _ => false,
+        },
+        _ => matches!(step, Step::Delete { .. }),
     }
 }
 
