@@ -237,19 +237,17 @@ fn deletions_are_submitted_once_every_read_is_answered() {
         let mut c = Connection::in_mode(mode);
         c.put("a", "1");
         c.node.state().holding = true;
-        let Started::Held(mut held) = c.start("DEL a b") else {
+        let Started::Waiting(mut reply) = c.start("DEL a b") else {
             panic!("DEL holds the pipeline")
         };
-        assert!(poll(&mut held).is_none());
+        assert!(poll(&mut reply).is_none());
         for _ in 1..reads {
             assert!(c.node.release());
-            assert!(poll(&mut held).is_none());
+            assert!(poll(&mut reply).is_none());
             assert_eq!(c.request_count(), reads);
         }
         assert!(c.node.release());
-        let Some(Started::Waiting(mut reply)) = poll(&mut held) else {
-            panic!("the deletions are under way")
-        };
+        assert!(poll(&mut reply).is_none());
         assert_eq!(c.request_count(), reads + 2);
         while c.node.release() {}
         assert_eq!(ready(&mut reply), Reply::Integer(1));
@@ -309,8 +307,12 @@ fn a_command_with_very_many_keys_asks_for_some_at_a_time() {
         ("MSET", Reply::OK),
         ("DEL", Reply::Integer(0)),
     ] {
-        let (c, mut started) = with_many_keys(name);
-        assert!(matches!(started, Started::Held(_)), "{name} is overtaken");
+        let (mut c, mut started) = with_many_keys(name);
+        let is_held = |it: &Started| matches!(it, Started::Held(_) | Started::Resumed(_));
+        assert!(
+            is_held(&started) || is_held(&c.start("GET k00000")),
+            "{name} is overtaken"
+        );
         let most = ask::KEYS_AT_A_TIME + 1;
         let answered = loop {
             assert!(c.node.state().held.len() <= most, "{name}");

@@ -82,7 +82,7 @@ fn node_errors(may_take_effect: bool) -> Vec<(RequestError, &'static str)> {
         (E::StorageFailed { node, cause: "EIO".into() }, "STORAGEFAILED"),
         (E::Recovering { node, reconciled: 0, needed }, "LOADING"),
         (E::NoRoom { node, free: 1, reserve: 2 }, "NOROOM"),
-        (E::Moving { partition: replica::PartitionId(0) }, "TRYAGAIN"),
+        (E::Moving { partition }, "TRYAGAIN"),
         (E::Overloaded { pending: 1, limit }, "TRYAGAIN"),
         (E::TooMuchWaiting { waiting: 2, limit }, "TRYAGAIN"),
         (E::SessionUnmet { partition, missing: 1, first: "1.1".into(), answered: 1 }, "TRYAGAIN"),

@@ -53,4 +53,14 @@ fn scan_keys_and_flushdb_cover_the_cluster_or_fail() {
     until(|| cluster.ask(4, "FLUSHDB") == Some(Value::Bytes("OK".into())));
     assert_eq!(cluster.ask(4, "KEYS *"), Some(Value::Array(Vec::new())));
     until(|| (2..=4).all(|node| cluster.keys(node).is_empty()));
+
+    // Node 1 restarts with the deleted keys. Only errors may precede the empty list.
+    cluster.restart(1);
+    until(|| match cluster.ask(1, "KEYS *") {
+        Some(Value::Array(keys)) => {
+            assert_eq!(keys, []);
+            true
+        }
+        _ => false,
+    });
 }
