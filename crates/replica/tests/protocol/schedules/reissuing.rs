@@ -177,10 +177,7 @@ fn taken_in_a_race(seed: u64) -> Vec<Bytes> {
 
 #[test]
 fn racing_puts_all_succeed_and_each_is_taken_at_most_once() {
-    let (seeds, mut count) = (
-        std::env::var("SEEDS_TMP").map_or(150, |s| s.parse().unwrap()),
-        0,
-    );
+    let (seeds, mut count) = (200, 0);
     for seed in 0..seeds {
         let mut taken = taken_in_a_race(seed);
         taken.sort_unstable();

@@ -219,11 +219,11 @@ async fn a_mixed_pair_says_why_it_does_not_talk() {
             &one,
             2,
             "no common protocol version: the refusing node supports versions 50 to 60, the \
-             refused node supports 4 to 6",
+             refused node supports 4 to 7",
         ) && says(
             &two,
             1,
-            "no common protocol version: the refusing node supports versions 4 to 6, the refused \
+            "no common protocol version: the refusing node supports versions 4 to 7, the refused \
              node supports 50 to 60",
         )
     })
