@@ -20,7 +20,6 @@ pub(super) static TYPE: DataType = DataType {
     space: Space::Types,
     is_in: |kinds| kinds.counter,
     read_command: "GET",
-    counts_removals: false,
     commands: COMMANDS,
 };
 

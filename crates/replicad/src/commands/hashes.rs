@@ -17,7 +17,6 @@ pub(super) static TYPE: DataType = DataType {
     space: Space::Types,
     is_in: |kinds| kinds.hash,
     read_command: "HGETALL",
-    counts_removals: false,
     commands: COMMANDS,
 };
 

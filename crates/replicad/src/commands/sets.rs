@@ -18,7 +18,6 @@ pub(super) static TYPE: DataType = DataType {
     space: Space::Types,
     is_in: |kinds| kinds.set,
     read_command: "SMEMBERS",
-    counts_removals: true,
     commands: COMMANDS,
 };
 

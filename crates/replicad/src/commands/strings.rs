@@ -23,7 +23,6 @@ pub(super) static TYPE: DataType = DataType {
     space: Space::Strings,
     is_in: |kinds| kinds.string,
     read_command: "GET",
-    counts_removals: false,
     commands: COMMANDS,
 };
 

@@ -21,9 +21,6 @@ pub(super) struct DataType {
     pub(super) is_in: fn(Kinds) -> bool,
     /// The command that reads a whole value.
     pub(super) read_command: &'static str,
-    /// Whether a replica computes the reply to a removal when it applies the removal. The removal's
-    /// read may then overtake earlier writes of this type.
-    pub(super) counts_removals: bool,
     pub(super) commands: &'static [Spec],
 }
 

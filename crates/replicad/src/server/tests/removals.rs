@@ -113,7 +113,7 @@ async fn mixed_pipelined_writes_share_their_rounds() {
     for (template, expected) in [
         ("INCR a#\nSADD b# x\nSET c# v", vec![200, 300]),
         ("INCR a\nSADD b x#\nSET c v", vec![200, 300]),
-        ("DEL a#\nHSET b# f v", vec![300, 200]),
+        ("DEL a#\nHSET b# f v", vec![200, 200]),
     ] {
         let rounds = rounds(Upgraded, Limits::default(), "", &repeated(template)).await;
         assert_eq!(rounds, expected, "{template}");
