@@ -17,7 +17,7 @@ use std::thread::{self, JoinHandle};
 
 use super::changes::Changes;
 use super::database::{Database, Durability, Writer};
-use super::record::put_log;
+use super::record::{put_log, separates_slots};
 use super::reserve::Reserve;
 use super::tables::ReadError;
 use super::{StoreOptions, SyncPolicy};
@@ -108,12 +108,13 @@ impl Log {
         let Some(medium) = location.open()? else {
             return Ok(None);
         };
+        let separates = database.checked(|| separates_slots(&database.writer().begin_read()?));
         let empty = LogState {
             id: getrandom::u64().map_err(io::Error::other)?,
             capacity: (options.waiting_bytes as u64).clamp(MIN_CAPACITY, MAX_CAPACITY),
             applied: 0,
             applying: Some(0),
-            has_separate_slots: true,
+            has_separate_slots: separates.map_err(io::Error::other)?,
         };
         let (initial, end) = earlier.map_or((empty, 0), |it| (it.state, it.end));
         let (ring, applied) = (Arc::new(Ring::new(medium, initial)), initial.applied);
@@ -128,7 +129,7 @@ impl Log {
             positions: Mutex::new(Positions {
                 end,
                 applied,
-                applying: initial.applying,
+                applying: initial.applying.or(Some(end)),
                 credited: applied,
                 ..Positions::default()
             }),

@@ -11,7 +11,7 @@ pub(super) const FORMAT: u32 = 3;
 /// and reject this version.
 pub(super) const FORMAT_WITH_LOG: u32 = 5;
 
-/// The version while the store refers to a log that version 0.1.1 has created.
+/// The version while the store refers to a log that version 0.1.1 can read.
 pub(super) const FORMAT_WITH_OLD_LOG: u32 = 4;
 
 /// The start-up state of a store, which determines how a node may use the data.

@@ -1,7 +1,7 @@
 //! The write-ahead log and its checkpoints, under crashes, full disks and concurrent readers.
 
 use rand::{RngExt as _, SeedableRng as _, rngs::ChaCha8Rng};
-use redb::StorageBackend as _;
+use redb::{ReadableDatabase as _, StorageBackend as _};
 use replica::{StorageError, Table, WriteBatch};
 use replica_runtime::disk::{Standing, Store, StoreError, StoreOptions, SyncPolicy};
 use std::path::Path;
@@ -275,4 +275,32 @@ fn snapshots_during_checkpoints_each_hold_the_state_after_some_commit() {
         let copy = Store::open(&path(number).join("store"), options(SyncPolicy::Always));
         assert!(states.contains(&contents(&copy.expect("it opens")).expect("it is read")));
     }
+}
+
+#[test]
+fn store_of_an_earlier_release_gets_a_log_that_version_0_1_1_reads() -> Result<(), redb::Error> {
+    let record = redb::TableDefinition::<&[u8], &[u8]>::new("store");
+    let open = |media: &Media| redb::Database::builder().create_with_backend(media.tables.clone());
+    let (media, mut expected) = (Media::default(), Contents::new());
+    media.start(SyncPolicy::Always).close().expect("it closes");
+    let database = open(&media)?;
+    let transaction = database.begin_write()?;
+    transaction
+        .open_table(record)?
+        .retain(|key, _| key == b"state")?;
+    transaction.commit()?;
+    drop(database);
+
+    let mut store = media.start(SyncPolicy::Always);
+    commit(&mut store, 1, &mut expected).expect("committed");
+    let crashed = media.after_power_loss();
+    assert_eq!(crashed.contents(), expected);
+    assert_ne!(crashed.log.bytes()[512..528], [0; 16], "the second slot");
+    let database = open(&crashed)?;
+    let state = database
+        .begin_read()?
+        .open_table(record)?
+        .get(&b"state"[..])?;
+    assert_eq!(state.expect("a record").value()[0], 4, "the format");
+    Ok(())
 }
