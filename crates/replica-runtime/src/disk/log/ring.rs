@@ -5,7 +5,7 @@
 //! offset 8192     the ring. A record is a length (4), a checksum (8) and encoded changes.
 //! ```
 //!
-//! In a log that version 0.1.1 has created, the second slot is at 512 and the ring at 4096.
+//! In a store that an earlier release has created, the second slot is at 512 and the ring at 4096.
 //!
 //! A *position* counts all bytes that were ever appended. Numbers are little-endian. Each checksum
 //! covers the log's random ID and a position, so no bytes of another log or an earlier lap are valid.
@@ -128,11 +128,7 @@ impl Ring {
             Err(ReadError::Damaged(_)) => {}
             read => read?,
         }
-        let is_due = |written| written >= state.applied + self.capacity / 4;
-        let is_mixed = match state.applying {
-            Some(applying) => end < applying,
-            None => self.read_end().map_or(true, is_due),
-        };
+        let is_mixed = state.applying.is_none_or(|applying| end < applying);
         Ok((!is_mixed).then_some(bytes))
     }
 
@@ -340,6 +336,6 @@ mod tests {
         assert_eq!(ring.recover(0).ok(), Some((b"oldnew".to_vec(), 30)));
         ring.medium.write(4096 + 29, b"!").expect("written");
         assert!(ring.recover(0).is_err());
-        assert_eq!(ring.salvage(state).ok(), Some(Some(b"old".to_vec())));
+        assert_eq!(ring.salvage(state).ok(), Some(None));
     }
 }
