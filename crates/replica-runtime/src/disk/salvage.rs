@@ -52,8 +52,8 @@ pub(super) struct Salvage<'p, F> {
     pages: Pages<F>,
     path: &'p Path,
     owner: StoreOwner,
-    life: Life,
-    has_layout: bool,
+    pub(super) life: Life,
+    pub(super) has_layout: bool,
     tables: BTreeMap<Place, Vec<(TableName, Option<Tree>)>>,
     /// The changes that have not reached the tables.
     later: Changes,

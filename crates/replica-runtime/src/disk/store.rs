@@ -16,6 +16,7 @@ use super::log::{Location, log_path};
 use super::page_cache::PageCache;
 use super::reserve::Reserve;
 use super::state::Standing;
+use super::store_file::incomplete_path;
 use super::{
     PartitionStore, SnapshotReport, Space, StoreError, StoreOptions, StoreReader, SyncPolicy,
 };
@@ -191,7 +192,8 @@ impl Store {
     ///
     /// A commit is then one append, and a background thread updates the tables. Without the log, each
     /// commit is a transaction of the database. [`close`](Self::close) removes the log.
-    /// Until then, later runs continue the log, and earlier releases refuse to open the store.
+    /// Until then, later runs continue the log, and version 0.1.0 refuses to open the store. So does
+    /// version 0.1.1 if a later one has created the store.
     ///
     /// Does nothing if the log is already in use, or if the store has no place for one.
     ///
@@ -201,6 +203,16 @@ impl Store {
     #[doc(alias = "write-ahead log")]
     pub fn start_log(&mut self) -> Result<(), StorageError> {
         self.engine.start_log()
+    }
+
+    /// Removes the mark of a salvage that may have lost commits.
+    pub(crate) fn mark_complete(&self) {
+        let path = incomplete_path(&self.engine.path);
+        if path.exists()
+            && let Err(error) = std::fs::remove_file(&path)
+        {
+            tracing::warn!(path = %path.display(), %error, "cannot remove the file");
+        }
     }
 
     /// Commits changes to any number of partitions in one transaction, under the sync policy.

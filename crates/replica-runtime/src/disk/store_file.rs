@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 
 use super::create::{create_file, rename, with_suffix};
 use super::log::{Location, log_path};
+use super::record::LAYOUT;
 use super::salvage::{Place, Salvage};
-use super::{Space, Store, StoreError, StoreOptions, original};
+use super::{Space, Standing, Store, StoreError, StoreOptions, original};
 
 /// The maximum number of quarantined stores. A disk that has corrupted this many needs an
 /// operator's attention.
@@ -58,6 +59,11 @@ impl StoreFile {
     /// Returns whether the store may have been copied since it was last marked as the original.
     pub(crate) fn may_be_copy(&self) -> bool {
         !original::is_marked(&self.path)
+    }
+
+    /// Returns whether a salvage may have lost commits, and the node has not been up since.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        incomplete_path(&self.path).exists()
     }
 
     /// Marks the store as the original. A failure, such as a full disk, does not stop the node.
@@ -145,6 +151,18 @@ impl StoreFile {
         };
         let file = create_file(to).map_err(|e| StoreError::io(to, e))?;
         let medium = FileBackend::new(file).map_err(|e| StoreError::opening(to, e))?;
-        salvage.save(medium, to).map(Some)
+        let (standing, had_layout) = (salvage.life.standing(), salvage.has_layout);
+        let saved = salvage.save(medium, to)?;
+        if matches!(standing, Standing::HeadStart(_)) || (had_layout && !saved.contains(&LAYOUT)) {
+            // The renames that follow sync the directory.
+            let marker = incomplete_path(&self.path);
+            create_file(&marker).map_err(|e| StoreError::io(&marker, e))?;
+        }
+        Ok(Some(saved))
     }
+}
+
+/// Returns the path of the empty file that marks `store` as [incomplete](StoreFile::is_incomplete).
+pub(super) fn incomplete_path(store: &Path) -> PathBuf {
+    with_suffix(store, "incomplete")
 }

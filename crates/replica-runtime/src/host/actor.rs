@@ -56,6 +56,7 @@ const IDLE_MS: u64 = 1_000;
 pub type Router<T> = Box<dyn FnMut(NodeId, T) + Send>;
 
 /// Drives a [`Machine`]: feeds it inputs, commits its changes and then releases its outputs.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Actor<M: Machine> {
     node: NodeId,
     /// Declared before the channels, so that it is dropped before [`Control::ended`] completes.
@@ -80,6 +81,7 @@ pub struct Actor<M: Machine> {
     has_failed: bool,
     /// Whether the disk knows that all nodes are upgraded.
     is_disk_upgraded: bool,
+    was_up: bool,
 }
 
 /// The work of one batch.
@@ -151,6 +153,7 @@ impl<M: Machine> Actor<M> {
             is_stopping: false,
             has_failed: false,
             is_disk_upgraded: false,
+            was_up: false,
         };
         actor.publish_impairments();
         (actor, mailbox)
@@ -258,6 +261,9 @@ impl<M: Machine> Actor<M> {
         }
         // A client that gets a reply may ask for the key count next.
         self.health.publish(&*self.shared.read(), self.has_failed);
+        if self.health.is_up.load(Relaxed) && !mem::replace(&mut self.was_up, true) {
+            blocking(|| self.disk.handle_up());
+        }
         self.release();
     }
 

@@ -81,7 +81,7 @@ pub struct Control {
 #[derive(Debug, Default)]
 pub(super) struct Health {
     keys: AtomicUsize,
-    is_up: AtomicBool,
+    pub(super) is_up: AtomicBool,
     has_failed: AtomicBool,
     pub(super) storage_failure: OnceLock<StorageError>,
     is_awaited: AtomicBool,

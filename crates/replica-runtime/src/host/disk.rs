@@ -25,6 +25,9 @@ pub trait Disk: Send {
         Ok(())
     }
 
+    /// Reports that the node is up, so it has recovered from any loss. The actor calls this once.
+    fn handle_up(&mut self) {}
+
     /// Returns whether the next commit may block.
     fn waits(&self) -> bool {
         true
@@ -69,6 +72,10 @@ impl Disk for Store {
 
     fn handle_upgraded(&mut self) -> Result<(), StorageError> {
         self.start_log()
+    }
+
+    fn handle_up(&mut self) {
+        self.mark_complete();
     }
 
     fn waits(&self) -> bool {

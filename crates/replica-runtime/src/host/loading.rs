@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use super::actor::now;
 use super::{Batches, Disk, Flush, Machine};
-use crate::disk::{PutAside, Space, Standing, Store, StoreError, StoreFile};
+use crate::disk::{HeadStart, PutAside, Space, Standing, Store, StoreError, StoreFile};
 use crate::random;
 
 /// The most lost partitions that one log line names. A node can have thousands.
@@ -178,15 +178,17 @@ pub fn open_file(
                 .layout(config)
                 .is_ok_and(|it| it.members().count() == 1)
         };
-        let needs_operator = (aside.is_some() || opened.put_aside.is_some())
-            && matches!(store.standing(), Standing::HeadStart(_))
-            && keyspaces.first().is_some_and(is_alone);
+        let needs_operator = file.is_incomplete() && keyspaces.first().is_some_and(is_alone);
+        let standing = match store.standing() {
+            Standing::Intact if needs_operator => Standing::HeadStart(HeadStart::UncleanStop),
+            standing => standing,
+        };
         for aside in aside.take().iter().chain(&opened.put_aside) {
             lost += report_lost(node, keyspaces, &store, aside);
         }
-        let origin = origin(store.standing());
+        let origin = origin(standing);
         tracing::info!(node, ?origin, "the node begins");
-        if let Standing::HeadStart(why) = store.standing() {
+        if let Standing::HeadStart(why) = standing {
             tracing::warn!(
                 node,
                 ?why,

@@ -69,7 +69,15 @@ fn sole_node_with_a_corrupt_log_record_serves_the_earlier_keys_once_loss_is_acce
     cluster.start(0);
     until(|| format!("{:?}", cluster.ask(0, &[b"INFO"])).contains("state:recovering"));
     assert_contains(cluster.ask(0, &[b"GET", b"first"]), "LOADING");
+    cluster.kill(0);
+    cluster.start(0);
+    until(|| format!("{:?}", cluster.ask(0, &[b"INFO"])).contains("state:recovering"));
+    assert_contains(cluster.ask(0, &[b"GET", b"first"]), "LOADING");
     cluster.ask(0, &[b"REPLICAD", b"RECOVER", b"1", b"ACCEPT-LOSS"]);
     cluster.until_up();
     assert_eq!(cluster.ask(0, &[b"DBSIZE"]), Some(Value::Integer(2)));
+    cluster.ask(0, &[b"SET", b"later", b"v"]);
+    cluster.kill(0);
+    cluster.start(0);
+    cluster.until_up();
 }
