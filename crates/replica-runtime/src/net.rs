@@ -108,7 +108,7 @@ pub trait Handler: Send + Sync + 'static {
     }
 
     /// Reports that `from` has dialled this node as its peer, but belongs to another `cluster` of
-    /// the same name. The default does nothing.
+    /// the same name and terms. The default does nothing.
     fn other_cluster(&self, from: NodeId, cluster: ClusterId) {
         let _ = (from, cluster);
     }

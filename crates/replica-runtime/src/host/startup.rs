@@ -72,6 +72,8 @@ impl Host {
     ///
     /// The founder of a cluster that has grown creates a second one if it loses its disk while the
     /// other nodes are down. Any other cluster ignores such a peer.
+    ///
+    /// The peer must have this node's terms and value type. Its cluster then had one founder too.
     pub(crate) fn handle_other_cluster(&self, peer: NodeId, theirs: ClusterId) {
         let is_new = self.layout().is_some_and(|it| it.version() == 0);
         if is_new

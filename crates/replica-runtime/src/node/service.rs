@@ -109,9 +109,12 @@ impl<P: Policy> NodeService<P> {
         let (theirs, partitions) = (&hello.identity, hello.identity.terms.partitions);
         let is_valid = (1..=replica::MAX_PARTITIONS).contains(&partitions);
         if is_valid && *theirs == self.identity.with_partitions(partitions) {
-            if matches!(hello.standing, ClusterStanding::Member(_)) {
+            let is_member = matches!(hello.standing, ClusterStanding::Member(_));
+            // A founder of version 0.1.1 has one partition by default, and cannot take another number.
+            if is_member || partitions == 1 {
                 self.partitions.get_or_init(|| partitions);
-            } else if host.cluster().is_some() || *theirs == self.identity {
+            }
+            if !is_member && (host.cluster().is_some() || *theirs == self.identity) {
                 // The peer will take the cluster's number, or report that it cannot.
                 return Ok(());
             }
@@ -122,7 +125,7 @@ impl<P: Policy> NodeService<P> {
     fn handle_hello(&self, host: &Host, from: NodeId, hello: &Hello) {
         self.notices.push(Event::Greeted(from));
         let fits = self.check_identity(host, hello);
-        let fits = fits.and(match (host.cluster(), hello.standing) {
+        let fits = fits.and_then(|()| match (host.cluster(), hello.standing) {
             (Some(ours), ClusterStanding::Member(theirs)) if ours != theirs => {
                 host.handle_other_cluster(from, theirs);
                 Err(Mismatch::Cluster { ours, theirs })

@@ -252,6 +252,8 @@ fn admit(
     if let Err(Refusal::Cluster { theirs, .. }) = handshake::same_cluster(ours, hello.cluster)
         && hello.to == shared.options.node
         && hello.cluster_name == *name
+        && hello.terms.is_some()
+        && hello.terms == shared.options.terms
     {
         shared.handler.other_cluster(hello.node, theirs);
     }

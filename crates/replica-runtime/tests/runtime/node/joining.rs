@@ -2,7 +2,9 @@
 
 use replica_runtime::crdt::PnCounter;
 use replica_runtime::testing::Cluster;
-use replica_runtime::{Builder, Change, JoinError, Mismatch, Node, NodeId, NodeState, StartError};
+use replica_runtime::{
+    Builder, Change, Error, JoinError, Mismatch, Node, NodeId, NodeState, StartError,
+};
 use std::net::TcpListener;
 
 use crate::node::{TestResult, Text, join_error, on_disk, patient, text, until, until_reaches};
@@ -141,6 +143,20 @@ async fn wiped_founder_stops_its_second_cluster_when_a_node_with_data_starts() -
         .expect_err("it must not serve");
     assert!(error.to_string().contains("a second cluster"), "{error}");
     node.shutdown().await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn sole_node_keeps_serving_when_a_node_of_an_unrelated_cluster_dials_it() -> TestResult {
+    let root = tempfile::tempdir()?;
+    let other = Cluster::<Text>::start_with(2, on_disk(root.path())).await;
+    other.shutdown().await;
+    let sole = Cluster::<Text>::start_with(1, patient).await;
+    let stranger = on_disk(root.path())(2, alone(2)).peers([(1, sole.address(1))]);
+    let stranger = stranger.start::<Text>().await?;
+    until(async || matches!(stranger.local_keys("").await, Err(Error::Mismatch { .. }))).await;
+    sole.node(1).put("k", &text("v")).await?;
+    stranger.shutdown().await;
     Ok(())
 }
 
