@@ -1,7 +1,7 @@
 //! A replica of the old epoch loses its disk after the switch, before any replica has entered.
 
 use replica::layout::Change;
-use replica::{Level, Request};
+use replica::{Config, Level, NodeId, Request};
 
 use crate::layouts::world::{EVERYONE, NEWS, SYNC, World, put, to_abd};
 
@@ -78,4 +78,24 @@ fn change_from_one_replica_that_has_lost_its_disk_keeps_the_copies_once_loss_is_
     }
     world.heal(&[]);
     world.assert_holds(Some("value"));
+}
+
+#[test]
+fn empty_replicas_that_can_recover_from_each_other_do_not_seal_an_epoch() {
+    let mut world = World::before_upgrade(Config {
+        write_quorum: 5,
+        read_quorum: 1,
+        ..Config::new(NodeId(1), 5)
+    });
+    world.upgrade();
+    world.prepare(EVERYONE, &Change::new().replace(5, 6));
+    world.switch("A");
+    for name in "BCDE".chars() {
+        world.wipe(name);
+        world.pass(20_000, &format!("A{name}"), SYNC | NEWS);
+        world.wipe(name);
+        world.pass(2_000, "BCDE", SYNC);
+        assert!(world.serves(name), "{name} has forgotten the switch");
+    }
+    assert!(!world.serves('A'), "the old epoch still answers reads");
 }

@@ -6,15 +6,16 @@
 //! of one replica that has entered. A replica that is not whole recovers as after any loss of data.
 //!
 //! `K - W + 1` whole replicas have every write. Any further seals only keep the previous epoch from
-//! serving again, so a replica that has lost its data can provide one.
+//! serving again, so a replica that has lost its data can provide one. See [`whole_seals`].
 
 use crdt::{CausalContext, Lattice as _};
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::layout::Quorums;
 use crate::protocol::message::SyncAnswer;
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::membership::Retired;
-use crate::{NodeId, Policy};
+use crate::{Config, NodeId, Policy};
 
 /// The number of ticks for which a node relies on event logs alone. One source's log often covers
 /// what another's does not, and a full state transfer would keep requests waiting.
@@ -70,7 +71,7 @@ impl Entering {
         let own = (!self.is_newcomer).then_some(&cx.config.node);
         let is_former = |node: &&NodeId| former.contains(**node);
         let mut sealed: BTreeSet<_> = covered.iter().chain(own).filter(is_former).collect();
-        if sealed.len() >= former.quorums().meeting_writes() {
+        if sealed.len() >= whole_seals(former.quorums()) {
             sealed.extend(self.empty.iter().filter(is_former));
         }
         (sealed.len(), seals)
@@ -93,4 +94,16 @@ impl Entering {
     pub(super) fn retain(&mut self, is_kept: impl Fn(&NodeId) -> bool) {
         self.sources.retain(|source, _| is_kept(source));
     }
+}
+
+/// Returns how many seals must come from whole replicas. These have every write, and the other
+/// replicas are too few to recover from each other.
+fn whole_seals(quorums: Quorums) -> usize {
+    let config = Config {
+        replication_factor: quorums.replication_factor,
+        write_quorum: quorums.write,
+        ..Config::new(NodeId(1), quorums.replication_factor)
+    };
+    let meeting_recoveries = quorums.replication_factor as usize - config.sources_needed();
+    quorums.meeting_writes().max(meeting_recoveries)
 }
