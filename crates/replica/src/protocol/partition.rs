@@ -318,8 +318,7 @@ impl<P: Policy> Partition<P> {
     #[doc(alias = "force recovery")]
     pub fn handle_accept_loss(&mut self, now: Now) {
         self.cx.now = now;
-        if let Some(recovery) = self.lifecycle.recovery_mut() {
-            recovery.accept_loss(&mut self.cx);
+        if self.lifecycle.accept_loss(&mut self.cx) {
             self.advance_recovery();
             self.check_reconciled();
         }

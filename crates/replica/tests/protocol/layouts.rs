@@ -2,6 +2,7 @@
 
 mod changes;
 mod conditions;
+mod copies;
 mod lost_disks;
 mod switches;
 mod tombstones;

@@ -34,6 +34,9 @@ pub(super) struct Lifecycle {
     /// Whether the node certainly has everything that it acknowledged under its replica ID. That is
     /// so if this process chose the ID, or if peers have confirmed the data since the restart.
     is_confirmed: bool,
+    /// Whether an operator has accepted loss, and the node has not caught up since. Its peers may
+    /// reveal a rollback only later.
+    is_loss_accepted: bool,
     /// When the node last took a replica ID because of a peer's claim.
     renamed_ms: Option<u64>,
     /// Whether the phase changed since the last batch.
@@ -67,6 +70,7 @@ impl Lifecycle {
             tenure: Tenure::default(),
             copied_id: CopiedId::default(),
             is_confirmed: false,
+            is_loss_accepted: false,
             renamed_ms: None,
             is_unsaved: false,
         }
@@ -228,8 +232,25 @@ impl Lifecycle {
         if cx.local.replica().map().entry_count() > 0 {
             recovery.skip_transfer();
         }
-        recovery.broadcast_hello(cx);
+        match self.is_loss_accepted {
+            true => recovery.accept_loss(cx),
+            false => recovery.broadcast_hello(cx),
+        }
         self.enter(Phase::Recovering(recovery));
+    }
+
+    /// Lets a running recovery finish with the sources that remain. Returns whether one is running.
+    pub(super) fn accept_loss<P: Policy>(&mut self, cx: &mut Context<P>) -> bool {
+        let Some(recovery) = self.recovery_mut() else {
+            return false;
+        };
+        recovery.accept_loss(cx);
+        self.is_loss_accepted = true;
+        true
+    }
+
+    pub(super) const fn forget_accepted_loss(&mut self) {
+        self.is_loss_accepted = false;
     }
 
     /// Starts to rejoin with the local data, under a replica ID that is still to be chosen.
@@ -301,6 +322,7 @@ impl Lifecycle {
             }
             (true, true) => {
                 self.is_confirmed = true;
+                self.copied_id.forget_replaced();
                 cx.counters.returns_confirmed += 1;
             }
             (true, false) if recovery.has_timed_out(cx.now) => {
@@ -308,6 +330,7 @@ impl Lifecycle {
             }
             (_, false) => return None,
         }
+        self.is_loss_accepted &= !self.is_confirmed;
         self.enter(self.phase_of_whole(cx));
         self.replace_copied_id(cx);
         if !self.is_ready() {

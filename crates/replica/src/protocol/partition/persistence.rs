@@ -27,7 +27,7 @@ const STATE: &[u8] = b"state";
 /// The key in [`Table::Meta`] of the [`StoredSeat`]. It exists once a layout assigns the replicas.
 const SEAT: &[u8] = b"seat";
 
-/// The key in [`Table::Meta`] of an empty row, which exists while the replica ID is from a copy.
+/// The key in [`Table::Meta`] of the replica IDs that came with a copy, while there are any.
 const COPIED_ID: &[u8] = b"copied id";
 
 /// The prefix of the keys of remembered operations in [`Table::Meta`]. The operation ID follows.
@@ -97,9 +97,11 @@ impl<P: Policy> Partition<P> {
         let has_new_seat = self.lifecycle.is_unsaved();
         let (unsaved, operations) = self.take_unsaved();
         let mut changes = Vec::with_capacity(unsaved.keys.len() + unsaved.events.len());
+        // Weighing an application's value may cost as much as encoding it.
+        let hint = |cell| if P::IS_TRUSTED { P::weight(cell) } else { 0 };
         for key in unsaved.keys {
             let cell = self.cx.local.cell(&key);
-            let cell = cell.map(|cell| encode(cell, CELL_BYTES + P::weight(cell)));
+            let cell = cell.map(|cell| encode(cell, CELL_BYTES + hint(cell)));
             changes.push((Table::Cells, key.to_vec(), cell));
         }
         for (number, row) in unsaved.deltas {
@@ -128,8 +130,9 @@ impl<P: Policy> Partition<P> {
             );
             changes.push((Table::Meta, SEAT.to_vec(), Some(encode(&seat, 0))));
         }
-        if let Some(is_copied) = self.lifecycle.copied_id_mut().take_unsaved() {
-            changes.push((Table::Meta, COPIED_ID.to_vec(), is_copied.then(Vec::new)));
+        if let Some(copied) = self.lifecycle.copied_id_mut().take_unsaved() {
+            let row = (!copied.is_empty()).then(|| encode(copied, 0));
+            changes.push((Table::Meta, COPIED_ID.to_vec(), row));
         }
         (!changes.is_empty()).then_some(WriteBatch { changes })
     }
@@ -207,7 +210,7 @@ impl<P: Policy> Partition<P> {
         identity: Identity,
     ) -> Result<bool, StorageError> {
         let (mut stored, mut seat, mut ranges) = (None, None, Vec::new());
-        let mut is_copied = false;
+        let mut copied = None;
         let (mut operations, mut deltas) = (Vec::new(), StoredDeltas::<P::Cell>::default());
         storage.scan(Table::Meta, &mut |name, bytes| {
             if name == STATE {
@@ -215,7 +218,7 @@ impl<P: Policy> Partition<P> {
             } else if name == SEAT {
                 seat = Some(decode::<StoredSeat>("seat", bytes)?);
             } else if name == COPIED_ID {
-                is_copied = true;
+                copied = Some(decode("copied id", bytes)?);
             } else if let Some(id) = operation_of(name) {
                 operations.push((id, decode("operation", bytes)?));
             } else if let Some(number) = deltas::number_of(name) {
@@ -266,7 +269,7 @@ impl<P: Policy> Partition<P> {
         let table = self.coordinator.operations_mut();
         table.restore(operations, stored.remembers_since);
         self.lifecycle = Lifecycle::restored(cx, stored.reconciled, tenure);
-        self.lifecycle.copied_id_mut().restore(is_copied);
+        *self.lifecycle.copied_id_mut() = copied.unwrap_or_default();
         Ok(true)
     }
 

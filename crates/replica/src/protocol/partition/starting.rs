@@ -175,6 +175,8 @@ impl<P: Policy> Partition<P> {
         let id = self.incarnation();
         self.cx.local.reset(self.cx.hash_seed());
         self.anti_entropy.reset();
+        // An operator has not accepted the loss of this data.
+        self.lifecycle.forget_accepted_loss();
         if self.lifecycle.has_copy() && !self.lifecycle.is_returning() {
             self.cx.local.set_id(id);
             return self.lifecycle.copy_again(&self.cx);

@@ -38,7 +38,7 @@ pub(crate) type Rules<'r> = [(&'r str, &'r str, Kinds)];
 pub(crate) struct World {
     config: Config,
     nodes: BTreeMap<char, Node<Register>>,
-    disks: BTreeMap<(char, PartitionId), MemoryStorage>,
+    pub(crate) disks: BTreeMap<(char, PartitionId), MemoryStorage>,
     wire: Vec<Sent>,
     answers: BTreeMap<RequestId, Answer>,
     applied: BTreeMap<RequestId, Result<u32, ApplyError>>,

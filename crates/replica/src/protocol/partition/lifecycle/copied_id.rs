@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use crdt::{Dot, Knowledge};
+use serde::{Deserialize, Serialize};
 
 use super::{Context, Lifecycle, identity};
 use crate::{Policy, incarnation_number};
@@ -14,48 +15,57 @@ use crate::{Policy, incarnation_number};
 /// incarnations per replica, and recoveries need the others.
 const MAX_NUMBER: u16 = 512;
 
-/// Tracks a replica ID that came with a copy of the storage.
-#[derive(Debug, Default)]
+/// Tracks the replica IDs that came with a copy of the storage. This state is durable.
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct CopiedId {
-    /// Whether the current ID is such an ID. This is durable, because the node may restart first.
+    /// Whether the current ID is such an ID.
     is_current: bool,
-    is_stored: bool,
-    /// The last event of the copied ID, if the node replaced it before peers confirmed the data.
-    unconfirmed: Option<Dot>,
+    /// The last event of each ID that the node replaced before peers confirmed the data, oldest first.
+    unconfirmed: Vec<Dot>,
+    #[serde(skip)]
+    is_unsaved: bool,
 }
 
 impl CopiedId {
-    /// Returns whether a peer's causal context has an event of the replaced ID that the copy lacked.
+    /// Returns whether a peer's causal context has an event of a replaced ID that the copy lacked.
     pub(crate) fn lacks_events_of(&self, remote: &Knowledge<Bytes>) -> bool {
         // A context has every possible event of a sealed incarnation.
-        self.unconfirmed.is_some_and(|last| {
+        self.unconfirmed.iter().any(|last| {
             let theirs = remote.last_counter(last.replica);
             last.counter < theirs && theirs < u64::MAX
         })
     }
 
-    /// Returns whether the view has an incarnation between the replaced ID and the current one.
+    /// Returns whether the view has a successor of a replaced ID that this copy did not choose.
     pub(crate) fn was_fenced<P: Policy>(&self, cx: &Context<P>) -> bool {
-        self.unconfirmed.is_some_and(|last| {
+        let is_foreign = |id| self.unconfirmed.iter().all(|last| last.replica != id);
+        self.unconfirmed.first().is_some_and(|oldest| {
             let mut incarnations = cx.members.view().incarnations();
-            incarnations.any(|(_, id)| last.replica < id && id < cx.local.id())
+            incarnations.any(|(_, id)| oldest.replica < id && id < cx.local.id() && is_foreign(id))
         })
     }
 
-    /// Records whether the current ID came with a copy, and forgets any replaced ID.
-    pub(crate) const fn set(&mut self, is_copied: bool) {
-        (self.is_current, self.unconfirmed) = (is_copied, None);
+    pub(crate) const fn is_empty(&self) -> bool {
+        !self.is_current && self.unconfirmed.is_empty()
     }
 
-    /// Installs the value that was read from storage.
-    pub(crate) const fn restore(&mut self, is_copied: bool) {
-        (self.is_current, self.is_stored) = (is_copied, is_copied);
+    /// Records whether the current ID came with a copy. If not, also forgets the replaced IDs.
+    pub(crate) fn set(&mut self, is_copied: bool) {
+        self.is_unsaved |= self.is_current != is_copied;
+        self.is_current = is_copied;
+        if !is_copied {
+            self.forget_replaced();
+        }
     }
 
-    /// Returns whether the current ID came with a copy, if that changed since the previous call.
-    pub(crate) fn take_unsaved(&mut self) -> Option<bool> {
-        let stored = std::mem::replace(&mut self.is_stored, self.is_current);
-        (stored != self.is_current).then_some(self.is_current)
+    pub(super) fn forget_replaced(&mut self) {
+        self.is_unsaved |= !self.unconfirmed.is_empty();
+        self.unconfirmed.clear();
+    }
+
+    /// Returns the state if it changed since the previous call.
+    pub(crate) fn take_unsaved(&mut self) -> Option<&Self> {
+        std::mem::take(&mut self.is_unsaved).then_some(self)
     }
 }
 
@@ -73,12 +83,15 @@ impl Lifecycle {
         if !self.is_ready() || !std::mem::take(&mut self.copied_id.is_current) {
             return;
         }
+        self.copied_id.is_unsaved = true;
         let (replica, counter) = (cx.local.id(), cx.local.replica().own_counter());
         if incarnation_number(replica) < MAX_NUMBER {
             let (id, is_confirmed) = (identity::next(cx), self.is_confirmed);
             self.adopt(cx, id);
             self.is_confirmed = is_confirmed;
-            self.copied_id.unconfirmed = (!is_confirmed).then_some(Dot { replica, counter });
+            if !is_confirmed {
+                self.copied_id.unconfirmed.push(Dot { replica, counter });
+            }
         }
     }
 }
