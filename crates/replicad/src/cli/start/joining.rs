@@ -70,7 +70,7 @@ fn join(dir: &mut NodeDir, settings: &Settings, seeds: &[String]) -> Result<(), 
     let mut options = settings.transport().map_err(other)?;
     options.cluster = dir.cluster();
     let timeout = dir.cluster().map_or(JOIN_TIMEOUT, |_| Duration::ZERO);
-    match ask(seeds, &options, timeout)? {
+    match ask(seeds, &options, dir.invitation(), timeout)? {
         Ok(invitation) => dir.accept(&invitation).map_err(other),
         Err(error) if dir.cluster().is_none() || is_final(&error) => Err(other(error)),
         Err(error) => {
@@ -81,10 +81,11 @@ fn join(dir: &mut NodeDir, settings: &Settings, seeds: &[String]) -> Result<(), 
 }
 
 /// Returns the first invitation from any of the seeds, of which there must be one. Asks each seed at
-/// least once.
+/// least once. Returns `stored` if it lists a seed that now belongs to another cluster.
 pub(super) fn ask(
     seeds: &[String],
     options: &TransportOptions,
+    stored: Option<&Invitation>,
     timeout: Duration,
 ) -> Result<Result<Invitation, JoinError>, CliError> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
@@ -93,7 +94,13 @@ pub(super) fn ask(
         ?seeds,
         "asking a member for the cluster's settings and nodes"
     );
-    let ask = |seed| runtime.block_on(tcp::join(seed, options, None, timeout / seeds.len() as u32));
+    let timeout = timeout / seeds.len() as u32;
+    let join = |seed, stored| runtime.block_on(tcp::join(seed, options, stored, timeout));
+    // With `stored`, an unreachable seed would succeed, and the other seeds would not be asked.
+    let ask = |seed| match join(seed, None) {
+        Err(JoinError::OtherCluster { .. }) if stored.is_some() => join(seed, stored.cloned()),
+        result => result,
+    };
     let mut result = ask(&seeds[0]);
     for seed in &seeds[1..] {
         if result.as_ref().is_err_and(|error| !is_final(error)) {
@@ -106,7 +113,10 @@ pub(super) fn ask(
 }
 
 const fn is_final(error: &JoinError) -> bool {
-    matches!(error, JoinError::Removed(_))
+    matches!(
+        error,
+        JoinError::Removed(_) | JoinError::OtherCluster { .. }
+    )
 }
 
 #[cfg(test)]

@@ -71,6 +71,7 @@ pub(super) fn choose_id(
         match ask(
             &seeds,
             &settings.transport().map_err(CliError::other)?,
+            None,
             timeout,
         )? {
             Ok(invitation) => {
