@@ -37,7 +37,7 @@ type Item = Result<Bytes, SubscriptionError>;
 /// | Error | Cause | Remedy |
 /// |---|---|---|
 /// | [`Lagged`](SubscriptionError::Lagged) | The subscriber is 4,096 notifications behind. | Read the keys again. |
-/// | [`Missed`](SubscriptionError::Missed) | A replica of other keys has restarted or is too far ahead, or this node has given up a partition. | Read the keys again. |
+/// | [`Missed`](SubscriptionError::Missed) | Each replica of some keys has restarted, is too far ahead or is silent, or this node has given up a partition. | Read the keys again. |
 /// | [`Unreachable`](SubscriptionError::Unreachable) | No replica of some keys has reported for 3 seconds. | Start or upgrade that node. |
 #[derive(Debug)]
 pub struct Subscription {

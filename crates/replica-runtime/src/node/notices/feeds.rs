@@ -37,6 +37,8 @@ struct Feed {
     silent_ticks: u64,
     /// Whether the member replicates a partition that this node does not.
     is_needed: bool,
+    /// Whether the feed has skipped changes since the subscribers were last told of a gap.
+    has_gap: bool,
 }
 
 impl Feeds {
@@ -74,7 +76,7 @@ impl Feeds {
             }
         }
         self.members.retain(|member, feed| {
-            let was_behind = feed.is_needed && feed.silent_ticks >= RESEND_TICKS;
+            let was_behind = feed.is_needed && (feed.has_gap || feed.silent_ticks >= RESEND_TICKS);
             feed.is_needed = self.remote.iter().any(|owners| owners.contains(member));
             if was_behind && !feed.is_needed {
                 self.subscribers.report(SubscriptionError::Missed(*member));
@@ -110,7 +112,8 @@ impl Feeds {
         }
         (feed.cursor, feed.silent_ticks) = (Some(next), 0);
         if feed.is_needed && !is_complete {
-            self.subscribers.report(SubscriptionError::Missed(from));
+            feed.has_gap = true;
+            self.check_gaps();
         }
         self.subscribers.notify(&keys.unwrap_or_default());
         self.ask(from, outbox);
@@ -124,6 +127,7 @@ impl Feeds {
                 outbox.send(*member, Notice::AskChanges(feed.cursor));
             }
         }
+        self.check_gaps();
         let silence = |node: &NodeId| Some((self.members.get(node)?.silent_ticks, *node));
         let sets = self.remote.iter();
         let shortest = sets.filter_map(|owners| owners.iter().filter_map(silence).min());
@@ -132,6 +136,31 @@ impl Feeds {
         {
             self.subscribers
                 .report(SubscriptionError::Unreachable(node));
+        }
+    }
+
+    /// Reports a gap that no other replica's feed fills. Gaps add up even if they are far apart,
+    /// because a change reaches each replica at another time.
+    fn check_gaps(&mut self) {
+        let is_broken = |feed: &Feed| feed.has_gap || feed.silent_ticks >= SILENT_TICKS;
+        let is_uncovered = |owners: &&Vec<NodeId>| {
+            owners
+                .iter()
+                .filter_map(|it| self.members.get(it))
+                .all(is_broken)
+        };
+        let has_gap = |node: &&NodeId| self.members.get(*node).is_some_and(|it| it.has_gap);
+        let missed = self
+            .remote
+            .iter()
+            .filter(is_uncovered)
+            .flatten()
+            .find(has_gap);
+        if let Some(node) = missed {
+            self.subscribers.report(SubscriptionError::Missed(*node));
+            for feed in self.members.values_mut() {
+                feed.has_gap = false;
+            }
         }
     }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
-use crate::node::{LIMIT, TestResult, Text, on_disk, patient, text};
+use crate::node::{LIMIT, TestResult, Text, on_disk, patient, text, until_reaches};
 
 async fn next(subscription: &mut Subscription) -> Result<Bytes, SubscriptionError> {
     let item = tokio::time::timeout(LIMIT, subscription.recv()).await;
@@ -63,6 +63,22 @@ async fn subscription_reports_the_outage_and_the_restart_of_a_sole_replica() -> 
     check_coverage(cluster.node(1), &mut [all]).await?;
     cluster.shutdown().await;
     assert_eq!(local.recv().await, None);
+    Ok(())
+}
+
+#[tokio::test]
+async fn subscription_reports_a_restart_only_once_no_other_replica_covers_it() -> TestResult {
+    let root = tempfile::tempdir()?;
+    let mut cluster = Cluster::<Text>::start_with(2, on_disk(root.path())).await;
+    let guest = cluster.join().await;
+    let mut all = [cluster.node(guest).subscribe("k")];
+    cluster.restart(1).await;
+    cluster.node(1).ready().await?;
+    until_reaches(cluster.node(guest), 2).await;
+    check_coverage(cluster.node(1), &mut all).await?;
+    cluster.stop(2).await;
+    while next(&mut all[0]).await != Err(SubscriptionError::Missed(NodeId(1))) {}
+    cluster.shutdown().await;
     Ok(())
 }
 
