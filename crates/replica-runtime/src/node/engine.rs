@@ -11,7 +11,7 @@ use tokio::time::{self, Instant};
 use super::machine::Single;
 use super::service::NodeService;
 use super::{Error, unix_ms};
-use crate::host::{Host, Mailbox, NodeState, milliseconds};
+use crate::host::{Control, Host, Mailbox, NodeState, milliseconds};
 use crate::net::Transport;
 use crate::value::Writers;
 
@@ -76,10 +76,7 @@ impl<P: Policy> Engine<P> {
 
     pub(super) async fn ready(&self) -> Result<(), Error> {
         loop {
-            let stall = self
-                .host
-                .control()
-                .and_then(crate::host::Control::disk_stall);
+            let stall = self.host.control().and_then(Control::disk_stall);
             match self.mailbox().map(|mailbox| mailbox.control().state()) {
                 Ok(_) if stall.is_some() => time::sleep(FIRST_PAUSE).await,
                 Ok(NodeState::Up) if self.config.gossip.is_some() || self.host.reaches_quorum() => {
@@ -94,6 +91,16 @@ impl<P: Policy> Engine<P> {
                 },
                 Err(error) if !error.is_transient() => return Err(error),
                 _ => time::sleep(FIRST_PAUSE).await,
+            }
+        }
+    }
+
+    /// Waits until the disk stalls, and returns the error for that.
+    pub(super) async fn stalled(&self) -> Error {
+        loop {
+            match self.host.control().and_then(Control::disk_stall) {
+                Some(error) => return error.into(),
+                None => time::sleep(LONGEST_PAUSE).await,
             }
         }
     }
@@ -189,7 +196,10 @@ impl<P: Policy> Engine<P> {
 
     pub(super) fn spawn_stop(&self) -> JoinHandle<()> {
         let (host, changes) = (Arc::clone(&self.host), Arc::clone(&self.service.changes));
+        let snapshots = Arc::clone(&self.snapshots);
         self.runtime.spawn(async move {
+            // A running snapshot keeps the store open.
+            let _turn = snapshots.lock().await;
             host.stop(LEAVE_TIMEOUT).await;
             changes.close();
         })

@@ -13,7 +13,7 @@ use crate::value::Value;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
-    /// The node is not running.
+    /// The node is not running, or its disk does not respond.
     #[error(transparent)]
     Node(#[from] Error),
     /// The node keeps its data in memory or in a custom storage.
@@ -36,21 +36,31 @@ impl<V: Value> Node<V> {
     ///
     /// # Errors
     /// Fails if the node is not running or has no data directory, if `path` exists, or if the copy
-    /// fails. No partial snapshot is left at `path`.
+    /// fails. No partial snapshot is left at `path`. Also fails if the disk does not respond. The
+    /// copy may then still complete, and [`shutdown`](Self::shutdown) waits for it as for any other.
     #[doc(alias = "backup")]
     pub async fn snapshot(
         &self,
         path: impl Into<PathBuf>,
     ) -> Result<SnapshotReport, SnapshotError> {
-        let (path, engine) = (path.into(), &self.engine);
-        let turn = Arc::clone(&engine.snapshots).lock_owned().await;
+        let path = path.into();
+        tokio::select! {
+            copied = self.copy_store(path) => copied,
+            error = self.engine.stalled() => Err(error.into()),
+        }
+    }
+
+    async fn copy_store(&self, path: PathBuf) -> Result<SnapshotReport, SnapshotError> {
+        let engine = &self.engine;
         self.signal(Signal::Save).await?;
-        let store = engine.host.store().ok_or(SnapshotError::NoDirectory)?;
+        engine.host.store().ok_or(SnapshotError::NoDirectory)?;
+        let (host, snapshots) = (Arc::clone(&engine.host), Arc::clone(&engine.snapshots));
         let value_type = engine.service.identity().value_type;
         let copy = engine.runtime.spawn_blocking(move || {
-            let _turn = turn;
-            store.snapshot_of(value_type, &path)
+            let _turn = snapshots.blocking_lock();
+            let store = host.store().ok_or(Error::Stopped)?;
+            Ok(store.snapshot_of(value_type, &path)?)
         });
-        Ok(copy.await.map_err(|_| Error::Stopped)??)
+        copy.await.map_err(|_| Error::Stopped)?
     }
 }

@@ -4,7 +4,9 @@ use replica::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
 use replica_runtime::net::tcp::{TcpTransport, TransportOptions};
 use replica_runtime::net::{Frame, Handler, Transport};
 use replica_runtime::testing::Cluster;
-use replica_runtime::{Error, Level, Node, NodeId, NodeState, RequestError, Siblings, StartError};
+use replica_runtime::{
+    Error, Level, Node, NodeId, NodeState, RequestError, Siblings, SnapshotError, StartError,
+};
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::atomic::Ordering::Relaxed;
@@ -215,6 +217,11 @@ async fn requests_time_out_while_a_commit_hangs_and_the_node_serves_afterwards()
     assert!(matches!(
         keys,
         Err(Error::Request(RequestError::Deadline { .. }))
+    ));
+    let snapshot = tokio::time::timeout(LIMIT, node.snapshot("unused")).await;
+    assert!(matches!(
+        snapshot,
+        Ok(Err(SnapshotError::Node(Error::Request(_))))
     ));
     hangs.store(false, Relaxed);
     until(async || node.local_keys("").await.is_ok_and(|it| it == ["started"])).await;

@@ -173,6 +173,53 @@ async fn cluster_serves_from_snapshots_that_were_taken_in_turn_between_writes() 
 }
 
 #[tokio::test]
+async fn copies_taken_in_turn_serve_if_loss_is_accepted_before_the_nodes_meet() -> TestResult {
+    let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let on_disk = on_disk(data.path());
+    let mut cluster =
+        Cluster::<Text>::start_with(3, move |id, it| on_disk(id, it).partitions(1)).await;
+    for id in 1..=3 {
+        for node in cluster.nodes() {
+            node.put(id.to_string(), &text("v"))
+                .level(Level::All)
+                .await?;
+        }
+        copy(&mut cluster, id..=id, &data, &backup).await?;
+        cluster.node(id).ready().await?;
+    }
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+    for id in 1..=3 {
+        copy(&mut cluster, id..=id, &backup, &data).await?;
+        cluster.node(id).accept_data_loss().await?;
+    }
+    until_all_have(&cluster, &["1", "2", "3"]).await;
+    cluster.node(3).put("k", &text("v")).await?;
+    cluster.shutdown().await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn shutdown_waits_for_a_running_snapshot() -> TestResult {
+    let (data, backup) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let mut cluster = Cluster::<Text>::start_with(1, on_disk(data.path())).await;
+    let (node, path) = (cluster.node(1).clone(), backup.path().join("1"));
+    for key in 0..32 {
+        node.put(key.to_string(), &"v".repeat(1 << 18)).await?;
+    }
+    let restart = async {
+        until(async || fs::read_dir(&backup).is_ok_and(|it| it.count() > 0)).await;
+        cluster.stop(1).await;
+        assert!(path.join("snapshot.json").exists());
+        cluster.restart(1).await;
+    };
+    tokio::join!(node.snapshot(&path), restart).0?;
+    cluster.shutdown().await;
+    Ok(())
+}
+
+#[tokio::test]
 async fn node_without_a_directory_refuses_a_snapshot() -> TestResult {
     let (cluster, backup) = (Cluster::<Text>::start(1).await, tempfile::tempdir()?);
     let refused = cluster.node(1).snapshot(backup.path().join("1")).await;
