@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// How long a sync takes at most while syncs are held up.
-const LONGEST_SYNC: Duration = Duration::from_secs(10);
+const LONGEST_SYNC: Duration = Duration::from_secs(40);
 
 /// A medium with a volatile cache: writes reach what survives only when they are synced.
 #[derive(Debug, Clone, Default)]

@@ -253,10 +253,14 @@ fn commits_start_to_wait_if_a_background_sync_hangs() {
     commit(&mut store, 1, &mut Contents::new()).expect("it stays in memory");
     medium.hold_up(true);
     store.sync_soon([]).expect("the sync starts");
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !store.waits() {
-        assert!(Instant::now() < deadline, "the store ignores the sync");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    medium.hold_up(false);
+    std::thread::sleep(Duration::from_millis(10_100));
+    assert!(store.waits());
+    medium.fail();
+    std::thread::spawn(move || {
+        std::thread::sleep(Duration::from_millis(200));
+        medium.hold_up(false);
+    });
+    store
+        .sync_soon([])
+        .expect_err("it waits for the result of the sync");
 }
