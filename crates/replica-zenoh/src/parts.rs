@@ -37,6 +37,11 @@ pub(crate) fn split(frame: &Frame) -> Vec<(Header, Bytes)> {
 pub(crate) struct Joiner(BTreeMap<NodeId, (u128, Vec<u8>)>);
 
 impl Joiner {
+    /// Drops the incomplete frame of a sender that has left.
+    pub(crate) fn forget(&mut self, from: NodeId) {
+        self.0.remove(&from);
+    }
+
     /// Adds a part, and returns the frame if the part completes it.
     pub(crate) fn add(&mut self, from: NodeId, header: &[u8], part: &[u8]) -> Option<Bytes> {
         let header = u128::from_be_bytes(header.try_into().ok()?);
@@ -73,5 +78,8 @@ mod tests {
             assert_eq!(add(part), None);
         }
         assert_eq!(add(&b[2]), Some(bytes));
+        assert_eq!(add(&a[0]), None);
+        joiner.forget(NodeId(1));
+        assert!(joiner.0.is_empty());
     }
 }

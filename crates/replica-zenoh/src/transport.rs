@@ -49,11 +49,19 @@ impl ZenohTransport {
         handler: Arc<dyn Handler>,
     ) -> zenoh::Result<Self> {
         let (own_token, presence) = (keys.token(node, session.zid()), Arc::default());
+        let joiner = Arc::<Mutex<Joiner>>::default();
+        let on_frame = on_frame(Arc::clone(&joiner), Arc::clone(&handler));
         let frames = session.declare_subscriber(keys.frame(node, "*"));
-        let frames = frames.callback(on_frame(Arc::clone(&handler))).wait()?;
+        let frames = frames.callback(on_frame).wait()?;
         let joins = session.declare_queryable(keys.join("*"));
         let joins = joins.callback(on_join(Arc::clone(&handler))).wait()?;
-        let on_token = on_token(node, own_token.clone(), Arc::clone(&presence), handler);
+        let on_token = on_token(
+            node,
+            own_token.clone(),
+            Arc::clone(&presence),
+            joiner,
+            handler,
+        );
         let tokens = session.liveliness().declare_subscriber(keys.tokens());
         let tokens = tokens.history(true).callback(on_token).wait()?;
         // The token comes last, so that the route to this node exists when a peer starts to send.
@@ -110,8 +118,7 @@ impl Transport for ZenohTransport {
     }
 }
 
-fn on_frame(handler: Arc<dyn Handler>) -> impl Fn(Sample) {
-    let joiner = Mutex::new(Joiner::default());
+fn on_frame(joiner: Arc<Mutex<Joiner>>, handler: Arc<dyn Handler>) -> impl Fn(Sample) {
     move |sample| {
         let Some(from) = last_node(sample.key_expr().as_str()) else {
             return;
@@ -142,6 +149,7 @@ fn on_token(
     own: NodeId,
     own_token: String,
     presence: Arc<Mutex<Presence>>,
+    joiner: Arc<Mutex<Joiner>>,
     handler: Arc<dyn Handler>,
 ) -> impl Fn(Sample) {
     move |sample| {
@@ -151,6 +159,9 @@ fn on_token(
                 // The lock keeps the reports about one node in order.
                 let mut presence = lock(&presence);
                 if presence.update(node, token, is_live) {
+                    if !is_live {
+                        lock(&joiner).forget(node);
+                    }
                     handler.reachable(node, is_live);
                 }
             }
