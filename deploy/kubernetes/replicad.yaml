@@ -12,7 +12,8 @@ spec:
   minReadySeconds: 5
   # A rolling update ignores the disruption budget, and can stop a pod while another is down.
   # Run the script `rollout` after you change the template.
-  updateStrategy: { type: OnDelete }
+  # The null removes the default that an existing StatefulSet has.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
   selector:
     matchLabels: { app.kubernetes.io/name: replicad }
   template:
