@@ -21,6 +21,9 @@ use copying::Copying;
 use recovery::Recovery;
 pub(super) use seats::{Tenure, Transition};
 
+/// For how long an accepted loss also covers a rollback that peers reveal afterwards.
+const ACCEPTANCE_MS: u64 = 600_000;
+
 /// Number of sync intervals for which a node keeps a replica ID that it took because of a peer's
 /// claim. Otherwise false claims could use up its IDs, and add one to the view with each message.
 const MIN_ID_INTERVALS: u64 = 10;
@@ -34,9 +37,9 @@ pub(super) struct Lifecycle {
     /// Whether the node certainly has everything that it acknowledged under its replica ID. That is
     /// so if this process chose the ID, or if peers have confirmed the data since the restart.
     is_confirmed: bool,
-    /// Whether an operator has accepted loss, and the node has not caught up since. Its peers may
+    /// When an operator accepted loss, if the node has not caught up since. Its peers may
     /// reveal a rollback only later.
-    is_loss_accepted: bool,
+    loss_accepted_ms: Option<u64>,
     /// When the node last took a replica ID because of a peer's claim.
     renamed_ms: Option<u64>,
     /// Whether the phase changed since the last batch.
@@ -70,7 +73,7 @@ impl Lifecycle {
             tenure: Tenure::default(),
             copied_id: CopiedId::default(),
             is_confirmed: false,
-            is_loss_accepted: false,
+            loss_accepted_ms: None,
             renamed_ms: None,
             is_unsaved: false,
         }
@@ -232,7 +235,8 @@ impl Lifecycle {
         if cx.local.replica().map().entry_count() > 0 {
             recovery.skip_transfer();
         }
-        match self.is_loss_accepted {
+        let is_recent = |ms: u64| cx.now.elapsed_ms.saturating_sub(ms) < ACCEPTANCE_MS;
+        match self.loss_accepted_ms.is_some_and(is_recent) {
             true => recovery.accept_loss(cx),
             false => recovery.broadcast_hello(cx),
         }
@@ -245,12 +249,12 @@ impl Lifecycle {
             return false;
         };
         recovery.accept_loss(cx);
-        self.is_loss_accepted = true;
+        self.loss_accepted_ms = Some(cx.now.elapsed_ms);
         true
     }
 
     pub(super) const fn forget_accepted_loss(&mut self) {
-        self.is_loss_accepted = false;
+        self.loss_accepted_ms = None;
     }
 
     /// Starts to rejoin with the local data, under a replica ID that is still to be chosen.
@@ -330,7 +334,7 @@ impl Lifecycle {
             }
             (_, false) => return None,
         }
-        self.is_loss_accepted &= !self.is_confirmed;
+        self.loss_accepted_ms.take_if(|_| self.is_confirmed);
         self.enter(self.phase_of_whole(cx));
         self.replace_copied_id(cx);
         if !self.is_ready() {
