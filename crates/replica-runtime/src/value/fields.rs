@@ -87,10 +87,7 @@ fn is_empty(value: &Cbor) -> bool {
     match value {
         Cbor::Array(items) => items.is_empty(),
         Cbor::Map(fields) => fields.is_empty(),
-        Cbor::Text(text) => text.is_empty(),
-        Cbor::Bytes(bytes) => bytes.is_empty(),
-        Cbor::Integer(number) => i128::from(*number) == 0,
-        _ => matches!(value, Cbor::Null | Cbor::Bool(false) | Cbor::Float(0.0)),
+        _ => value.is_null(),
     }
 }
 
@@ -101,11 +98,11 @@ mod tests {
 
     #[test]
     fn only_a_lost_field_with_contents_is_an_error() -> Result<(), Error> {
-        let empty = json!({"e": [], "f": 0, "g": false, "h": "", "i": null, "j": 0.0});
+        let empty = json!({"e": [], "f": {}, "i": null});
         let stored = encode(&json!([{"a": [1, 4], "b": {"c": 2, "d": 3}}, empty]))?;
         for kept in [
             json!([{"z": [4, 1], "b": {"c": 2, "d": 3}}]),
-            json!([{"a": [1, 4], "z": {"c": 2, "y": 3, "x": 0}}]),
+            json!([{"a": [1, 4], "z": {"c": 2, "y": 3, "x": null}}]),
             json!([{"a": [1, 4], "b": {"c": 2.0, "d": 3}, "z": 7}]),
         ] {
             assert_eq!(check_kept(&stored, &encode(&kept)?), Ok(()), "{kept}");

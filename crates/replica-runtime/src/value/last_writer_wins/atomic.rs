@@ -149,7 +149,7 @@ fn expiry(ttl: Option<Duration>, default: Expiry) -> Expiry {
 ///
 /// Replicas compare bytes, but equal values can have different encodings: a `HashMap` has no fixed
 /// order, and a type can gain a field.
-async fn swap_equal<T: DeserializeOwned + PartialEq>(
+async fn swap_equal<T: Serialize + DeserializeOwned + PartialEq>(
     mut call: Context<'_, Register>,
     key: Bytes,
     (mut encoded, expected): (Bytes, T),
@@ -167,7 +167,12 @@ async fn swap_equal<T: DeserializeOwned + PartialEq>(
         .await?
         {
             Some(found) if found == encoded => return Ok(true),
-            Some(found) if decode::<T>(&found)? == expected => encoded = found,
+            Some(found) if decode::<T>(&found)? == expected => {
+                if value.is_some() && !call.engine.drops_unknown_fields {
+                    check_kept(&found, &encode(&decode::<T>(&found)?)?)?;
+                }
+                encoded = found;
+            }
             _ => return Ok(false),
         }
     }

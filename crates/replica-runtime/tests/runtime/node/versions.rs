@@ -71,22 +71,18 @@ async fn older_node_refuses_to_drop_a_field_of_a_lattice() -> TestResult {
 }
 
 #[tokio::test]
-async fn older_node_refuses_to_drop_a_field_in_an_update_but_can_replace_and_delete() -> TestResult
-{
+async fn older_node_refuses_to_drop_a_field_atomically_but_can_delete() -> TestResult {
     let (cluster, old) = mixed::<LastWriterWins<Score<New>>, LastWriterWins<Score<Old>>>().await;
     let (mut starred, mut raised) = (Score::<New>::default(), Score::default());
-    (starred.more.stars, raised.best) = (Some(5), Max::of(1));
+    (starred.more.stars, raised.best) = (Some(0), Max::of(1));
     cluster.node(1).put("k", &starred).await?;
     let update = old.update("k", |score| *score = Some(raised.clone()));
     assert_asks_for_upgrade(&old, update.await);
     assert_eq!(cluster.node(1).get("k").await?.as_ref(), Some(&starred));
 
     old.update("k", |_| ()).await?;
-    assert!(
-        old.compare_and_set("k", &Score::default(), &raised, None)
-            .await?
-    );
-    cluster.node(1).put("k", &starred).await?;
+    let swap = old.compare_and_set("k", &Score::default(), &raised, None);
+    assert_asks_for_upgrade(&old, swap.await);
     assert!(old.compare_and_delete("k", &Score::default()).await?);
     cluster.node(1).put("k", &starred).await?;
     assert!(old.update("k", Option::take).await?.is_some());
