@@ -76,6 +76,11 @@ impl Cluster for Network {
             if self.transport.get()?.version(node) < scans::VERSION {
                 return None;
             }
+            // A peer that is still connecting would lose the query or its reply.
+            if !self.host.is_reachable(node) {
+                time::sleep(REACHABLE_INTERVAL).await;
+                self.host.is_reachable(node).then_some(())?;
+            }
             let page = self.ask_keys(node, after, limit);
             while_reachable(&self, node, page, time::Instant::now() + timeout).await
         })
