@@ -164,7 +164,7 @@ pub(super) fn reads(
 }
 
 /// Reads every key, then deletes every key, absent strings too: another node may hold a write that the
-/// read did not see. If a read fails nothing is deleted. The commands behind it wait for the reads,
+/// read did not see. If a read fails nothing is deleted. Later writes wait for the reads,
 /// or they could take effect before the deletion.
 fn del(session: &mut Session, arguments: &[Bytes]) -> Started {
     let copied = arguments.iter().map(|key| Bytes::copy_from_slice(key));

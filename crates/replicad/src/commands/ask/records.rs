@@ -8,11 +8,15 @@ use super::steps::Executed;
 use super::{Asked, Asker};
 use crate::backend::BoxFuture;
 use crate::commands::errors::{self, although};
+use crate::commands::expiry::now_ms;
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
 use crate::model::store::{
     ConflictPolicy, Operation, RecordProbe, Space, StoreAnswer, StoreRequest,
 };
 use crate::resp::reply::Reply;
+
+/// How far the clock of a key's coordinator is assumed to be ahead of this node's at most.
+const MAX_SKEW_MS: u64 = 2_000;
 
 /// How often one command deletes a hidden record to which concurrent commands still write.
 const MAX_REMOVALS: usize = 4;
@@ -22,6 +26,19 @@ const MAX_REMOVALS: usize = 4;
 pub(in crate::commands) enum Age {
     Older,
     Unknown,
+    /// The string goes by itself at this Unix time. Its absence then no longer shows that another
+    /// client has replaced it, and the writes count as older.
+    UnknownUntil(u64),
+}
+
+impl Age {
+    fn is_older(self) -> bool {
+        match self {
+            Self::Older => true,
+            Self::Unknown => false,
+            Self::UnknownUntil(end_ms) => end_ms.saturating_sub(MAX_SKEW_MS) <= now_ms(),
+        }
+    }
 }
 
 /// A read of a key's record.
@@ -140,7 +157,7 @@ pub(in crate::commands) async fn remove_hidden(
 ) -> Result<Floor, Reply> {
     let backend = &asker.shared.backend;
     for _ in 0..MAX_REMOVALS {
-        if age == Age::Unknown && !has_string(asker, key).await? {
+        if age != Age::Older && !has_string(asker, key).await? && !age.is_older() {
             break;
         }
         let drop =

@@ -105,7 +105,7 @@ fn too_large() -> Reply {
 }
 
 /// Reads the set, then removes what is in it: a coordinator removes what it holds, so it has to have what
-/// was read. The commands behind it wait for the read.
+/// was read. Later writes wait for the read.
 pub(in crate::commands) fn srem(session: &mut Session, arguments: &[Bytes]) -> Started {
     let string = match not_a_set(session, &arguments[0]) {
         Ok(string) => string,

@@ -19,9 +19,6 @@ use crate::resp::reply::Reply;
 
 const HALF_DONE: &str = "the key's string or its counter, set or hash was changed, but not both";
 
-/// The longest time for two requests with the default timeout.
-const SOON_MS: u64 = 10_000;
-
 /// How the operations on a key are executed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Path {
@@ -166,11 +163,8 @@ impl KeyRun {
     fn overwrite(self) -> BoxFuture<Result<Vec<OpResult>, Reply>> {
         let mut round = Router::new(self.rules, false, &RecordSummary::default()).route(&self.ops);
         let expires = self.ops.iter().any(Op::may_remove_string);
-        // A string that soon goes by itself cannot show that the record is still hidden.
-        let age = match round.strings.iter().any(removes_soon) {
-            true => Age::Older,
-            false => Age::Unknown,
-        };
+        let end_ms = round.strings.iter().filter_map(removes_at_ms).min();
+        let age = end_ms.map_or(Age::Unknown, Age::UnknownUntil);
         let asked = self.ask_strings(std::mem::take(&mut round.strings), None);
         // A record that the local replica lacks would reappear once the string is gone.
         let backend = &self.asker.shared.backend;
@@ -311,15 +305,15 @@ impl KeyRun {
     }
 }
 
-/// Returns whether a step can remove a string before its command has ended.
-fn removes_soon(step: &Step) -> bool {
+/// Returns the earliest Unix time at which a step that starts now removes its string.
+fn removes_at_ms(step: &Step) -> Option<u64> {
     match *step {
         Step::Put { expiry, .. } | Step::SetDeadline { expiry, .. } => match expiry {
-            Expiry::After(ttl_ms) => ttl_ms <= SOON_MS,
-            Expiry::At(deadline_ms) => deadline_ms.saturating_sub(SOON_MS) <= now_ms(),
-            _ => false,
+            Expiry::After(ttl_ms) => Some(now_ms().saturating_add(ttl_ms)),
+            Expiry::At(deadline_ms) => Some(deadline_ms),
+            _ => None,
         },
-        _ => matches!(step, Step::Delete { .. }),
+        _ => matches!(step, Step::Delete { .. }).then_some(0),
     }
 }
 
