@@ -317,7 +317,8 @@ fn errors() -> Vec<RequestError> {
             limit: 200,
         },
     ];
-    check_all_kinds_but_last(&errors, 6);
+    // The last kind, `Panicked`, travels as another.
+    check_all_kinds_but_last(&errors, 7);
     errors
 }
 
