@@ -366,7 +366,7 @@ impl Put {
             Replaced::Nothing => {}
             Replaced::Shown(asker, key, read) => read.remove(&asker, &key, Age::Older).await?,
             Replaced::Elsewhere(asker, key, read) => {
-                read.remove(&asker, &key, Age::Unknown).await?
+                read.remove(&asker, &key, Age::Unknown).await?;
             }
         }
         Ok(true)

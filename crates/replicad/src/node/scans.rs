@@ -79,7 +79,7 @@ impl NodeBackend {
             }
             match pages.check(level) {
                 Err(ScanError::TooFewReplicas { .. }) if is_moving && Instant::now() < deadline => {
-                    time::sleep(RETRY_INTERVAL).await
+                    time::sleep(RETRY_INTERVAL).await;
                 }
                 checked => return checked.map(|()| pages.merge(limit)),
             }
