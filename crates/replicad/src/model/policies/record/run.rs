@@ -43,6 +43,12 @@ pub(super) fn run(
                 result = outcome.map(|(reply, _)| reply);
                 has_changed
             });
+            // Removing the last element deletes the key, so a concurrent write gets no deadline.
+            if matches!(result, Ok(RecordReply::Count(1..))) && kinds(&state.store).is_empty() {
+                let (cell, delta, events) = state.parts();
+                let mut lifetime = Edit::new(&mut cell.lifetime, &mut delta.lifetime, events);
+                remove_observed(&mut lifetime, &CausalContext::default());
+            }
             return result;
         }
     };

@@ -314,6 +314,23 @@ fn increment_that_races_with_a_delete_never_restores_earlier_ones() {
 }
 
 #[test]
+fn member_that_is_added_while_the_last_one_is_removed_has_no_deadline() {
+    let [mut a, mut b] = [1, 2].map(Key::new);
+    a.steps(vec![
+        Step::SetAdd(list("m")),
+        expire(Expiry::After(10), DeadlineCondition::Always),
+    ]);
+    a.exchange(&mut b);
+    a.steps(vec![Step::SetRemove(list("m"))]);
+    b.steps(vec![Step::SetAdd(list("m"))]);
+    a.exchange(&mut b);
+    assert_eq!(
+        (a.summary().kinds.set, a.summary().deadline_ms),
+        (true, None)
+    );
+}
+
+#[test]
 fn concurrent_writes_of_two_kinds_show_one_until_it_is_empty() {
     let [mut a, mut b] = [1, 2].map(Key::new);
     a.steps(vec![Step::SetAdd(list("m"))]);
