@@ -176,6 +176,7 @@ impl KeyRun {
             let strings = asked.await?.results;
             if let Some(record) = record {
                 record.remove(&self.asker, &self.key, age).await?;
+                self.settle_type_conflict().await;
             }
             Ok(round.results((&self.ops, self.rules), strings, Vec::new()))
         })
@@ -232,7 +233,23 @@ impl KeyRun {
                 Err(error) => results.extend(self.ops.drain(..).map(|_| Err(error.clone()))),
             }
         }
+        if self.has_changed {
+            self.settle_type_conflict().await;
+        }
         results
+    }
+
+    /// Deletes the record if a concurrent write has left the local replica with both a string and
+    /// a record. The record would otherwise appear when the string expires.
+    async fn settle_type_conflict(&self) {
+        let (asker, key) = (&self.asker, &self.key);
+        let kinds = asker.shared.backend.kinds(key);
+        if kinds.string && kinds.has_record() && self.rules.level != Level::One {
+            // The command itself has succeeded, and the record stays hidden if this fails.
+            let _removed = RecordRead::start(asker, key)
+                .remove(asker, key, Age::Unknown)
+                .await;
+        }
     }
 
     /// Executes the operations that the survey allows to route, and returns their results.
@@ -242,7 +259,10 @@ impl KeyRun {
         let (record, seen) = survey.record.summary(&self.asker, &self.key).await?;
         self.seen_strings.join(&string.seen);
         self.seen_records.join(&seen);
-        if has_string && record.kinds.has_record() && self.ops.iter().any(Op::may_remove_string) {
+        let expires = string.results.iter().any(|it| it.deadline_ms.is_some());
+        let may_reveal =
+            self.ops.iter().any(Op::may_remove_string) || expires && self.rules.level != Level::One;
+        if has_string && record.kinds.has_record() && may_reveal {
             remove_hidden(&self.asker, &self.key, seen, Age::Unknown).await?;
         }
         let needs_key = |step: &Step| step.is_read() || matches!(step, Step::SetDeadline { .. });
@@ -271,7 +291,9 @@ impl KeyRun {
         let strings = self.ask_strings(round.strings.clone(), None).await?;
         self.seen_strings.join(&strings.seen);
         self.has_changed |= strings.took_effect;
-        if strings.took_effect && round.records == [RecordStep::Delete] && round.starts_as_record {
+        let deletes = |step: &Step| matches!(step, Step::Delete { .. });
+        let is_replaced = round.starts_as_record && !round.strings.iter().any(deletes);
+        if is_replaced && strings.took_effect && round.records == [RecordStep::Delete] {
             let removed = remove_hidden(
                 &self.asker,
                 &self.key,

@@ -194,6 +194,16 @@ fn mixed_workload_breaks_no_rule() {
 }
 
 #[test]
+fn hash_that_races_with_an_expiring_string_does_not_outlive_it() {
+    assert_eq!(mixed::run::<Server>(38_001..38_002).violations, []);
+}
+
+#[test]
+fn conditional_delete_of_a_counter_removes_the_total_of_a_concurrent_writer() {
+    assert_eq!(mixed::run::<Server>(38_034..38_035).violations, []);
+}
+
+#[test]
 fn two_runs_of_a_seed_are_equal() {
     assert_eq!(mixed::run::<Server>(0..3), mixed::run::<Server>(0..3));
 }
