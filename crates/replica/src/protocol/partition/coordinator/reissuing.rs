@@ -129,10 +129,10 @@ impl<P: Policy> Coordinator<P> {
     fn is_in_doubt(&self, cx: &Context<P>, key: &Bytes) -> bool {
         let first = self.writes.requests(key).next();
         let waited_ms = first.map_or(0, |request| request.timer.elapsed_ms(cx.now));
-        let is_late = waited_ms >= cx.config.resend_ms;
         let is_overdue = waited_ms >= cx.config.request_timeout_ms / PATIENCE_DIVISOR;
         let is_doubted = |attempt: &Attempt<P::Cell>| {
-            let has_waited = is_late || cx.peers().reachable().all(|it| attempt.has_heard_from(it));
+            let has_waited =
+                is_overdue || cx.peers().reachable().all(|it| attempt.has_heard_from(it));
             let is_unknown = || fate(cx, key, (attempt.dot, attempt.time)) == Fate::Unknown;
             let is_fenced = attempt.with_objection(Objection::Skipped) > 0;
             // Version 0.1.1 reports a fence even if no event will ever replace the write.
