@@ -78,7 +78,13 @@ pub(crate) fn hash_that_replaces_a_string_survives_a_concurrent_expire() {
 /// Each round is one acquisition.
 pub(crate) fn lock_has_one_holder_and_gives_no_error() {
     let (rounds, _) = rounds_and_seed("lock_has_one_holder_and_gives_no_error", 200);
-    let mut cluster = Cluster::begun(Plan::default());
+    // The short run must not depend on the speed of the machine.
+    let plan = if rounds > 1_000 {
+        Plan::default()
+    } else {
+        Plan::patient()
+    };
+    let mut cluster = Cluster::begun(plan);
     let (acquired, is_held) = (AtomicU64::new(0), AtomicBool::new(false));
     let compete = |client: u32| -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let mut connection = connect(client % 3 + 1)?;

@@ -232,3 +232,15 @@ fn operation_is_refused_until_all_nodes_are_upgraded() {
     assert_eq!(bench.failure(request), &RequestError::NotUpgraded);
     assert!(bench.bag.is_empty());
 }
+
+#[test]
+fn coordinator_that_has_waited_for_long_starts_as_soon_as_the_key_is_free() {
+    let mut bench: Registers = Bench::durable(3, |config| config.resend_ms = 200);
+    bench.settle();
+    bench.start_write(A, lock("a"), Level::Quorum);
+    bench.run(|f| f.kind() != "write back");
+    let second = bench.start_write(B, lock("b"), Level::Quorum);
+    bench.pass(B, 200);
+    bench.run(|_| true);
+    assert!(!bench.result(second).applied);
+}

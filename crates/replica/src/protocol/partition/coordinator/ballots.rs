@@ -131,6 +131,19 @@ impl<P: Policy> Coordinator<P> {
             let waiting = cx.fences.log.issue(ballot, event, covered, is_named);
             answer_waiting(cx, key, waiting);
             self.review_writes(cx, key, cx.local.id());
+            self.resume_if_overdue(cx, key);
+        }
+    }
+
+    /// Ends the pause of a queue that has waited for long, because the key has just become free. A
+    /// random pause would mostly end while another coordinator has reserved the key again.
+    fn resume_if_overdue(&mut self, cx: &mut Context<P>, key: &Bytes) {
+        if let Some(queue) = self.jobs.get_mut(key)
+            && let Some(first) = queue.jobs().front()
+            && first.timer.elapsed_ms(cx.now) >= cx.config.resend_ms
+        {
+            (queue.paused_until_ms, queue.refusals) = (0, 0);
+            self.advance(cx, key);
         }
     }
 
