@@ -128,8 +128,10 @@ impl<P: Policy> Coordinator<P> {
     /// have had their time to settle that.
     fn is_in_doubt(&self, cx: &Context<P>, key: &Bytes) -> bool {
         let first = self.writes.requests(key).next();
-        let waited_ms = first.map_or(0, |request| request.timer.elapsed_ms(cx.now));
-        let is_overdue = waited_ms >= cx.config.request_timeout_ms / PATIENCE_DIVISOR;
+        let is_overdue = first.map(|request| request.timer).is_some_and(|timer| {
+            timer.elapsed_ms(cx.now)
+                >= (timer.deadline_ms() - timer.started_ms()) / PATIENCE_DIVISOR
+        });
         let is_doubted = |attempt: &Attempt<P::Cell>| {
             let has_waited =
                 is_overdue || cx.peers().reachable().all(|it| attempt.has_heard_from(it));
