@@ -260,8 +260,8 @@ impl KeyRun {
         self.seen_strings.join(&string.seen);
         self.seen_records.join(&seen);
         let expires = string.results.iter().any(|it| it.deadline_ms.is_some());
-        let may_reveal =
-            self.ops.iter().any(Op::may_remove_string) || expires && self.rules.level != Level::One;
+        let writes_string = self.ops.iter().filter_map(Op::step).any(|it| !it.is_read());
+        let may_reveal = self.ops.iter().any(Op::may_remove_string) || expires && writes_string;
         if has_string && record.kinds.has_record() && may_reveal {
             remove_hidden(&self.asker, &self.key, seen, Age::Unknown).await?;
         }
