@@ -100,7 +100,7 @@ async fn whoever_does_not_belong_is_told_why() {
     assert_eq!(
         reason,
         "the peer refused: no common protocol version: the refusing node supports versions 4 to \
-         6, the refused node supports 50 to 60"
+         7, the refused node supports 50 to 60"
     );
     assert_eq!(one.counters().refused.load(Relaxed), 6);
     let both = Versions { min: 4, max: 5 };
