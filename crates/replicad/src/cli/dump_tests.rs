@@ -1,4 +1,4 @@
-//! How `dump` handles older clusters, and keys that change while it reads them.
+//! How `dump` handles older clusters, stopped nodes, and keys that change while it reads them.
 
 use super::*;
 use bytes::BytesMut;
@@ -42,12 +42,12 @@ async fn reply_by_script(mut stream: TcpStream, script: Arc<Mutex<Script>>) {
     }
 }
 
-/// Dumps a server that lists the key `k`, and returns the commands between the markers.
-async fn dump_of(replies: &[(&'static str, &str)]) -> Result<Vec<String>, String> {
+/// Starts a server for node 1 that lists the key `k`.
+async fn scripted(replies: &[(&'static str, &str)]) -> Target {
     let listing = page(0, &["k"]);
     let common = [
         ("R.LEVEL", "+OK"),
-        ("INFO", "+conflict:hybrid"),
+        ("INFO", "$23\r\nconflict:hybrid\r\nnode:1"),
         ("SCAN", &listing),
     ];
     let script = replies.iter().chain(&common);
@@ -60,6 +60,12 @@ async fn dump_of(replies: &[(&'static str, &str)]) -> Result<Vec<String>, String
             tokio::spawn(reply_by_script(stream, Arc::clone(&script)));
         }
     });
+    target
+}
+
+/// Dumps a server that lists the key `k`, and returns the commands between the markers.
+async fn dump_of(replies: &[(&'static str, &str)]) -> Result<Vec<String>, String> {
+    let target = scripted(replies).await;
     let keys = Keys::of_node(target.connect().await.expect("connected")).await;
     let mut output = Vec::new();
     let dumped = dump::dump_rows(&target, keys.expect("keys"), Format::Commands, &mut output).await;
@@ -100,6 +106,25 @@ async fn node_without_the_local_option_is_scanned_without_it() {
         ("PEXPIRETIME", ":-1"),
     ]);
     assert_eq!(dumped.await.expect("dumped"), ["SET k v"]);
+}
+
+#[tokio::test]
+async fn stopped_node_without_an_address_is_skipped_unless_the_quorum_needs_it() {
+    let list = async |read_quorum| {
+        let status = ClusterStatus {
+            read_quorum,
+            ..status_with_stopped_peers().await
+        };
+        let reply = format!("+{}", serde_json::to_string(&status).expect("JSON"));
+        let target = scripted(&[("REPLICAD STATUS", &reply)]).await;
+        Keys::of_cluster(&target).await?.next(10).await
+    };
+    assert_eq!(list(1).await.expect("node 1 is a quorum"), ["k"]);
+    let error = list(2).await.expect_err("no quorum").to_string();
+    for node in [2, 3] {
+        let advice = format!("node {node} did not respond; start that node");
+        assert!(error.contains(&advice), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 use tokio::time;
 
-use super::status::cluster_status;
+use super::status::{client_address, cluster_status};
 use super::{CliError, Target, info, layout, optional_info};
 use crate::backend::ClusterStatus;
 use crate::client::{Client, Value};
@@ -98,12 +98,12 @@ impl Keys {
         let (version, partitions) = read_quorums(&mut client, &status).await?;
         let (mut scans, mut scanned, mut silent) = (Vec::new(), BTreeSet::new(), Vec::new());
         for node in &status.nodes {
-            // It may be known to this machine by another address than to others.
-            let there = match node.node.0.to_string() == asked {
-                true => target.clone(),
-                false => target.at(node.node, node.address.clone()),
-            };
             let begin = async {
+                // It may be known to this machine by another address than to others.
+                let there = match node.node.0.to_string() == asked {
+                    true => target.clone(),
+                    false => target.at(node.node, client_address(&status, node.node)?),
+                };
                 let begun = time::timeout(PATIENCE, Scan::begin(there.connect().await?)).await;
                 begun.map_err(|_| CliError::other("timed out while listing keys"))?
             };

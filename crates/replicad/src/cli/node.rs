@@ -5,7 +5,7 @@ use replica::NodeId;
 use std::time::{Duration, Instant};
 use tokio::time;
 
-use super::status::cluster_status;
+use super::status::{client_address, cluster_status};
 use super::{CliError, Target, info, print_json, say};
 use crate::backend::NodeState;
 use crate::client::Client;
@@ -104,7 +104,8 @@ pub(super) async fn recover(
         words.push(b"ACCEPT-LOSS");
     }
     client.call(&words).await?;
-    let there = target.at(NodeId(node), address_of(client, node).await?);
+    let address = client_address(&cluster_status(client).await?, NodeId(node))?;
+    let there = target.at(NodeId(node), address);
     let up = time::timeout(timeout, until_up(&there)).await;
     up.unwrap_or_else(|_| {
         Err(CliError::Other(format!(
@@ -114,23 +115,6 @@ pub(super) async fn recover(
         )))
     })?;
     Ok(started.elapsed())
-}
-
-async fn address_of(client: &mut Client, node: u32) -> Result<String, CliError> {
-    let status = cluster_status(client).await?;
-    let address = status
-        .nodes
-        .iter()
-        .find(|entry| entry.node.0 == node)
-        .map(|e| &e.address);
-    address
-        .filter(|address| !address.is_empty())
-        .cloned()
-        .ok_or_else(|| {
-            CliError::Other(format!(
-                "node {node} has no `client` address in cluster.nodes"
-            ))
-        })
 }
 
 /// Asks the node itself, which costs it less than the status of the whole cluster.

@@ -64,6 +64,18 @@ pub(super) async fn cluster_status(client: &mut Client) -> Result<ClusterStatus,
     ask_json(client, "REPLICAD STATUS", &[b"REPLICAD", b"STATUS"]).await
 }
 
+/// Returns the client address of `node`. A node that responds reports its own address. The address
+/// of any other node is known only if `cluster.nodes` lists it.
+pub(super) fn client_address(status: &ClusterStatus, node: NodeId) -> Result<String, CliError> {
+    match status.nodes.iter().find(|entry| entry.node == node) {
+        Some(entry) if !entry.address.is_empty() => Ok(entry.address.clone()),
+        _ => Err(CliError::Other(format!(
+            "no client address is known because {node} did not respond; start that node or check \
+             its connection to the cluster, and try again"
+        ))),
+    }
+}
+
 pub(super) const HEAD: [&str; 9] = [
     "NODE",
     "ADDRESS",
@@ -111,15 +123,16 @@ fn row(node: &NodeStatus) -> [String; HEAD.len()] {
     let lacks: Vec<_> = node.lacks.iter().map(lack).collect();
     let failed = !matches!(node.state, NodeState::Up | NodeState::Recovering);
     let shown = |cell: String| if failed { "-".to_owned() } else { cell };
+    let or_dash = |cell: &str| if cell.is_empty() { "-" } else { cell }.to_owned();
     let state = match &node.impairments()[..] {
         [] => node.state.as_str().to_owned(),
         impairments => format!("{},{}", node.state.as_str(), Impairment::list(impairments)),
     };
     [
         node.node.0.to_string(),
-        node.address.clone(),
+        or_dash(&node.address),
         state,
-        node.incarnation.clone(),
+        or_dash(&node.incarnation),
         shown(node.keys.to_string()),
         shown(node.tombstones.to_string()),
         shown(node.causal_context().to_owned()),

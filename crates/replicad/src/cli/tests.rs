@@ -1,6 +1,6 @@
 use super::*;
 use crate::backend::fake::Fake;
-use crate::backend::{Backend, NodeState};
+use crate::backend::{Backend, ClusterStatus, NodeState};
 use crate::client::Client;
 use crate::limits::Limits;
 use crate::model::store::ConflictPolicy;
@@ -348,6 +348,27 @@ async fn the_status_is_a_table_with_a_verdict() {
     let mut stuck = status;
     stuck.nodes[1].state = NodeState::Recovering;
     assert!(status::table(&stuck).contains("--accept-loss"));
+}
+
+/// Returns a status in which nodes 2 and 3 are stopped and have no known address.
+async fn status_with_stopped_peers() -> ClusterStatus {
+    let served = Served::new(Limits::default()).await;
+    let mut client = served.client().await;
+    let mut status = status::cluster_status(&mut client).await.expect("a status");
+    for node in &mut status.nodes[1..] {
+        (node.state, node.checksum) = (NodeState::Unreachable, None);
+        node.address.clear();
+        node.incarnation.clear();
+    }
+    status
+}
+
+#[tokio::test]
+async fn status_prints_a_dash_for_an_unknown_address_and_incarnation() {
+    let text = status::table(&status_with_stopped_peers().await);
+    let row = text.lines().nth(2).expect("a row for node 2");
+    let cells: Vec<_> = row.split_whitespace().collect();
+    assert_eq!(cells.join(" "), "2 - unreachable - - - - - -");
 }
 
 #[tokio::test]
