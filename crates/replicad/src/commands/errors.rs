@@ -26,7 +26,14 @@ pub(super) fn request_error(error: &RequestError) -> Reply {
         | RequestError::Moving { .. }
         | RequestError::Preempted
         | RequestError::SessionUnmet { .. } => "TRYAGAIN",
-        RequestError::SessionLost { .. } => "SESSIONLOST",
+        RequestError::SessionLost { partition, lost } => {
+            // The library's text advises pruning the token, which no command offers.
+            return Reply::Error(format!(
+                "SESSIONLOST the session has seen writes in {partition} that are permanently \
+                 lost: {lost}; start a new session with R.SESSION ON, or, if the command has a \
+                 CONTEXT, get a new one with R.GET"
+            ));
+        }
         RequestError::ClockAhead { .. }
         | RequestError::TimestampAhead { .. }
         | RequestError::ClockExhausted { .. } => "CLOCKAHEAD",

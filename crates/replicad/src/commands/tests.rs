@@ -451,6 +451,21 @@ fn every_failure_has_a_code_of_its_own() {
 }
 
 #[test]
+fn lost_session_error_advises_commands_that_a_client_can_send() {
+    let mut c = Connection::new();
+    let (partition, lost) = (PartitionId(3), Box::default());
+    let error = RequestError::SessionLost { partition, lost };
+    let text = error.to_string();
+    let (cause, _advice) = text.split_once(';').expect("a cause and advice");
+    c.node.state().failures.insert(b'k', error);
+    let expected = format!("SESSIONLOST {cause}; start a new session with R.SESSION ON");
+    for line in ["GET k", "SET k v NX"] {
+        let message = c.error(line);
+        assert!(message.starts_with(&expected), "{line}: {message}");
+    }
+}
+
+#[test]
 fn a_node_without_a_cluster_says_how_one_begins() {
     let mut c = Connection::new();
     c.node.state().waits = true;
