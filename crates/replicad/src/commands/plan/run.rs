@@ -259,9 +259,7 @@ impl KeyRun {
         let (record, seen) = survey.record.summary(&self.asker, &self.key).await?;
         self.seen_strings.join(&string.seen);
         self.seen_records.join(&seen);
-        let expires = string.results.iter().any(|it| it.deadline_ms.is_some());
-        let writes_string = self.ops.iter().filter_map(Op::step).any(|it| !it.is_read());
-        let may_reveal = self.ops.iter().any(Op::may_remove_string) || expires && writes_string;
+        let may_reveal = self.ops.iter().any(Op::may_remove_string);
         if has_string && record.kinds.has_record() && may_reveal {
             remove_hidden(&self.asker, &self.key, seen, Age::Unknown).await?;
         }

@@ -107,6 +107,18 @@ fn changes_to_a_record_keep_its_deadline_and_an_emptied_record_loses_it() {
 }
 
 #[test]
+fn refused_write_through_a_lagging_clock_keeps_the_record_that_followed_the_string() {
+    let mut c = Connection::new();
+    c.script("SET k v PX 5 => OK");
+    c.advance(5);
+    c.script("HSET k f v => 1");
+    c.node.state().unix_ms -= 1;
+    c.script("SET k w NX => nil");
+    c.advance(1);
+    c.script("HGET k f => 'v'");
+}
+
+#[test]
 fn a_hidden_record_does_not_reappear_when_its_string_expires_or_is_deleted() {
     let lines = [
         "EXPIRE k 1",
