@@ -42,8 +42,8 @@ async fn reply_by_script(mut stream: TcpStream, script: Arc<Mutex<Script>>) {
     }
 }
 
-/// Starts a server for node 1 that lists the key `k`.
-async fn scripted(replies: &[(&'static str, &str)]) -> Target {
+/// Starts a server for node 1 that lists the key `k`, and returns its port.
+async fn scripted(replies: &[(&'static str, &str)]) -> u16 {
     let listing = page(0, &["k"]);
     let common = [
         ("R.LEVEL", "+OK"),
@@ -54,18 +54,18 @@ async fn scripted(replies: &[(&'static str, &str)]) -> Target {
     let script = script.map(|(command, reply)| (*command, (*reply).to_owned()));
     let script = Arc::new(Mutex::new(script.collect()));
     let listener = bind(0).await.expect("some port is free");
-    let target = Target::local(listener.local_addr().expect("an address").port());
+    let port = listener.local_addr().expect("an address").port();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             tokio::spawn(reply_by_script(stream, Arc::clone(&script)));
         }
     });
-    target
+    port
 }
 
 /// Dumps a server that lists the key `k`, and returns the commands between the markers.
 async fn dump_of(replies: &[(&'static str, &str)]) -> Result<Vec<String>, String> {
-    let target = scripted(replies).await;
+    let target = Target::local(scripted(replies).await);
     let keys = Keys::of_node(target.connect().await.expect("connected")).await;
     let mut output = Vec::new();
     let dumped = dump::dump_rows(&target, keys.expect("keys"), Format::Commands, &mut output).await;
@@ -116,7 +116,7 @@ async fn stopped_node_without_an_address_is_skipped_unless_the_quorum_needs_it()
             ..status_with_stopped_peers().await
         };
         let reply = format!("+{}", serde_json::to_string(&status).expect("JSON"));
-        let target = scripted(&[("REPLICAD STATUS", &reply)]).await;
+        let target = Target::local(scripted(&[("REPLICAD STATUS", &reply)]).await);
         Keys::of_cluster(&target).await?.next(10).await
     };
     assert_eq!(list(1).await.expect("node 1 is a quorum"), ["k"]);
@@ -125,6 +125,18 @@ async fn stopped_node_without_an_address_is_skipped_unless_the_quorum_needs_it()
         let advice = format!("node {node} did not respond; start that node");
         assert!(error.contains(&advice), "{error}");
     }
+}
+
+#[tokio::test]
+async fn node_behind_two_addresses_counts_once_towards_the_quorum() {
+    let mut status = status_with_stopped_peers().await;
+    let port = scripted(&[]).await;
+    (status.read_quorum, status.nodes[1].address) = (2, format!("127.0.0.1:{port}"));
+    let reply = format!("+{}", serde_json::to_string(&status).expect("JSON"));
+    let target = Target::local(scripted(&[("REPLICAD STATUS", &reply)]).await);
+    let listed = Keys::of_cluster(&target).await;
+    let error = listed.err().expect("no quorum").to_string();
+    assert!(error.contains("address leads to node 1"), "{error}");
 }
 
 #[tokio::test]

@@ -88,6 +88,17 @@ pub(super) fn page_of(reply: &Value) -> Option<(Bytes, VecDeque<Bytes>)> {
     Some((cursor.clone(), keys.collect::<Option<_>>()?))
 }
 
+/// Fails if `client` has reached another node, which would then count twice towards a quorum. That
+/// happens if nodes on different hosts advertise a wildcard or loopback address.
+async fn check_identity(client: &mut Client, expected: NodeId) -> Result<(), CliError> {
+    match info(client, "node").await? {
+        found if found == expected.0.to_string() => Ok(()),
+        found => Err(CliError::Other(format!(
+            "its client address leads to node {found}; set `client` in its entry of `cluster.nodes`"
+        ))),
+    }
+}
+
 impl Keys {
     /// Starts to list the keys of the target's cluster. Nodes may be unavailable as long as each
     /// partition has a read quorum, which has every acknowledged write.
@@ -104,8 +115,14 @@ impl Keys {
                     true => target.clone(),
                     false => target.at(node.node, client_address(&status, node.node)?),
                 };
-                let begun = time::timeout(PATIENCE, Scan::begin(there.connect().await?)).await;
-                begun.map_err(|_| CliError::other("timed out while listing keys"))?
+                let mut client = there.connect().await?;
+                let begun = time::timeout(PATIENCE, async {
+                    check_identity(&mut client, node.node).await?;
+                    Scan::begin(client).await
+                });
+                begun
+                    .await
+                    .map_err(|_| CliError::other("timed out while listing keys"))?
             };
             match begin.await {
                 Ok(scan) if scan.version != version => silent.push(format!(
