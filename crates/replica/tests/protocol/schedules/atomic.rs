@@ -188,6 +188,25 @@ fn interrupted_write_back_fails_and_leaves_one_winner() {
 }
 
 #[test]
+fn stalled_coordinator_is_preempted_only_after_its_reservation() {
+    for (stall_ms, is_preempted) in [(450, false), (550, true)] {
+        let mut bench: Registers = Bench::durable(3, |config| config.request_timeout_ms = 2_000);
+        bench.settle();
+        let first = bench.start_write(A, lock("a"), Level::Quorum);
+        bench.run(|f| f.kind() != "write back");
+        bench.pass(C, stall_ms);
+        let second = bench.start_write(C, lock("c"), Level::Quorum);
+        bench.run(|f| f.among(&[B, C]));
+        finish(&mut bench);
+        assert_eq!(bench.result(second).applied, is_preempted);
+        match is_preempted {
+            true => assert_eq!(bench.failure(first), &RequestError::Preempted),
+            false => assert!(bench.result(first).applied),
+        }
+    }
+}
+
+#[test]
 fn contending_increments_all_succeed_with_unique_results() {
     for nodes in [3, 5] {
         let mut bench: Registers = Bench::durable(nodes, |_| ());
