@@ -447,8 +447,9 @@ impl Cluster {
     pub(crate) fn check_health(&mut self) {
         for node in self.children.keys().copied().collect::<Vec<_>>() {
             let log = std::fs::read_to_string(self.file(node, "log")).expect("a log");
-            // By the log, or by the standard library before there is one.
-            let is_panic = |line: &str| line.contains("panicked");
+            // By the log, or by the standard library before there is one. A corrupt page can make
+            // redb panic, which the node handles by quarantining the store.
+            let is_panic = |line: &str| line.contains("panicked") && !line.contains("quarantined");
             assert!(!log.lines().any(is_panic), "node {node}: {log}");
             assert!(self.is_running(node), "node {node} has ended: {log}");
         }
