@@ -165,11 +165,11 @@ impl<S: Subject> Cluster<S> {
         self.changes_layout = false;
         let limit_ms = self.now_ms + CHANGE_LIMIT_MS;
         while self.layout().is_changing() {
-            assert!(
-                self.now_ms < limit_ms,
-                "the change never ends: {:?}",
-                self.layout()
-            );
+            if self.now_ms >= limit_ms {
+                let (now, nodes) = (self.now(), self.nodes.values_mut());
+                let all = nodes.map(|(node, _)| node.with_leader(|it| it.layout_status(now)));
+                panic!("the change never ends: {:?}", all.collect::<Vec<_>>());
+            }
             self.tick();
         }
         self.nodes
