@@ -263,3 +263,35 @@ fn coordinator_that_has_waited_for_long_starts_as_soon_as_the_key_is_free() {
     bench.run(|_| true);
     assert!(!bench.result(second).applied);
 }
+
+/// A ballot that one fast replica refuses keeps its other reservations until the slow replica has
+/// replied. Unless the pauses outgrow that wait, the coordinators take turns blocking each other.
+#[test]
+fn three_coordinators_beside_a_slow_replica_do_not_block_each_other_for_ever() {
+    for offset_ms in (20..100).step_by(10) {
+        let mut bench: Registers = Bench::durable(4, |config| {
+            (config.resend_ms, config.request_timeout_ms) = (200, 5_000);
+            config.clock = ClockKind::Hybrid {
+                drift_bound_ms: 1_000,
+            };
+        });
+        bench.settle();
+        let mut requests = vec![bench.start_write(A, lock("a"), Level::Quorum)];
+        bench.take(|f| f.goes(A, B));
+        let mut slow = Vec::new();
+        for now_ms in (0..5_000).step_by(2) {
+            if now_ms == offset_ms {
+                requests.extend([B, C].map(|it| bench.start_write(it, lock("b"), Level::Quorum)));
+            }
+            bench.run(|f| f.among(&[A, B, C]));
+            slow.extend(bench.take(|_| true).into_iter().map(|f| (now_ms + 104, f)));
+            let due = slow.extract_if(.., |(due_ms, _)| *due_ms <= now_ms);
+            due.for_each(|(_, flight)| bench.arrive(flight));
+            for (node, ms) in [(A, 2), (B, 0), (C, 0)] {
+                bench.pass(node, ms);
+            }
+        }
+        let winners = requests.iter().filter(|it| bench.result(**it).applied);
+        assert_eq!(winners.count(), 1, "offset {offset_ms}");
+    }
+}

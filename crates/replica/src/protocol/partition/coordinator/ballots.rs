@@ -29,8 +29,8 @@ use crate::{Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict};
 /// A replica waits for the event of a promised ballot for this part of the request timeout.
 pub(super) const PATIENCE_DIVISOR: u64 = 4;
 
-/// The longest pause after a refused ballot is this power of two times the response time.
-const MAX_BACKOFF_EXPONENT: u32 = 3;
+/// Up to this many refusals in a row, a pause is at most the retransmission timeout.
+const FEW_REFUSALS: u32 = 3;
 
 impl<P: Policy> Coordinator<P> {
     /// Takes a ballot above `above` for `key`, and promises it. Returns `None` if the queue has to
@@ -352,13 +352,20 @@ impl<P: Policy> Coordinator<P> {
 
     /// Delays the next round of `key` by a random time of about one round trip, or longer after
     /// several refusals.
+    ///
+    /// A refused ballot can keep its reservations while it waits for a slow replica. The pauses must
+    /// be able to outgrow that wait, or three coordinators can block each other in turn.
     fn pause(&mut self, cx: &mut Context<P>, key: &Bytes) {
         let Some(queue) = self.jobs.get_mut(key) else {
             return;
         };
-        let longest_ms =
-            (self.response_time.average_ms() + 2) << queue.refusals.min(MAX_BACKOFF_EXPONENT);
-        let pause_ms = 1 + cx.random_number() % longest_ms.min(cx.config.resend_ms);
+        let limit_ms = match queue.refusals <= FEW_REFUSALS {
+            true => cx.config.resend_ms,
+            false => cx.config.request_timeout_ms / PATIENCE_DIVISOR,
+        };
+        let factor = 2_u64.saturating_pow(queue.refusals);
+        let longest_ms = (self.response_time.average_ms() + 2).saturating_mul(factor);
+        let pause_ms = 1 + cx.random_number() % longest_ms.min(limit_ms).max(1);
         let until_ms = cx.now.elapsed_ms + pause_ms;
         queue.paused_until_ms = until_ms;
         self.jobs.wake_at(until_ms);
