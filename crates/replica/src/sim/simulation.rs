@@ -448,15 +448,17 @@ impl<P: Simulated> Simulation<P> {
             sim_node.is_damaged = counters_of(node).all(|of| of.damages_given_up == 0);
         }
         let mut ready = node.take_ready();
+        // A failed commit discards the messages, although its writes may have reached the disk.
+        if self.is_ever_upgraded {
+            self.note_sent(&ready.outputs);
+        }
+        let sim_node = self.nodes.get_mut(&id).expect("the node was found above");
         let is_durable = sim_node.commit_all(&mut ready);
         sim_node.note_dropped(&mut self.past);
         if let Some(node) = &sim_node.node {
             self.mints.note(node, &ready.outputs, self.now_ms);
         }
         self.note_layout(id, is_durable);
-        if self.is_ever_upgraded {
-            self.note_sent(&ready.outputs);
-        }
         match self.config.checks_every_step {
             true => self.check_step(id),
             false => self.note_minted(id),

@@ -212,3 +212,43 @@ fn node_recovers_from_sources_that_have_sealed_different_incarnations() {
     let report = schedule.run();
     assert!(report.violations.is_empty(), "{report}");
 }
+
+#[test]
+fn replaced_node_that_all_peers_take_for_unreachable_notices_once_they_contact_it() {
+    let (replaced, peers) = (NodeId(1), [NodeId(2), NodeId(3)]);
+    let mut config = Config::new(replaced, 3);
+    config.clock = replica::ClockKind::Caller;
+    let mut schedule = Schedule::new(System::Timestamped, 898, config);
+    schedule.shipped = true;
+    let hint = |node| Step::Hint {
+        node,
+        other: replaced,
+        reachable: false,
+    };
+    schedule.steps.extend(peers.map(|peer| (2_900, hint(peer))));
+    schedule.steps.push((
+        5_700,
+        Step::StandIn {
+            node: replaced,
+            ms: 900,
+        },
+    ));
+    let report = schedule.run();
+    assert!(report.violations.is_empty(), "{report}");
+}
+
+#[test]
+fn oracle_knows_the_keys_of_a_failed_commit_that_the_log_has_dropped() {
+    let (node, fault) = (NodeId(1), replica::storage::CommitFault::Whole);
+    let mut config = Config::new(node, 3);
+    (config.max_log_events, config.durable) = (2, true);
+    (config.audit_interval_ms, config.restart_patience_ms) = (1_000, u64::MAX);
+    let mut schedule = Schedule::new(System::Siblings, 763, config);
+    (schedule.feature, schedule.shipped) = (Some(replica::sim::Feature::Expiry), true);
+    schedule.steps = vec![
+        (9_181, Step::FailCommit { node, fault }),
+        (9_193, write(1, "a", Some("v1"))),
+    ];
+    let report = schedule.run();
+    assert!(report.violations.is_empty(), "{report}");
+}

@@ -35,8 +35,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         self.simulation.restart(node);
         self.disk_faults.rollbacks += 1;
         let must_notice = self.must_notice(node);
-        let limit_ms = self.schedule.settle_ms;
-        if !self.run_until(limit_ms, |player| player.has_caught_up(node, &before)) {
+        if !self.run_until_contacted(node, |player| player.has_caught_up(node, &before)) {
             self.violation(&format!("{node} was rolled back and has not caught up"));
         }
         for (partition, id) in must_notice {

@@ -19,6 +19,25 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         });
     }
 
+    /// Runs until `is_done`, which may need a peer to tell `node` that its replica ID is fenced.
+    /// Peers do not contact a node that seems unreachable, so such false hints end if necessary.
+    pub(super) fn run_until_contacted(
+        &mut self,
+        node: NodeId,
+        is_done: impl Fn(&Self) -> bool,
+    ) -> bool {
+        let limit_ms = self.schedule.settle_ms;
+        if self.run_until(limit_ms, &is_done) {
+            return true;
+        }
+        let misled = self.misled.iter().filter(|(_, other)| *other == node);
+        let peers: Vec<NodeId> = misled.map(|(peer, _)| *peer).collect();
+        for peer in &peers {
+            self.simulation.hint(*peer, node, true);
+        }
+        !peers.is_empty() && self.run_until(limit_ms, is_done)
+    }
+
     fn stand_in_at_rest(&mut self, node: NodeId, ms: u64) {
         let limit_ms = self.schedule.settle_ms;
         let Some(original) = self.simulation.set_aside(node) else {
@@ -41,7 +60,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         let old = names(self);
         let has_noticed =
             |player: &Self| names(player).iter().zip(&old).all(|(now, old)| now != old);
-        if !self.run_until(limit_ms, has_noticed) {
+        if !self.run_until_contacted(node, has_noticed) {
             self.violation(&format!("{node} was replaced and serves as who it was"));
         }
         // The original may have issued removals under its old replica ID. It then discards its data,
