@@ -7,6 +7,7 @@
 mod causal;
 mod input;
 mod product;
+mod sample;
 
 use proc_macro::TokenStream;
 use syn::{DeriveInput, Error, parse_macro_input};
@@ -205,5 +206,28 @@ pub fn derive_crdt(input: TokenStream) -> TokenStream {
 #[proc_macro_derive(Lattice, attributes(crdt))]
 pub fn derive_lattice(input: TokenStream) -> TokenStream {
     let derived = product::derive(&parse_macro_input!(input as DeriveInput));
+    derived.unwrap_or_else(Error::into_compile_error).into()
+}
+
+/// Lets the law kit generate values of a struct or an enum, such as the operations of a test.
+///
+/// Each field must implement `Sample`. All variants are equally likely. The attribute
+/// `#[crdt(crate = path)]` works as for [`Crdt`](macro@Crdt).
+///
+/// ```
+/// use crdt::laws::{Choices, Sample};
+///
+/// #[derive(Debug, PartialEq, Sample)]
+/// enum Op {
+///     Put { key: String, value: u64 },
+///     Remove(String),
+///     Clear,
+/// }
+///
+/// assert!((0..20).any(|seed| Op::sample(&mut Choices::new(seed)) == Op::Clear));
+/// ```
+#[proc_macro_derive(Sample, attributes(crdt))]
+pub fn derive_sample(input: TokenStream) -> TokenStream {
+    let derived = sample::derive(&parse_macro_input!(input as DeriveInput));
     derived.unwrap_or_else(Error::into_compile_error).into()
 }

@@ -176,10 +176,13 @@
 //! operations had seen which, see `tests/model/src/subjects/causal.rs`.
 
 mod generate;
+mod harness;
 mod history;
+mod report;
 mod run;
 mod sample;
 mod script;
+mod shrink;
 mod small_scope;
 #[cfg(any(feature = "arbitrary", feature = "proptest", feature = "quickcheck"))]
 mod strategies;
@@ -187,15 +190,18 @@ mod subject;
 mod violation;
 
 use alloc::vec::Vec;
+#[cfg(feature = "derive")]
+pub use crdt_derive::Sample;
 pub use generate::{Generate, Generated, check};
+pub use harness::Harness;
 pub use history::{Event, History};
-pub use run::{check_script, reached_states};
 pub use sample::{Choices, Sample};
 pub use script::{Script, Step};
 pub use small_scope::{SmallScope, check_small_scope};
+pub use subject::driver::{check_and_shrink, check_script, reached_states};
 pub use subject::{Choice, Subject};
 pub use violation::LawViolation;
-use violation::{Inputs, check_below, check_equal, violated};
+use violation::{Inputs, check_below, check_equal, check_specified, violated};
 
 use core::cmp::Ordering;
 use core::fmt::Debug;
@@ -207,6 +213,27 @@ const DIFFERENCE: &str = "a.difference(b)";
 
 fn join<L: Lattice>(a: &L, b: &L) -> L {
     a.clone().joined(b)
+}
+
+/// Checks that `join` is idempotent, commutative and associative on three states.
+fn check_merge<T: PartialEq + Debug>(
+    [a, b, c]: [&T; 3],
+    join: impl Fn(&T, &T) -> T,
+) -> Result<(), LawViolation> {
+    check_equal("idempotence", &[], ("join(a, a)", &join(a, a)), ("a", a))?;
+    let ab = join(a, b);
+    check_equal(
+        "commutativity",
+        &[("a", a), ("b", b)],
+        ("join(a, b)", &ab),
+        ("join(b, a)", &join(b, a)),
+    )?;
+    check_equal(
+        "associativity",
+        &[("a", a), ("b", b), ("c", c)],
+        ("join(join(a, b), c)", &join(&ab, c)),
+        ("join(a, join(b, c))", &join(a, &join(b, c))),
+    )
 }
 
 /// Checks the lattice laws on three states.
@@ -230,20 +257,7 @@ pub fn check_lattice<L: Lattice>(a: &L, b: &L, c: &L) -> Result<(), LawViolation
     let mut ab = a.clone();
     let grew = ab.join(b);
     let both: &Inputs<'_> = &[("a", a), ("b", b)];
-    check_equal("idempotence", &[], ("join(a, a)", &join(a, a)), ("a", a))?;
-    let ba = join(b, a);
-    check_equal(
-        "commutativity",
-        both,
-        ("join(a, b)", &ab),
-        ("join(b, a)", &ba),
-    )?;
-    check_equal(
-        "associativity",
-        &[("a", a), ("b", b), ("c", c)],
-        ("join(join(a, b), c)", &join(&ab, c)),
-        ("join(a, join(b, c))", &join(a, &join(b, c))),
-    )?;
+    check_merge([a, b, c], join)?;
     let joined: &[(&str, &dyn Debug)] = &[("a", a), ("b", b), ("join(a, b)", &ab)];
     check_equal(
         "join says whether it grew",

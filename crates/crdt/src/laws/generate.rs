@@ -3,7 +3,8 @@
 use core::fmt::Debug;
 use core::hash::Hash;
 
-use super::{Choice, Choices, History, LawViolation, Sample, Script, Step, Subject, check_script};
+use super::shrink::shrinking;
+use super::{Choice, Choices, History, LawViolation, Sample, Script, Subject, check_script};
 use crate::{
     AddWinsSet, Causal, CausalReplica, Crdt, DisableWinsFlag, DotFun, DotMap, DotSet, Edit,
     EnableWinsFlag, MvCell, ObjectId, RemoveWinsSet, ReplicaId, ResettableCounter, Siblings,
@@ -23,7 +24,7 @@ pub trait Generate: Crdt {
 
 /// Checks all laws for `T` on 64 fixed scripts of 24 steps each.
 ///
-/// For more cases and for shrinking, pass [`Generated<T>`] to [`check_script`] with scripts from
+/// For more cases, pass [`Generated<T>`] to [`check_script`] with scripts from
 /// your test framework.
 ///
 /// ```
@@ -34,20 +35,9 @@ pub trait Generate: Crdt {
 /// ```
 ///
 /// # Errors
-/// The first violated law, with the script that violates it.
+/// A violated law, with a script from which no single step can be removed.
 pub fn check<T: Generate>() -> Result<(), LawViolation> {
-    (0..64).try_for_each(|seed| {
-        let mut choices = Choices::new(seed);
-        let steps = (0..24).map(|_| {
-            let [a, b, c] = [(); 3].map(|()| choices.pick(256) as u8);
-            match choices.pick(4) {
-                0 => Step::join(a, b),
-                1 => Step::deliver(a, b),
-                _ => Step::change(a, b, c),
-            }
-        });
-        check_script::<Generated<T>>(&Script::new(3, steps))
-    })
+    (0..64).try_for_each(|seed| shrinking(&Script::from_seed(seed), check_script::<Generated<T>>))
 }
 
 /// The [`Subject`] of a type that implements [`Generate`].
@@ -80,7 +70,7 @@ impl<T: Generate> Subject for Generated<T> {
     }
 
     fn apply(&mut self, choice: &Choice) -> Causal<T> {
-        let mut choices = Choices::new(u16::from_be_bytes([choice.what, choice.which]).into());
+        let mut choices = Choices::new(choice.number().into());
         // Some changes have several operations, because later ones must also update the delta.
         let operations = [1, 1, 2, 3][choices.pick(4)];
         self.0

@@ -1,6 +1,6 @@
 //! What happened in a run, and who had seen what: all that a specification may look at.
 
-use crate::{Dot, ReplicaId};
+use crate::{Dot, ReplicaId, Timestamp};
 
 /// Changes that a run can hold; a script makes no more.
 pub(crate) const MAX_CHANGES: usize = 128;
@@ -36,7 +36,14 @@ impl EventSet {
     }
 
     pub(crate) fn iter(self) -> impl Iterator<Item = usize> {
-        (0..MAX_CHANGES).filter(move |index| self.contains(*index))
+        let end = MAX_CHANGES - self.0.leading_zeros() as usize;
+        (0..end).filter(move |index| self.contains(*index))
+    }
+}
+
+impl FromIterator<Self> for EventSet {
+    fn from_iter<I: IntoIterator<Item = Self>>(sets: I) -> Self {
+        sets.into_iter().fold(Self::default(), Self::union)
     }
 }
 
@@ -51,6 +58,8 @@ pub struct Event<O> {
     /// A type that generates one dot per change generates exactly this dot. For other types it is
     /// just a unique ID.
     pub dot: Dot,
+    /// The reading of the replica's clock, at least 1. Concurrent changes often have equal times.
+    pub time: Timestamp,
     pub(crate) index: usize,
     pub(crate) seen: EventSet,
 }
@@ -87,6 +96,12 @@ impl<'a, O> History<'a, O> {
         self.events().all(|event| self.visible.includes(event.seen))
     }
 
+    /// Returns `true` if each visible event was made in a causally closed history.
+    pub(crate) fn is_transitive(&self) -> bool {
+        let mut pasts = self.events().map(|it| Self::new(self.events, it.seen));
+        pasts.all(|past| past.is_closed())
+    }
+
     /// Iterates over the visible events in causal order: each event comes after all events that its
     /// author had seen.
     pub fn events(&self) -> impl Iterator<Item = &'a Event<O>> + use<'a, O> {
@@ -100,10 +115,10 @@ impl<'a, O> History<'a, O> {
     ///
     /// Two events are concurrent if neither sees the other.
     ///
-    /// The relation reflects which deltas had actually arrived, so it is not always transitive. If
-    /// deltas are reordered, a replica can see an event without seeing everything that the event's
-    /// author had seen. Take this into account if an operation's effect depends on the state in
-    /// which it runs.
+    /// A replica sees an event once it has received the event's delta, or a state or later delta
+    /// that includes it. Under a [`Harness`](super::Harness), the relation is transitive. Under a
+    /// [`Subject`](super::Subject) it is not: if deltas are reordered, a replica can see an event
+    /// without seeing everything that the event's author had seen.
     #[doc(alias = "visibility")]
     pub const fn sees(&self, later: &Event<O>, earlier: &Event<O>) -> bool {
         later.seen.contains(earlier.index)
@@ -112,7 +127,28 @@ impl<'a, O> History<'a, O> {
     /// Returns `true` if some visible event had seen `event` and has an operation for which
     /// `undoes` returns `true`.
     ///
-    /// Most specifications need this test, for example to check whether a remove cancels an add.
+    /// In a causal type, a write replaces the earlier writes that it has seen, so `undoes` must
+    /// accept such a write too. An add-wins set holds an element if it has an add that **no later
+    /// add or remove** of that element has seen. Counting only removes is wrong for reordered
+    /// deltas: a remove that sees only the last of several adds still removes the element.
+    ///
+    /// ```
+    /// use crdt::laws::History;
+    /// use std::collections::BTreeSet;
+    ///
+    /// struct Op {
+    ///     element: u8,
+    ///     is_add: bool,
+    /// }
+    ///
+    /// fn expected(history: &History<'_, Op>) -> BTreeSet<u8> {
+    ///     let adds = history.events().filter(|event| event.op.is_add);
+    ///     adds.filter(|add| !history.is_undone(add, |later| later.element == add.op.element))
+    ///         .map(|add| add.op.element)
+    ///         .collect()
+    /// }
+    /// ```
+    ///
     /// Takes time linear in the number of visible events.
     pub fn is_undone(&self, event: &Event<O>, mut undoes: impl FnMut(&O) -> bool) -> bool {
         self.events()

@@ -1,295 +1,268 @@
-//! Plays a script on the replicas of a subject, and checks every law on what it reaches.
+//! The engine: plays a script on a few replicas, and tracks which changes each replica has seen.
 
-use alloc::vec;
 use alloc::vec::Vec;
+use core::fmt::Debug;
 use core::hash::{BuildHasher as _, Hash, Hasher as _};
 use foldhash::quality::FixedState;
 
-use crate::laws::history::{EventSet, MAX_CHANGES};
-use crate::laws::{
-    Choice, DIFFERENCE, Event, History, Inputs, LawViolation, Script, Step, Subject, check_delta,
-    check_difference, check_equal, check_lattice, check_least_difference, violated,
-};
-use crate::{Difference, Dot, Lattice, ReplicaId, Timestamp};
+use super::history::EventSet;
+use super::{Choice, Event, History, LawViolation, Script, Step, check_equal};
+use crate::{Dot, ReplicaId, Timestamp};
 
-/// Triples of reached states on which one script checks the laws of the lattice.
-const TRIPLES: usize = 32;
-/// Pairs of reached states on which one script checks the difference.
-const PAIRS: usize = 16;
+/// The time to which a hostile clock steps back. Many types use 0 for "never written".
+const EARLIEST: u64 = 1;
+
+pub(super) type Checked<T = ()> = Result<T, LawViolation>;
+
+/// A type under test, as the engine sees it. Each method checks the laws that apply to its step.
+pub(super) trait Driver: Sized {
+    type Replica;
+    type State: Clone + Debug + PartialEq;
+    type Op: Debug;
+
+    fn has_hostile_clocks(&self) -> bool;
+
+    /// Returns `true` if a replica is saved and reopened when it joins its own state.
+    fn reopens(&self) -> bool {
+        false
+    }
+
+    fn replica(&self, id: ReplicaId) -> Self::Replica;
+
+    fn state(replica: &Self::Replica) -> &Self::State;
+
+    fn op(&self, choice: Choice) -> Self::Op;
+
+    /// Performs an operation and returns its delta.
+    fn apply(&self, replica: &mut Self::Replica, event: &Event<Self::Op>) -> Checked<Self::State>;
+
+    /// Joins a state or a delta into `replica`.
+    fn receive(&self, replica: &mut Self::Replica, received: &Self::State) -> Checked;
+
+    fn reopen(&self, _: &mut Self::Replica) -> Checked {
+        Ok(())
+    }
+
+    /// Returns `true` if `delta` has everything that the `earlier` delta has.
+    fn includes(&self, delta: &Self::State, earlier: &Self::State) -> bool;
+
+    /// Checks a state against the causally closed history that led to it.
+    fn check_value(&self, state: &Self::State, history: &History<'_, Self::Op>) -> Checked;
+
+    /// Checks the laws after the last step, and ends with [`Run::exchange_all`].
+    fn finish(&self, run: &mut Run<'_, Self>) -> Checked;
+}
 
 /// One replica, and what has arrived there.
-struct Site<S> {
-    replica: S,
-    visible: EventSet,
-    /// The largest Lamport time that has arrived.
+struct Site<R> {
+    replica: R,
+    /// The changes whose deltas have arrived, alone or within a state.
+    arrived: EventSet,
+    /// The largest Lamport time that has arrived, or the reading of a hostile clock.
     clock: u64,
 }
 
+/// The engine's own record of an [`Event`].
+struct Change {
+    choice: Choice,
+    /// The deltas that had arrived at the author.
+    arrived: EventSet,
+    /// The changes that the delta includes. A whole state includes all that its author saw.
+    carried: EventSet,
+}
+
 /// A run of a script so far.
-pub(crate) struct Run<S: Subject> {
-    sites: Vec<Site<S>>,
-    events: Vec<Event<S::Op>>,
-    /// What each event was chosen by.
-    choices: Vec<Choice>,
-    /// The delta of each event.
-    deltas: Vec<S::State>,
+pub(super) struct Run<'a, D: Driver> {
+    pub(super) driver: &'a D,
+    sites: Vec<Site<D::Replica>>,
+    changes: Vec<Change>,
+    /// The steps that have started.
+    pub(super) script: Script,
+    /// The changes that have started.
+    pub(super) events: Vec<Event<D::Op>>,
+    /// The delta of each completed change.
+    pub(super) deltas: Vec<D::State>,
+    /// The state of the affected replica after each step.
+    pub(super) reached: Vec<D::State>,
 }
 
-/// Runs a script and checks the subject against its specification and all laws.
-///
-/// After each step, the function checks that:
-///
-/// - A join produced the least upper bound, and returned `true` exactly if the state changed.
-/// - Joining the delta of a change has the same effect as the change itself.
-/// - The replica's value matches the specification for its visible history. This check is postponed
-///   while the replica lacks deltas that causally precede deltas it has received.
-///
-/// After the last step, the function checks that:
-///
-/// - The lattice and difference laws hold on a sample of the states and deltas that were reached.
-/// - Joining the deltas in other orders and with duplicates produces the same state.
-/// - After exchanging their states, all replicas are equal, have equal hashes, and match the
-///   specification for the full history.
-///
-/// # Errors
-/// The first violated law, with the script up to the failing step.
-pub fn check_script<S: Subject>(script: &Script) -> Result<(), LawViolation> {
-    let mut run = Run::<S>::new(script.replica_count());
-    run.check_value(0)
-        .map_err(|violation| violation.in_script(script, 0))?;
-    let mut reached = vec![S::State::default()];
-    for (i, step) in script.steps.iter().enumerate() {
-        let touched = run
-            .step(step)
-            .map_err(|violation| violation.in_script(script, i + 1))?;
-        if let Some(state) = touched.filter(|state| !reached.contains(state)) {
-            reached.push(state);
-        }
-    }
-    reached.extend(run.deltas.iter().cloned());
-    run.check_orders()
-        .and_then(|()| check_laws::<S>(&reached))
-        .and_then(|()| run.exchange_all().map(drop))
-        .map_err(|violation| violation.in_script(script, script.steps.len()))
-}
-
-/// Runs a script and returns every state that it reaches.
-///
-/// The result contains bottom, the state after each step, the delta of each change, and finally the
-/// state of each replica after a full exchange. The final states are equal but were reached in
-/// different ways. Duplicates are kept so that you can compare their encodings, for example with
-/// [`check_canonical`](crate::laws::check_canonical).
-///
-/// # Errors
-/// The first law that a step violates.
-pub fn reached_states<S: Subject>(script: &Script) -> Result<Vec<S::State>, LawViolation> {
-    let mut run = Run::<S>::new(script.replica_count());
-    let mut reached = vec![S::State::default()];
-    for (i, step) in script.steps.iter().enumerate() {
-        let touched = run
-            .step(step)
-            .map_err(|violation| violation.in_script(script, i + 1))?;
-        reached.extend(touched);
-    }
-    reached.extend(run.deltas.iter().cloned());
-    let finals = run
-        .exchange_all()
-        .map_err(|violation| violation.in_script(script, script.steps.len()))?;
-    reached.extend(finals);
-    Ok(reached)
-}
-
-impl<S: Subject> Run<S> {
-    pub(crate) fn new(replicas: usize) -> Self {
-        let site = |number: usize| Site {
-            replica: S::new(ReplicaId(number as u64 + 1)),
-            visible: EventSet::default(),
-            clock: 0,
+impl<'a, D: Driver> Run<'a, D> {
+    /// Creates the replicas of a script whose field `replicas` has the given value.
+    pub(super) fn new(driver: &'a D, replicas: u8) -> Self {
+        let script = Script::new(replicas, []);
+        let site = |index| Site {
+            replica: driver.replica(id_of(index)),
+            arrived: EventSet::default(),
+            clock: match driver.has_hostile_clocks() {
+                true => EARLIEST + 1,
+                false => 0,
+            },
         };
         Self {
-            sites: (0..replicas).map(site).collect(),
+            driver,
+            sites: (0..script.replica_count()).map(site).collect(),
+            changes: Vec::new(),
+            script,
             events: Vec::new(),
-            choices: Vec::new(),
             deltas: Vec::new(),
+            reached: Vec::new(),
         }
     }
 
-    /// Plays one step, with its checks. The new state of the replica it touched, if it touched one.
-    pub(crate) fn step(&mut self, step: &Step) -> Result<Option<S::State>, LawViolation> {
-        let position = |number: u8| usize::from(number) % self.sites.len();
-        let at = match *step {
-            Step::Change { at, what, which } if self.events.len() < MAX_CHANGES => {
-                let at = position(at);
-                self.change(at, what, which)?;
-                at
-            }
-            Step::Join { from, to } => {
-                let (from, to) = (position(from), position(to));
-                let from = &self.sites[from];
-                let (state, visible) = (from.replica.state().clone(), from.visible);
-                let clock = from.clock;
-                self.sites[to].receive(&state, visible, clock)?;
-                to
-            }
-            Step::Deliver { delta, to } if !self.deltas.is_empty() => {
-                let (index, to) = (usize::from(delta) % self.deltas.len(), position(to));
-                let (delta, clock) = (&self.deltas[index], self.choices[index].time.0);
-                self.sites[to].receive(delta, EventSet::of(index), clock)?;
-                to
-            }
-            Step::Change { .. } | Step::Deliver { .. } => return Ok(None),
-        };
-        self.check_value(at)?;
-        Ok(Some(self.sites[at].replica.state().clone()))
+    /// Plays a whole script, with all checks.
+    pub(super) fn check(&mut self, steps: &[Step]) -> Checked {
+        self.check_value(0)?;
+        self.play(steps)?;
+        self.driver.finish(self)
     }
 
-    fn change(&mut self, at: usize, what: u8, which: u8) -> Result<(), LawViolation> {
+    /// Plays steps, with the checks of each step.
+    pub(super) fn play(&mut self, steps: &[Step]) -> Checked {
+        steps.iter().try_for_each(|step| self.step(*step))
+    }
+
+    fn step(&mut self, step: Step) -> Checked {
+        self.script.steps.push(step);
+        let at = match step.resolved(self.sites.len(), self.events.len()) {
+            None => return Ok(()),
+            Some(Step::Change { at, what, which }) => {
+                self.change(at.into(), what, which)?;
+                at
+            }
+            Some(Step::Join { from, to }) => {
+                let sender = &self.sites[usize::from(from)];
+                let state = D::state(&sender.replica).clone();
+                self.receive(to.into(), &state, sender.arrived, sender.clock)?;
+                if from == to {
+                    self.restart(to.into())?;
+                }
+                to
+            }
+            Some(Step::Deliver { delta, to }) => {
+                let index = usize::from(delta);
+                let (delta, time) = (self.deltas[index].clone(), self.events[index].time);
+                self.receive(to.into(), &delta, EventSet::of(index), time.0)?;
+                to
+            }
+        };
+        let state = D::state(&self.sites[usize::from(at)].replica);
+        self.reached.push(state.clone());
+        self.check_value(at.into())
+    }
+
+    fn change(&mut self, at: usize, what: u8, which: u8) -> Checked {
+        let (index, seen) = (self.events.len(), self.visible(at));
+        let own = self.events.iter().filter(|e| e.replica() == id_of(at));
+        let dot = Dot::new(id_of(at), own.count() as u64 + 1);
         let site = &mut self.sites[at];
-        let replica = ReplicaId(at as u64 + 1);
-        let own = self.events.iter().filter(|e| e.replica() == replica);
-        let dot = Dot::new(replica, own.count() as u64 + 1);
-        site.clock += 1;
+        if !self.driver.has_hostile_clocks() {
+            site.clock += 1;
+        }
         let time = Timestamp(site.clock);
         let choice = Choice { what, which, time };
-        let op = S::op(choice);
-        let before = site.replica.state().clone();
-        let delta = site.replica.apply(&op);
-        check_delta(&before, site.replica.state(), &delta)?;
-        let (index, seen) = (self.events.len(), site.visible);
-        site.visible = seen.union(EventSet::of(index));
         self.events.push(Event {
-            op,
+            op: self.driver.op(choice),
             dot,
+            time,
             index,
             seen,
         });
-        self.choices.push(choice);
+        let delta = self.driver.apply(&mut site.replica, &self.events[index])?;
+        let included = (seen.iter()).filter(|&i| self.driver.includes(&delta, &self.deltas[i]));
+        self.changes.push(Change {
+            choice,
+            arrived: site.arrived,
+            carried: included.chain([index]).map(EventSet::of).collect(),
+        });
+        site.arrived = site.arrived.union(EventSet::of(index));
         self.deltas.push(delta);
         Ok(())
     }
 
-    /// What a replica shows, against the specification, if its history is one that a reader can
-    /// understand: with every event those that its author had seen.
-    fn check_value(&self, at: usize) -> Result<(), LawViolation> {
-        let site = &self.sites[at];
-        let history = History::new(&self.events, site.visible);
+    fn receive(&mut self, at: usize, state: &D::State, events: EventSet, clock: u64) -> Checked {
+        let site = &mut self.sites[at];
+        site.arrived = site.arrived.union(events);
+        site.clock = match self.driver.has_hostile_clocks() {
+            true => site.clock + 1,
+            false => site.clock.max(clock),
+        };
+        self.driver.receive(&mut site.replica, state)
+    }
+
+    fn restart(&mut self, at: usize) -> Checked {
+        if self.driver.has_hostile_clocks() {
+            self.sites[at].clock = EARLIEST;
+        }
+        self.driver.reopen(&mut self.sites[at].replica)
+    }
+
+    /// Returns the changes that the replica at index `at` has seen.
+    pub(super) fn visible(&self, at: usize) -> EventSet {
+        let arrived = self.sites[at].arrived.iter();
+        arrived.map(|index| self.changes[index].carried).collect()
+    }
+
+    fn check_value(&self, at: usize) -> Checked {
+        let history = History::new(&self.events, self.visible(at));
         if !history.is_closed() {
             return Ok(());
         }
-        let (shown, expected) = (S::value(site.replica.state()), S::expected(&history));
-        if shown == expected {
-            return Ok(());
-        }
-        let events: Vec<_> = history.events().map(|e| (e.dot, &e.op)).collect();
-        let state = site.replica.state();
-        Err(violated(
-            "a replica shows what its history specifies",
-            &[("state", state), ("history", &events)],
-            ("value(state)", &shown),
-            "==",
-            ("expected(history)", &expected),
-        ))
+        let state = D::state(&self.sites[at].replica);
+        self.driver.check_value(state, &history)
     }
 
-    /// Any deltas, in any order, any number of times, add up to one state; and what a replica holds is
-    /// the sum of the deltas that have arrived there.
-    pub(crate) fn check_orders(&self) -> Result<(), LawViolation> {
-        let sum = |order: &mut dyn Iterator<Item = usize>| {
-            order.fold(S::State::default(), |sum, i| sum.joined(&self.deltas[i]))
-        };
-        for site in &self.sites {
-            let arrived = sum(&mut site.visible.iter());
-            let received: Vec<_> = site.visible.iter().map(|i| &self.deltas[i]).collect();
-            check_equal(
-                "a state is the sum of the deltas seen",
-                &[("received deltas", &received)],
-                ("join(received deltas)", &arrived),
-                ("state", site.replica.state()),
-            )?;
-        }
-        let all: Vec<usize> = (0..self.deltas.len()).collect();
-        let some: Vec<usize> = all.iter().copied().filter(|i| i % 3 != 1).collect();
-        for subset in [all, some] {
-            let forwards = sum(&mut subset.iter().copied());
-            let twice = subset.iter().rev().flat_map(|i| [*i, *i]);
-            let backwards = sum(&mut { twice });
-            let odd = subset.iter().skip(1).step_by(2);
-            let even = subset.iter().step_by(2);
-            let mixed = sum(&mut odd.chain(even).chain(&subset).copied());
-            let law = "deltas converge in any order";
-            let deltas: Vec<_> = subset.iter().map(|i| &self.deltas[*i]).collect();
-            let inputs: &Inputs<'_> = &[("deltas", &deltas)];
-            let forwards = ("join(deltas)", &forwards);
-            let backwards = ("join(deltas reversed, each twice)", &backwards);
-            check_equal(law, inputs, forwards, backwards)?;
-            let mixed = ("join(odd deltas, even deltas, all deltas)", &mixed);
-            check_equal(law, inputs, forwards, mixed)?;
-        }
-        Ok(())
-    }
-
-    /// Exchanges all states, in a different order at each replica, and returns what the replicas hold then.
-    pub(crate) fn exchange_all(mut self) -> Result<Vec<S::State>, LawViolation> {
-        let states = self.states();
-        let latest = self.choices.iter().map(|c| c.time.0).max().unwrap_or(0);
-        let all = EventSet::all(self.events.len());
-        let count = states.len();
-        for at in 0..count {
-            for other in 1..count {
-                self.sites[at].receive(&states[(at + other) % count], all, latest)?;
+    /// Exchanges all states, in a different order at each replica, and returns the equal results.
+    pub(super) fn exchange_all(&mut self) -> Checked<Vec<D::State>> {
+        let (states, all) = (self.states(), EventSet::all(self.events.len()));
+        for at in 0..states.len() {
+            for other in 1..states.len() {
+                self.receive(at, &states[(at + other) % states.len()], all, 0)?;
             }
             self.check_value(at)?;
         }
         let finals = self.states();
         for state in &finals {
-            let first = &finals[0];
             check_equal(
                 "replicas that have seen the same are equal",
                 &[("states before the exchange", &states)],
-                ("first replica after the exchange", first),
+                ("first replica after the exchange", &finals[0]),
                 ("other replica after the exchange", state),
-            )?;
-            check_equal(
-                "equal states have equal hashes",
-                &[("a", first), ("b", state)],
-                ("hash(a)", &hash_of(first)),
-                ("hash(b)", &hash_of(state)),
             )?;
         }
         Ok(finals)
     }
 
-    /// What each replica holds.
-    pub(crate) fn states(&self) -> Vec<S::State> {
-        let states = self.sites.iter().map(|site| site.replica.state().clone());
-        states.collect()
+    /// Returns the state of each replica.
+    pub(super) fn states(&self) -> Vec<D::State> {
+        let states = self.sites.iter().map(|site| D::state(&site.replica));
+        states.cloned().collect()
     }
 
-    /// The delta of each change.
-    pub(crate) fn deltas(&self) -> &[S::State] {
-        &self.deltas
-    }
-
-    /// The steps after which some replica would have seen more, changes aside.
-    pub(crate) fn exchanges(&self) -> Vec<Step> {
+    /// Returns the steps that would have an effect, given the `(what, which)` of possible changes.
+    pub(super) fn successors(&self, choices: &[(u8, u8)]) -> Vec<Step> {
         let mut steps = Vec::new();
-        for (to, receiver) in self.sites.iter().enumerate() {
-            for (from, sender) in self.sites.iter().enumerate() {
-                if !receiver.visible.includes(sender.visible) {
-                    steps.push(Step::join(number(from), number(to)));
+        for (to, receiver) in (0..).zip(&self.sites) {
+            for (from, sender) in (0..).zip(&self.sites) {
+                let sets_clock_back = from == to && self.driver.has_hostile_clocks();
+                if sets_clock_back || !receiver.arrived.includes(sender.arrived) {
+                    steps.push(Step::join(from, to));
                 }
             }
-            for delta in 0..self.deltas.len() {
-                if !receiver.visible.contains(delta) {
-                    steps.push(Step::deliver(number(delta), number(to)));
-                }
-            }
+            let missing = (0..self.deltas.len()).filter(|&i| !receiver.arrived.contains(i));
+            steps.extend(missing.map(|delta| Step::deliver(delta as u8, to)));
+        }
+        for (at, _) in (0..).zip(&self.sites) {
+            let choices = choices.iter();
+            steps.extend(choices.map(|&(what, which)| Step::change(at, what, which)));
         }
         steps
     }
 
-    /// What tells two runs apart, whatever the order in which concurrent things happened.
-    pub(crate) fn fingerprint(&self) -> u64 {
+    /// Hashes the run in a way that ignores the order of concurrent steps.
+    pub(super) fn fingerprint(&self) -> u64
+    where
+        D::State: Hash,
+    {
         let mut order: Vec<usize> = (0..self.events.len()).collect();
         order.sort_unstable_by_key(|&i| self.events[i].dot);
         let dots = |set: EventSet| -> Vec<Dot> {
@@ -298,104 +271,31 @@ impl<S: Subject> Run<S> {
         };
         let mut hasher = FixedState::default().build_hasher();
         for &i in &order {
-            let event = &self.events[i];
-            (event.dot, self.choices[i], dots(event.seen)).hash(&mut hasher);
+            let change = &self.changes[i];
+            (self.events[i].dot, change.choice, dots(change.arrived)).hash(&mut hasher);
             self.deltas[i].hash(&mut hasher);
         }
         for site in &self.sites {
-            dots(site.visible).hash(&mut hasher);
-            site.replica.state().hash(&mut hasher);
+            (dots(site.arrived), site.clock, D::state(&site.replica)).hash(&mut hasher);
         }
         hasher.finish()
     }
-
-    pub(crate) fn change_count(&self) -> usize {
-        self.events.len()
-    }
-
-    pub(crate) fn replica_count(&self) -> u8 {
-        number(self.sites.len())
-    }
 }
 
-impl<S: Subject> Site<S> {
-    /// Joins a state or a delta that brings these events, with the checks of a join.
-    fn receive(
-        &mut self,
-        state: &S::State,
-        events: EventSet,
-        clock: u64,
-    ) -> Result<(), LawViolation> {
-        let before = self.replica.state().clone();
-        let grew = self.replica.join(state);
-        let after = self.replica.state();
-        let want = before.clone().joined(state);
-        check_equal(
-            "a replica joins as its state does",
-            &[("before", &before), ("received", state)],
-            ("state after replica.join(received)", after),
-            ("join(before, received)", &want),
-        )?;
-        check_equal(
-            "join says whether it grew",
-            &[("before", &before), ("received", state), ("after", after)],
-            ("replica.join(received)", &grew),
-            ("(after != before)", &(*after != before)),
-        )?;
-        self.visible = self.visible.union(events);
-        self.clock = self.clock.max(clock);
-        Ok(())
-    }
+/// Returns the ID of the replica that a script calls `index`.
+pub(super) fn id_of(index: impl Into<usize>) -> ReplicaId {
+    ReplicaId(index.into() as u64 + 1)
 }
 
-/// The laws of the lattice and of the difference, on a fixed choice of triples and pairs.
-fn check_laws<S: Subject>(reached: &[S::State]) -> Result<(), LawViolation> {
-    let pick = |n: usize| &reached[n % reached.len()];
-    for n in 0..TRIPLES {
-        // Strides without a common factor, so that late and early states meet.
-        check_lattice(pick(n), pick(7 * n + 3), pick(13 * n + 5))?;
-    }
-    for n in 0..PAIRS {
-        let (a, b) = (pick(11 * n + 1), pick(5 * n));
-        check_difference(a, b)?;
-        if S::DIFFERENCE_IS_LEAST {
-            check_least_difference(a, b)?;
-            check_least(a, b, reached)?;
+/// Returns the first occurrence of each state.
+pub(super) fn distinct<'a, T: Clone + PartialEq + 'a>(
+    states: impl IntoIterator<Item = &'a T>,
+) -> Vec<T> {
+    let mut distinct = Vec::new();
+    for state in states {
+        if !distinct.contains(state) {
+            distinct.push(state.clone());
         }
     }
-    Ok(())
-}
-
-/// Against brute force: none of `others` is smaller than the difference and does the same job.
-pub(crate) fn check_least<L: Difference>(a: &L, b: &L, others: &[L]) -> Result<(), LawViolation> {
-    let difference = a.difference(b);
-    let both = b.clone().joined(a);
-    let smaller = others.iter().filter(|other| **other < difference);
-    for other in smaller {
-        let joined = b.clone().joined(other);
-        if joined == both {
-            return Err(violated(
-                "nothing smaller than the difference will do",
-                &[
-                    ("a", a),
-                    ("b", b),
-                    (DIFFERENCE, &difference),
-                    ("smaller", other),
-                ],
-                ("join(b, smaller)", &joined),
-                "!=",
-                ("join(b, a)", &both),
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// A position as a script writes it.
-fn number(position: usize) -> u8 {
-    u8::try_from(position).expect("a run has few replicas and changes")
-}
-
-pub(crate) fn hash_of<T: Hash>(value: &T) -> u64 {
-    FixedState::default().hash_one(value)
+    distinct
 }

@@ -1,16 +1,32 @@
-//! Small values for generated changes.
+//! Values for generated changes.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
+/// The bit of a change's `what` that allows wide values. Clearing it changes no other decision.
+pub(super) const WIDE: u8 = 0x80;
+
 /// A reproducible stream of decisions for one generated change.
 #[derive(Debug, Clone)]
-pub struct Choices(u64);
+pub struct Choices {
+    state: u64,
+    allows_wide: bool,
+}
 
 impl Choices {
     /// Creates the stream that `seed` determines.
     pub const fn new(seed: u64) -> Self {
-        Self(seed)
+        Self {
+            state: seed,
+            allows_wide: false,
+        }
+    }
+
+    pub(super) fn of_change(what: u8, which: u8) -> Self {
+        Self {
+            state: u16::from_be_bytes([what & !WIDE, which]).into(),
+            allows_wide: what & WIDE != 0,
+        }
     }
 
     /// Returns the next decision, a number below `count`. Returns 0 if `count` is 0.
@@ -21,40 +37,76 @@ impl Choices {
                 .wrapping_mul(6_364_136_223_846_793_005)
                 .wrapping_add(1)
         };
-        self.0 = step(step(self.0));
-        ((self.0 >> 33) as usize).checked_rem(count).unwrap_or(0)
+        self.state = step(step(self.state));
+        ((self.state >> 33) as usize)
+            .checked_rem(count)
+            .unwrap_or(0)
+    }
+
+    fn one_of<T: Copy>(&mut self, values: &[T]) -> T {
+        values[self.pick(values.len())]
+    }
+
+    /// Returns one of `small`. If wide values are allowed, half of the calls use `wide` instead.
+    fn small_or<T: Copy>(&mut self, small: &[T], wide: fn(&mut Self) -> T) -> T {
+        let small = self.one_of(small);
+        let mut other = Self::new(self.state.swap_bytes());
+        match self.allows_wide && other.pick(2) == 0 {
+            true => wide(&mut other),
+            false => small,
+        }
+    }
+
+    /// Returns a number whose low `bits` are random, or within 1 of a power of two. The limits of
+    /// signed and unsigned integers are the most frequent.
+    fn wide(&mut self, bits: usize) -> u128 {
+        let edge: u128 = match self.pick(4) {
+            0 => 0,
+            1 => 1 << (bits - 1),
+            2 => 1 << self.pick(bits),
+            _ => (0..16).fold(0, |high, _| high << 8 | self.pick(256) as u128),
+        };
+        edge.wrapping_add_signed(self.one_of(&[-1, -1, 0, 1]))
     }
 }
 
-/// A key, element or value that generated changes can use.
+/// An operation, key, element or value that generated changes can use.
 ///
-/// Choose from only a few values, so that concurrent changes often collide.
+/// Choose from only a few values, so that concurrent changes often collide. With the feature
+/// `derive`, `#[derive(Sample)]` implements this trait for a struct or an enum.
+///
+/// The built-in numbers and strings have three small values each. Under
+/// [`Choice::sample`](super::Choice::sample) and a [`Harness`](super::Harness) they also take edge
+/// values and wide values. Floats are never NaN, because a state must equal itself.
 #[diagnostic::on_unimplemented(
     message = "the law kit has no sample values of `{Self}`",
-    note = "implement `crdt::laws::Sample`, for example as `[A, B, C][choices.pick(3)]`"
+    note = "derive `crdt::laws::Sample`, or implement it, for example as `[A, B, C][choices.pick(3)]`"
 )]
 pub trait Sample {
     /// Returns the value that `choices` selects.
     fn sample(choices: &mut Choices) -> Self;
 }
 
-macro_rules! one_of {
-    ($($($type:ty),+ => $values:expr;)*) => {
+macro_rules! samples {
+    ($($($type:ty),+ => $small:expr, $wide:expr;)*) => {
         $($(impl Sample for $type {
             fn sample(choices: &mut Choices) -> Self {
-                $values[choices.pick($values.len())]
+                choices.small_or(&$small, $wide)
             }
         })+)*
     };
 }
 
-one_of! {
-    () => [()];
-    bool => [false, true];
-    char => ['a', 'é', '🦀'];
-    &'static str => ["a", "b", "é🦀"];
-    u8, u16, u32, u64, u128, usize => [0, 1, 2];
-    i8, i16, i32, i64, i128, isize => [-1, 1, 2];
+samples! {
+    () => [()], |_| ();
+    bool => [false, true], |it| it.pick(2) == 0;
+    char => ['a', 'é', '🦀'], |it| it.one_of(&['\0', '\n', ' ', '"', ',', 'A', Self::MAX]);
+    &'static str => ["a", "b", "é🦀"],
+        |it| it.one_of(&["", " a", "A", "ab", "10", "9", "e\u{301}", "a,b:c/d.e", "\"\\\0\r\n"]);
+    u8, u16, u32, u64, u128, usize => [0, 1, 2], |it| it.wide(Self::BITS as usize) as Self;
+    i8, i16, i32, i64, i128, isize => [-1, 1, 2], |it| it.wide(Self::BITS as usize) as Self;
+    f32, f64 => [0.0, 0.1, -2.5],
+        |it| it.one_of(&[-0.0, 0.2, 1e16, Self::MIN_POSITIVE, Self::MIN, Self::MAX]);
 }
 
 impl Sample for String {
@@ -78,5 +130,11 @@ impl<T: Sample> Sample for Vec<T> {
 impl<A: Sample, B: Sample> Sample for (A, B) {
     fn sample(choices: &mut Choices) -> Self {
         (A::sample(choices), B::sample(choices))
+    }
+}
+
+impl<A: Sample, B: Sample, C: Sample> Sample for (A, B, C) {
+    fn sample(choices: &mut Choices) -> Self {
+        (A::sample(choices), B::sample(choices), C::sample(choices))
     }
 }

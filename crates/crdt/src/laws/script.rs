@@ -3,9 +3,13 @@
 use alloc::vec::Vec;
 use core::fmt;
 
+use super::Choices;
+use super::history::MAX_CHANGES;
+
 /// One step of a [`Script`].
 ///
-/// Replicas and deltas are indexed from 0, modulo the number that exist.
+/// Replicas and deltas are indexed from 0, modulo the number that exist. The replica at index 0
+/// has `ReplicaId(1)`.
 /// [`Subject::op`](crate::laws::Subject::op) converts the `what` and `which` of a change into an
 /// operation. Any numbers therefore form a valid step, and any subsequence of a script is a valid
 /// script. This lets test frameworks shrink a failing script.
@@ -22,6 +26,9 @@ pub enum Step {
         which: u8,
     },
     /// A replica joins the full state of another replica.
+    ///
+    /// A replica that joins its own state also restarts: a hostile clock steps back, and a
+    /// [`Harness`](super::Harness) with an encoding saves and reopens the replica.
     Join {
         /// The index of the sending replica.
         from: u8,
@@ -52,6 +59,26 @@ impl Step {
     /// Creates a step in which replica `to` joins the delta of change number `delta`.
     pub const fn deliver(delta: u8, to: u8) -> Self {
         Self::Deliver { delta, to }
+    }
+
+    /// Reduces the indices modulo the numbers of replicas and of earlier changes. Returns `None` if
+    /// the step is skipped.
+    pub(super) fn resolved(self, replicas: usize, changes: usize) -> Option<Self> {
+        match self.map_replicas(|index| index % replicas as u8) {
+            Self::Change { .. } if changes == MAX_CHANGES => None,
+            Self::Deliver { delta, to } => {
+                Some(Self::deliver(delta.checked_rem(changes as u8)?, to))
+            }
+            step => Some(step),
+        }
+    }
+
+    pub(super) fn map_replicas(self, map: impl Fn(u8) -> u8) -> Self {
+        match self {
+            Self::Change { at, what, which } => Self::change(map(at), what, which),
+            Self::Join { from, to } => Self::join(map(from), map(to)),
+            Self::Deliver { delta, to } => Self::deliver(delta, map(to)),
+        }
     }
 }
 
@@ -107,6 +134,31 @@ impl Script {
     /// Returns the effective number of replicas, from 2 to 5.
     pub const fn replica_count(&self) -> usize {
         2 + (self.replicas as usize + 2) % 4
+    }
+
+    /// Generates a script of 24 steps on three replicas.
+    pub(super) fn from_seed(seed: u64) -> Self {
+        let mut choices = Choices::new(seed);
+        let steps = (0..24).map(|_| {
+            let [a, b, c] = [(); 3].map(|()| choices.pick(256) as u8);
+            match choices.pick(4) {
+                0 => Step::join(a, b),
+                1 => Step::deliver(a, b),
+                _ => Step::change(a, b, c),
+            }
+        });
+        Self::new(3, steps)
+    }
+
+    /// Returns the equivalent script in which all numbers are in range and no step is skipped.
+    pub(super) fn resolved(&self) -> Self {
+        let (replicas, mut changes) = (self.replica_count(), 0);
+        let steps = self.steps.iter().filter_map(|step| {
+            let step = step.resolved(replicas, changes)?;
+            changes += usize::from(matches!(step, Step::Change { .. }));
+            Some(step)
+        });
+        Self::new(replicas as u8, steps)
     }
 }
 

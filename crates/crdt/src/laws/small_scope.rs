@@ -4,10 +4,11 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use crate::Lattice;
-use crate::laws::run::{Run, check_least, hash_of};
+use crate::laws::run::{Checked, Run};
+use crate::laws::subject::driver::{SubjectDriver, check_least, check_orders, converge, hash_of};
 use crate::laws::{
-    LawViolation, Script, Step, Subject, check_difference, check_equal, check_lattice,
-    check_least_difference, join,
+    LawViolation, Subject, check_difference, check_equal, check_lattice, check_least_difference,
+    join,
 };
 
 /// The bounds for an exhaustive search by [`check_small_scope`].
@@ -18,7 +19,7 @@ pub struct SmallScope {
     /// The maximum number of changes in one history.
     pub changes: usize,
     /// The operations that each replica may perform, as the `(what, which)` pairs of a
-    /// [`Step::Change`].
+    /// [`Step::Change`](crate::laws::Step::Change).
     pub choices: Vec<(u8, u8)>,
 }
 
@@ -61,49 +62,26 @@ impl SmallScope {
 /// The first violated law, with a script that reproduces the violation.
 #[doc(alias = "model checking")]
 pub fn check_small_scope<S: Subject>(scope: &SmallScope) -> Result<usize, LawViolation> {
-    let replicas = Script::new(scope.replicas, []).replica_count();
-    let start = Run::<S>::new(replicas);
+    let driver = SubjectDriver::<S>::NEW;
     let mut explored = Explored::default();
-    explored.runs.insert(start.fingerprint());
-    explored.check(start)?;
     let mut frontier = VecDeque::from([Vec::new()]);
     while let Some(steps) = frontier.pop_front() {
-        for step in successors(&play::<S>(replicas, &steps)?, scope) {
-            let mut longer: Vec<Step> = steps.clone();
-            longer.push(step);
-            let in_script = |violation: LawViolation| {
-                let script = Script::new(scope.replicas, longer.iter().copied());
-                violation.in_script(&script, longer.len())
-            };
-            let mut run = play::<S>(replicas, &steps)?;
-            run.step(&step).map_err(in_script)?;
-            if explored.runs.insert(run.fingerprint()) {
-                explored.check(run).map_err(in_script)?;
-                frontier.push_back(longer);
-            }
+        // A subject need not be `Clone`, so each run starts from the beginning.
+        let mut run = Run::new(&driver, scope.replicas);
+        run.play(&steps).map_err(|it| run.report(it))?;
+        if !explored.runs.insert(run.fingerprint()) {
+            continue;
         }
+        let may_change = run.events.len() < scope.changes;
+        let successors = run.successors(if may_change { &scope.choices } else { &[] });
+        frontier.extend(
+            successors
+                .iter()
+                .map(|step| [&steps[..], &[*step]].concat()),
+        );
+        explored.check(&mut run).map_err(|it| run.report(it))?;
     }
     Ok(explored.runs.len())
-}
-
-/// A subject need not be `Clone`: a run is made again from its steps.
-fn play<S: Subject>(replicas: usize, steps: &[Step]) -> Result<Run<S>, LawViolation> {
-    let mut run = Run::new(replicas);
-    for step in steps {
-        run.step(step)?;
-    }
-    Ok(run)
-}
-
-fn successors<S: Subject>(run: &Run<S>, scope: &SmallScope) -> Vec<Step> {
-    let mut steps = run.exchanges();
-    if run.change_count() < scope.changes {
-        for at in 0..run.replica_count() {
-            let choices = scope.choices.iter();
-            steps.extend(choices.map(|&(what, which)| Step::change(at, what, which)));
-        }
-    }
-    steps
 }
 
 /// What has been seen and need not be checked again.
@@ -115,10 +93,10 @@ struct Explored {
 }
 
 impl Explored {
-    fn check<S: Subject>(&mut self, run: Run<S>) -> Result<(), LawViolation> {
-        run.check_orders()?;
+    fn check<S: Subject>(&mut self, run: &mut Run<'_, SubjectDriver<S>>) -> Checked {
+        check_orders(run)?;
         let mut all = run.states();
-        all.extend(run.deltas().iter().cloned());
+        all.extend_from_slice(&run.deltas);
         let hashes: Vec<u64> = all.iter().map(hash_of).collect();
         for (i, a) in all.iter().enumerate() {
             for (j, b) in all.iter().enumerate() {
@@ -138,7 +116,7 @@ impl Explored {
                 }
             }
         }
-        run.exchange_all().map(drop)
+        converge(run).map(drop)
     }
 }
 

@@ -1,9 +1,11 @@
 //! What a type must say of itself to be put to the test.
 
+pub(super) mod driver;
+
 use core::fmt::Debug;
 use core::hash::Hash;
 
-use crate::laws::History;
+use crate::laws::{Choices, History, Sample};
 use crate::{Difference, ReplicaId, Timestamp};
 
 /// The generated input from which [`Subject::op`] builds an operation.
@@ -16,8 +18,22 @@ pub struct Choice {
     /// A Lamport timestamp that the operation may use.
     ///
     /// It is larger than the timestamps of all operations that the replica has seen. Concurrent
-    /// operations often get equal timestamps.
+    /// operations often get equal timestamps. [`Subject::HOSTILE_CLOCKS`] lifts this guarantee.
     pub time: Timestamp,
+}
+
+impl Choice {
+    /// Generates a value from `what` and `which`, such as a whole operation.
+    ///
+    /// Three in four numbers and strings come from a few small values, so that operations collide.
+    /// The others are edge values, such as `u64::MAX` and `""`, or random values of the full width.
+    pub fn sample<T: Sample>(self) -> T {
+        T::sample(&mut Choices::of_change(self.what, self.which))
+    }
+
+    pub(super) const fn number(self) -> u16 {
+        u16::from_be_bytes([self.what, self.which])
+    }
 }
 
 /// An adapter that lets the test harness drive one replica of a replicated type.
@@ -43,6 +59,10 @@ pub trait Subject {
     /// delta may exist in theory, but it would contain discarded data and so cannot be constructed.
     const DIFFERENCE_IS_LEAST: bool = true;
 
+    /// Whether [`Choice::time`] comes from wall clocks that stall, step back and lag behind each
+    /// other. Leave this `false` for a type that requires rising timestamps.
+    const HOSTILE_CLOCKS: bool = false;
+
     /// Creates an empty replica that writes under the ID `replica`.
     fn new(replica: ReplicaId) -> Self;
 
@@ -55,10 +75,10 @@ pub trait Subject {
     /// Converts a generated choice into an operation.
     ///
     /// Every choice must produce an operation, so reduce its numbers modulo the number of
-    /// alternatives.
+    /// alternatives. For wide numbers and edge values, use [`Choice::sample`].
     fn op(choice: Choice) -> Self::Op;
 
-    /// Performs an operation and returns its delta.
+    /// Performs an operation and returns its delta, which may be the whole new state.
     ///
     /// If the operation is not allowed in the current state, this method must change nothing and
     /// return bottom.

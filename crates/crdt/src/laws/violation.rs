@@ -2,29 +2,31 @@
 
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 
-use super::Script;
+use super::report::write_replay;
+use super::{History, Script};
 
 /// A failed law check, with a counterexample.
+///
+/// `Display` and `Debug` both print the full report, so `unwrap` and `?` show it in a test.
 #[doc(alias = "counterexample")]
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct LawViolation {
     /// The name of the violated law.
     pub law: &'static str,
-    /// The law as a formula, followed by one `label = value` line for each input and result.
+    /// The law as a formula, followed by one `label = value` line for each input and result,
+    /// and one line for each step of the script.
     pub states: String,
     /// The script that reproduces the violation, up to the failing step. `None` if the check ran no
     /// script.
     pub script: Option<Script>,
 }
 
-impl LawViolation {
-    /// Attaches the first `steps` steps of `script`, which reproduce the violation.
-    pub(super) fn in_script(mut self, script: &Script, steps: usize) -> Self {
-        let steps = script.steps.iter().take(steps).copied();
-        self.script = Some(Script::new(script.replicas, steps));
-        self
+impl Debug for LawViolation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 
@@ -32,7 +34,7 @@ impl fmt::Display for LawViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the law \"{}\" does not hold\n{}", self.law, self.states)?;
         match &self.script {
-            Some(script) => write!(f, "\nin {script}"),
+            Some(script) => write_replay(script, f),
             None => Ok(()),
         }
     }
@@ -70,6 +72,22 @@ pub(super) fn check_below<T: PartialOrd + Debug>(
         true => Ok(()),
         false => Err(violated(law, inputs, left, "<=", right)),
     }
+}
+
+/// Checks that the `value` of `state` is the one that is `expected` for `history`.
+pub(super) fn check_specified<V: PartialEq + Debug>(
+    state: &dyn Debug,
+    history: &History<'_, impl Debug>,
+    value: &V,
+    expected: &V,
+) -> Result<(), LawViolation> {
+    let events: Vec<_> = history.events().map(|it| (it.dot, &it.op)).collect();
+    check_equal(
+        "a replica shows what its history specifies",
+        &[("state", state), ("history", &events)],
+        ("value(state)", value),
+        ("expected(history)", expected),
+    )
 }
 
 /// Reports that the law `left relation right` does not hold.

@@ -3,7 +3,11 @@
 use ::proptest::arbitrary::Arbitrary;
 use ::proptest::collection::{SizeRange, vec};
 use ::proptest::prelude::{BoxedStrategy, Strategy, any, prop_oneof};
+use ::proptest::strategy::{NewTree, ValueTree};
+use ::proptest::test_runner::TestRunner;
+use alloc::vec::Vec;
 
+use crate::laws::shrink::candidates;
 use crate::laws::strategies::{COUNTERS, ENTRIES, REPLICAS, SCRIPT_REPLICAS, STEPS};
 use crate::laws::{Script, Step};
 use crate::{CausalContext, Dot, ReplicaId, Timestamp, VersionVector};
@@ -23,11 +27,66 @@ impl Script {
     /// # Ok::<(), proptest::test_runner::Reason>(())
     /// ```
     pub fn strategy(steps: impl Into<SizeRange>) -> BoxedStrategy<Self> {
-        let steps = vec(any::<Step>(), steps);
-        let script = (SCRIPT_REPLICAS, steps);
-        script
-            .prop_map(|(replicas, steps)| Self { replicas, steps })
-            .boxed()
+        Scripts(steps.into()).boxed()
+    }
+}
+
+/// Generates scripts whose number of steps is in a range.
+#[derive(Debug)]
+struct Scripts(SizeRange);
+
+impl Strategy for Scripts {
+    type Tree = ScriptTree;
+    type Value = Script;
+
+    fn new_tree(&self, runner: &mut TestRunner) -> NewTree<Self> {
+        let parts = (SCRIPT_REPLICAS, vec(any::<Step>(), self.0.clone()));
+        let (replicas, steps) = parts.new_tree(runner)?.current();
+        Ok(ScriptTree {
+            untried: alloc::vec![Script { replicas, steps }],
+            min_steps: self.0.start(),
+            is_minimal: false,
+        })
+    }
+}
+
+/// Shrinks a script until no candidate fails. proptest's own shrinking tries to remove each step
+/// only once, although a later removal can make the step unnecessary.
+struct ScriptTree {
+    /// A stack with the last failing script at the bottom, and the current candidate on top.
+    untried: Vec<Script>,
+    min_steps: usize,
+    /// Whether all candidates of the last failing script have passed.
+    is_minimal: bool,
+}
+
+impl ValueTree for ScriptTree {
+    type Value = Script;
+
+    fn current(&self) -> Script {
+        self.untried.last().cloned().unwrap_or_default()
+    }
+
+    fn simplify(&mut self) -> bool {
+        if self.is_minimal {
+            return false;
+        }
+        let failing = self.current();
+        let allowed = candidates(&failing).filter(|it| {
+            it.steps.len() >= self.min_steps && SCRIPT_REPLICAS.contains(&it.replicas)
+        });
+        self.untried = allowed.chain([failing]).collect();
+        self.untried.reverse();
+        self.untried.len() > 1
+    }
+
+    fn complicate(&mut self) -> bool {
+        if self.untried.len() == 1 {
+            return false;
+        }
+        self.untried.pop();
+        self.is_minimal = self.untried.len() == 1;
+        true
     }
 }
 

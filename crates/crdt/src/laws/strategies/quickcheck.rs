@@ -4,6 +4,7 @@ use ::quickcheck::{Arbitrary, Gen};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use crate::laws::shrink::candidates;
 use crate::laws::strategies::{COUNTERS, ENTRIES, REPLICAS, SCRIPT_REPLICAS};
 use crate::laws::{Script, Step};
 use crate::{CausalContext, Dot, ReplicaId, Timestamp, VersionVector};
@@ -27,17 +28,12 @@ impl Arbitrary for Script {
         }
     }
 
-    /// Shrinks the script, first to fewer and smaller steps and then to fewer replicas.
+    /// Shrinks the script, first to fewer steps and then to fewer replicas and smaller choices.
     fn shrink(&self) -> Box<dyn Iterator<Item = Self>> {
-        let replicas = self.replicas;
-        let shorter = self.steps.shrink();
-        let shorter = shorter.map(move |steps| Self { replicas, steps });
-        let steps = self.steps.clone();
-        let fewer = (*SCRIPT_REPLICAS.start()..replicas).map(move |replicas| Self {
-            replicas,
-            steps: steps.clone(),
-        });
-        Box::new(shorter.chain(fewer))
+        let least = self
+            .replica_count()
+            .min(usize::from(*SCRIPT_REPLICAS.start()));
+        Box::new(candidates(self).filter(move |script| script.replica_count() >= least))
     }
 }
 

@@ -1,0 +1,116 @@
+//! Shrinks a failing script. The kit, proptest and quickcheck all try the same candidates.
+
+use alloc::vec::Vec;
+use core::iter;
+use core::ops::Range;
+
+use super::run::{Checked, Driver, Run};
+use super::sample::WIDE;
+use super::{Script, Step};
+
+/// Runs `check` on `script`. If it fails, returns the violation of a script that has no failing
+/// candidate.
+pub(super) fn shrinking(script: &Script, check: impl Fn(&Script) -> Checked) -> Checked {
+    check(script).map_err(|mut violation| {
+        let smaller = |script: &Script| candidates(script).find_map(|it| check(&it).err());
+        while let Some(smaller) = violation.script.as_ref().and_then(smaller) {
+            violation = smaller;
+        }
+        violation
+    })
+}
+
+/// Checks `script`. Where `std` is available, a panic is a violation, so that it gets a report.
+pub(super) fn attempt(driver: &impl Driver, script: &Script) -> Checked {
+    let mut run = Run::new(driver, script.replicas);
+    catching(|| run.check(&script.steps)).map_err(|violation| run.report(violation))
+}
+
+#[cfg(any(feature = "arbitrary", feature = "proptest", feature = "quickcheck"))]
+fn catching(check: impl FnOnce() -> Checked) -> Checked {
+    extern crate std;
+    use alloc::string::String;
+
+    std::panic::catch_unwind(core::panic::AssertUnwindSafe(check)).unwrap_or_else(|panic| {
+        let message = panic.downcast_ref().map(String::as_str);
+        let message = message.or(panic.downcast_ref().copied());
+        Err(super::LawViolation {
+            law: "the code under test does not panic",
+            states: alloc::format!("  panic = {:?}", message.unwrap_or_default()),
+            script: None,
+        })
+    })
+}
+
+#[cfg(not(any(feature = "arbitrary", feature = "proptest", feature = "quickcheck")))]
+fn catching(check: impl FnOnce() -> Checked) -> Checked {
+    check()
+}
+
+/// Iterates over simpler scripts: with fewer steps, then fewer replicas, then smaller choices.
+///
+/// Repeated shrinking ends. The candidates of its result include the removal of each single step.
+pub(super) fn candidates(script: &Script) -> impl Iterator<Item = Script> + use<> {
+    let resolved = script.resolved();
+    let mut all = Vec::new();
+    if resolved != *script {
+        all.push(resolved.clone());
+    }
+    let (script, count) = (&resolved, resolved.steps.len());
+    let sizes = iter::successors(Some(count), |size| Some(size / 2));
+    for size in sizes.take_while(|&size| size > 0) {
+        let starts = (0..count).step_by(size);
+        all.extend(starts.map(|start| without_steps(script, start..start + size)));
+    }
+    // Without renumbering, later deliveries refer to other changes, which may fail too.
+    for index in 0..count {
+        let mut shorter = script.clone();
+        if let Step::Change { .. } = shorter.steps.remove(index) {
+            all.push(shorter.resolved());
+        }
+    }
+    if script.replicas > 2 {
+        all.extend(
+            (1..script.replicas)
+                .rev()
+                .map(|at| without_replica(script, at)),
+        );
+    }
+    for (index, step) in script.steps.iter().enumerate() {
+        let Step::Change { at, what, which } = *step else {
+            continue;
+        };
+        let choices = [(0, 0), (0, which), (what, 0), (what & !WIDE, which)];
+        for (what, which) in choices.into_iter().filter(|&it| it != (what, which)) {
+            let mut simpler = script.clone();
+            simpler.steps[index] = Step::change(at, what, which);
+            all.push(simpler);
+        }
+    }
+    all.into_iter()
+}
+
+/// Removes a range of steps from a resolved script, and the deliveries of the removed changes.
+fn without_steps(script: &Script, removed: Range<usize>) -> Script {
+    let (mut new_indices, mut unused) = (Vec::new(), 0..);
+    let steps = script.steps.iter().enumerate().filter_map(|(index, step)| {
+        let kept = Some(*step).filter(|_| !removed.contains(&index));
+        if let Step::Change { .. } = step {
+            new_indices.push(kept.and_then(|_| unused.next()));
+        }
+        match kept? {
+            Step::Deliver { delta, to } => {
+                Some(Step::deliver(new_indices[usize::from(delta)]?, to))
+            }
+            other => Some(other),
+        }
+    });
+    Script::new(script.replicas, steps)
+}
+
+/// Removes a replica from a resolved script. The replica before it takes over its steps.
+fn without_replica(script: &Script, removed: u8) -> Script {
+    let moved = |at: u8| at - u8::from(at >= removed);
+    let steps = script.steps.iter().map(|step| step.map_replicas(moved));
+    Script::new(script.replicas - 1, steps)
+}
