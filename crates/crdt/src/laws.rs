@@ -5,175 +5,57 @@
 //!
 //! | input | function | what it checks |
 //! |---|---|---|
+//! | any type with `Clone`, `Debug`, `PartialEq` and a merge function | [`Harness`] | the merge laws and convergence; optionally deltas, a specification, invariants and an encoding |
 //! | a derived struct, or any composition of this crate's [`Crdt`](trait@crate::Crdt) types | [`check`] | all laws, on generated changes; your own key and value types need [`Sample`] |
 //! | two or three states | [`check_lattice`], [`check_delta`], [`check_difference`], [`check_least_difference`] | the laws, on those states |
 //! | two states and an encoding | [`check_canonical`] | round trips, and that each state has one encoding |
 //! | a [`Subject`] | [`check_script`] on generated [`Script`]s | the specification and all laws, on the states that a script reaches |
 //! | a [`Subject`] | [`check_small_scope`] | the specification and all laws, on every state reachable with a few changes |
 //!
-//! A [`Subject`] adapts your type to the harness. A [`Script`] is a sequence of changes and message
-//! deliveries on a few replicas. To generate scripts, enable the feature for your test framework:
-//! `proptest`, `quickcheck` or `arbitrary` (for fuzzers).
-//!
-//! The harness reaches states by running operations, never by filling fields with random data.
-//! Random fields would assign one dot to two different events, and correct types would then fail
-//! the checks.
+//! A [`Script`] is a sequence of changes and message deliveries on a few replicas. The kit reaches
+//! states by running operations, never by filling fields with random data. Random fields would
+//! assign one dot to two different events, and correct types would then fail the checks.
 //!
 //! # Testing your own type
 //!
-//! This example replicates a high score and the player who achieved it. If `PLANTED` is true, the
-//! join has a deliberate bug: when two players have the same score, each replica keeps the player
-//! that it received first.
+//! Enable the feature of each framework that should generate scripts: `proptest`, `quickcheck`, or
+//! `arbitrary` for fuzzers. The crate named `crdt` on crates.io is unrelated, so name the repository:
 //!
-//! ```
-//! use crdt::laws::{check_script, check_small_scope};
-//! use crdt::laws::{Choice, History, Script, SmallScope, Step, Subject};
-//! use crdt::{Difference, Lattice, ReplicaId};
-//!
-//! /// Ordered by score and then by player. This total order is the lattice order.
-//! #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Hash)]
-//! struct HighScore<const PLANTED: bool> {
-//!     score: u8,
-//!     player: u8,
-//! }
-//!
-//! impl<const PLANTED: bool> Lattice for HighScore<PLANTED> {
-//!     fn join(&mut self, other: &Self) -> bool {
-//!         let grows = if PLANTED { other.score > self.score } else { *other > *self };
-//!         if grows {
-//!             *self = *other;
-//!         }
-//!         grows
-//!     }
-//! }
-//!
-//! impl<const PLANTED: bool> Difference for HighScore<PLANTED> {
-//!     fn difference(&self, other: &Self) -> Self {
-//!         if *self > *other { *self } else { Self::default() }
-//!     }
-//! }
-//!
-//! // A subject defines how to create, change and read a replica, and which value to expect.
-//! struct Board<const PLANTED: bool>(HighScore<PLANTED>);
-//!
-//! impl<const PLANTED: bool> Subject for Board<PLANTED> {
-//!     type State = HighScore<PLANTED>;
-//!     type Op = (u8, u8);
-//!     type Value = (u8, u8);
-//!
-//!     fn new(_: ReplicaId) -> Self {
-//!         Self(HighScore::default())
-//!     }
-//!     fn state(&self) -> &Self::State {
-//!         &self.0
-//!     }
-//!     fn join(&mut self, other: &Self::State) -> bool {
-//!         self.0.join(other)
-//!     }
-//!     fn op(choice: Choice) -> (u8, u8) {
-//!         (choice.what % 3, choice.which % 3)
-//!     }
-//!     fn apply(&mut self, &(score, player): &(u8, u8)) -> Self::State {
-//!         let played = HighScore { score, player };
-//!         let delta = played.difference(&self.0);
-//!         self.0 = if played > self.0 { played } else { self.0 };
-//!         delta
-//!     }
-//!     fn value(state: &Self::State) -> (u8, u8) {
-//!         (state.score, state.player)
-//!     }
-//!     // The specification: the best of all visible games, regardless of causal order.
-//!     fn expected(history: &History<'_, (u8, u8)>) -> (u8, u8) {
-//!         history.events().map(|game| game.op).max().unwrap_or_default()
-//!     }
-//! }
-//!
-//! // Without a framework: try every history of two games on three replicas, including ties.
-//! let scope = SmallScope::of([(1, 0), (1, 1), (2, 0)]);
-//! let violation = check_small_scope::<Board<true>>(&scope).expect_err("a bug was planted");
-//!
-//! // The violation has a shortest script that reproduces the bug. It prints as Rust code.
-//! let script = violation.script.expect("a script was played");
-//! assert_eq!(script.steps.len(), 2, "{script}");
-//! assert!(check_script::<Board<true>>(&script).is_err());
-//!
-//! assert_eq!(check_script::<Board<false>>(&script), Ok(()));
-//! let states = check_small_scope::<Board<false>>(&scope)?;
-//! assert!(states > 1_000, "not vacuous");
-//!
-//! // With proptest (feature `proptest`): `Script` is `Arbitrary` and shrinks to a few steps.
-//! # {
-//! use proptest::prelude::any;
-//! use proptest::test_runner::{TestError, TestRunner};
-//!
-//! let found = TestRunner::deterministic().run(&any::<Script>(), |script| {
-//!     Ok(check_script::<Board<true>>(&script)?)
-//! });
-//! let Err(TestError::Fail(_, script)) = found else { panic!("not found: {found:?}") };
-//! assert!(script.steps.len() <= 3, "{script}");
-//! # }
-//!
-//! // With quickcheck (feature `quickcheck`): `Script` implements its `Arbitrary` trait too.
-//! # {
-//! use quickcheck::{Gen, QuickCheck};
-//!
-//! fn is_lawful(script: Script) -> bool {
-//!     check_script::<Board<true>>(&script).is_ok()
-//! }
-//! let mut quickcheck = QuickCheck::new().rng(Gen::new(30)).tests(1_000);
-//! assert!(quickcheck.quicktest(is_lawful as fn(Script) -> bool).is_err());
-//! # }
-//!
-//! // With a fuzzer (feature `arbitrary`): `arbitrary` turns the fuzzer's bytes into a `Script`.
-//! # {
-//! use arbitrary::{Arbitrary, Unstructured};
-//!
-//! fn fuzz(bytes: &[u8]) -> Result<(), crdt::laws::LawViolation> {
-//!     match Script::arbitrary(&mut Unstructured::new(bytes)) {
-//!         Ok(script) => check_script::<Board<true>>(&script),
-//!         Err(_too_short) => Ok(()),
-//!     }
-//! }
-//! // Pseudo-random bytes stand in for a coverage-guided fuzzer here.
-//! let chance = |n: &u32| Some(n.wrapping_mul(1_664_525).wrapping_add(1_013_904_223));
-//! let bytes: Vec<u8> = std::iter::successors(Some(7), chance).map(|n| (n >> 24) as u8).take(60_000).collect();
-//! assert!(bytes.chunks(60).any(|bytes| fuzz(bytes).is_err()));
-//! # }
-//! # Ok::<(), crdt::laws::LawViolation>(())
+//! ```toml
+//! crdt = { git = "https://REPOSITORY-URL", features = ["arbitrary", "proptest", "quickcheck"] }
 //! ```
 //!
-//! In a test crate, write the proptest check as
-//! `proptest! { #[test] fn lawful(script: Script) { check_script::<Board<false>>(&script)?; } }`.
-//! Write the quickcheck version as `#[quickcheck] fn lawful(script: Script) -> bool { .. }`.
+//! This example tests a register that holds a time and a value.
 //!
-//! To use cargo-fuzz, run `cargo fuzz init`. In `fuzz/Cargo.toml`, add the crate that defines your
-//! type and `crdt = { version = "..", features = ["arbitrary"] }`. Then create
-//! `fuzz/fuzz_targets/board.rs`:
+//! ```
+//! use crdt::laws::{Harness, Script};
 //!
-//! ```no_run
+//! fn harness() -> Harness<(u64, u8), u8> {
+//!     Harness::new(
+//!         |_replica| (0, 0),
+//!         |register, other| *register = *other.max(register),
+//!         |register, event| *register = (event.time.0, event.op),
+//!     )
+//! }
+//!
+//! proptest::proptest!(|(script: Script)| harness().check_script(&script)?);
+//! quickcheck::quickcheck(harness());
+//!
+//! // The register needs rising timestamps. Two writes at one clock reading break it.
+//! let violation = harness().hostile_clocks().check().expect_err("a write is undone");
+//! assert_eq!(violation.law, "an operation survives a join with the previous state");
+//! ```
+//!
+//! To fuzz, run `cargo fuzz init --target laws`, and add the dependency line to `fuzz/Cargo.toml`.
+//! Put this in `fuzz/fuzz_targets/laws.rs`, and run `cargo fuzz run laws -s none`. Without a
+//! sanitizer, stable Rust is enough.
+//!
+//! ```text
 //! #![no_main]
-//! # // What the snippet needs of the crate `libfuzzer-sys`, and a type in the place of the one above.
-//! # mod libfuzzer_sys {
-//! #     macro_rules! fuzz_target {
-//! #         (|$input:ident: $of:ty| $body:block) => { pub fn fuzz($input: $of) $body };
-//! #     }
-//! #     pub(crate) use fuzz_target;
-//! # }
-//! # use crdt_model::Machine as Board;
-//! # fn main() {}
-//!
-//! libfuzzer_sys::fuzz_target!(|script: crdt::laws::Script| {
-//!     // The violation prints the script as Rust code that you can paste into a test.
-//!     crdt::laws::check_script::<Board<false>>(&script).unwrap_or_else(|violation| panic!("{violation}"));
-//! });
+//! libfuzzer_sys::fuzz_target!(|s: crdt::laws::Script| app::harness().check_script(&s).unwrap());
 //! ```
 //!
-//! Run the target with `cargo fuzz run board -s none`. Without a sanitizer, stable Rust is enough.
-//!
-//! The repository has a larger example in `crates/crdt/tests/properties/law_kit.rs`. Its deliberate
-//! bug is found in the same three ways, and by the fuzz target
-//! `fuzz/fuzz_targets/own_type_planted.rs`. For causal types, whose specifications depend on which
-//! operations had seen which, see `tests/model/src/subjects/causal.rs`.
+//! `docs/libraries.md` in the repository covers specifications, encodings and your own generators.
 
 mod generate;
 mod harness;

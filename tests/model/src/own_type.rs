@@ -1,7 +1,7 @@
 //! A worked example: a type of one's own, put to the laws of `crdt`, once with a planted bug.
 
 use arbitrary::{Arbitrary as _, Unstructured};
-use crdt::laws::{Choice, History, Script, Subject, check_script};
+use crdt::laws::{Choice, History, Script, Subject, check_and_shrink};
 use crdt::{Difference, Lattice, ReplicaId, VersionVector};
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
@@ -171,7 +171,7 @@ fn play<const PLANTED: bool>(bytes: &[u8]) {
     let Ok(script) = Script::arbitrary(&mut Unstructured::new(bytes)) else {
         return;
     };
-    if let Err(violation) = check_script::<Machine<PLANTED>>(&script) {
+    if let Err(violation) = check_and_shrink::<Machine<PLANTED>>(&script) {
         panic!("{violation}");
     }
 }

@@ -41,8 +41,99 @@ impl Choice {
 /// Implement this trait for a small struct in your tests. The struct usually holds the state and
 /// the replica ID, or a handle such as [`CausalReplica`](crate::CausalReplica). Then call
 /// [`check_script`](crate::laws::check_script) or
-/// [`check_small_scope`](crate::laws::check_small_scope) with it. The
-/// [module documentation](crate::laws) has an example.
+/// [`check_small_scope`](crate::laws::check_small_scope) with it. A subject also checks
+/// `PartialOrd`, [`Difference`] and `Hash`. For a type without those, use a
+/// [`Harness`](crate::laws::Harness).
+///
+/// This example replicates a high score and the player who achieved it. If `PLANTED` is true, the
+/// join has a deliberate bug: when two players have the same score, each replica keeps the player
+/// that it received first.
+///
+/// ```
+/// use crdt::laws::{check_script, check_small_scope};
+/// use crdt::laws::{Choice, History, Script, SmallScope, Step, Subject};
+/// use crdt::{Difference, Lattice, ReplicaId};
+///
+/// /// Ordered by score and then by player. This total order is the lattice order.
+/// #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Hash)]
+/// struct HighScore<const PLANTED: bool> {
+///     score: u8,
+///     player: u8,
+/// }
+///
+/// impl<const PLANTED: bool> Lattice for HighScore<PLANTED> {
+///     fn join(&mut self, other: &Self) -> bool {
+///         let grows = if PLANTED { other.score > self.score } else { *other > *self };
+///         if grows {
+///             *self = *other;
+///         }
+///         grows
+///     }
+/// }
+///
+/// impl<const PLANTED: bool> Difference for HighScore<PLANTED> {
+///     fn difference(&self, other: &Self) -> Self {
+///         if *self > *other { *self } else { Self::default() }
+///     }
+/// }
+///
+/// // A subject defines how to create, change and read a replica, and which value to expect.
+/// struct Board<const PLANTED: bool>(HighScore<PLANTED>);
+///
+/// impl<const PLANTED: bool> Subject for Board<PLANTED> {
+///     type State = HighScore<PLANTED>;
+///     type Op = (u8, u8);
+///     type Value = (u8, u8);
+///
+///     fn new(_: ReplicaId) -> Self {
+///         Self(HighScore::default())
+///     }
+///     fn state(&self) -> &Self::State {
+///         &self.0
+///     }
+///     fn join(&mut self, other: &Self::State) -> bool {
+///         self.0.join(other)
+///     }
+///     fn op(choice: Choice) -> (u8, u8) {
+///         (choice.what % 3, choice.which % 3)
+///     }
+///     fn apply(&mut self, &(score, player): &(u8, u8)) -> Self::State {
+///         let played = HighScore { score, player };
+///         let delta = played.difference(&self.0);
+///         self.0 = if played > self.0 { played } else { self.0 };
+///         delta
+///     }
+///     fn value(state: &Self::State) -> (u8, u8) {
+///         (state.score, state.player)
+///     }
+///     // The specification: the best of all visible games, regardless of causal order.
+///     fn expected(history: &History<'_, (u8, u8)>) -> (u8, u8) {
+///         history.events().map(|game| game.op).max().unwrap_or_default()
+///     }
+/// }
+///
+/// // Without a framework: try every history of two games on three replicas, including ties.
+/// let scope = SmallScope::of([(1, 0), (1, 1), (2, 0)]);
+/// let violation = check_small_scope::<Board<true>>(&scope).expect_err("a bug was planted");
+///
+/// // The violation has a shortest script that reproduces the bug. It prints as Rust code.
+/// let script = violation.script.expect("a script was played");
+/// assert_eq!(script.steps.len(), 2, "{script}");
+/// assert!(check_script::<Board<true>>(&script).is_err());
+///
+/// assert_eq!(check_script::<Board<false>>(&script), Ok(()));
+/// let states = check_small_scope::<Board<false>>(&scope)?;
+/// assert!(states > 1_000, "not vacuous");
+///
+/// // With proptest and quickcheck, which shrink a failing script and print the violation.
+/// proptest::proptest!(|(script: Script)| check_script::<Board<false>>(&script)?);
+/// let property: fn(Script) -> _ = |script| check_script::<Board<false>>(&script);
+/// quickcheck::quickcheck(property);
+/// # Ok::<(), crdt::laws::LawViolation>(())
+/// ```
+///
+/// In a fuzz target, call [`check_and_shrink`](crate::laws::check_and_shrink).
+/// [`History::is_undone`] shows how to specify a causal type.
 #[doc(alias = "system under test")]
 pub trait Subject {
     /// The type of the states and deltas that replicas exchange.

@@ -1,12 +1,13 @@
 //! Generators with shrinking for quickcheck.
 
-use ::quickcheck::{Arbitrary, Gen};
+use ::quickcheck::{Arbitrary, Gen, TestResult, Testable};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use core::fmt::Debug;
 
 use crate::laws::shrink::candidates;
 use crate::laws::strategies::{COUNTERS, ENTRIES, REPLICAS, SCRIPT_REPLICAS};
-use crate::laws::{Script, Step};
+use crate::laws::{Harness, Sample, Script, Step};
 use crate::{CausalContext, Dot, ReplicaId, Timestamp, VersionVector};
 
 /// A number from `first` to `last`.
@@ -16,6 +17,17 @@ fn within(g: &mut Gen, first: u64, last: u64) -> u64 {
 
 fn replica(g: &mut Gen) -> u8 {
     u8::arbitrary(g) % SCRIPT_REPLICAS.end()
+}
+
+/// Lets `quickcheck(harness)` call [`Harness::check_script`] on random scripts.
+impl<T, Op> Testable for Harness<T, Op>
+where
+    T: Clone + Debug + PartialEq + 'static,
+    Op: Debug + Sample + 'static,
+{
+    fn result(&self, g: &mut Gen) -> TestResult {
+        self.check_script(&Script::arbitrary(g)).result(g)
+    }
 }
 
 impl Arbitrary for Script {
