@@ -22,7 +22,7 @@ type RoundTrip<T> = dyn Fn(&T, ReplicaId) -> Result<T, String>;
 
 /// Tests the merge of any type that has `Clone`, `Debug` and `PartialEq`.
 ///
-/// The harness performs operations on two to five replicas. It merges their current and earlier
+/// The harness performs operations on a few replicas. It merges their current and earlier
 /// states in any order, with losses and duplicates, and checks that:
 ///
 /// - The merge is idempotent, commutative and associative.
@@ -64,7 +64,9 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
     /// Creates a harness for a type whose replicas exchange whole states.
     ///
     /// - `new` creates the state of a new replica.
-    /// - `merge` merges its second argument into its first. The harness ignores its result.
+    /// - `merge` merges its second argument into its first. It must accept any two states,
+    ///   including an earlier and a later one of the same replica. The harness ignores its result,
+    ///   so unwrap a `Result`.
     /// - `apply` performs `event.op`. It should do nothing if the state does not allow the operation.
     pub fn new<R>(
         new: impl Fn(ReplicaId) -> T + 'static,
@@ -112,19 +114,23 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
     /// Requires that the `value` of each replica is the one `expected` for the changes it has seen.
     ///
     /// The harness checks this only on causally consistent histories, in which [`History::sees`] is
-    /// transitive. A textbook specification therefore fits, even for a type with deltas.
+    /// transitive. A textbook specification therefore fits, even for a type with deltas. To specify
+    /// the operations of a replica that has missed a delta, use a [`Subject`](super::Subject).
     pub fn specification<V: PartialEq + Debug>(
         mut self,
         value: impl Fn(&T) -> V + 'static,
         expected: impl Fn(&History<'_, Op>) -> V + 'static,
     ) -> Self {
         self.properties.push(Box::new(move |state, history| {
+            if !history.is_transitive() {
+                return Ok(());
+            }
             check_specified(state, history, &value(state), &expected(history))
         }));
         self
     }
 
-    /// Requires that `holds` is true of each replica whose history is causally consistent.
+    /// Requires that `holds` is true of each replica that has not missed a delta.
     ///
     /// A violation has `name` as its law. A harness can have several invariants.
     pub fn invariant(mut self, name: &'static str, holds: impl Fn(&T) -> bool + 'static) -> Self {

@@ -116,8 +116,8 @@ impl<'a, O> History<'a, O> {
     /// Two events are concurrent if neither sees the other.
     ///
     /// A replica sees an event once it has received the event's delta, or a state or later delta
-    /// that includes it. Under a [`Harness`](super::Harness), the relation is transitive. Under a
-    /// [`Subject`](super::Subject) it is not: if deltas are reordered, a replica can see an event
+    /// that includes that delta. The relation is transitive under a [`Harness`](super::Harness), but
+    /// not under a [`Subject`](super::Subject): if deltas are reordered, a replica can see an event
     /// without seeing everything that the event's author had seen.
     #[doc(alias = "visibility")]
     pub const fn sees(&self, later: &Event<O>, earlier: &Event<O>) -> bool {
@@ -127,10 +127,10 @@ impl<'a, O> History<'a, O> {
     /// Returns `true` if some visible event had seen `event` and has an operation for which
     /// `undoes` returns `true`.
     ///
-    /// In a causal type, a write replaces the earlier writes that it has seen, so `undoes` must
-    /// accept such a write too. An add-wins set holds an element if it has an add that **no later
-    /// add or remove** of that element has seen. Counting only removes is wrong for reordered
-    /// deltas: a remove that sees only the last of several adds still removes the element.
+    /// `undoes` must accept **every operation that discards the event's tag**, not only removes. In
+    /// a set with a causal context, such as [`AddWinsSet`](crate::AddWinsSet), an add replaces the
+    /// adds that it has seen. An add therefore stands unless a later add or remove of its element
+    /// has seen it, as below. In a set with tombstones, whose adds keep all tags, only removes count.
     ///
     /// ```
     /// use crdt::laws::History;

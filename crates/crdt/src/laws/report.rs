@@ -21,6 +21,9 @@ impl<D: Driver> Run<'_, D> {
             violation.states += &format!("\n  {}", self.describe(step, changes));
             changes += usize::from(matches!(step, Step::Change { .. }));
         }
+        if self.is_exchanging {
+            violation.states += "\n  all replicas exchange their states";
+        }
         violation.script = Some(self.script.clone());
         violation
     }
@@ -53,12 +56,12 @@ impl<D: Driver> Run<'_, D> {
             }
             Step::Join { to, .. } => {
                 let action = match (self.driver.reopens(), self.driver.has_hostile_clocks()) {
-                    (false, false) => "joins its own state",
-                    (false, true) => "sets its clock back",
-                    (true, false) => "is saved and reopened",
-                    (true, true) => "is saved and reopened, and sets its clock back",
+                    (false, false) => "",
+                    (false, true) => " and sets its clock back",
+                    (true, false) => ", and is saved and reopened",
+                    (true, true) => ", is saved and reopened, and sets its clock back",
                 };
-                format!("{} {action}", replica(to))
+                format!("{} joins its own state{action}", replica(to))
             }
         }
     }

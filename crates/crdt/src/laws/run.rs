@@ -43,8 +43,8 @@ pub(super) trait Driver: Sized {
         Ok(())
     }
 
-    /// Returns `true` if `delta` has everything that the `earlier` delta has.
-    fn includes(&self, delta: &Self::State, earlier: &Self::State) -> bool;
+    /// Returns `true` if the `delta` that led to `state` also delivers the `earlier` delta.
+    fn includes(&self, state: &Self::State, delta: &Self::State, earlier: &Self::State) -> bool;
 
     /// Checks a state against the causally closed history that led to it.
     fn check_value(&self, state: &Self::State, history: &History<'_, Self::Op>) -> Checked;
@@ -84,6 +84,8 @@ pub(super) struct Run<'a, D: Driver> {
     pub(super) deltas: Vec<D::State>,
     /// The state of the affected replica after each step.
     pub(super) reached: Vec<D::State>,
+    /// Whether the final exchange of states has started.
+    pub(super) is_exchanging: bool,
 }
 
 impl<'a, D: Driver> Run<'a, D> {
@@ -106,6 +108,7 @@ impl<'a, D: Driver> Run<'a, D> {
             events: Vec::new(),
             deltas: Vec::new(),
             reached: Vec::new(),
+            is_exchanging: false,
         }
     }
 
@@ -168,7 +171,9 @@ impl<'a, D: Driver> Run<'a, D> {
             seen,
         });
         let delta = self.driver.apply(&mut site.replica, &self.events[index])?;
-        let included = (seen.iter()).filter(|&i| self.driver.includes(&delta, &self.deltas[i]));
+        let state = D::state(&site.replica);
+        let included =
+            (seen.iter()).filter(|&i| self.driver.includes(state, &delta, &self.deltas[i]));
         self.changes.push(Change {
             choice,
             arrived: site.arrived,
@@ -213,6 +218,7 @@ impl<'a, D: Driver> Run<'a, D> {
 
     /// Exchanges all states, in a different order at each replica, and returns the equal results.
     pub(super) fn exchange_all(&mut self) -> Checked<Vec<D::State>> {
+        self.is_exchanging = true;
         let (states, all) = (self.states(), EventSet::all(self.events.len()));
         for at in 0..states.len() {
             for other in 1..states.len() {

@@ -6,11 +6,16 @@ use alloc::vec::Vec;
 /// The bit of a change's `what` that allows wide values. Clearing it changes no other decision.
 pub(super) const WIDE: u8 = 0x80;
 
+/// Vectors at this depth are empty, so that a value of a recursive type is finite.
+const MAX_DEPTH: u8 = 6;
+
 /// A reproducible stream of decisions for one generated change.
 #[derive(Debug, Clone)]
 pub struct Choices {
     state: u64,
     allows_wide: bool,
+    /// The number of vectors around the value that is being generated.
+    depth: u8,
 }
 
 impl Choices {
@@ -19,6 +24,7 @@ impl Choices {
         Self {
             state: seed,
             allows_wide: false,
+            depth: 0,
         }
     }
 
@@ -26,6 +32,7 @@ impl Choices {
         Self {
             state: u16::from_be_bytes([what & !WIDE, which]).into(),
             allows_wide: what & WIDE != 0,
+            depth: 0,
         }
     }
 
@@ -123,7 +130,11 @@ impl<T: Sample> Sample for Option<T> {
 
 impl<T: Sample> Sample for Vec<T> {
     fn sample(choices: &mut Choices) -> Self {
-        (0..choices.pick(3)).map(|_| T::sample(choices)).collect()
+        let len = choices.pick(if choices.depth < MAX_DEPTH { 3 } else { 1 });
+        choices.depth += 1;
+        let items = (0..len).map(|_| T::sample(choices)).collect();
+        choices.depth -= 1;
+        items
     }
 }
 

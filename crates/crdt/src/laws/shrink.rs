@@ -49,7 +49,8 @@ fn catching(check: impl FnOnce() -> Checked) -> Checked {
 
 /// Iterates over simpler scripts: with fewer steps, then fewer replicas, then smaller choices.
 ///
-/// Repeated shrinking ends. The candidates of its result include the removal of each single step.
+/// Repeated shrinking ends. The candidates of its result include the removal of each single step,
+/// unless a failure needs a thousand steps.
 pub(super) fn candidates(script: &Script) -> impl Iterator<Item = Script> + use<> {
     let resolved = script.resolved();
     let mut all = Vec::new();
@@ -58,7 +59,8 @@ pub(super) fn candidates(script: &Script) -> impl Iterator<Item = Script> + use<
     }
     let (script, count) = (&resolved, resolved.steps.len());
     let sizes = iter::successors(Some(count), |size| Some(size / 2));
-    for size in sizes.take_while(|&size| size > 0) {
+    // A very long script first has to shrink by larger parts, which bounds the memory.
+    for size in sizes.take_while(|&size| size > count / 1_024) {
         let starts = (0..count).step_by(size);
         all.extend(starts.map(|start| without_steps(script, start..start + size)));
     }

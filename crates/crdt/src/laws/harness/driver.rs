@@ -7,7 +7,7 @@ use crate::ReplicaId;
 use crate::laws::run::{Checked, Driver, Run, distinct, id_of};
 use crate::laws::{Choice, Choices, Event, History, Inputs, check_equal, check_merge};
 
-/// Up to this many states, a run checks all triples. With more, it checks as many random triples.
+/// Up to this many states, a run checks all triples. With more, it checks 64 random triples.
 const EXHAUSTIVE: usize = 4;
 
 /// One run of a script on a harness.
@@ -52,7 +52,7 @@ impl<T: Clone + Debug, Op> Pass<'_, T, Op> {
         };
         let decoded = round_trip(&state.value, state.author).map(|value| State { value, ..*state });
         check_equal(
-            "a state comes back as it went",
+            "a state survives a round trip",
             &[],
             ("decode(encode(state))", &decoded.as_ref()),
             ("Ok(state)", &Ok(state)),
@@ -125,14 +125,11 @@ impl<T: Clone + Debug, Op: Debug> Driver for Pass<'_, T, Op> {
         Ok(())
     }
 
-    fn includes(&self, delta: &State<T>, earlier: &State<T>) -> bool {
-        !self.sends_deltas || self.join(delta, earlier) == *delta
+    fn includes(&self, _: &State<T>, _: &State<T>, _: &State<T>) -> bool {
+        !self.sends_deltas
     }
 
     fn check_value(&self, state: &State<T>, history: &History<'_, Op>) -> Checked {
-        if self.sends_deltas && !history.is_transitive() {
-            return Ok(());
-        }
         let mut properties = self.harness.properties.iter();
         properties.try_for_each(|check| check(&state.value, history))
     }

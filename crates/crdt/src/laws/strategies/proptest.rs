@@ -72,10 +72,16 @@ impl ValueTree for ScriptTree {
             return false;
         }
         let failing = self.current();
-        let allowed = candidates(&failing).filter(|it| {
-            it.steps.len() >= self.min_steps && SCRIPT_REPLICAS.contains(&it.replicas)
+        let least = self.min_steps.min(failing.resolved().steps.len());
+        let allowed = candidates(&failing)
+            .filter(|it| it.steps.len() >= least && SCRIPT_REPLICAS.contains(&it.replicas));
+        // Candidates lack the skipped steps. A delivery before the first change is such a step.
+        let padded = allowed.map(|it| {
+            let skipped = (it.steps.len()..self.min_steps).map(|_| Step::deliver(0, 0));
+            Script::new(it.replicas, skipped.chain(it.steps))
         });
-        self.untried = allowed.chain([failing]).collect();
+        self.untried = padded.filter(|it| *it != failing).collect();
+        self.untried.push(failing);
         self.untried.reverse();
         self.untried.len() > 1
     }

@@ -47,7 +47,8 @@ pub fn check_script<S: Subject>(script: &Script) -> Result<(), LawViolation> {
 
 /// Checks a script like [`check_script`], and shrinks it if it fails.
 ///
-/// Use this function in a fuzz target, because a fuzzer does not shrink scripts.
+/// Use this function in a fuzz target, because a fuzzer does not shrink scripts. It is also not
+/// bound by proptest's limit on shrinking, which is four attempts per configured case.
 ///
 /// # Errors
 /// A violated law, with a script from which no single step can be removed.
@@ -125,8 +126,8 @@ impl<S: Subject> Driver for SubjectDriver<S> {
         )
     }
 
-    fn includes(&self, delta: &S::State, earlier: &S::State) -> bool {
-        earlier <= delta
+    fn includes(&self, state: &S::State, delta: &S::State, earlier: &S::State) -> bool {
+        delta == state || earlier <= delta && *earlier != S::State::default()
     }
 
     fn check_value(&self, state: &S::State, history: &History<'_, S::Op>) -> Checked {
