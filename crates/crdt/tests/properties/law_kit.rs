@@ -4,6 +4,9 @@
 //! The type is `HighScores` of the crate `crdt-model`: a map of best results beside a version
 //! vector. Its planted join keeps the first of two results with equal scores.
 
+mod harness;
+mod subjects;
+
 use crdt::laws::{LawViolation, Script, SmallScope, Step, check_script, check_small_scope};
 use crdt_model::{Machine, own_type, own_type_planted};
 use quickcheck::{Gen, QuickCheck, TestResult};
