@@ -12,6 +12,7 @@
 //! Everything here sees the public interface of `crdt` only. Whoever links this crate gets an allocator that
 //! counts, as decoding may take no more memory than its input justifies.
 
+pub mod catalogue;
 mod check;
 mod copy;
 #[cfg(feature = "built-in-types")]

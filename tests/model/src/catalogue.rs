@@ -1,0 +1,84 @@
+//! Merge bugs from the public reports of CRDT libraries and databases, as tests of the law kit.
+//!
+//! Each entry is a function that returns the harness of a faulty type or of its corrected twin.
+//! Both have the same checks, and take their operations from derived or built-in [`Sample`]s.
+//! An entry models the kind of bug that its report describes, not the reported code.
+
+mod counters;
+mod maps;
+mod registers;
+mod sets;
+
+use std::fmt::Debug;
+
+use crdt::laws::{Harness, LawViolation, Sample, Script};
+
+type Check = Box<dyn Fn(&Script) -> Result<(), LawViolation>>;
+
+/// One kind of merge bug: a faulty type and its corrected twin.
+#[derive(Debug, Clone, Copy)]
+pub struct Entry {
+    /// The name of the function that defines the entry.
+    pub name: &'static str,
+    harness: fn(is_faulty: bool) -> Check,
+}
+
+impl Entry {
+    /// Runs `script` on the faulty type.
+    ///
+    /// # Errors
+    /// The violated law, if the script exposes the bug.
+    pub fn check_faulty(&self, script: &Script) -> Result<(), LawViolation> {
+        (self.harness)(true)(script)
+    }
+
+    /// Runs `script` on the corrected twin.
+    ///
+    /// # Errors
+    /// A violated law, which indicates a bug in the twin or in the law kit.
+    pub fn check_twin(&self, script: &Script) -> Result<(), LawViolation> {
+        (self.harness)(false)(script)
+    }
+}
+
+fn boxed<T, Op>(harness: Harness<T, Op>) -> Check
+where
+    T: Clone + Debug + PartialEq + 'static,
+    Op: Debug + Sample + 'static,
+{
+    Box::new(move |script| harness.check_script(script))
+}
+
+macro_rules! entries {
+    ($($module:ident::$name:ident,)*) => {
+        &[$(Entry {
+            name: stringify!($name),
+            harness: |is_faulty| boxed($module::$name(is_faulty)),
+        }),*]
+    };
+}
+
+/// All entries of the catalogue.
+pub const ENTRIES: &[Entry] = entries![
+    counters::count_wraps,
+    counters::increment_counts_twice,
+    counters::equal_increments_collapse,
+    counters::float_sum_depends_on_order,
+    registers::tie_keeps_local_value,
+    registers::tie_ignores_expiry,
+    registers::two_writes_share_a_timestamp,
+    registers::clock_steps_back,
+    registers::merge_leaves_clock_behind,
+    registers::merge_assigns_new_timestamp,
+    registers::reopening_resets_clock,
+    registers::encoding_omits_tombstone_time,
+    sets::common_element_skips_dot_check,
+    sets::merge_skips_covered_context,
+    sets::remove_delta_has_whole_context,
+    sets::context_covers_missing_deltas,
+    sets::delete_discards_context,
+    sets::merge_duplicates_element,
+    sets::flag_has_no_dots,
+    maps::update_restores_removed_contents,
+    maps::removed_value_still_wins,
+];
