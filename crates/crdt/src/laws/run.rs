@@ -82,6 +82,8 @@ pub(super) struct Run<'a, D: Driver> {
     pub(super) events: Vec<Event<D::Op>>,
     /// The delta of each completed change.
     pub(super) deltas: Vec<D::State>,
+    /// The state of the author before and after each completed change.
+    pub(super) transitions: Vec<[D::State; 2]>,
     /// The state of the affected replica after each step.
     pub(super) reached: Vec<D::State>,
     /// Whether the final exchange of states has started.
@@ -107,6 +109,7 @@ impl<'a, D: Driver> Run<'a, D> {
             script,
             events: Vec::new(),
             deltas: Vec::new(),
+            transitions: Vec::new(),
             reached: Vec::new(),
             is_exchanging: false,
         }
@@ -170,8 +173,10 @@ impl<'a, D: Driver> Run<'a, D> {
             index,
             seen,
         });
+        let before = D::state(&site.replica).clone();
         let delta = self.driver.apply(&mut site.replica, &self.events[index])?;
         let state = D::state(&site.replica);
+        self.transitions.push([before, state.clone()]);
         let included =
             (seen.iter()).filter(|&i| self.driver.includes(state, &delta, &self.deltas[i]));
         self.changes.push(Change {

@@ -14,6 +14,8 @@ const MAX_DEPTH: u8 = 6;
 pub struct Choices {
     state: u64,
     allows_wide: bool,
+    /// Whether one small value is the most frequent. Many bugs need several operations on one key.
+    is_skewed: bool,
     /// The number of vectors around the value that is being generated.
     depth: u8,
 }
@@ -24,6 +26,7 @@ impl Choices {
         Self {
             state: seed,
             allows_wide: false,
+            is_skewed: false,
             depth: 0,
         }
     }
@@ -32,6 +35,7 @@ impl Choices {
         Self {
             state: u16::from_be_bytes([what & !WIDE, which]).into(),
             allows_wide: what & WIDE != 0,
+            is_skewed: true,
             depth: 0,
         }
     }
@@ -56,7 +60,12 @@ impl Choices {
 
     /// Returns one of `small`. If wide values are allowed, half of the calls use `wide` instead.
     fn small_or<T: Copy>(&mut self, small: &[T], wide: fn(&mut Self) -> T) -> T {
-        let small = self.one_of(small);
+        let small = match *small {
+            [a, frequent, b] if self.is_skewed => {
+                self.one_of(&[a, b, frequent, frequent, frequent])
+            }
+            _ => self.one_of(small),
+        };
         let mut other = Self::new(self.state.swap_bytes());
         match self.allows_wide && other.pick(2) == 0 {
             true => wide(&mut other),

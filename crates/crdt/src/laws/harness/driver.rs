@@ -145,6 +145,23 @@ impl<T: Clone + Debug, Op: Debug> Driver for Pass<'_, T, Op> {
             };
             check_merge(triple.map(|i| &states[i % count]), |a, b| self.join(a, b))?;
         }
+        // Each side has one of two concurrent changes, and the state that the other one replaced.
+        let changes = run.events.iter().zip(&run.transitions);
+        let changes = changes.filter(|(_, [before, after])| before != after);
+        for (n, (later, [a, new_a])) in changes.clone().enumerate() {
+            for (earlier, [b, new_b]) in changes.clone().take(n) {
+                if later.seen.contains(earlier.index) {
+                    continue;
+                }
+                let crossed = self.join(&self.join(new_a, b), &self.join(a, new_b));
+                check_equal(
+                    "concurrent operations survive joins with the previous states",
+                    &[("a", a), ("new_a", new_a), ("b", b), ("new_b", new_b)],
+                    ("join(join(new_a, b), join(a, new_b))", &crossed),
+                    ("join(new_a, new_b)", &self.join(new_a, new_b)),
+                )?;
+            }
+        }
         run.exchange_all().map(drop)
     }
 }
