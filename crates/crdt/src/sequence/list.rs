@@ -1,5 +1,6 @@
 //! A list of nested values that can be reordered.
 
+mod edit;
 mod index;
 
 use alloc::vec::Vec;
@@ -8,8 +9,6 @@ use core::hash::{Hash, Hasher};
 
 use self::index::Index;
 use super::PositionError;
-use super::position::check;
-use super::run::{Content, Run};
 use super::runs::Runs;
 use crate::collections::lazy::Lazy;
 use crate::document::{Paths, Segment};
@@ -156,150 +155,6 @@ impl<T> List<T> {
 
 fn build<T>((positions, items): &(Runs, Items<T>)) -> Index {
     Index::build(positions, &mut items.keys().copied())
-}
-
-impl<T: Crdt> Edit<'_, List<T>> {
-    /// Inserts an empty item before the item at `index`, applies `change` to it, and returns the
-    /// closure's result.
-    ///
-    /// # Errors
-    /// [`PositionError::OutOfRange`] if `index` is greater than the length.
-    pub fn insert<R>(
-        &mut self,
-        index: usize,
-        change: impl FnOnce(&mut Edit<'_, T>) -> R,
-    ) -> Result<R, PositionError> {
-        check(index, self.len())?;
-        Ok(self.insert_at(index, change))
-    }
-
-    /// Appends an empty item, applies `change` to it, and returns the closure's result.
-    pub fn push<R>(&mut self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
-        self.insert_at(self.len(), change)
-    }
-
-    /// Applies `change` to the item at `index` and returns the closure's result.
-    ///
-    /// # Errors
-    /// [`PositionError::OutOfRange`] if there is no item at `index`.
-    pub fn update<R>(
-        &mut self,
-        index: usize,
-        change: impl FnOnce(&mut Edit<'_, T>) -> R,
-    ) -> Result<R, PositionError> {
-        let id = self.existing(index)?;
-        Ok(self.items().update(id, |item| {
-            let result = change(&mut item.second());
-            // An item that outlived a concurrent removal is present only through its value.
-            if item.is_bottom() {
-                item.first().replace();
-            }
-            result
-        }))
-    }
-
-    /// Removes the item at `index` by discarding the updates to it that this change has observed.
-    /// A concurrent update keeps the item in the list.
-    ///
-    /// # Errors
-    /// [`PositionError::OutOfRange`] if there is no item at `index`.
-    pub fn remove(&mut self, index: usize) -> Result<(), PositionError> {
-        let id = self.existing(index)?;
-        self.items().remove(&id);
-        self.parts().0.refresh(id);
-        Ok(())
-    }
-
-    /// Removes every item, discarding the updates that this change has observed.
-    pub fn clear(&mut self) {
-        self.items().clear();
-        self.parts().0.index.forget();
-    }
-
-    /// Moves the item at index `from` so that its index becomes `to`. The item keeps its ID.
-    ///
-    /// A move of the item that this change has not observed is concurrent, and may win.
-    ///
-    /// # Errors
-    /// [`PositionError::OutOfRange`] if there is no item at `from` or at `to`.
-    pub fn move_item(&mut self, from: usize, to: usize) -> Result<(), PositionError> {
-        let id = self.existing(from)?;
-        self.existing(to)?;
-        if from == to {
-            return Ok(());
-        }
-        let target = if from < to { to + 1 } else { to };
-        self.place_up_to(target.max(from + 1));
-        let new = self.parts().2.next_dot();
-        self.add_position(target, Some(id));
-        let (list, delta, events) = self.parts();
-        let (runs, index) = list.indexed();
-        for node in index.positions.of(id).collect::<Vec<Dot>>() {
-            index.order.set_visible(runs, node, false);
-            if node != new && events.has_seen(node) {
-                runs.delete(&mut delta.store.0, events, node.into());
-                index.positions.0.remove(&(id, node));
-            }
-        }
-        list.refresh(id);
-        Ok(())
-    }
-
-    fn items(&mut self) -> Edit<'_, Items<T>> {
-        let (list, delta, events) = self.parts();
-        delta.index.forget();
-        Edit::new(&mut list.store.1, &mut delta.store.1, events)
-    }
-
-    fn insert_at<R>(&mut self, index: usize, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
-        self.place_up_to(index);
-        let id = self.add_position(index, None);
-        self.items().update(id, |item| {
-            item.first().replace();
-            change(&mut item.second())
-        })
-    }
-
-    /// Gives a position to each of the first `count` items that has none, without reordering them.
-    fn place_up_to(&mut self, count: usize) {
-        let (_, index) = self.parts().0.indexed();
-        let placed = index.placed();
-        let unplaced = index.unplaced.drain(..count.saturating_sub(placed));
-        for (i, id) in unplaced.collect::<Vec<Dot>>().into_iter().enumerate() {
-            self.add_position(placed + i, Some(id));
-        }
-    }
-
-    /// Generates a visible position at `at` for the item `id` or for a new item. Returns the ID.
-    fn add_position(&mut self, at: usize, id: Option<Dot>) -> Dot {
-        let (list, delta, events) = self.parts();
-        let dot = events.mint();
-        let item = id.unwrap_or(dot);
-        let (runs, index) = list.indexed();
-        // Only a faulty peer can have referred to the ID of a new item.
-        let is_claimed = id.is_none()
-            && (index.positions.current(item).is_some()
-                || index.unplaced.binary_search(&item).is_ok());
-        // An index that was rebuilt during `place_up_to` lists the item as unplaced again.
-        if let Ok(unplaced) = index.unplaced.binary_search(&item) {
-            index.unplaced.remove(unplaced);
-        }
-        let (anchor, is_ordered) = index.order.insert(runs, at, dot, [1; 3]);
-        index.positions.0.insert((item, dot));
-        let run = Run {
-            dot,
-            len: 1,
-            anchor,
-            content: Content::Item(item),
-        };
-        runs.insert_copy(&run);
-        delta.store.0.insert(run);
-        delta.index.forget();
-        if !is_ordered || is_claimed {
-            list.index.forget();
-        }
-        item
-    }
 }
 
 impl<T: Crdt> DotStore for List<T> {
