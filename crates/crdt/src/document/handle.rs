@@ -300,15 +300,17 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         other.validate()?;
         let state = self.replica.state();
         let news = other.difference(state);
-        let mut paths = Paths::default();
+        let mut paths = Paths::in_whole_state();
         let obsolete = news.context().intersection(state.context());
         if !obsolete.is_empty() {
             state.locate(&obsolete, &mut paths);
         }
-        news.locate(news.context(), &mut paths);
         let replica = self.replica.id();
         let joined = self.replica.join(&news);
         joined.map_err(|_| DocumentError::ReplicaIdReused { replica })?;
+        if !news.is_bottom() {
+            self.replica.locate(news.context(), &mut paths);
+        }
         self.record(origin, news);
         Ok(paths.into_vec())
     }

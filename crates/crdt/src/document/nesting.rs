@@ -46,16 +46,10 @@ impl<E: Clone + Ord + Debug + Hash> Crdt for RemoveWinsSet<E> {}
 
 impl<K: Clone + Ord + Debug + Display + Hash, S: Crdt> Crdt for DotMap<K, S> {
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
-        let visit = |(key, value): (&K, &S)| {
-            if !value.live_of(dots).is_empty() {
-                paths.enter(Segment::Key(key.to_string()), |paths| {
-                    value.locate(dots, paths);
-                });
-            }
-        };
-        match self.indexed_entries(dots) {
-            Some(entries) => entries.for_each(visit),
-            None => self.iter().for_each(visit),
+        for (key, value) in self.touched(dots) {
+            paths.enter(Segment::Key(key.to_string()), |paths| {
+                value.locate(dots, paths);
+            });
         }
     }
 }

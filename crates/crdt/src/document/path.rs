@@ -50,9 +50,23 @@ impl fmt::Display for Path {
 pub struct Paths {
     current: Path,
     found: BTreeSet<Path>,
+    is_in_whole_state: bool,
 }
 
 impl Paths {
+    /// Creates a collector for searching a whole state, which unlike a delta shows what is removed.
+    #[cfg(feature = "postcard")]
+    pub(super) fn in_whole_state() -> Self {
+        Self {
+            is_in_whole_state: true,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) const fn is_in_whole_state(&self) -> bool {
+        self.is_in_whole_state
+    }
+
     /// Records the current path.
     pub fn record(&mut self) {
         self.found.insert(self.current.clone());

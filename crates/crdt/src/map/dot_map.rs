@@ -10,6 +10,7 @@ use core::borrow::Borrow;
 use core::fmt::{self, Debug};
 use core::hash::{Hash, Hasher};
 use core::ops::RangeBounds;
+use either::Either;
 
 use crate::causal::dot_store::{live_digest, look_for};
 use crate::causal::edit::Touched;
@@ -294,6 +295,18 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
 }
 
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
+    /// Iterates over the entries that may have a live event in `events`, in ascending order. For a
+    /// few events in a large map, it visits no others.
+    pub(crate) fn touched(&self, events: &CausalContext) -> impl Iterator<Item = (&K, &S)> {
+        if self.is_small(events) {
+            self.keys_by_dot.get_or_make(|| index(&self.entries));
+        }
+        match self.indexed_entries(events) {
+            Some(entries) => Either::Left(entries),
+            None => Either::Right((self.iter()).filter(|(_, it)| !it.live_of(events).is_empty())),
+        }
+    }
+
     /// A map of entries whose keys ascend strictly, none of them empty.
     pub(crate) fn from_ascending(entries: impl IntoIterator<Item = (K, S)>) -> Self {
         let entries = SortedMap::from_ascending(entries);
@@ -410,10 +423,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
 
     /// Returns the entries that can have a live event in `events`, in key order, or `None` if only
     /// a pass over all entries can find them.
-    pub(crate) fn indexed_entries(
-        &self,
-        events: &CausalContext,
-    ) -> Option<impl Iterator<Item = (&K, &S)>> {
+    fn indexed_entries(&self, events: &CausalContext) -> Option<impl Iterator<Item = (&K, &S)>> {
         let index = self.keys_by_dot.get();
         let index = index.filter(|_| self.is_small(events))?;
         let runs = events.ranges().flat_map(|range| index.overlapping(range));

@@ -259,16 +259,14 @@ impl<T: Crdt> Crdt for List<T> {
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
         let (positions, items) = &self.store;
         let mut is_reordered = !positions.live_of(dots).is_empty();
-        for (id, (presence, value)) in items {
-            is_reordered = is_reordered || presence.dots().any(|dot| dots.contains(dot));
-            if !value.live_of(dots).is_empty() {
-                paths.enter(Segment::Item(*id), |paths| value.locate(dots, paths));
-                // The update may have brought back an item that was removed concurrently.
-                is_reordered = is_reordered
-                    || (presence.is_bottom()
-                        && !positions.is_bottom()
-                        && self.index().positions.current(*id).is_some());
-            }
+        for (id, (presence, value)) in items.touched(dots) {
+            // A delta lacks the presence of an item that it only updates.
+            let was_removed = presence.is_bottom()
+                && (paths.is_in_whole_state()
+                    || !positions.is_bottom() && self.index().positions.current(*id).is_some());
+            // The update may have brought back an item that was removed concurrently.
+            is_reordered |= was_removed || presence.dots().any(|dot| dots.contains(dot));
+            paths.enter(Segment::Item(*id), |paths| value.locate(dots, paths));
         }
         if is_reordered {
             paths.record();
