@@ -124,7 +124,7 @@ impl<'a> Input<'a> {
                     return;
                 };
                 let arguments = type_arguments(&last.arguments);
-                if let ("OrMap" | "DotMap", [key, _]) = (&*unraw(&last.ident), &*arguments) {
+                if let ("OrMap" | "DotMap" | "RecordMap", [key, _]) = (&*unraw(&last.ident), &*arguments) {
                     parts.keys.push(key);
                 }
                 for argument in arguments.into_iter().filter(|ty| self.is_in(ty)) {

@@ -23,6 +23,7 @@ pub(crate) mod dot_list;
 mod dot_set;
 pub(crate) mod dot_store;
 pub(crate) mod edit;
+pub(crate) mod forward;
 mod join_error;
 mod knows;
 mod merge_report;

@@ -91,6 +91,7 @@ mod handle;
 #[cfg(feature = "postcard")]
 mod log;
 mod nesting;
+mod optional;
 mod path;
 #[cfg(feature = "postcard")]
 mod sync;
@@ -98,4 +99,5 @@ mod sync;
 #[cfg(feature = "postcard")]
 pub use self::{error::DocumentError, format::MAX_DOCUMENT_BYTES, handle::Document};
 pub use nesting::Crdt;
+pub use optional::Optional;
 pub use path::{Path, Paths, Segment};

@@ -5,6 +5,8 @@
 pub(crate) mod dot_map;
 mod key_index;
 pub(crate) mod lww_map;
+pub(crate) mod record_map;
 
 pub use dot_map::{DotMap, OrMap};
 pub use lww_map::{Behind, LwwMap};
+pub use record_map::RecordMap;

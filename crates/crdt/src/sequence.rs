@@ -1,6 +1,6 @@
-//! Ordered collections: [`Text`] and [`List`].
+//! Ordered collections: [`Text`], [`List`] and [`RecordList`].
 //!
-//! Both types order their elements with Fugue (Weidner and Kleppmann, *The Art of the Fugue:
+//! These types order their elements with Fugue (Weidner and Kleppmann, *The Art of the Fugue:
 //! Minimizing Interleaving in Collaborative Text Editing*, 2023). Every position is a node of a
 //! tree and is a left or right child of another node. The sequence is the in-order traversal of
 //! the tree, with siblings ordered by dot. Elements that one writer inserts in a row, forwards or
@@ -25,9 +25,10 @@
 //     therefore lands at the requested position, whichever rule of S4 placed its neighbours.
 
 mod cursor;
-mod list;
+pub(crate) mod list;
 mod order;
 mod position;
+mod record_list;
 mod run;
 mod runs;
 mod text;
@@ -37,4 +38,5 @@ mod wire;
 pub use cursor::{Bias, Cursor};
 pub use list::List;
 pub use position::{PositionError, Unit};
+pub use record_list::RecordList;
 pub use text::Text;

@@ -16,9 +16,9 @@ use crate::legacy::{ReportWithoutObject, StabilityWithoutObject};
 use crate::{
     AddWinsSet, CausalContext, CausalMap, Closed, Counter, DisableWinsFlag, DotMap, EnableWinsFlag,
     GCounter, Gap, HybridClock, Knowledge, LamportClock, LexicographicPair, List, Listing, LwwCell,
-    LwwMap, LwwRegister, LwwSet, MapOf, Max, Min, MvCell, MvRegister, OwnerView, Packet, Pair,
-    PnCounter, Promises, Register, RemoveWinsSet, ResettableCounter, RunningTotalCounter, SetUnion,
-    Siblings, Text, TwoPhaseSet, VersionVector,
+    LwwMap, LwwRegister, LwwSet, MapOf, Max, Min, MvCell, MvRegister, Optional, OwnerView, Packet,
+    Pair, PnCounter, Promises, RecordList, RecordMap, Register, RemoveWinsSet, ResettableCounter,
+    RunningTotalCounter, SetUnion, Siblings, Text, TwoPhaseSet, VersionVector,
 };
 
 /// What every envelope starts with.
@@ -351,6 +351,9 @@ kinds! {
     0x4e Counter;
     0x4f Text;
     0x50 List<S>;
+    0x53 RecordList<S>;
+    0x54 RecordMap<K, S>;
+    0x55 Optional<S>;
     0x06 StabilityWithoutObject;
     0x07 ReportWithoutObject;
     0x08 Frontier;

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 
 use super::Json;
 use super::node::Node;
+use crate::causal::forward::forward_store;
 use crate::causal::live_digest;
 use crate::document::Paths;
 use crate::{
@@ -109,56 +110,7 @@ impl<S: DotStore> DotStore for Boxed<S> {
 /// Implements [`DotStore`] and [`Cell`] for a struct with the single field `$field`.
 macro_rules! forward {
     ($type:ty, $field:ident) => {
-        impl DotStore for $type {
-            fn is_bottom(&self) -> bool {
-                self.$field.is_bottom()
-            }
-
-            fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-                self.$field.dots()
-            }
-
-            fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
-                self.$field.dot_ranges()
-            }
-
-            fn is_live(&self, dot: Dot) -> bool {
-                self.$field.is_live(dot)
-            }
-
-            fn live_of(&self, events: &CausalContext) -> CausalContext {
-                self.$field.live_of(events)
-            }
-
-            fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-                self.$field.join(mine, &other.$field, theirs)
-            }
-
-            fn unknown_to(&self, known: &impl Knows) -> Self {
-                let $field = self.$field.unknown_to(known);
-                Self { $field }
-            }
-
-            fn conflict(&self, other: &Self) -> Option<Dot> {
-                self.$field.conflict(&other.$field)
-            }
-
-            fn purge(&mut self, stable: &Stable) -> CausalContext {
-                self.$field.purge(stable)
-            }
-
-            fn mark_count(&self) -> usize {
-                self.$field.mark_count()
-            }
-
-            fn heap_bytes(&self) -> usize {
-                self.$field.heap_bytes()
-            }
-
-            fn live_digest(&self) -> Option<u128> {
-                self.$field.live_digest()
-            }
-        }
+        forward_store!([] $type, $field);
 
         impl Cell for $type {
             const PROVES_ITSELF: bool = false;

@@ -2,6 +2,7 @@
 
 mod edit;
 mod index;
+pub(crate) mod iter;
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -71,7 +72,8 @@ pub(super) type Items<T> = DotMap<Dot, (DotSet, T)>;
 /// # Ok::<(), crdt::IdentityReused>(())
 /// ```
 ///
-/// **When not to use it.** If the order does not matter or follows from the values, use an
+/// **When not to use it.** For records that must stay removed, use a
+/// [`RecordList`](super::RecordList). If the order does not matter or follows from the values, use an
 /// [`OrMap`](crate::OrMap) or an [`AddWinsSet`](crate::AddWinsSet), whose removals leave no
 /// metadata. For characters, use [`Text`](super::Text).
 ///
@@ -83,22 +85,37 @@ pub struct List<T> {
     /// The positions, and the items by ID. An item's ID is the dot of its first position.
     pub(super) store: (Runs, Items<T>),
     index: Lazy<Index>,
+    /// Whether an item without a dot in its dot set is hidden, as in a `RecordList`.
+    removal_wins: bool,
 }
 
 impl<T> List<T> {
     pub(super) const fn new(store: (Runs, Items<T>)) -> Self {
-        let index = Lazy::new();
-        Self { store, index }
+        Self {
+            store,
+            index: Lazy::new(),
+            removal_wins: false,
+        }
+    }
+
+    pub(super) fn with_removal_winning(self, removal_wins: bool) -> Self {
+        Self {
+            removal_wins,
+            ..Self::new(self.store)
+        }
     }
 
     /// Returns the number of items.
     pub fn len(&self) -> usize {
-        self.store.1.len()
+        match self.removal_wins {
+            true => self.index().placed() + self.index().unplaced.len(),
+            false => self.store.1.len(),
+        }
     }
 
     /// Returns `true` if the list has no items. It may still have positions of removed items.
     pub fn is_empty(&self) -> bool {
-        self.store.1.is_empty()
+        self.store.1.is_empty() || self.len() == 0
     }
 
     /// Returns the item at `index`, or `None` if the index is out of range.
@@ -108,7 +125,8 @@ impl<T> List<T> {
 
     /// Returns the item with the ID `id`, or `None` if it is not in the list.
     pub fn by_id(&self, id: Dot) -> Option<&T> {
-        self.store.1.get(&id).map(|(_, value)| value)
+        let (presence, value) = self.store.1.get(&id)?;
+        (!self.removal_wins || !presence.is_empty()).then_some(value)
     }
 
     /// Returns the ID of the item at `index`, or `None` if the index is out of range.
@@ -132,11 +150,14 @@ impl<T> List<T> {
     }
 
     fn index(&self) -> &Index {
-        self.index.get_or_make(|| build(&self.store))
+        self.index
+            .get_or_make(|| build(&self.store, self.removal_wins))
     }
 
     fn indexed(&mut self) -> (&mut Runs, &mut Index) {
-        let index = self.index.get_mut_or_make(|| build(&self.store));
+        let index = self
+            .index
+            .get_mut_or_make(|| build(&self.store, self.removal_wins));
         (&mut self.store.0, index)
     }
 
@@ -147,14 +168,18 @@ impl<T> List<T> {
 
     /// Updates the index after `id` was inserted, removed or moved.
     fn refresh(&mut self, id: Dot) {
+        let is_present = self.by_id(id).is_some();
         if let Some(index) = self.index.get_mut() {
-            index.set_present(&self.store.0, id, self.store.1.contains_key(&id));
+            index.set_present(&self.store.0, id, is_present);
         }
     }
 }
 
-fn build<T>((positions, items): &(Runs, Items<T>)) -> Index {
-    Index::build(positions, &mut items.keys().copied())
+fn build<T>((positions, items): &(Runs, Items<T>), removal_wins: bool) -> Index {
+    let present = items
+        .iter()
+        .filter(|(_, (presence, _))| !removal_wins || !presence.is_empty());
+    Index::build(positions, &mut present.map(|(id, _)| *id))
 }
 
 impl<T: Crdt> DotStore for List<T> {
@@ -190,7 +215,7 @@ impl<T: Crdt> DotStore for List<T> {
             });
         items.join_telling(mine, &other.store.1, theirs, |id, was_present, value| {
             changed = true;
-            if was_present != value.is_some() {
+            if self.removal_wins || was_present != value.is_some() {
                 affected.push(*id);
             }
         });
@@ -203,7 +228,7 @@ impl<T: Crdt> DotStore for List<T> {
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self::new(self.store.unknown_to(known))
+        Self::new(self.store.unknown_to(known)).with_removal_winning(self.removal_wins)
     }
 
     fn losers_in(&self, other: &Self) -> CausalContext {
@@ -264,6 +289,9 @@ impl<T: Crdt> Crdt for List<T> {
             let was_removed = presence.is_bottom()
                 && (paths.is_in_whole_state()
                     || !positions.is_bottom() && self.index().positions.current(*id).is_some());
+            if was_removed && self.removal_wins && paths.is_in_whole_state() {
+                continue;
+            }
             // The update may have brought back an item that was removed concurrently.
             is_reordered |= was_removed || presence.dots().any(|dot| dots.contains(dot));
             paths.enter(Segment::Item(*id), |paths| value.locate(dots, paths));

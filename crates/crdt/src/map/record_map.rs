@@ -1,0 +1,169 @@
+//! A map in which a removal wins over concurrent updates.
+
+use alloc::vec::Vec;
+use core::borrow::Borrow;
+use core::fmt::{Debug, Display};
+use core::hash::Hash;
+
+use crate::causal::forward::forward_cell;
+use crate::document::Paths;
+use crate::iter::{DotMapIter, iterator};
+use crate::laws::{Choices, Generate, Sample};
+use crate::{CausalContext, Crdt, DotMap, Edit, Optional};
+
+/// A map of records, in which a removed entry stays removed and an entry can be empty.
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | two replicas create one key | their contents merge |
+/// | two updates of one entry | the value's type resolves the conflict |
+/// | update and remove of one entry | the entry is removed, and starts empty if it is created again |
+/// | create, and a remove that did not observe it | the entry is present |
+///
+/// An [`OrMap`](crate::OrMap) keeps a removed entry with only the concurrent update, for example a
+/// note without its title. Prefer `RecordMap` whenever a part of a value makes no sense alone.
+///
+/// **Cost.** Each entry is an [`Optional`], so a removed key stays in the state with its marker.
+/// [`len`](Self::len) and iteration also visit those keys. Access by key takes O(log n) time.
+///
+/// ```
+/// use crdt::{CausalReplica, ObjectId, RecordMap, ReplicaId, Text};
+///
+/// let mut a = CausalReplica::<RecordMap<u32, Text>>::new(ObjectId(1), ReplicaId(1));
+/// let mut b = CausalReplica::<RecordMap<u32, Text>>::new(ObjectId(1), ReplicaId(2));
+/// b.join(&a.change(|notes| notes.update(7, |note| note.push_str("call Ada"))))?;
+/// let removed = a.change(|notes| notes.remove(&7));
+/// a.join(&b.change(|notes| notes.update(7, |note| note.push_str("!"))))?;
+/// b.join(&removed)?;
+/// assert!(a.is_empty() && b.is_empty());
+/// # Ok::<(), crdt::IdentityReused>(())
+/// ```
+#[doc(alias = "remove-wins map")]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(
+        transparent,
+        bound(
+            deserialize = "K: Ord + Clone + Debug + Hash + serde::Deserialize<'de>, \
+                             T: Crdt + serde::Deserialize<'de>"
+        )
+    )
+)]
+pub struct RecordMap<K, T> {
+    pub(crate) entries: DotMap<K, Optional<T>>,
+}
+
+impl<K: Ord, T> RecordMap<K, T> {
+    /// Returns the value of `key`, or `None` if the map has no such entry.
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&T>
+    where
+        K: Borrow<Q>,
+    {
+        self.entries.get(key)?.get()
+    }
+
+    /// Returns `true` if the map has an entry for `key`.
+    pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
+    where
+        K: Borrow<Q>,
+    {
+        self.get(key).is_some()
+    }
+
+    /// Iterates over the entries in ascending order of their keys.
+    pub fn iter(&self) -> RecordMapIter<'_, K, T> {
+        let stored = self.entries.iter();
+        RecordMapIter { stored }
+    }
+
+    /// Iterates over the keys in ascending order.
+    pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> {
+        self.iter().map(|(key, _)| key)
+    }
+
+    /// Iterates over the values in ascending order of their keys.
+    pub fn values(&self) -> impl DoubleEndedIterator<Item = &T> {
+        self.iter().map(|(_, value)| value)
+    }
+
+    /// Counts the entries.
+    pub fn len(&self) -> usize {
+        self.iter().count()
+    }
+
+    /// Returns `true` if the map has no entries.
+    pub fn is_empty(&self) -> bool {
+        self.iter().next().is_none()
+    }
+}
+
+iterator! {
+    /// An iterator over the entries of a [`RecordMap`], in ascending order of their keys.
+    RecordMapIter<K, T>(DotMapIter<'a, K, Optional<T>>) -> (&'a K, &'a T),
+    |(key, value)| Some((key, value.get()?))
+}
+
+impl<'a, K: Ord, T> IntoIterator for &'a RecordMap<K, T> {
+    type Item = (&'a K, &'a T);
+    type IntoIter = RecordMapIter<'a, K, T>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.iter()
+    }
+}
+
+impl<K: Ord + Clone + Debug + Hash, T: Crdt> Edit<'_, RecordMap<K, T>> {
+    /// Applies `change` to the value of `key` and returns the closure's result. If the map has no
+    /// such entry, this first creates an empty one.
+    pub fn update<R>(&mut self, key: K, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
+        self.entries().update(key, |entry| entry.update(change))
+    }
+
+    /// Removes the entry of `key`, even if another replica updates it concurrently.
+    pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q)
+    where
+        K: Borrow<Q>,
+    {
+        if let Some(key) = self.entries.get_key_value(key).map(|(key, _)| key.clone()) {
+            self.entries().update(key, |entry| entry.remove());
+        }
+    }
+
+    /// Removes every entry whose creation this change has observed.
+    pub fn clear(&mut self) {
+        for key in self.keys().cloned().collect::<Vec<K>>() {
+            self.remove(&key);
+        }
+    }
+
+    const fn entries(&mut self) -> Edit<'_, DotMap<K, Optional<T>>> {
+        let (store, delta, events) = self.parts();
+        Edit::new(&mut store.entries, &mut delta.entries, events)
+    }
+}
+
+forward_cell!(
+    [K: Ord + Clone + Debug + Hash, T: Crdt] RecordMap<K, T>, entries, |this| !this.is_empty()
+);
+
+impl<K: Ord + Clone + Debug + Display + Hash, T: Crdt> Crdt for RecordMap<K, T> {
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        self.entries.locate(dots, paths);
+    }
+}
+
+impl<K: Sample + Ord + Clone + Debug + Display + Hash, T: Generate> Generate for RecordMap<K, T> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        let key = K::sample(choices);
+        (edit.entries()).update(key, |entry| Optional::generate(entry, choices));
+    }
+}
+
+impl<K, T> Default for RecordMap<K, T> {
+    fn default() -> Self {
+        let entries = DotMap::default();
+        Self { entries }
+    }
+}

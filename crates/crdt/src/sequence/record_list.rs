@@ -1,0 +1,154 @@
+//! A list in which a removal wins over concurrent updates.
+
+use core::fmt;
+use core::ops::Deref;
+
+use super::{List, PositionError};
+use crate::causal::forward::forward_cell;
+use crate::document::Paths;
+use crate::iter::ListIter;
+use crate::laws::{Choices, Generate};
+use crate::{CausalContext, Crdt, Edit};
+
+/// A list of records, in which a removed item stays removed.
+///
+/// The type behaves like a [`List`], and dereferences to one for reading, with one difference:
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | update and remove of one item | the item is removed |
+///
+/// A `List` keeps such an item with only the concurrent update, for example a note without its
+/// title. Prefer `RecordList` whenever a part of an item makes no sense alone.
+///
+/// **Cost.** As for a `List`. An update that was concurrent with the removal stays in the state,
+/// hidden, until the list is cleared or removed.
+///
+/// ```
+/// use crdt::{CausalReplica, ObjectId, RecordList, ReplicaId, Text};
+///
+/// let mut a = CausalReplica::<RecordList<Text>>::new(ObjectId(1), ReplicaId(1));
+/// let mut b = CausalReplica::<RecordList<Text>>::new(ObjectId(1), ReplicaId(2));
+/// b.join(&a.change(|notes| notes.push(|note| note.push_str("call Ada"))))?;
+/// let removed = a.change(|notes| notes.remove(0));
+/// a.join(&b.change(|notes| notes.update(0, |note| note.push_str("!"))))?;
+/// b.join(&removed)?;
+/// assert!(a.is_empty() && b.is_empty());
+/// # Ok::<(), crdt::IdentityReused>(())
+/// ```
+#[doc(alias = "remove-wins list")]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
+pub struct RecordList<T> {
+    list: List<T>,
+}
+
+impl<T: Crdt> Edit<'_, RecordList<T>> {
+    /// Inserts an empty item before the item at `index`, applies `change` to it, and returns the
+    /// closure's result.
+    ///
+    /// # Errors
+    /// [`PositionError::OutOfRange`] if `index` is greater than the length.
+    pub fn insert<R>(
+        &mut self,
+        index: usize,
+        change: impl FnOnce(&mut Edit<'_, T>) -> R,
+    ) -> Result<R, PositionError> {
+        self.list().insert(index, change)
+    }
+
+    /// Appends an empty item, applies `change` to it, and returns the closure's result.
+    pub fn push<R>(&mut self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
+        self.list().push(change)
+    }
+
+    /// Applies `change` to the item at `index` and returns the closure's result.
+    ///
+    /// # Errors
+    /// [`PositionError::OutOfRange`] if there is no item at `index`.
+    pub fn update<R>(
+        &mut self,
+        index: usize,
+        change: impl FnOnce(&mut Edit<'_, T>) -> R,
+    ) -> Result<R, PositionError> {
+        self.list().update(index, change)
+    }
+
+    /// Removes the item at `index`, even if another replica updates it concurrently.
+    ///
+    /// # Errors
+    /// [`PositionError::OutOfRange`] if there is no item at `index`.
+    pub fn remove(&mut self, index: usize) -> Result<(), PositionError> {
+        self.list().remove(index)
+    }
+
+    /// Removes every item whose insertion this change has observed.
+    pub fn clear(&mut self) {
+        self.list().clear();
+    }
+
+    /// Moves the item at index `from` so that its index becomes `to`. The item keeps its ID.
+    ///
+    /// # Errors
+    /// [`PositionError::OutOfRange`] if there is no item at `from` or at `to`.
+    pub fn move_item(&mut self, from: usize, to: usize) -> Result<(), PositionError> {
+        self.list().move_item(from, to)
+    }
+
+    pub(super) const fn list(&mut self) -> Edit<'_, List<T>> {
+        let (store, delta, events) = self.parts();
+        Edit::new(&mut store.list, &mut delta.list, events)
+    }
+}
+
+forward_cell!([T: Crdt] RecordList<T>, list, |this| !this.is_empty());
+
+impl<T: Crdt> Crdt for RecordList<T> {
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        self.list.locate(dots, paths);
+    }
+}
+
+impl<T: Generate> Generate for RecordList<T> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        List::generate(&mut edit.list(), choices);
+    }
+}
+
+impl<T> Default for RecordList<T> {
+    fn default() -> Self {
+        let list = List::default().with_removal_winning(true);
+        Self { list }
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<'de, T: Crdt + serde::Deserialize<'de>> serde::Deserialize<'de> for RecordList<T> {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let list = List::deserialize(deserializer)?.with_removal_winning(true);
+        Ok(Self { list })
+    }
+}
+
+impl<T> Deref for RecordList<T> {
+    type Target = List<T>;
+
+    fn deref(&self) -> &List<T> {
+        &self.list
+    }
+}
+
+impl<'a, T> IntoIterator for &'a RecordList<T> {
+    type Item = &'a T;
+    type IntoIter = ListIter<'a, T>;
+
+    fn into_iter(self) -> ListIter<'a, T> {
+        self.list.into_iter()
+    }
+}
+
+impl<T: fmt::Display> fmt::Display for RecordList<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.list.fmt(f)
+    }
+}
