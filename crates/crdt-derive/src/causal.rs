@@ -1,52 +1,76 @@
 //! `#[derive(Crdt)]`.
 
 use proc_macro2::{Literal, TokenStream};
-use quote::{format_ident, quote};
-use syn::{Data, DeriveInput, Error, Fields, Result};
+use quote::{ToTokens as _, format_ident, quote};
+use syn::{Data, DeriveInput, Error, Fields, Result, Type};
 
-use crate::input::{Input, Parts, unraw};
+use crate::input::{Field, Input, Parts, unraw};
 
 /// Methods that every `Edit` has. A call would not reach a field's method of the same name.
-const RESERVED: [&str; 3] = ["parts", "into", "try_into"];
+pub(crate) const RESERVED: [&str; 3] = ["parts", "into", "try_into"];
 
 pub(crate) fn derive(syntax: &DeriveInput) -> Result<TokenStream> {
+    if let Data::Enum(data) = &syntax.data {
+        return crate::variants::derive(syntax, data);
+    }
     let mut input = Input::new(syntax, named_fields(syntax)?, true)?;
+    let fields = input.fields.iter().map(Field::initializer);
+    let empty = quote!(Self { #(#fields,)* });
+    let implementations = implementations(&mut input, &empty);
+    let methods = input.fields.iter().map(|field| {
+        let (krate, accessor) = (&input.krate, input.accessor(field, &quote!(&mut)));
+        Method {
+            name: field.member.to_token_stream(),
+            doc: format!("Returns an `Edit` for changing the field `{}`.", field.name),
+            field: Some(field.ty.clone()),
+            body: quote!(#krate::derived::project(self, #accessor)),
+        }
+    });
+    let edit_trait = edit_trait(
+        &input,
+        &input.this,
+        &input.predicates,
+        &Vec::from_iter(methods),
+    );
+    Ok(quote!(#implementations #edit_trait))
+}
+
+/// Implements all traits of a struct. `empty` constructs it from its fields' initializers.
+pub(crate) fn implementations(input: &mut Input<'_>, empty: &TokenStream) -> TokenStream {
     (input.fields).sort_by(|a, b| a.stored_name.cmp(&b.stored_name));
     // The implementations accompany these errors, so that uses of the struct cause no more errors.
-    let errors = check_names(&input).err().map(Error::into_compile_error);
+    let errors = check_names(input).err().map(Error::into_compile_error);
     let Input {
         krate,
         this,
         generics,
-        predicates,
+        syntax,
         stored_name,
         ..
-    } = &input;
+    } = &*input;
     let Parts { stores, keys } = input.parts();
-    let store_bounds = input.bounds(&stores, &quote!(#krate::Crdt));
-    let key_bounds = input.bounds(&keys, &quote!(#krate::derived::Key));
-    let bounds = quote!(#predicates #store_bounds #key_bounds);
+    let bounds = input.crdt_bounds();
 
     let header = quote!([#generics] #this, [#bounds]);
     let parts = quote!([#(#stores,)*] [#(#keys,)*]);
     let fields = input.fields.iter().enumerate().map(|(index, field)| {
         let index = Literal::usize_unsuffixed(index);
-        let (stored_name, member, ty) = (&field.stored_name, &field.member, &field.ty);
-        quote!(#index #stored_name #member: #ty,)
+        let (stored_name, described, ty) = (&field.stored_name, input.describe(field), &field.ty);
+        quote!(#index #stored_name #described => #ty,)
     });
     let fields = quote!([#(#fields)*]);
     let parameters = syntax.generics.type_params().map(|p| &p.ident);
     let name = unraw(&syntax.ident);
-    let (field_list, edit_trait) = (field_list(&input, &bounds), edit_trait(&input));
-    Ok(quote! {
+    let field_list = field_list(input, &bounds, empty);
+    quote! {
         #errors
         #field_list
-        #edit_trait
         #krate::__impl_store!(#header #name);
         #krate::__impl_generate!(#header #parts #fields);
         #krate::__impl_serde!(#header #parts #fields #stored_name);
         #krate::__impl_shape!(#header #parts [#(#parameters)*] #stored_name);
-    })
+        #krate::__impl_view!(#header #parts #fields);
+    }
 }
 
 fn named_fields(syntax: &DeriveInput) -> Result<&Fields> {
@@ -57,8 +81,7 @@ fn named_fields(syntax: &DeriveInput) -> Result<&Fields> {
              by name; give each field a name"
         }
         Data::Enum(_) | Data::Union(_) => {
-            "`Crdt` can only be derived for a struct with named fields; to replicate this type, \
-             store it in a field of type `Register<T>` or `MvCell<T>`"
+            "`Crdt` can only be derived for a struct with named fields, or for an enum"
         }
     };
     Err(Error::new(syntax.ident.span(), message))
@@ -66,7 +89,11 @@ fn named_fields(syntax: &DeriveInput) -> Result<&Fields> {
 
 /// Checks the names of the fields, which must be sorted by stored name.
 fn check_names(input: &Input<'_>) -> Result<()> {
-    if let Some(field) = input.fields.iter().find(|f| RESERVED.contains(&&*f.name)) {
+    if let Some(field) = input
+        .fields
+        .iter()
+        .find(|f| f.variant.is_none() && RESERVED.contains(&&*f.name))
+    {
         let name = &field.name;
         let message = format!(
             "`Edit` already has a method `{name}`, so this field could not be edited; rename the \
@@ -88,12 +115,9 @@ fn check_names(input: &Input<'_>) -> Result<()> {
 }
 
 /// Implements `crdt::derived::Struct`.
-fn field_list(input: &Input<'_>, bounds: &TokenStream) -> TokenStream {
+fn field_list(input: &Input<'_>, bounds: &TokenStream, empty: &TokenStream) -> TokenStream {
     let (krate, this, generics) = (&input.krate, &input.this, &input.generics);
-    let (fields, members) = (&input.fields, input.fields.iter().map(|f| &f.member));
-    let empties: Vec<_> = (fields.iter())
-        .map(|field| format_ident!("__empty_{}", field.position))
-        .collect();
+    let (fields, empties) = (&input.fields, input.fields.iter().map(Field::empty));
     let types = fields.iter().map(|field| &field.ty);
     let described = fields.iter().map(|field| input.describe(field));
     quote! {
@@ -104,24 +128,42 @@ fn field_list(input: &Input<'_>, bounds: &TokenStream) -> TokenStream {
                 __visitor: &mut impl #krate::derived::StructVisitor<Self>,
             ) -> impl ::core::ops::FnOnce() -> Self {
                 #(let #empties = __visitor.field::<#types>(#described);)*
-                move || Self { #(#members: #empties(),)* }
+                move || #empty
             }
         }
     }
 }
 
-/// Declares and implements the trait `<Name>Edit`.
-fn edit_trait(input: &Input<'_>) -> TokenStream {
-    let (krate, this, generics) = (&input.krate, &input.this, &input.generics);
-    let (predicates, visibility) = (&input.predicates, &input.syntax.vis);
+/// A method of the trait `<Name>Edit`.
+pub(crate) struct Method {
+    pub(crate) name: TokenStream,
+    pub(crate) doc: String,
+    /// The type of the field whose `Edit` the method returns.
+    pub(crate) field: Option<Type>,
+    pub(crate) body: TokenStream,
+}
+
+/// Declares the trait `<Name>Edit`, and implements it for an `Edit` of `this`.
+pub(crate) fn edit_trait(
+    input: &Input<'_>,
+    this: &TokenStream,
+    predicates: &TokenStream,
+    methods: &[Method],
+) -> TokenStream {
+    let (krate, generics, visibility) = (&input.krate, &input.generics, &input.syntax.vis);
     let name = unraw(&input.syntax.ident);
     let edit = format_ident!("{name}Edit");
     let arguments = input.syntax.generics.split_for_impl().1;
     let summary = format!("Methods for changing the fields of `{name}` through an `Edit`.");
-    let members: Vec<_> = input.fields.iter().map(|field| &field.member).collect();
-    let types: Vec<_> = input.fields.iter().map(|field| &field.ty).collect();
-    let docs = (input.fields.iter())
-        .map(|field| format!("Returns an `Edit` for changing the field `{}`.", field.name));
+    let signatures = methods.iter().map(|Method { name, field, .. }| {
+        let result = field.as_ref().map(|ty| quote!(-> #krate::Edit<'_, #ty>));
+        quote!(fn #name(&mut self) #result)
+    });
+    let signatures: Vec<_> = signatures.collect();
+    let (docs, bodies) = (
+        methods.iter().map(|it| &it.doc),
+        methods.iter().map(|it| &it.body),
+    );
     quote! {
         #[doc = #summary]
         #[allow(
@@ -136,7 +178,7 @@ fn edit_trait(input: &Input<'_>) -> TokenStream {
         #visibility trait #edit<#generics> where #predicates {
             #(
                 #[doc = #docs]
-                fn #members(&mut self) -> #krate::Edit<'_, #types>;
+                #signatures;
             )*
         }
 
@@ -144,8 +186,8 @@ fn edit_trait(input: &Input<'_>) -> TokenStream {
         impl<#generics> #edit #arguments for #krate::Edit<'_, #this> where #predicates {
             #(
                 #[inline]
-                fn #members(&mut self) -> #krate::Edit<'_, #types> {
-                    #krate::derived::project(self, |this| &mut this.#members)
+                #signatures {
+                    #bodies
                 }
             )*
         }

@@ -1,7 +1,7 @@
 //! The struct that a derive macro is applied to, with its `#[crdt(..)]` attributes.
 
 use proc_macro2::{Group, Ident, TokenStream, TokenTree};
-use quote::{ToTokens, quote};
+use quote::{ToTokens, format_ident, quote};
 use syn::ext::IdentExt as _;
 use syn::{
     Attribute, DeriveInput, Fields, GenericArgument, Generics, LitStr, Member, Path, PathArguments,
@@ -24,6 +24,8 @@ pub(crate) struct Input<'a> {
 }
 
 pub(crate) struct Field {
+    /// In an enum, the index and the name of the variant.
+    pub(crate) variant: Option<(usize, Ident)>,
     pub(crate) member: Member,
     pub(crate) position: usize,
     /// The name in Rust, without `r#`.
@@ -32,6 +34,18 @@ pub(crate) struct Field {
     pub(crate) ty: Type,
     /// Whether the field has `#[crdt(recursive)]`.
     is_marked_recursive: bool,
+}
+
+impl Field {
+    /// Returns the name of the variable that holds the function for the field's empty value.
+    pub(crate) fn empty(&self) -> Ident {
+        format_ident!("__empty_{}", self.position)
+    }
+
+    pub(crate) fn initializer(&self) -> TokenStream {
+        let (member, empty) = (&self.member, self.empty());
+        quote!(#member: #empty())
+    }
 }
 
 /// The types that the bounds of an `impl` may name.
@@ -56,6 +70,7 @@ impl<'a> Input<'a> {
             let options = Options::parse(&field.attrs, "recursive", is_stored)?;
             let name = (field.ident.as_ref()).map_or(position.to_string(), unraw);
             Ok(Field {
+                variant: None,
                 member,
                 position,
                 stored_name: options.rename.unwrap_or_else(|| name.clone()),
@@ -99,15 +114,42 @@ impl<'a> Input<'a> {
         quote!(#(#generic: #bound,)*)
     }
 
+    /// Returns the bounds under which all fields implement `Crdt`.
+    pub(crate) fn crdt_bounds(&self) -> TokenStream {
+        let (krate, predicates, parts) = (&self.krate, &self.predicates, self.parts());
+        let stores = self.bounds(&parts.stores, &quote!(#krate::Crdt));
+        let keys = self.bounds(&parts.keys, &quote!(#krate::derived::Key));
+        quote!(#predicates #stores #keys)
+    }
+
+    /// Returns a closure that borrows `field`, with `borrow` being `&` or `&mut`.
+    pub(crate) fn accessor(&self, field: &Field, borrow: &TokenStream) -> TokenStream {
+        let (name, member) = (&self.syntax.ident, &field.member);
+        match &field.variant {
+            None => quote!(|this| #borrow this.#member),
+            Some((index, variant)) => quote!(|this| match #borrow this.0[#index] {
+                #name::#variant { #member: __field, .. } => __field,
+                #[allow(unreachable_patterns, reason = "the enum may have one variant")]
+                _ => ::core::unreachable!("each variant has its own place"),
+            }),
+        }
+    }
+
     /// Returns the `crdt::derived::Field` that describes `field`.
     pub(crate) fn describe(&self, field: &Field) -> TokenStream {
-        let (krate, member, name) = (&self.krate, &field.member, &field.name);
-        let position = field.position;
-        quote!(#krate::derived::Field {
+        let (krate, name, position) = (&self.krate, &field.name, field.position);
+        let variant = field
+            .variant
+            .as_ref()
+            .map(|it| unraw(&it.1))
+            .unwrap_or_default();
+        let [get, get_mut] = [quote!(&), quote!(&mut)].map(|it| self.accessor(field, &it));
+        quote!(#krate::derived::Field::<Self, _> {
+            variant: #variant,
             name: #name,
             position: #position,
-            get: |this| &this.#member,
-            get_mut: |this| &mut this.#member,
+            get: #get,
+            get_mut: #get_mut,
         })
     }
 
@@ -124,7 +166,9 @@ impl<'a> Input<'a> {
                     return;
                 };
                 let arguments = type_arguments(&last.arguments);
-                if let ("OrMap" | "DotMap" | "RecordMap", [key, _]) = (&*unraw(&last.ident), &*arguments) {
+                if let ("OrMap" | "DotMap" | "RecordMap", [key, _]) =
+                    (&*unraw(&last.ident), &*arguments)
+                {
                     parts.keys.push(key);
                 }
                 for argument in arguments.into_iter().filter(|ty| self.is_in(ty)) {
@@ -158,7 +202,11 @@ impl Options {
                     let name = stored_name(&meta.value()?.parse()?)?;
                     options.rename.replace(name).is_some()
                 } else if !meta.path.is_ident(allowed) {
-                    let rename = if is_stored { " or `rename`" } else { "" };
+                    let rename = if is_stored && allowed != "rename" {
+                        " or `rename`"
+                    } else {
+                        ""
+                    };
                     let expected = format!("unknown option; expected `{allowed}`{rename}");
                     return Err(meta.error(expected));
                 } else if allowed == "crate" {
@@ -184,6 +232,11 @@ fn stored_name(literal: &LitStr) -> Result<String> {
         return Err(syn::Error::new(literal.span(), message));
     }
     Ok(name)
+}
+
+pub(crate) fn stored_name_of(variant: &syn::Variant) -> Result<String> {
+    let options = Options::parse(&variant.attrs, "rename", true)?;
+    Ok(options.rename.unwrap_or_else(|| unraw(&variant.ident)))
 }
 
 pub(crate) fn unraw(ident: &Ident) -> String {

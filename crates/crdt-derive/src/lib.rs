@@ -8,6 +8,7 @@ mod causal;
 mod input;
 mod product;
 mod sample;
+mod variants;
 
 use proc_macro::TokenStream;
 use syn::{DeriveInput, Error, parse_macro_input};
@@ -16,7 +17,10 @@ use syn::{DeriveInput, Error, parse_macro_input};
 ///
 /// Each field must implement the `Crdt` trait: `Register`, `MvCell`, `Counter`, `Text`, `List`, a
 /// causal set or flag, an `OrMap`, or another derived struct. Read a field directly. Change it
-/// through the method of the same name on `Edit`.
+/// through the method of the same name on `Edit`. For an optional field, use `Optional<T>`.
+///
+/// The macro also takes an enum with such fields. `OneOf<Enum>` is then the CRDT; its documentation
+/// has an example.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
@@ -62,6 +66,7 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// | `DotStore`, `Cell`, `Crdt` | always |
 /// | the trait `CardEdit`, for a struct `Card` | always |
 /// | `laws::Generate` | all keys, elements and values implement `laws::Sample` |
+/// | `View` | feature `json`, and all keys, elements and values implement serde's traits |
 /// | `Serialize`, `Deserialize` | feature `serde`, and all fields implement them |
 /// | `Shape`, `Enveloped` | feature `postcard`, and all fields and type parameters implement `Shape` |
 ///
@@ -76,7 +81,7 @@ use syn::{DeriveInput, Error, parse_macro_input};
 ///
 /// | Attribute | On | Effect |
 /// |---|---|---|
-/// | `#[crdt(rename = "name")]` | struct, field | sets the stored name, which defaults to the name in Rust |
+/// | `#[crdt(rename = "name")]` | struct, enum, variant, field | sets the stored name, which defaults to the name in Rust |
 /// | `#[crdt(recursive)]` | field | marks a type that contains the struct indirectly; see [recursion](#recursion) |
 /// | `#[crdt(crate = path)]` | struct | names the `crdt` crate if it is renamed or re-exported |
 ///

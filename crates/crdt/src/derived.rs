@@ -42,6 +42,8 @@ macro_rules! fold {
 mod impls;
 pub mod product;
 pub mod store;
+#[cfg(feature = "json")]
+pub mod view;
 #[cfg(feature = "serde")]
 pub mod wire;
 
@@ -49,6 +51,7 @@ use core::fmt::{Debug, Display};
 use core::hash::Hash;
 
 pub use crate::causal::edit::project;
+pub use crate::document::one_of::select;
 use crate::{Crdt, Lattice};
 
 /// The envelope kind of every derived struct.
@@ -58,7 +61,9 @@ pub const KIND: u16 = crate::encoding::envelope::STRUCT;
 /// A field of type `F` in the struct `S`.
 #[derive(Debug)]
 pub struct Field<S, F> {
-    /// The name in Rust, without `r#`.
+    /// The name of the field's variant, or `""` in a struct.
+    pub variant: &'static str,
+    /// The name in Rust, without `r#`. The only field of a variant can have the name `""`.
     pub name: &'static str,
     /// The position in the declaration of the struct.
     pub position: usize,
@@ -83,6 +88,20 @@ pub trait Struct: Sized {
     /// Passes each field to `visitor`, in the order of the stored names. Returns a function that
     /// creates the empty struct.
     fn fields(visitor: &mut impl StructVisitor<Self>) -> impl FnOnce() -> Self;
+}
+
+/// An enum with `#[derive(Crdt)]`.
+#[diagnostic::on_unimplemented(message = "`{Self}` is not an enum with `#[derive(Crdt)]`")]
+pub trait Enum: Sized {
+    /// A [`Struct`] with the fields of all variants.
+    type Fields: Crdt;
+    /// The names of the variants in Rust.
+    const NAMES: &'static [&'static str];
+    /// The stored names of the variants.
+    const STORED_NAMES: &'static [&'static str];
+
+    /// Returns the variant `index`.
+    fn variant(fields: &Self::Fields, index: usize) -> &Self;
 }
 
 /// An operation on each field of a [`Struct`].
@@ -117,7 +136,7 @@ pub trait ProductVisitor<S> {
     note = "for a plain value, or instead of `LwwRegister` or `LwwCell`, use `Register<T>`; to keep concurrent values, use `MvCell<T>`",
     note = "for a counter, or instead of `PnCounter`, use `Counter`; for editable text use `Text`; for a float use `Register<Float>`",
     note = "for a collection use `List<V>`, `AddWinsSet<T>` or `OrMap<K, V>`, where `V` is a CRDT and `K` implements `Ord`, `Hash` and `Display`",
-    note = "for your own struct, add `#[derive(Crdt)]`"
+    note = "for your own struct, add `#[derive(Crdt)]`; for such an enum use `OneOf<E>`, and instead of `Option` use `Optional<T>`"
 )]
 pub trait CrdtField: Crdt {}
 

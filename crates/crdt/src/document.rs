@@ -91,6 +91,8 @@ mod handle;
 #[cfg(feature = "postcard")]
 mod log;
 mod nesting;
+#[cfg(feature = "derive")]
+pub(crate) mod one_of;
 mod optional;
 mod path;
 #[cfg(feature = "postcard")]
@@ -99,5 +101,7 @@ mod sync;
 #[cfg(feature = "postcard")]
 pub use self::{error::DocumentError, format::MAX_DOCUMENT_BYTES, handle::Document};
 pub use nesting::Crdt;
+#[cfg(feature = "derive")]
+pub use one_of::OneOf;
 pub use optional::Optional;
 pub use path::{Path, Paths, Segment};

@@ -6,8 +6,9 @@ mod edit;
 mod error;
 mod generate;
 mod node;
-mod pointer;
+pub(crate) mod pointer;
 mod store;
+mod view;
 mod wire;
 
 pub use error::JsonError;

@@ -176,6 +176,8 @@ pub mod register;
 pub mod sequence;
 pub mod set;
 pub mod store;
+#[cfg(feature = "json")]
+pub mod view;
 
 /// The example of the README, compiled with the other examples.
 #[cfg(doctest)]
@@ -204,9 +206,12 @@ pub use self::{
 #[cfg(feature = "postcard")]
 #[doc(inline)]
 pub use self::document::Document;
+#[cfg(feature = "derive")]
+#[doc(inline)]
+pub use self::document::OneOf;
 #[cfg(feature = "json")]
 #[doc(inline)]
-pub use self::json::Json;
+pub use self::{json::Json, view::View};
 #[cfg(feature = "derive")]
 pub use crdt_derive::{Crdt, Lattice};
 

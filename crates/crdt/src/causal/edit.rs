@@ -168,6 +168,16 @@ impl Events {
     }
 
     /// Whether the event was minted in this mutation.
+    /// Returns the events for a trial run of the rest of this change on another store.
+    #[cfg(feature = "json")]
+    pub(crate) fn trial(&self) -> Self {
+        Self {
+            seen: None,
+            touched: SmallVec::new(),
+            ..*self
+        }
+    }
+
     fn is_own(&self, dot: Dot) -> bool {
         dot.replica == self.replica && dot.counter >= self.first
     }
@@ -284,6 +294,17 @@ pub fn project<'a, S, F>(edit: &'a mut Edit<'_, S>, part: fn(&mut S) -> &mut F) 
         store: part(edit.store),
         delta: part(edit.delta),
         events: edit.events,
+    }
+}
+
+#[cfg(feature = "derive")]
+impl<'a, S> Edit<'a, S> {
+    pub(crate) fn into_part<F>(self, part: fn(&mut S) -> &mut F) -> Edit<'a, F> {
+        Edit {
+            store: part(self.store),
+            delta: part(self.delta),
+            events: self.events,
+        }
     }
 }
 

@@ -7,7 +7,7 @@
 //! - `stores` and `keys`: the types on which an optional implementation depends. A bound has the
 //!   form `for<'a> Type: Trait`. If it is false, the struct only lacks that implementation, whereas
 //!   a false bound without `for` is a compile error.
-//! - `fields`: the index, stored name, identifier and type of each field, by stored name.
+//! - `fields`: the index, stored name, `Field` and type of each field, by stored name.
 
 /// Implements the standard traits, `DotStore`, `Cell` and `Crdt`.
 #[doc(hidden)]
@@ -155,7 +155,7 @@ macro_rules! __impl_store {
 macro_rules! __impl_generate {
     (
         [$($generics:tt)*] $Self:ty, [$($bounds:tt)*] [$($store:ty,)*] [$($key:ty,)*]
-        [$($index:literal $stored:literal $field:ident: $Field:ty,)*]
+        [$($index:literal $stored:literal $field:expr => $Field:ty,)*]
     ) => {
         #[automatically_derived]
         impl<$($generics)*> $crate::laws::Generate for $Self
@@ -167,7 +167,7 @@ macro_rules! __impl_generate {
             fn generate(_edit: &mut $crate::Edit<'_, Self>, choices: &mut $crate::laws::Choices) {
                 match choices.pick(<[usize]>::len(&[$($index),*])) {
                     $($index => {
-                        let mut field = $crate::derived::project(_edit, |this| &mut this.$field);
+                        let mut field = $crate::derived::project(_edit, $field.get_mut);
                         <$Field as $crate::laws::Generate>::generate(&mut field, choices);
                     })*
                     _ => {}
@@ -184,7 +184,7 @@ macro_rules! __impl_generate {
 macro_rules! __impl_serde {
     (
         [$($generics:tt)*] $Self:ty, [$($bounds:tt)*] [$($store:ty,)*] [$($key:ty,)*]
-        [$($index:literal $stored:literal $field:ident: $Field:ty,)*] $name:literal
+        [$($index:literal $stored:literal $field:expr => $Field:ty,)*] $name:literal
     ) => {
         const _: () = {
             use $crate::derived::wire::{self as __wire, NoShape as _};
@@ -210,7 +210,7 @@ macro_rules! __impl_serde {
                     _map: &mut __M,
                 ) -> ::core::result::Result<(), __M::Error> {
                     match index {
-                        $($index => _map.serialize_value(&self.$field),)*
+                        $($index => _map.serialize_value(($field.get)(self)),)*
                         _ => ::core::result::Result::Ok(()),
                     }
                 }
@@ -244,7 +244,7 @@ macro_rules! __impl_serde {
                     _map: &mut __A,
                 ) -> ::core::result::Result<(), __A::Error> {
                     match index {
-                        $($index => __wire::read(&mut self.$field, _map),)*
+                        $($index => __wire::read(($field.get_mut)(self), _map),)*
                         _ => ::core::result::Result::Ok(()),
                     }
                 }
@@ -317,5 +317,68 @@ macro_rules! __impl_shape {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __impl_shape {
+    ($($ignored:tt)*) => {};
+}
+
+/// Implements `View`.
+#[cfg(feature = "json")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __impl_view {
+    (
+        [$($generics:tt)*] $Self:ty, [$($bounds:tt)*] [$($store:ty,)*] [$($key:ty,)*]
+        [$($index:literal $stored:literal $field:expr => $Field:ty,)*]
+    ) => {
+        const _: () = {
+            use $crate::derived::view as __view;
+
+            #[automatically_derived]
+            impl<$($generics)*> __view::ViewFields for $Self
+            where
+                $($bounds)*
+                $(for<'__a> $store: $crate::View,)*
+                $(for<'__a> $key: __view::Key,)*
+            {
+                fn fields(_visitor: &mut impl __view::ViewVisitor<Self>) {
+                    $(_visitor.visit::<$Field>($field);)*
+                }
+            }
+
+            #[automatically_derived]
+            impl<$($generics)*> $crate::View for $Self
+            where
+                $($bounds)*
+                $(for<'__a> $store: $crate::View,)*
+                $(for<'__a> $key: __view::Key,)*
+            {
+                fn to_json(&self) -> __view::Viewed<__view::Value> {
+                    __view::to_json(self, "")
+                }
+
+                fn write_json(
+                    edit: &mut $crate::Edit<'_, Self>,
+                    json: &__view::Value,
+                ) -> __view::Viewed {
+                    __view::write_json(edit, "", json)
+                }
+
+                fn diff(
+                    &self,
+                    old: &Self,
+                    dots: &$crate::CausalContext,
+                    patches: &mut $crate::view::Patches,
+                ) -> __view::Viewed {
+                    __view::diff([old, self], "", dots, patches)
+                }
+            }
+        };
+    };
+}
+
+/// Implements nothing without the `json` feature.
+#[cfg(not(feature = "json"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __impl_view {
     ($($ignored:tt)*) => {};
 }

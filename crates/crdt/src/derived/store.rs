@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::{Field, Struct, StructVisitor};
 use crate::causal::dot_store::count_digest;
-use crate::document::{Paths, Segment};
+use crate::document::Paths;
 use crate::{CausalContext, Crdt, Dot, DotRange, InvalidBytes, Knows, Lattice as _, Stable};
 
 /// Creates the struct whose fields are all empty.
@@ -49,7 +49,7 @@ pub fn fmt<S: Struct>(this: &S, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::
         let show: Show<'_> = &mut |name, value| _ = output.field(name, value);
         fold!(StructVisitor, [this: &'a S, position: usize], show: Show<'a> = show,
             |field: Crdt| if field.position == *position {
-                show(field.name, field.of(this));
+                show(if field.name.is_empty() { field.variant } else { field.name }, field.of(this));
             }
         );
     }
@@ -208,8 +208,8 @@ pub fn validate<S: Struct>(this: &S) -> Result<(), InvalidBytes> {
 /// Records the paths of the values that have a live event in `dots`.
 pub fn locate<S: Struct>(this: &S, dots: &CausalContext, paths: &mut Paths) {
     fold!(StructVisitor, [this: &'a S, dots: &'a CausalContext], paths: &'a mut Paths = paths,
-        |field: Crdt| paths.enter(Segment::Field(field.name), |paths| {
-            field.of(this).locate(dots, paths);
+        |field: Crdt| paths.enter_field(field.variant, |paths| {
+            paths.enter_field(field.name, |paths| field.of(this).locate(dots, paths));
         })
     );
 }

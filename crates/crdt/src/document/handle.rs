@@ -58,8 +58,8 @@ use crate::{Causal, CausalReplica, Difference as _, Edit, ObjectId, ReplicaId, S
 /// garbage-collect the tombstones of remove-wins types; a [`CausalReplica`] can.
 #[derive(Debug)]
 pub struct Document<T> {
-    replica: CausalReplica<T>,
-    log: Log<T>,
+    pub(crate) replica: CausalReplica<T>,
+    pub(crate) log: Log<T>,
     links: BTreeMap<String, Link>,
 }
 
@@ -320,7 +320,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         if delta.context().is_empty() {
             return;
         }
-        match self.links.is_empty() {
+        match self.links.is_empty() && !self.log.is_followed() {
             true => self.log = self.log.skipped(),
             false => self.log.push(origin, delta),
         }
@@ -328,7 +328,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
 
     fn drop_acknowledged(&mut self) {
         let slowest = self.links.values().map(Link::acknowledged).min();
-        self.log.drop_through(slowest.unwrap_or(u64::MAX));
+        if !self.log.is_followed() {
+            self.log.drop_through(slowest.unwrap_or(u64::MAX));
+        }
     }
 }
 

@@ -14,11 +14,13 @@ const MAX_BYTES: usize = 1 << 20;
 
 /// The deltas that led to the latest versions of a state. Each change of the state is one version.
 #[derive(Debug, Default)]
-pub(super) struct Log<T> {
+pub(crate) struct Log<T> {
     version: u64,
     /// The deltas of consecutive versions, up to `version`.
     entries: VecDeque<Entry<T>>,
     bytes: usize,
+    /// Whether an observer or an incremental save needs the deltas, even if no peer does.
+    is_followed: bool,
 }
 
 #[derive(Debug)]
@@ -30,13 +32,21 @@ struct Entry<T> {
 }
 
 impl<T: DotStore + Serialize> Log<T> {
-    pub(super) const fn version(&self) -> u64 {
+    pub(crate) const fn follow(&mut self) {
+        self.is_followed = true;
+    }
+
+    pub(super) const fn is_followed(&self) -> bool {
+        self.is_followed
+    }
+
+    pub(crate) const fn version(&self) -> u64 {
         self.version
     }
 
     /// Returns the join of the deltas after `version` that did not come from `peer`, or `None` if
     /// some of them are no longer kept.
-    pub(super) fn since(&self, version: u64, peer: ReplicaId) -> Option<Causal<T>> {
+    pub(crate) fn since(&self, version: u64, peer: ReplicaId) -> Option<Causal<T>> {
         let known = usize::try_from(version.checked_sub(self.oldest_version())?).ok()?;
         let newer = self.entries.iter().skip(known);
         let needed = newer.filter(|entry| entry.origin != Some(peer));
@@ -47,6 +57,7 @@ impl<T: DotStore + Serialize> Log<T> {
     pub(super) fn skipped(&self) -> Self {
         Self {
             version: self.version + 1,
+            is_followed: self.is_followed,
             ..Self::default()
         }
     }

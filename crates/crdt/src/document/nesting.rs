@@ -20,7 +20,7 @@ use crate::{
     note = "for a plain value, or instead of `LwwRegister` or `LwwCell`, use `Register<T>`; to keep concurrent values, use `MvCell<T>`",
     note = "for a counter use `Counter`, for editable text `Text`, and for a float `Register<Float>`",
     note = "for a collection use `List<T>`, `AddWinsSet<T>` or `OrMap<K, V>`",
-    note = "for your own struct, add `#[derive(Crdt)]`"
+    note = "for your own struct, add `#[derive(Crdt)]`; for such an enum use `OneOf<E>`, and instead of `Option` use `Optional<T>`"
 )]
 pub trait Crdt: Cell {
     /// Records the path of each value that has a live event in `dots`.

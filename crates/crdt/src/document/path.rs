@@ -12,7 +12,7 @@ use crate::Dot;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Segment {
-    /// A field of a struct or pair.
+    /// A field of a struct or pair, or a variant of an enum.
     Field(&'static str),
     /// A key of a map, formatted with `Display`.
     Key(String),
@@ -24,7 +24,7 @@ pub enum Segment {
 ///
 /// `Display` prints a JSON Pointer (RFC 6901), such as `/cards/a/title`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Path(Vec<Segment>);
+pub struct Path(pub(crate) Vec<Segment>);
 
 impl Deref for Path {
     type Target = [Segment];
@@ -77,6 +77,15 @@ impl Paths {
         self.current.0.push(segment);
         locate(self);
         self.current.0.pop();
+    }
+
+    /// Enters a field, unless its name is empty.
+    #[cfg(feature = "derive")]
+    pub(crate) fn enter_field(&mut self, name: &'static str, locate: impl FnOnce(&mut Self)) {
+        match name {
+            "" => locate(self),
+            _ => self.enter(Segment::Field(name), locate),
+        }
     }
 
     /// Returns the recorded paths in ascending order, without duplicates.

@@ -314,6 +314,7 @@ macro_rules! kinds {
             $(($kind, stringify!($name)),)*
             (OPTION, "Option"),
             (JSON, "Json"),
+            (ONE_OF, "OneOf"),
             (STRUCT, "a derived struct"),
             (DOCUMENT_FILE, "a saved document"),
             (DOCUMENT_MESSAGE, "a sync message"),
@@ -383,6 +384,7 @@ const PAIR_OF_STORES: u16 = 0x4b;
 // These types implement `Enveloped` in their own modules.
 pub(crate) const JSON: u16 = 0x51;
 pub(crate) const STRUCT: u16 = 0x52;
+pub(crate) const ONE_OF: u16 = 0x56;
 pub(crate) const DOCUMENT_FILE: u16 = 0x60;
 pub(crate) const DOCUMENT_MESSAGE: u16 = 0x61;
 

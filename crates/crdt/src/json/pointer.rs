@@ -178,7 +178,7 @@ fn parse_index(text: &str) -> Option<usize> {
     text.parse().ok().filter(|_| is_plain)
 }
 
-pub(super) fn escape(key: &str) -> String {
+pub(crate) fn escape(key: &str) -> String {
     key.replace('~', "~0").replace('/', "~1")
 }
 

@@ -3,6 +3,8 @@
 mod edit;
 mod index;
 pub(crate) mod iter;
+#[cfg(feature = "json")]
+mod view;
 
 use alloc::vec::Vec;
 use core::fmt;

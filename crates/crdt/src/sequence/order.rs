@@ -1,6 +1,8 @@
 //! The Fugue order of the nodes that a set of events declares.
 
 mod build;
+#[cfg(feature = "json")]
+mod changes;
 mod spans;
 
 use alloc::collections::BTreeSet;
@@ -376,7 +378,7 @@ fn inserted_at(runs: &Runs, node: Dot, anchor: Anchor) -> Option<u16> {
 fn keeps_nodes(runs: &Runs, new: &Runs, obsolete: &CausalContext) -> bool {
     let tombstones = new.iter().filter(|run| run.is_tombstone());
     let mut deleted = CausalContext::default();
-    deleted.extend(tombstones.map(|run| range(run.node(), run.len)));
+    deleted.extend(tombstones.map(Run::nodes));
     let mut removed = obsolete.ranges().flat_map(|dots| runs.within(dots));
     deleted.includes(obsolete) && !removed.any(Run::is_tombstone)
 }

@@ -14,6 +14,26 @@ pub enum Unit {
     Utf16,
 }
 
+impl Unit {
+    pub(super) const fn width(self, character: char) -> usize {
+        match self {
+            Self::Char => 1,
+            Self::Utf8 => character.len_utf8(),
+            Self::Utf16 => character.len_utf16(),
+        }
+    }
+
+    /// Returns the byte offset of `position`, or `None` if it is not between characters of `text`.
+    #[cfg(feature = "json")]
+    pub(crate) fn to_byte(self, text: &str, mut position: usize) -> Option<usize> {
+        let mut rest = text.chars();
+        while position > 0 {
+            position = position.checked_sub(self.width(rest.next()?))?;
+        }
+        Some(text.len() - rest.as_str().len())
+    }
+}
+
 /// The error returned when the caller passes an invalid position. The text or list is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

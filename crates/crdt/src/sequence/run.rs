@@ -125,6 +125,11 @@ impl Run {
         }
     }
 
+    /// Returns all nodes that the run declares.
+    pub(super) const fn nodes(&self) -> DotRange {
+        range(self.node(), self.len)
+    }
+
     pub(super) const fn is_tombstone(&self) -> bool {
         matches!(self.content, Content::Deleted(_) | Content::Backspaced(_))
     }

@@ -65,6 +65,12 @@ impl Runs {
         self.within(dots).map(move |run| run.text(run.clip(dots)))
     }
 
+    /// Returns the part of this store that is in `events`, however many other events that has.
+    #[cfg(feature = "json")]
+    pub(super) fn touched(&self, events: &CausalContext) -> Self {
+        self.only(&self.live_of(events))
+    }
+
     /// Adds events, none of which may be live already.
     pub(super) fn insert(&mut self, run: Run) {
         if let Some(place) = self.extend_run(&run) {

@@ -1,5 +1,8 @@
 //! Collaborative plain text.
 
+#[cfg(feature = "json")]
+mod view;
+
 use alloc::string::String;
 use core::fmt;
 use core::hash::{Hash, Hasher};
@@ -121,18 +124,13 @@ impl Text {
         if position == len {
             return Ok(self.len_in(to));
         }
-        let width = |character: char, unit| match unit {
-            Unit::Char => 1,
-            Unit::Utf8 => character.len_utf8(),
-            Unit::Utf16 => character.len_utf16(),
-        };
         let (nodes, mut rest, mut converted) = self.order().span_at(position, from, to);
         for character in self.runs.text(nodes).flat_map(str::chars) {
-            if rest < width(character, from) {
+            if rest < from.width(character) {
                 break;
             }
-            rest -= width(character, from);
-            converted += width(character, to);
+            rest -= from.width(character);
+            converted += to.width(character);
         }
         match (rest, from) {
             (0, _) => Ok(converted),

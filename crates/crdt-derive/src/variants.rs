@@ -1,0 +1,119 @@
+//! `#[derive(Crdt)]` for an enum.
+//!
+//! The fields of all variants become the fields of one hidden struct, which holds one value of the
+//! enum for each variant. `crdt::OneOf` adds the register that selects a variant.
+
+use proc_macro2::{Ident, TokenStream};
+use quote::{ToTokens as _, format_ident, quote};
+use syn::{DataEnum, DeriveInput, Error, Fields, Result, Variant};
+
+use crate::causal::{Method, RESERVED, edit_trait, implementations};
+use crate::input::{Field, Input, stored_name_of, unraw};
+
+pub(crate) fn derive(syntax: &DeriveInput, data: &DataEnum) -> Result<TokenStream> {
+    if data.variants.is_empty() {
+        return Err(Error::new(
+            syntax.ident.span(),
+            "`Crdt` needs an enum with a variant",
+        ));
+    }
+    let mut input = Input::new(syntax, &Fields::Unit, true)?;
+    let (mut stored_names, mut methods, mut values) = (Vec::new(), Vec::new(), Vec::new());
+    for (index, variant) in data.variants.iter().enumerate() {
+        let stored_name = stored_name_of(variant)?;
+        if stored_names.contains(&stored_name) {
+            let message = format!("two variants are stored as \"{stored_name}\"");
+            return Err(Error::new(variant.ident.span(), message));
+        }
+        let fields = fields_of(&input, index, variant, &stored_name)?;
+        match &fields[..] {
+            [] => methods.push(method(&input, index, variant, None)),
+            all => methods.extend(
+                all.iter()
+                    .map(|it| method(&input, index, variant, Some(it))),
+            ),
+        }
+        let (name, variant) = (&syntax.ident, &variant.ident);
+        let empty = fields.iter().map(Field::initializer);
+        values.push(quote!(#name::#variant { #(#empty,)* }));
+        input.fields.extend(fields);
+        stored_names.push(stored_name);
+    }
+    let arguments = syntax.generics.split_for_impl().1;
+    let of_enum = std::mem::replace(&mut input.this, quote!(__Fields #arguments));
+    let implementations = implementations(&mut input, &quote!(Self([#(#values),*])));
+    let (krate, this, generics) = (&input.krate, &input.this, &input.generics);
+    let (visibility, predicates, bounds) = (&syntax.vis, &input.predicates, input.crdt_bounds());
+    let edit_trait = edit_trait(&input, &quote!(#krate::OneOf<#of_enum>), &bounds, &methods);
+    let (names, count) = (
+        data.variants.iter().map(|it| unraw(&it.ident)),
+        values.len(),
+    );
+    Ok(quote! {
+        #edit_trait
+        const _: () = {
+            #[doc(hidden)]
+            #visibility struct __Fields<#generics>([#of_enum; #count]) where #predicates;
+            #implementations
+
+            #[automatically_derived]
+            impl<#generics> #krate::derived::Enum for #of_enum where #bounds {
+                type Fields = #this;
+                const NAMES: &'static [&'static str] = &[#(#names),*];
+                const STORED_NAMES: &'static [&'static str] = &[#(#stored_names),*];
+
+                fn variant(fields: &#this, index: usize) -> &Self {
+                    &fields.0[index]
+                }
+            }
+        };
+    })
+}
+
+/// Returns the fields of a variant as fields of the hidden struct, after those that `input` has.
+fn fields_of(
+    input: &Input<'_>,
+    index: usize,
+    variant: &Variant,
+    stored_name: &str,
+) -> Result<Vec<Field>> {
+    let is_unnamed = matches!(variant.fields, Fields::Unnamed(_));
+    if is_unnamed && variant.fields.len() > 1 {
+        let message = "fields are stored by name, so a variant with several fields must name them";
+        return Err(Error::new_spanned(&variant.fields, message));
+    }
+    let mut fields = Input::new(input.syntax, &variant.fields, true)?.fields;
+    for field in &mut fields {
+        field.variant = Some((index, variant.ident.clone()));
+        field.position += input.fields.len();
+        field.stored_name = format!("{stored_name}.{}", field.stored_name);
+        if is_unnamed {
+            field.name.clear();
+        }
+    }
+    Ok(fields)
+}
+
+/// Returns the method that switches to a variant and edits `field`.
+fn method(input: &Input<'_>, index: usize, variant: &Variant, field: Option<&Field>) -> Method {
+    let (krate, variant_name) = (&input.krate, unraw(&variant.ident));
+    let mut name = heck::AsSnakeCase(&variant_name).to_string();
+    if let Some(field) = field.filter(|it| !it.name.is_empty()) {
+        name = format!("{name}_{}", field.name);
+    }
+    // `get` and `clear` are methods of `OneOf`.
+    let is_taken = RESERVED.contains(&&*name) || ["get", "clear", "gen"].contains(&&*name);
+    if is_taken || syn::parse_str::<Ident>(&name).is_err() {
+        name.push('_');
+    }
+    let select = quote!(#krate::derived::select);
+    Method {
+        name: format_ident!("{name}").into_token_stream(),
+        doc: format!("Switches to the variant `{variant_name}`, unless it is the current one."),
+        field: field.map(|it| it.ty.clone()),
+        body: match field.map(|it| input.accessor(it, &quote!(&mut))) {
+            Some(accessor) => quote!(#select(self, #index, #accessor)),
+            None => quote!(#select(self, #index, |all| all);),
+        },
+    }
+}

@@ -1,0 +1,133 @@
+//! The views of derived structs and enums.
+//!
+//! Each function covers the fields of one `variant`. The fields of a struct have the variant `""`.
+
+use alloc::vec::Vec;
+pub use serde_json::Value;
+
+use super::{Enum, Field, project, select};
+use crate::view::{Patches, View, ViewError, each_entry, write};
+use crate::{CausalContext, Edit, OneOf};
+
+/// The result of the functions in this module.
+pub type Viewed<T = ()> = Result<T, ViewError>;
+
+/// The bounds on the key of a map that has a view.
+pub trait Key: serde::Serialize + serde::de::DeserializeOwned {}
+
+impl<T: serde::Serialize + serde::de::DeserializeOwned> Key for T {}
+
+/// A [`Struct`](super::Struct) whose fields all have views.
+pub trait ViewFields: Sized {
+    /// Passes each field to `visitor`.
+    fn fields(visitor: &mut impl ViewVisitor<Self>);
+}
+
+/// An operation on each field of a [`ViewFields`].
+pub trait ViewVisitor<S> {
+    /// Applies the operation to one field.
+    fn visit<F: View>(&mut self, field: Field<S, F>);
+}
+
+/// Returns an object with the views of the fields.
+pub fn to_json<S: ViewFields>(this: &S, variant: &str) -> Viewed<Value> {
+    let fields = fold!(ViewVisitor, [this: &'a S, variant: &'a str],
+        fields: Vec<Viewed<(&'static str, Value)>> = Vec::new(),
+        |field: View| if field.variant == *variant {
+            fields.push(field.of(this).to_json().map(|json| (field.name, json)));
+        }
+    );
+    fields.into_iter().collect()
+}
+
+/// Writes the entries of an object to the fields.
+pub fn write_json<S: ViewFields>(edit: &mut Edit<'_, S>, variant: &str, json: &Value) -> Viewed {
+    write_field(edit, (variant, ""), json).unwrap_or_else(|| {
+        each_entry(json, |name, json| {
+            let written = write_field(edit, (variant, name), json);
+            written.unwrap_or_else(|| Err(ViewError::new("the type has no such field")))
+        })
+    })
+}
+
+/// Writes one field, or returns `None` if there is no such field.
+fn write_field<S: ViewFields>(
+    edit: &mut Edit<'_, S>,
+    name: (&str, &str),
+    json: &Value,
+) -> Option<Viewed> {
+    let edit = project(edit, |all| all);
+    fold!(ViewVisitor, [edit: Edit<'a, S>, name: (&'a str, &'a str), json: &'a Value],
+        result: Option<Viewed> = None,
+        |field: View| if (field.variant, field.name) == *name {
+            *result = Some(write(&mut project(edit, field.get_mut), json));
+        }
+    )
+}
+
+/// Records the patches of the fields.
+pub fn diff<S: ViewFields>(
+    [old, new]: [&S; 2],
+    variant: &str,
+    dots: &CausalContext,
+    patches: &mut Patches,
+) -> Viewed {
+    fold!(ViewVisitor,
+        [old: &'a S, new: &'a S, variant: &'a str, dots: &'a CausalContext, patches: &'a mut Patches],
+        result: Viewed = Ok(()),
+        |field: View| if field.variant == *variant && result.is_ok() {
+            *result = patches.enter_field(field.name, |patches| {
+                field.of(new).diff(field.of(old), dots, patches)
+            });
+        }
+    )
+}
+
+impl<E: Enum<Fields: ViewFields>> View for OneOf<E> {
+    fn to_json(&self) -> Viewed<Value> {
+        let Some(variant) = self.index().map(|index| E::NAMES[index]) else {
+            return Ok(Value::Null);
+        };
+        let mut fields = to_json(&self.store.1, variant)?;
+        if fields.as_object().is_some_and(|it| it.is_empty()) {
+            return Ok(variant.into());
+        }
+        let unnamed = fields.get_mut("").map(Value::take);
+        Ok(Value::from_iter([(variant, unnamed.unwrap_or(fields))]))
+    }
+
+    fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Viewed {
+        let mut write_variant = |variant: &str, json: &Value| {
+            let index = E::NAMES.iter().position(|it| *it == variant);
+            let unknown =
+                || ViewError::new(format_args!("expected one of the variants {:?}", E::NAMES));
+            let mut fields = select(edit, index.ok_or_else(unknown)?, |all| all);
+            match json {
+                Value::Null => Ok(()),
+                _ => write_json(&mut fields, variant, json),
+            }
+        };
+        match json {
+            Value::String(variant) => write_variant(variant, &Value::Null),
+            Value::Object(entries) if entries.len() == 1 => each_entry(json, write_variant),
+            _ => Err(ViewError::new(
+                "expected the name of a variant, or an object with one key",
+            )),
+        }
+    }
+
+    fn diff(&self, old: &Self, dots: &CausalContext, patches: &mut Patches) -> Viewed {
+        match self.index() {
+            index if index != old.index() => patches.set(self),
+            None => Ok(()),
+            Some(index) => patches.enter_field(E::NAMES[index], |patches| {
+                diff(
+                    [&old.store.1, &self.store.1],
+                    E::NAMES[index],
+                    dots,
+                    patches,
+                )
+            }),
+        }
+    }
+}

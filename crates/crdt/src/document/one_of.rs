@@ -1,0 +1,188 @@
+//! The replicated state of an enum whose fields are CRDTs.
+
+use alloc::string::String;
+use core::fmt;
+use core::hash::{Hash, Hasher};
+
+use super::Paths;
+use crate::causal::forward::forward_cell;
+use crate::causal::remove_observed;
+use crate::derived::Enum;
+use crate::laws::{Choices, Generate};
+use crate::{CausalContext, Crdt, Edit, Register};
+
+/// One variant of an enum with `#[derive(Crdt)]`, whose fields merge like those of a struct.
+///
+/// The enum cannot be a field itself, because the state must keep concurrently chosen variants.
+///
+/// The derive adds a method on [`Edit`] for each field, and for each variant without fields. The
+/// method switches to its variant, unless that is the current one. A switch empties all fields.
+/// A name that is taken, such as `type` or `clear`, gets a trailing underscore.
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | two changes in one variant | the fields merge |
+/// | switches to different variants | one wins, as in a [`Register`] |
+/// | a switch, and a change in the previous variant | the switch wins |
+/// | a losing switch, and a `clear` that observed only the winner | the losing variant appears |
+///
+/// ```
+/// use crdt::{CausalReplica, Crdt, ObjectId, OneOf, Register, ReplicaId, Text};
+///
+/// #[derive(Crdt)]
+/// enum Block {
+///     Divider,
+///     Paragraph(Text),
+///     Image { url: Register<String>, caption: Text },
+/// }
+///
+/// let mut block = CausalReplica::<OneOf<Block>>::new(ObjectId(1), ReplicaId(1));
+/// let _delta = block.change(|block| block.divider());
+/// let _delta = block.change(|block| block.paragraph().push_str("A cat"));
+/// let _delta = block.change(|block| block.image_url().set("cat.png"));
+/// assert!(matches!(block.get(), Some(Block::Image { caption, .. }) if caption.is_empty()));
+/// ```
+///
+/// Variants and fields are stored by name, so you can add and reorder them. A program refuses data
+/// with a variant that it lacks.
+///
+/// **Cost.** In memory, one value of the enum for each variant. Empty fields are not encoded.
+///
+/// **When not to use it.** If the enum is replaced as a whole, derive `Value` and put it in a
+/// `Register`.
+#[doc(alias("enum", "variant", "union"))]
+pub struct OneOf<E: Enum> {
+    /// The stored name of the chosen variant, and the fields of all variants.
+    pub(crate) store: (Register<String>, E::Fields),
+}
+
+impl<E: Enum> OneOf<E> {
+    /// Returns the current variant, or `None` if none is chosen.
+    pub fn get(&self) -> Option<&E> {
+        Some(E::variant(&self.store.1, self.index()?))
+    }
+
+    pub(crate) fn index(&self) -> Option<usize> {
+        Self::index_of(self.store.0.get()?)
+    }
+
+    fn index_of(stored_name: &str) -> Option<usize> {
+        E::STORED_NAMES.iter().position(|it| *it == stored_name)
+    }
+}
+
+impl<E: Enum> Edit<'_, OneOf<E>> {
+    /// Removes the variants that this change has observed.
+    pub fn clear(&mut self) {
+        remove_observed(self, &CausalContext::default());
+    }
+}
+
+/// Switches to the variant `index` unless it is current, and returns an edit of a part of the
+/// fields.
+pub fn select<'a, E: Enum, F>(
+    edit: &'a mut Edit<'_, OneOf<E>>,
+    index: usize,
+    part: fn(&mut E::Fields) -> &mut F,
+) -> Edit<'a, F> {
+    let is_current = edit.index() == Some(index);
+    let (this, delta, events) = edit.parts();
+    if !is_current {
+        let mut both = Edit::new(&mut this.store, &mut delta.store, events);
+        both.first().set(E::STORED_NAMES[index]);
+        remove_observed(&mut both.second(), &CausalContext::default());
+    }
+    Edit::new(&mut this.store.1, &mut delta.store.1, events).into_part(part)
+}
+
+forward_cell!([E: Enum] OneOf<E>, store, |this| this.get().is_some());
+
+impl<E: Enum> Crdt for OneOf<E> {
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        self.store.0.locate(dots, paths);
+        self.store.1.locate(dots, paths);
+    }
+}
+
+impl<E: Enum<Fields: Generate>> Generate for OneOf<E> {
+    fn generate(edit: &mut Edit<'_, Self>, choices: &mut Choices) {
+        let index = match (choices.pick(8), edit.index()) {
+            (0, _) => return edit.clear(),
+            (3.., Some(current)) => current,
+            _ => choices.pick(E::NAMES.len()),
+        };
+        // This may change a field of another variant, as a concurrent change does.
+        E::Fields::generate(&mut select(edit, index, |all| all), choices);
+    }
+}
+
+impl<E: Enum> Clone for OneOf<E> {
+    fn clone(&self) -> Self {
+        let store = self.store.clone();
+        Self { store }
+    }
+}
+
+impl<E: Enum> Default for OneOf<E> {
+    fn default() -> Self {
+        let store = Default::default();
+        Self { store }
+    }
+}
+
+impl<E: Enum> PartialEq for OneOf<E> {
+    fn eq(&self, other: &Self) -> bool {
+        self.store == other.store
+    }
+}
+
+impl<E: Enum> Eq for OneOf<E> {}
+
+impl<E: Enum> Hash for OneOf<E> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.store.hash(state);
+    }
+}
+
+impl<E: Enum> fmt::Debug for OneOf<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (variant, fields) = &self.store;
+        f.debug_tuple("OneOf").field(variant).field(fields).finish()
+    }
+}
+
+#[cfg(feature = "postcard")]
+impl<E: Enum<Fields: crate::Shape>> crate::Shape for OneOf<E> {
+    const SHAPE: u32 = crate::shape_of("one of", &[<E::Fields as crate::Shape>::SHAPE]);
+}
+
+#[cfg(feature = "postcard")]
+impl<E: Enum<Fields: crate::Shape>> crate::Enveloped for OneOf<E> {
+    const KIND: u16 = crate::encoding::envelope::ONE_OF;
+}
+
+#[cfg(feature = "serde")]
+mod wire {
+    use serde::de::Error as _;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::{Enum, OneOf};
+
+    impl<E: Enum<Fields: Serialize>> Serialize for OneOf<E> {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            self.store.serialize(serializer)
+        }
+    }
+
+    impl<'de, E: Enum<Fields: Deserialize<'de>>> Deserialize<'de> for OneOf<E> {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            let store = Deserialize::deserialize(deserializer)?;
+            let this = Self { store };
+            let unknown = (this.store.0.values()).find(|it| Self::index_of(it).is_none());
+            match unknown {
+                Some(name) => Err(D::Error::unknown_variant(name, E::STORED_NAMES)),
+                None => Ok(this),
+            }
+        }
+    }
+}

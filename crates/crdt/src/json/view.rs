@@ -1,0 +1,64 @@
+//! The patches of a JSON document.
+
+use alloc::boxed::Box;
+use serde_json::Value;
+
+use super::Json;
+use super::node::{Head, Node};
+use crate::view::{Patches, View, ViewError};
+use crate::{CausalContext, Edit};
+
+impl View for Json {
+    fn to_json(&self) -> Result<Value, ViewError> {
+        Ok(self.to_value())
+    }
+
+    fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
+        edit.set("", json).map_err(ViewError::new)
+    }
+
+    fn diff(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+        patches: &mut Patches,
+    ) -> Result<(), ViewError> {
+        self.root.diff(&old.root, dots, patches)
+    }
+}
+
+impl View for Node {
+    fn to_json(&self) -> Result<Value, ViewError> {
+        Ok(self.to_value())
+    }
+
+    fn write_json(_: &mut Edit<'_, Self>, _: &Value) -> Result<(), ViewError> {
+        unreachable!("`Json` writes its own nodes, because it must check their depth")
+    }
+
+    fn diff(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+        patches: &mut Patches,
+    ) -> Result<(), ViewError> {
+        match (old.head(), self.head()) {
+            (before, now) if before != now => patches.set(self),
+            (_, Some(Head::Object)) => diff([old, self].map(Self::object), dots, patches),
+            (_, Some(Head::Array)) => diff([old, self].map(Self::array), dots, patches),
+            (_, Some(Head::Text)) => diff([old, self].map(Self::text), dots, patches),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn diff<T: View>(
+    containers: [Option<&T>; 2],
+    dots: &CausalContext,
+    patches: &mut Patches,
+) -> Result<(), ViewError> {
+    // The box keeps the stack frames of a deep document small.
+    let empty = Box::default();
+    let [old, new] = containers.map(|it| it.unwrap_or(&empty));
+    new.diff(old, dots, patches)
+}

@@ -1,0 +1,123 @@
+//! The view of a list, and its insertions, removals and moves.
+
+use alloc::collections::BTreeSet;
+use alloc::string::ToString as _;
+use alloc::vec::Vec;
+use serde_json::Value;
+
+use super::List;
+use crate::document::Segment;
+use crate::sequence::run::Run;
+use crate::view::{Action, Patches, View, ViewError, each_item, write};
+use crate::{CausalContext, Dot, Edit, RecordList};
+
+impl<T: View> View for List<T> {
+    fn to_json(&self) -> Result<Value, ViewError> {
+        self.iter().map(T::to_json).collect()
+    }
+
+    fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
+        each_item(json, |json| edit.push(|item| write(item, json)))
+    }
+
+    fn diff(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+        patches: &mut Patches,
+    ) -> Result<(), ViewError> {
+        let Some(ids) = self.touched_since(old, dots) else {
+            return patches.set(self);
+        };
+        self.rearrange(old, &ids, patches)?;
+        for (index, id) in self.in_order(ids.iter()) {
+            if let Some((old, new)) = old.by_id(id).zip(self.by_id(id)) {
+                patches.enter(Segment::Item(id), &index.to_string(), |it| {
+                    new.diff(old, dots, it)
+                })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<T: View> View for RecordList<T> {
+    fn to_json(&self) -> Result<Value, ViewError> {
+        List::to_json(self)
+    }
+
+    fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
+        List::write_json(&mut edit.list(), json)
+    }
+
+    fn diff(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+        patches: &mut Patches,
+    ) -> Result<(), ViewError> {
+        List::diff(self, old, dots, patches)
+    }
+}
+
+impl<T: View> List<T> {
+    /// Returns the items that may have changed, or `None` if the others may have another order.
+    fn touched_since(&self, old: &Self, dots: &CausalContext) -> Option<BTreeSet<Dot>> {
+        let [before, after] = [old, self].map(|list| list.store.0.touched(dots));
+        let nodes = before.iter().map(Run::nodes).collect();
+        let positioned = before.iter().chain(after.iter()).filter_map(Run::item);
+        let updated = old.store.1.touched(dots).chain(self.store.1.touched(dots));
+        let keeps_order = self.index().order.extends(&old.index().order, &nodes);
+        keeps_order.then(|| positioned.chain(updated.map(|(id, _)| *id)).collect())
+    }
+
+    /// Records the removals from last to first, and then the insertions and moves in the new order.
+    fn rearrange(
+        &self,
+        old: &Self,
+        ids: &BTreeSet<Dot>,
+        patches: &mut Patches,
+    ) -> Result<(), ViewError> {
+        let place = |list: &Self, id| list.by_id(id).map(|_| list.index().positions.current(id));
+        let changed = || ids.iter().filter(|&&id| place(old, id) != place(self, id));
+        // The *gap* of an item is the number of unchanged items before it.
+        let mut leaving = Vec::new();
+        for (rank, (index, id)) in old.in_order(changed()).into_iter().enumerate().rev() {
+            match self.by_id(id) {
+                Some(_) => leaving.push((index - rank, index)),
+                None => patches.push(Action::RemoveItem { index, id }),
+            }
+        }
+        leaving.reverse();
+        // Within a gap, the items that have arrived precede those that have yet to leave.
+        let mut arrived: Vec<usize> = Vec::new();
+        for (rank, (index, id)) in self.in_order(changed()).into_iter().enumerate() {
+            let from = old.index_of(id).and_then(|old_index| {
+                let at = leaving.binary_search_by_key(&old_index, |it| it.1).ok()?;
+                let (gap, _) = leaving.remove(at);
+                Some(gap + at + arrived.partition_point(|it| *it <= gap))
+            });
+            let gap = index - rank;
+            let to = index + leaving.partition_point(|it| it.0 < gap);
+            arrived.push(gap);
+            match (from, self.by_id(id)) {
+                (Some(from), _) if from != to => patches.push(Action::MoveItem { from, to, id }),
+                (None, Some(item)) => {
+                    let (index, value) = (to, item.to_json()?);
+                    patches.push(Action::InsertItem { index, id, value });
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns those of `ids` that are in the list, by ascending index.
+    fn in_order<'a>(&self, ids: impl Iterator<Item = &'a Dot>) -> Vec<(usize, Dot)> {
+        let mut items: Vec<_> = ids
+            .filter_map(|&id| Some((self.index_of(id)?, id)))
+            .collect();
+        items.sort_unstable();
+        items
+    }
+}

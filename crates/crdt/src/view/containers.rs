@@ -1,0 +1,155 @@
+//! The views of maps, optional values and pairs.
+
+use alloc::collections::BTreeSet;
+use alloc::string::{String, ToString as _};
+use core::fmt::{Debug, Display};
+use core::hash::Hash;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::{Action, Patches, View, ViewError, each_entry, from_json, to_json, write};
+use crate::document::Segment;
+use crate::{CausalContext, DotMap, Edit, Optional, RecordMap};
+
+impl<K, T: View> View for DotMap<K, T>
+where
+    K: Clone + Ord + Debug + Display + Hash + Serialize + DeserializeOwned,
+{
+    fn to_json(&self) -> Result<Value, ViewError> {
+        object(self.iter())
+    }
+
+    fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
+        each_entry(json, |name, json| {
+            edit.update(key(name)?, |it| write(it, json))
+        })
+    }
+
+    fn diff(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+        patches: &mut Patches,
+    ) -> Result<(), ViewError> {
+        diff_entries([old, self], |_| true, dots, patches)
+    }
+}
+
+impl<K, T: View> View for RecordMap<K, T>
+where
+    K: Clone + Ord + Debug + Display + Hash + Serialize + DeserializeOwned,
+{
+    fn to_json(&self) -> Result<Value, ViewError> {
+        object(self.iter())
+    }
+
+    fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
+        each_entry(json, |name, json| {
+            edit.update(key(name)?, |it| write(it, json))
+        })
+    }
+
+    fn diff(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+        patches: &mut Patches,
+    ) -> Result<(), ViewError> {
+        diff_entries(
+            [&old.entries, &self.entries],
+            |it| it.get().is_some(),
+            dots,
+            patches,
+        )
+    }
+}
+
+impl<T: View> View for Optional<T> {
+    fn to_json(&self) -> Result<Value, ViewError> {
+        self.get().map_or(Ok(Value::Null), T::to_json)
+    }
+
+    fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
+        edit.update(|value| write(value, json))
+    }
+
+    fn diff(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+        patches: &mut Patches,
+    ) -> Result<(), ViewError> {
+        match (old.current(), self.current()) {
+            (None, None) => Ok(()),
+            (Some((before, old)), Some((now, new))) if before == now => {
+                new.diff(old, dots, patches)
+            }
+            _ => patches.set(self),
+        }
+    }
+}
+
+impl<A: View, B: View> View for (A, B) {
+    fn to_json(&self) -> Result<Value, ViewError> {
+        Ok(Value::from_iter([self.0.to_json()?, self.1.to_json()?]))
+    }
+
+    fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
+        let [first, second]: [Value; 2] = from_json(json)?;
+        write(&mut edit.first(), &first).map_err(|it| it.inside(0))?;
+        write(&mut edit.second(), &second).map_err(|it| it.inside(1))
+    }
+
+    fn diff(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+        patches: &mut Patches,
+    ) -> Result<(), ViewError> {
+        patches.enter_field("0", |patches| self.0.diff(&old.0, dots, patches))?;
+        patches.enter_field("1", |patches| self.1.diff(&old.1, dots, patches))
+    }
+}
+
+fn diff_entries<K: Clone + Ord + Debug + Display + Hash + Serialize, T: View>(
+    maps: [&DotMap<K, T>; 2],
+    is_present: fn(&T) -> bool,
+    dots: &CausalContext,
+    patches: &mut Patches,
+) -> Result<(), ViewError> {
+    let touched = maps.iter().flat_map(|map| map.touched(dots));
+    for key in touched.map(|(key, _)| key).collect::<BTreeSet<_>>() {
+        let values = maps.map(|map| map.get(key).filter(|it| is_present(it)));
+        patches.enter(Segment::Key(key.to_string()), &name(key)?, |patches| {
+            match values {
+                [Some(old), Some(new)] => new.diff(old, dots, patches)?,
+                [None, Some(new)] => patches.set(new)?,
+                [Some(_), None] => patches.push(Action::Remove),
+                [None, None] => {}
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+fn object<'a, K: Serialize + 'a, T: View + 'a>(
+    entries: impl Iterator<Item = (&'a K, &'a T)>,
+) -> Result<Value, ViewError> {
+    entries
+        .map(|(key, value)| Ok((name(key)?, value.to_json()?)))
+        .collect()
+}
+
+/// Returns the name of `key` in a JSON object.
+fn name(key: &impl Serialize) -> Result<String, ViewError> {
+    Ok(match to_json(key)? {
+        Value::String(name) => name,
+        other => other.to_string(),
+    })
+}
+
+fn key<K: DeserializeOwned>(name: &str) -> Result<K, ViewError> {
+    from_json(&name.into()).or_else(|error| serde_json::from_str(name).map_err(|_| error))
+}

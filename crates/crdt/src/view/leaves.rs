@@ -1,0 +1,86 @@
+//! The views of the types that a patch assigns as a whole.
+
+use alloc::string::ToString as _;
+use alloc::vec::Vec;
+use core::fmt::Debug;
+use core::hash::Hash;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::{View, ViewError, each_item, from_json, to_json};
+use crate::{
+    AddWinsSet, Counter, DisableWinsFlag, DotFun, DotSet, Edit, EnableWinsFlag, MvCell, Register,
+    RemoveWinsSet, ResettableCounter, Siblings,
+};
+
+macro_rules! leaves {
+    ($($name:ident $(<$V:ident: $Bound:ident>)?: |$this:ident| $read:expr, |$edit:ident, $json:ident| $write:expr;)*) => {
+        $(impl $(<$V: $Bound + Clone + Debug + Hash + Serialize + DeserializeOwned>)? View for $name $(<$V>)? {
+            fn to_json(&self) -> Result<Value, ViewError> {
+                let $this = self;
+                $read
+            }
+
+            fn write_json($edit: &mut Edit<'_, Self>, $json: &Value) -> Result<(), ViewError> {
+                $write
+            }
+        })*
+    };
+}
+
+leaves! {
+    Register<V: Ord>: |this| to_json(&this.get()),
+        |edit, json| from_json::<V>(json).map(|value| edit.set(value));
+    Counter: |this| Ok(count(this.value())),
+        |edit, json| from_json(json).map(|amount| edit.add(amount));
+    ResettableCounter: |this| Ok(count(this.value())),
+        |edit, json| from_json(json).map(|amount| edit.add(amount));
+    DotSet: |this| to_json(&!this.is_empty()),
+        |edit, json| if_true(json, || edit.replace());
+    EnableWinsFlag: |this| to_json(&this.is_enabled()),
+        |edit, json| if_true(json, || edit.enable());
+    DisableWinsFlag: |this| to_json(&this.is_enabled()),
+        |edit, json| if_true(json, || edit.enable());
+    AddWinsSet<V: Eq>: |this| sorted(this.iter()),
+        |edit, json| each_item(json, |item| from_json(item).map(|it| edit.add(it)));
+    RemoveWinsSet<V: Ord>: |this| sorted(this.iter()),
+        |edit, json| each_item(json, |item| from_json(item).map(|it| edit.add(it)));
+    DotFun<V: Ord>: |this| sorted(this.values()),
+        |edit, json| each_item(json, |item| from_json(item).map(|it| edit.add(it)));
+    MvCell<V: Ord>: |this| sorted(this.values()),
+        |edit, json| at_most_one(json, |value| edit.set(value));
+    Siblings<V: Ord>: |this| sorted(this.values()),
+        |edit, json| at_most_one(json, |value| _ = edit.put(value, usize::MAX));
+}
+
+/// Returns a count as an integer, or as a float beyond 64 bits. Concurrent increments can reach
+/// such a count, which must not make the whole document unreadable.
+fn count(value: i128) -> Value {
+    to_json(&value).unwrap_or_else(|_| (value as f64).into())
+}
+
+/// Returns an array whose order does not depend on the order of the writes.
+fn sorted<'a, V: Serialize + 'a>(values: impl Iterator<Item = &'a V>) -> Result<Value, ViewError> {
+    let mut items = values.map(to_json).collect::<Result<Vec<_>, _>>()?;
+    items.sort_by_cached_key(|item| (item.as_i64(), item.to_string()));
+    Ok(items.into())
+}
+
+fn if_true(json: &Value, enable: impl FnOnce()) -> Result<(), ViewError> {
+    if from_json(json)? {
+        enable();
+    }
+    Ok(())
+}
+
+fn at_most_one<V: DeserializeOwned>(json: &Value, set: impl FnMut(V)) -> Result<(), ViewError> {
+    let values: Vec<V> = from_json(json)?;
+    if values.len() > 1 {
+        return Err(ViewError::new(
+            "expected at most one value, because one writer creates no conflict",
+        ));
+    }
+    values.into_iter().for_each(set);
+    Ok(())
+}

@@ -1,0 +1,96 @@
+//! Follows a document, and describes its changes as patches.
+
+use alloc::vec::Vec;
+use serde::Serialize;
+
+use super::{Patch, Patches, View, ViewError};
+use crate::sequence::Unit;
+use crate::{Causal, Difference as _, Document, Lattice as _, ReplicaId};
+
+/// Reports the changes to a [`Document`] as [`Patch`]es, so that an editor can keep its own copy.
+///
+/// ```
+/// use crdt::sequence::Unit;
+/// use crdt::view::{Action, Observer};
+/// use crdt::{Document, Text};
+///
+/// let mut here = Document::<Text>::new()?;
+/// here.change(|text| text.push_str("buy tea"));
+/// let (mut buffer, mut observer) = (here.to_string(), Observer::new(&mut here, Unit::Utf8));
+///
+/// let mut there = Document::<Text>::open(&here.save()?)?;
+/// there.change(|text| text.insert(4, "green "))?;
+/// here.merge(&there.save()?)?;
+///
+/// for patch in observer.patches(&here)? {
+///     if let Action::Splice { range, text, .. } = patch.action {
+///         buffer.replace_range(range, &text);
+///     }
+/// }
+/// assert_eq!(buffer, "buy green tea");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// Patches cover local changes too. Take them after each `receive` or `merge`. After a change that
+/// the editor has already made to its own copy, call [`skip`](Self::skip) instead.
+///
+/// **Cost.** An observer keeps a second copy of the state. A patch takes O(log n) time, except that
+/// a changed set is assigned whole. An observer that is more than 1,024 changes or 1 MiB behind
+/// compares the two states once.
+#[derive(Debug)]
+pub struct Observer<T> {
+    unit: Unit,
+    /// The state that the handle `handle` had at `version`.
+    seen: Causal<T>,
+    handle: ReplicaId,
+    version: u64,
+}
+
+impl<T: View + Serialize> Observer<T> {
+    /// Starts to observe `document` in its current state. Positions in texts are counted in `unit`.
+    pub fn new(document: &mut Document<T>, unit: Unit) -> Self {
+        document.log.follow();
+        Self {
+            unit,
+            seen: document.replica.state().clone(),
+            handle: document.replica.id(),
+            version: document.log.version(),
+        }
+    }
+
+    /// Returns the patches that turn the view of the previous call into the current view.
+    ///
+    /// If `document` is another handle than in the previous call, one patch sets the whole view.
+    ///
+    /// # Errors
+    /// The error of [`View::to_json`] for a changed value. The next call covers these changes again.
+    pub fn patches(&mut self, document: &Document<T>) -> Result<Vec<Patch>, ViewError> {
+        let (delta, mut patches) = (self.missing(document), Patches::new(self.unit));
+        match &delta {
+            Some(delta) => T::diff(document, &self.seen, delta.context(), &mut patches)?,
+            None => patches.set(&**document)?,
+        }
+        self.advance(document, delta);
+        Ok(patches.found)
+    }
+
+    /// Drops the patches of all changes since the previous call.
+    pub fn skip(&mut self, document: &Document<T>) {
+        self.advance(document, self.missing(document));
+    }
+
+    fn missing(&self, document: &Document<T>) -> Option<Causal<T>> {
+        (document.replica.id() == self.handle).then(|| {
+            let logged = document.log.since(self.version, self.handle);
+            logged.unwrap_or_else(|| document.replica.state().difference(&self.seen))
+        })
+    }
+
+    fn advance(&mut self, document: &Document<T>, delta: Option<Causal<T>>) {
+        match delta {
+            Some(delta) => drop(self.seen.join(&delta)),
+            None => self.seen = document.replica.state().clone(),
+        }
+        (self.handle, self.version) = (document.replica.id(), document.log.version());
+    }
+}

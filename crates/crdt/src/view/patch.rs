@@ -1,0 +1,195 @@
+//! Changes to a view.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Range;
+use serde_json::Value;
+
+use super::{View, ViewError};
+use crate::Dot;
+use crate::document::{Path, Segment};
+use crate::json::pointer::escape;
+use crate::sequence::Unit;
+
+/// One change to the view of a document. An [`Observer`](super::Observer) produces patches.
+///
+/// Apply patches in order: the positions in each refer to the result of those before it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Patch {
+    /// The changed value, with list items by their IDs.
+    pub path: Path,
+    /// The changed value as a JSON Pointer into the view, with list items by their indices.
+    pub pointer: String,
+    /// The change.
+    pub action: Action,
+    unit: Unit,
+}
+
+/// The change that a [`Patch`] makes to its value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Action {
+    /// Replaces the value, or adds it to its map. The value can be a whole record or list.
+    Set(Value),
+    /// Removes the value from its map.
+    Remove,
+    /// Replaces a part of a text.
+    #[non_exhaustive]
+    Splice {
+        /// The removed characters, in the observer's [`Unit`].
+        range: Range<usize>,
+        /// The inserted text.
+        text: String,
+    },
+    /// Inserts an item into a list.
+    #[non_exhaustive]
+    InsertItem {
+        /// The index of the new item.
+        index: usize,
+        /// The ID of the item.
+        id: Dot,
+        /// The view of the item.
+        value: Value,
+    },
+    /// Removes an item from a list.
+    #[non_exhaustive]
+    RemoveItem {
+        /// The index of the item.
+        index: usize,
+        /// The ID of the item.
+        id: Dot,
+    },
+    /// Moves an item within a list.
+    #[non_exhaustive]
+    MoveItem {
+        /// The index of the item before the move.
+        from: usize,
+        /// The index of the item after the move.
+        to: usize,
+        /// The ID of the item.
+        id: Dot,
+    },
+}
+
+impl Patch {
+    /// Applies the patch to the view of the whole document.
+    ///
+    /// # Errors
+    /// If `view` has no such value or position, because it has missed a patch. It is then unchanged.
+    pub fn apply(&self, view: &mut Value) -> Result<(), ViewError> {
+        self.try_apply(view).ok_or_else(|| ViewError {
+            pointer: self.pointer.clone(),
+            reason: "the view lacks the place that the patch changes; apply all patches, in order"
+                .into(),
+        })
+    }
+
+    fn try_apply(&self, view: &mut Value) -> Option<()> {
+        match (&self.action, view.pointer_mut(&self.pointer)) {
+            (Action::Set(value), Some(target)) => target.clone_from(value),
+            (Action::Set(_) | Action::Remove, _) => {
+                let (parent, key) = self.pointer.rsplit_once('/')?;
+                let entries = view.pointer_mut(parent)?.as_object_mut()?;
+                let key = key.replace("~1", "/").replace("~0", "~");
+                match &self.action {
+                    Action::Set(value) => drop(entries.insert(key, value.clone())),
+                    _ => drop(entries.remove(&key)?),
+                }
+            }
+            (Action::Splice { range, text }, Some(Value::String(held))) => {
+                let [start, end] = [range.start, range.end].map(|it| self.unit.to_byte(held, it));
+                held.get(start?..end?)?;
+                held.replace_range(start?..end?, text);
+            }
+            (Action::InsertItem { index, value, .. }, Some(Value::Array(items)))
+                if *index <= items.len() =>
+            {
+                items.insert(*index, value.clone());
+            }
+            (Action::RemoveItem { index, .. }, Some(Value::Array(items)))
+                if *index < items.len() =>
+            {
+                items.remove(*index);
+            }
+            (Action::MoveItem { from, to, .. }, Some(Value::Array(items)))
+                if *from.max(to) < items.len() =>
+            {
+                let item = items.remove(*from);
+                items.insert(*to, item);
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+/// Collects the patches of [`View::diff`].
+#[derive(Debug)]
+pub struct Patches {
+    pub(crate) unit: Unit,
+    path: Path,
+    pointer: String,
+    pub(super) found: Vec<Patch>,
+}
+
+impl Patches {
+    pub(super) fn new(unit: Unit) -> Self {
+        Self {
+            unit,
+            path: Path::default(),
+            pointer: String::new(),
+            found: Vec::new(),
+        }
+    }
+
+    pub(crate) fn push(&mut self, action: Action) {
+        self.found.push(Patch {
+            path: self.path.clone(),
+            pointer: self.pointer.clone(),
+            action,
+            unit: self.unit,
+        });
+    }
+
+    pub(crate) fn set(&mut self, new: &impl View) -> Result<(), ViewError> {
+        self.push(Action::Set(new.to_json()?));
+        Ok(())
+    }
+
+    pub(crate) fn set_if_changed<T: View>(&mut self, old: &T, new: &T) -> Result<(), ViewError> {
+        let value = new.to_json()?;
+        if old.to_json().as_ref() != Ok(&value) {
+            self.push(Action::Set(value));
+        }
+        Ok(())
+    }
+
+    /// Calls `diff` with `segment` appended to the path, and `name` to the pointer.
+    pub(crate) fn enter(
+        &mut self,
+        segment: Segment,
+        name: &str,
+        diff: impl FnOnce(&mut Self) -> Result<(), ViewError>,
+    ) -> Result<(), ViewError> {
+        let len = self.pointer.len();
+        self.path.0.push(segment);
+        self.pointer.extend(["/", &escape(name)]);
+        let result = diff(self);
+        self.path.0.pop();
+        self.pointer.truncate(len);
+        result.map_err(|error| error.inside(name))
+    }
+
+    /// Enters a field. The only field of a variant has the name `""`, and adds no segment.
+    pub(crate) fn enter_field(
+        &mut self,
+        name: &'static str,
+        diff: impl FnOnce(&mut Self) -> Result<(), ViewError>,
+    ) -> Result<(), ViewError> {
+        match name {
+            "" => diff(self),
+            _ => self.enter(Segment::Field(name), name, diff),
+        }
+    }
+}
