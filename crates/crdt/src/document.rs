@@ -87,6 +87,8 @@ mod error;
 #[cfg(feature = "postcard")]
 mod format;
 #[cfg(feature = "postcard")]
+mod frame;
+#[cfg(feature = "postcard")]
 mod handle;
 #[cfg(feature = "postcard")]
 mod log;
@@ -99,7 +101,9 @@ mod path;
 mod sync;
 
 #[cfg(feature = "postcard")]
-pub use self::{error::DocumentError, format::MAX_DOCUMENT_BYTES, handle::Document};
+pub use self::{
+    error::DocumentError, format::Format, format::MAX_DOCUMENT_BYTES, handle::Document,
+};
 pub use nesting::Crdt;
 #[cfg(feature = "derive")]
 pub use one_of::OneOf;

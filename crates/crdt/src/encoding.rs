@@ -50,6 +50,8 @@
 //! [`Stable`]: crate::Stable
 
 #[cfg(feature = "postcard")]
+pub(crate) mod compact;
+#[cfg(feature = "postcard")]
 pub(crate) mod envelope;
 mod invalid_bytes;
 #[cfg(feature = "serde")]

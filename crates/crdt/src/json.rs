@@ -27,7 +27,16 @@ use node::{Head, Node};
 /// The limit bounds recursion. It also keeps the serialised state within
 /// [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH) and within the recursion limit of
 /// `serde_json`, with room for enclosing types.
+///
+/// In a document with [`Format::Compact`](crate::document::Format::Compact) the limit is 128
+/// instead, which covers all that `serde_json` parses. Other formats refuse to serialise a state
+/// that is deeper than this constant.
 pub const MAX_JSON_DEPTH: usize = 20;
+
+/// Returns the maximum number of steps from the root to a value.
+const fn max_depth(is_compact: bool) -> usize {
+    if is_compact { 128 } else { MAX_JSON_DEPTH }
+}
 
 /// A JSON document that replicas can edit concurrently, for data whose schema is not known at
 /// compile time.
@@ -50,8 +59,8 @@ pub const MAX_JSON_DEPTH: usize = 20;
 /// **Order and join.** Each place holds a register, an object, an array and a text, which are
 /// compared and joined separately. The register selects the one that readers see.
 ///
-/// **Invariants.** No value is more than [`MAX_JSON_DEPTH`] steps from the root. Numbers are
-/// finite. Decoding checks both in every format.
+/// **Invariants.** No value is more than [`MAX_JSON_DEPTH`] steps from the root, or 128 in a
+/// compact document. Numbers are finite. Decoding checks both in every format.
 ///
 /// **Cost.** One event for each value, including each object and array. An edit costs one map or
 /// list update per step of its pointer, plus a comparison of the new value with the old one.

@@ -410,7 +410,7 @@ impl fmt::Debug for CausalContext {
 mod wire {
     use super::CausalContext;
     use crate::causal::ranges::{Ranges, text::Readable};
-    use crate::encoding::wire::{MaybeCompact, Number, compact};
+    use crate::encoding::wire::{MaybeCompact, Number, compact, has_tables};
     use crate::{InvalidBytes, ReplicaId};
     use alloc::vec::Vec;
     use serde::de::Error as _;
@@ -429,7 +429,8 @@ mod wire {
             let mut before = 0;
             serializer.collect_seq(replicas.map(|(id, ranges)| {
                 let gap = id.0 - core::mem::replace(&mut before, id.0);
-                compact(gap, ranges.to_wire())
+                let stored = if has_tables::<S::Error>() { id.0 } else { gap };
+                compact(stored, ranges.to_wire())
             }))
         }
     }
@@ -437,8 +438,11 @@ mod wire {
     impl<'de> Deserialize<'de> for CausalContext {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             let context = match deserializer.is_human_readable() {
-                true => checked::<Readable>(Vec::deserialize(deserializer)?, Ranges::from_readable),
-                false => checked(Vec::deserialize(deserializer)?, Ranges::from_wire),
+                true => checked::<Readable, D::Error>(
+                    Vec::deserialize(deserializer)?,
+                    Ranges::from_readable,
+                ),
+                false => checked::<_, D::Error>(Vec::deserialize(deserializer)?, Ranges::from_wire),
             };
             context.map_err(D::Error::custom)
         }
@@ -446,14 +450,15 @@ mod wire {
 
     const UNSORTED: InvalidBytes = InvalidBytes::Unsorted("replicas of a context");
 
-    fn checked<R>(
+    fn checked<R, E>(
         replicas: Vec<MaybeCompact<Number, Vec<R>>>,
         to_ranges: fn(&[R]) -> Result<Ranges, InvalidBytes>,
     ) -> Result<CausalContext, InvalidBytes> {
         let mut context = CausalContext::default();
         let mut previous = None;
         for MaybeCompact { pair, is_compact } in replicas {
-            let base = previous.filter(|_| is_compact).unwrap_or(0_u64);
+            let is_gap = is_compact && !has_tables::<E>();
+            let base = previous.filter(|_| is_gap).unwrap_or(0_u64);
             let id = base.checked_add(pair.0.0).ok_or(UNSORTED)?;
             let ranges = to_ranges(&pair.1)?;
             if previous.replace(id).is_some_and(|previous| previous >= id) {

@@ -44,6 +44,9 @@ pub struct Events {
     /// What the caller had read; `None` for all that is here.
     seen: Option<CausalContext>,
     touched: SmallVec<[Touched; 4]>,
+    /// The format of the document that is changed, which limits what the change may write.
+    #[cfg(feature = "postcard")]
+    pub(crate) format: crate::document::Format,
 }
 
 /// Dots that a mutation minted or made obsolete.
@@ -61,6 +64,8 @@ impl Events {
             last,
             seen,
             touched: SmallVec::new(),
+            #[cfg(feature = "postcard")]
+            format: crate::document::Format::default(),
         }
     }
 
@@ -281,6 +286,12 @@ impl<'a, S: DotStore> Edit<'a, S> {
     /// this change generated.
     pub const fn parts(&mut self) -> (&mut S, &mut S, &mut Events) {
         (self.store, self.delta, self.events)
+    }
+
+    /// Returns `true` if the change is made to a document in the compact format.
+    #[cfg(feature = "json")]
+    pub(crate) fn is_compact(&self) -> bool {
+        self.events.format == crate::document::Format::Compact
     }
 }
 

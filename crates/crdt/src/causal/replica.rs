@@ -211,10 +211,15 @@ impl<S: DotStore> CausalReplica<S> {
     #[cfg(feature = "postcard")]
     pub(crate) fn change_returning<R>(
         &mut self,
+        format: crate::document::Format,
         change: impl FnOnce(&mut Edit<'_, S>) -> R,
     ) -> (R, Causal<S>) {
         let mut delta = Causal::default();
-        (self.apply(None, &mut delta, change), delta)
+        let result = self.apply(None, &mut delta, |edit| {
+            edit.parts().2.format = format;
+            change(edit)
+        });
+        (result, delta)
     }
 
     /// Copies this handle with its ID. The caller must discard one of the two, with its deltas.

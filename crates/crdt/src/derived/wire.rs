@@ -177,6 +177,7 @@ impl FieldIndex {
         let Ok(index) = (self.fields).binary_search_by_key(&field, |known| known.name.as_bytes())
         else {
             let field = String::from_utf8_lossy(&field[..field.len().min(100)]);
+            // `DocumentError::UnknownField` is parsed from this text.
             return Err(E::custom(format_args!(
                 "`{of}` has no field {field:?}; upgrade to a version that has the field, or keep \
                  the stored name of a renamed field with `#[crdt(rename = {field:?})]`"

@@ -1,8 +1,12 @@
 //! The error of the operations on a document.
 
-use alloc::string::String;
+use alloc::string::{String, ToString as _};
 
+use crate::encoding::compact::Fault;
 use crate::{EnvelopeError, InvalidBytes, ObjectId, ReplicaId};
+
+/// The most characters of a message that an error repeats. The message can quote the input.
+const MAX_REASON_CHARS: usize = 500;
 
 /// The reason why an operation on a [`Document`](super::Document) failed. The document is
 /// unchanged.
@@ -43,4 +47,82 @@ pub enum DocumentError {
         /// The error of the operating system.
         reason: String,
     },
+    /// The file or message is intact, but has data in a field that this program's struct lacks.
+    #[error(
+        "`{name}` has no field \"{field}\"; upgrade to a version that has the field, or keep the \
+         stored name of a renamed field with `#[crdt(rename = \"{field}\")]`"
+    )]
+    #[non_exhaustive]
+    UnknownField {
+        /// The stored name of the struct.
+        name: String,
+        /// The first 100 bytes of the field's stored name, escaped as in a string literal.
+        field: String,
+    },
+    /// The file or message is intact, but one of this program's types refuses its contents. For
+    /// example, a field has another type, or an enum lacks a variant.
+    #[error("the data does not fit the types of this program: {reason}")]
+    #[non_exhaustive]
+    Incompatible {
+        /// The message of the type's `Deserialize` implementation, without control characters.
+        reason: String,
+    },
+    /// The document has a key or value that could not be read again, so no bytes were returned.
+    ///
+    /// The usual causes are serde's `tag`, `untagged`, `flatten` and `skip_serializing_if`. The
+    /// document can be saved again once the value is replaced or removed.
+    #[error(
+        "a value in the document cannot be stored and read back: {reason}; use `#[derive(Value)]` \
+         for its type, or wrap it in `Cbor<T>`"
+    )]
+    #[non_exhaustive]
+    UnsupportedValue {
+        /// The failure of encoding or decoding the value.
+        reason: String,
+    },
+    /// The document has contents that only [`Format::Compact`](super::Format::Compact) can hold.
+    #[error(
+        "the document has contents that only the compact format can hold, such as deeply nested \
+         JSON; opt in with `with_format(Format::Compact)`"
+    )]
+    NeedsCompactFormat,
+}
+
+/// Explains why the payload of an intact file or message does not decode.
+pub(super) fn refused(fault: Fault) -> DocumentError {
+    match fault {
+        Fault::Format(cause) => EnvelopeError::Invalid { cause }.into(),
+        Fault::TooDeep { limit } => EnvelopeError::TooDeep { limit }.into(),
+        Fault::Custom(message) => unknown_field(&message).unwrap_or_else(|| {
+            let printable = message.chars().filter(|c| !c.is_control());
+            let reason = printable.take(MAX_REASON_CHARS).collect();
+            DocumentError::Incompatible { reason }
+        }),
+    }
+}
+
+/// Explains why a value does not encode.
+pub(super) fn unwritable(fault: Fault) -> DocumentError {
+    match fault {
+        Fault::TooDeep { .. } => refused(fault),
+        _ => unreadable(refused(fault)),
+    }
+}
+
+/// Explains the `error` of decoding bytes that this program has just encoded.
+pub(super) fn unreadable(error: DocumentError) -> DocumentError {
+    let reason = match error {
+        DocumentError::Incompatible { reason } => reason,
+        DocumentError::Envelope(_) => "its serde form needs a self-describing format".into(),
+        other => other.to_string(),
+    };
+    DocumentError::UnsupportedValue { reason }
+}
+
+/// Recognises the message of a derived struct, because serde passes only text to a format's error.
+fn unknown_field(message: &str) -> Option<DocumentError> {
+    let (name, rest) = message.strip_prefix('`')?.split_once("` has no field \"")?;
+    let (field, _) = rest.split_once("\"; upgrade to a version")?;
+    let (name, field) = (name.into(), field.into());
+    Some(DocumentError::UnknownField { name, field })
 }

@@ -1,16 +1,49 @@
 //! The contents of files and sync messages. The order and the types of the fields are frozen.
 
 use alloc::vec::Vec;
+use postcard::Error::SerdeSerCustom;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::envelope::{DOCUMENT_FILE, DOCUMENT_MESSAGE};
+use super::DocumentError::Envelope;
+use super::error::{refused, unreadable, unwritable};
+use super::{DocumentError, frame};
+use crate::encoding::compact::{self, Tables};
+use crate::encoding::envelope::{DOCUMENT_FILE, DOCUMENT_MESSAGE, decode_with};
 use crate::{Causal, Digest, DotStore, EnvelopeError, Enveloped, ObjectId, ReplicaId, Shape};
 
 /// The size limit of a saved [`Document`](super::Document) and of a sync message: 256 MiB.
 ///
 /// To enforce a lower limit on untrusted input, check its length before you pass it in.
 pub const MAX_DOCUMENT_BYTES: usize = 256 << 20;
+
+/// The format in which a [`Document`](super::Document) writes files and sync messages.
+///
+/// A document reads both formats. Choose [`Compact`](Self::Compact) unless a program that lacks
+/// that format must read the data.
+///
+/// ```
+/// use crdt::document::Format;
+/// use crdt::{Document, Text};
+///
+/// let mut note = Document::<Text>::new()?.with_format(Format::Compact);
+/// note.change(|text| text.push_str("Hello"));
+/// let reopened = Document::<Text>::open(&note.save()?)?;
+/// assert_eq!(reopened.format(), Format::Compact);
+/// # Ok::<(), crdt::document::DocumentError>(())
+/// ```
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[non_exhaustive]
+pub enum Format {
+    /// The [envelope](crate::encode) of version 3, which every program with documents reads.
+    #[default]
+    Compatible,
+    /// The envelope of version 4, which writes each replica ID and each short key once, and lets
+    /// `Json` nest 128 levels deep.
+    ///
+    /// A program without this format refuses it with [`EnvelopeError::UnknownVersion`].
+    Compact,
+}
 
 /// A saved document. `S` is a [`Causal`] state or a reference to one.
 #[derive(Serialize, Deserialize)]
@@ -40,6 +73,7 @@ pub(super) struct Message<T> {
 
 impl<S: Shape> Shape for File<S> {
     const SHAPE: u32 = S::SHAPE;
+    const ALWAYS_DECODES: bool = S::ALWAYS_DECODES;
 }
 
 impl<S: Shape> Enveloped for File<S> {
@@ -48,22 +82,84 @@ impl<S: Shape> Enveloped for File<S> {
 
 impl<T: Shape> Shape for Message<T> {
     const SHAPE: u32 = Causal::<T>::SHAPE;
+    const ALWAYS_DECODES: bool = T::ALWAYS_DECODES;
 }
 
 impl<T: Shape> Enveloped for Message<T> {
     const KIND: u16 = DOCUMENT_MESSAGE;
 }
 
-/// Encodes `value`, unless [`decode`] would refuse the result for its size.
-pub(super) fn encode(value: &(impl Enveloped + Serialize)) -> Result<Vec<u8>, EnvelopeError> {
-    let bytes = crate::encode(value)?;
-    let (size, limit) = (bytes.len(), MAX_DOCUMENT_BYTES);
-    match size <= limit {
-        true => Ok(bytes),
-        false => Err(EnvelopeError::TooLarge { size, limit }),
+impl Format {
+    /// Returns the format that `bytes` have if they are intact.
+    pub(super) fn of(bytes: &[u8]) -> Self {
+        match bytes.starts_with(frame::START) {
+            true => Self::Compact,
+            false => Self::Compatible,
+        }
+    }
+
+    /// Encodes `value`, unless [`decode`] would refuse to read the result as its owned form `V`.
+    pub(super) fn encode<V: Enveloped + DeserializeOwned>(
+        self,
+        value: &(impl Enveloped + Serialize),
+    ) -> Result<Vec<u8>, DocumentError> {
+        let compact = || {
+            let mut payload = Vec::new();
+            compact::encode(value, &mut Tables::new(0), &mut payload).map_err(unwritable)?;
+            readable::<V>(frame::write(V::KIND as u8, V::SHAPE, &payload))
+        };
+        if self == Self::Compact {
+            return compact();
+        }
+        let encoded = crate::encode(value).map_err(DocumentError::from);
+        let result = encoded.and_then(readable::<V>);
+        result.map_err(|error| match error {
+            Envelope(EnvelopeError::TooLarge { .. } | EnvelopeError::TooDeep { .. }) => error,
+            _ if compact().is_ok() => DocumentError::NeedsCompactFormat,
+            Envelope(EnvelopeError::Unencodable { cause }) if cause != SerdeSerCustom => {
+                unwritable(cause.into())
+            }
+            _ => error,
+        })
     }
 }
 
-pub(super) fn decode<V: Enveloped + DeserializeOwned>(bytes: &[u8]) -> Result<V, EnvelopeError> {
-    crate::decode(bytes, MAX_DOCUMENT_BYTES)
+/// Decodes a file or a message in either format.
+pub(super) fn decode<V: Enveloped + DeserializeOwned>(bytes: &[u8]) -> Result<V, DocumentError> {
+    if Format::of(bytes) == Format::Compatible {
+        let read = |payload: &[u8]| compact::decode_postcard(payload).map_err(refused);
+        return decode_with(bytes, MAX_DOCUMENT_BYTES, read);
+    }
+    check_size(bytes)?;
+    let frame = frame::read(bytes).map_err(|_| EnvelopeError::Corrupt)?;
+    let (expected, found) = (V::KIND, frame.kind.into());
+    if found != expected {
+        return Err(EnvelopeError::WrongKind { expected, found }.into());
+    }
+    let (expected, found) = (V::SHAPE, frame.shape);
+    if found != expected {
+        return Err(EnvelopeError::WrongShape { expected, found }.into());
+    }
+    let (value, unread) = compact::decode(frame.payload, &mut Tables::new(0)).map_err(refused)?;
+    match unread.len() + frame.rest.len() {
+        0 => Ok(value),
+        count => Err(EnvelopeError::TrailingBytes { count }.into()),
+    }
+}
+
+/// Returns `bytes` if they decode as a `V`.
+fn readable<V: Enveloped + DeserializeOwned>(bytes: Vec<u8>) -> Result<Vec<u8>, DocumentError> {
+    check_size(&bytes)?;
+    if !V::ALWAYS_DECODES {
+        decode::<V>(&bytes).map_err(unreadable)?;
+    }
+    Ok(bytes)
+}
+
+const fn check_size(bytes: &[u8]) -> Result<(), EnvelopeError> {
+    let (size, limit) = (bytes.len(), MAX_DOCUMENT_BYTES);
+    match size <= limit {
+        true => Ok(()),
+        false => Err(EnvelopeError::TooLarge { size, limit }),
+    }
 }

@@ -8,7 +8,7 @@ use core::ops::Deref;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::format::{File, Message, decode, encode};
+use super::format::{File, Format, Message, decode};
 use super::log::Log;
 use super::sync::Link;
 use super::{Crdt, DocumentError, Path, Paths};
@@ -61,6 +61,7 @@ pub struct Document<T> {
     pub(crate) replica: CausalReplica<T>,
     pub(crate) log: Log<T>,
     links: BTreeMap<String, Link>,
+    format: Format,
 }
 
 #[cfg(feature = "getrandom")]
@@ -87,10 +88,13 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     }
 
     /// Opens the bytes that [`save`](Self::save) returned, on any device and at any earlier time.
+    /// The handle keeps the [`Format`] of the file.
     ///
     /// # Errors
     /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `file` is not an intact saved
     ///   document of type `T`.
+    /// - [`DocumentError::UnknownField`] or [`DocumentError::Incompatible`] if another version of
+    ///   `T` wrote data that this version cannot hold.
     /// - [`DocumentError::NoRandomness`] if the operating system provides no random number.
     #[doc(alias = "load")]
     pub fn open(file: &[u8]) -> Result<Self, DocumentError> {
@@ -115,6 +119,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Errors
     /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `file` is not an intact saved
     ///   document of type `T`.
+    /// - [`DocumentError::UnknownField`] or [`DocumentError::Incompatible`] if another version of
+    ///   `T` wrote data that this version cannot hold.
     /// - [`DocumentError::ReplicaIdReused`] if the file has changes that were made under `random`.
     pub fn open_with_random(file: &[u8], random: u64) -> Result<Self, DocumentError> {
         let File::<Causal<T>> { document, state } = decode(file)?;
@@ -125,7 +131,20 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             return Err(reused);
         }
         let restored = CausalReplica::restore(document, replica, state);
-        restored.map(Self::from_replica).map_err(|_| reused)
+        let opened = Self::from_replica(restored.map_err(|_| reused)?);
+        Ok(opened.with_format(Format::of(file)))
+    }
+
+    /// Sets the format of the files and messages that this handle writes. See [`Format`].
+    #[must_use = "this returns the handle"]
+    pub const fn with_format(mut self, format: Format) -> Self {
+        self.format = format;
+        self
+    }
+
+    /// Returns the format that this handle writes. Merging a file does not change it.
+    pub const fn format(&self) -> Format {
+        self.format
     }
 
     /// Returns the ID that all copies of this document share.
@@ -138,11 +157,15 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// To survive a crash, write the bytes to a temporary file, fsync it, and rename it.
     ///
     /// # Errors
-    /// [`DocumentError::Envelope`] if the document is too large or too deeply nested to be opened
-    /// again, or if the `Serialize` implementation of one of your values fails.
+    /// - [`DocumentError::Envelope`] if the document is too large or too deeply nested to be opened
+    ///   again, or if one of your `Serialize` implementations fails in [`Format::Compatible`].
+    /// - [`DocumentError::UnsupportedValue`] if one of your values cannot be stored and read back.
+    ///   To find out, a document that contains your own types decodes the bytes once.
+    /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
     pub fn save(&self) -> Result<Vec<u8>, DocumentError> {
         let (document, state) = (self.id(), self.replica.state());
-        Ok(encode(&File { document, state })?)
+        let file = File { document, state };
+        self.format.encode::<File<Causal<T>>>(&file)
     }
 
     /// Edits the document, and returns the result of the closure.
@@ -154,7 +177,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         // A panic loses the delta. The log that is then left makes every peer compare digests.
         let after_panic = self.log.skipped();
         let log = mem::replace(&mut self.log, after_panic);
-        let (result, delta) = self.replica.change_returning(change);
+        let (result, delta) = self.replica.change_returning(self.format, change);
         self.log = log;
         self.record(None, delta);
         result
@@ -174,7 +197,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
     ) -> Result<R, E> {
         let mut draft = self.replica.draft();
-        let (result, delta) = draft.change_returning(change);
+        let (result, delta) = draft.change_returning(self.format, change);
         if result.is_ok() {
             self.replica = draft;
             self.record(None, delta);
@@ -188,6 +211,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Errors
     /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `file` is not an intact saved
     ///   document of type `T`.
+    /// - [`DocumentError::UnknownField`] or [`DocumentError::Incompatible`] if another version of
+    ///   `T` wrote data that this version cannot hold.
     /// - [`DocumentError::WrongDocument`] if `file` is a copy of another document.
     /// - [`DocumentError::ReplicaIdReused`] if the copies reveal that two handles had one ID.
     pub fn merge(&mut self, file: &[u8]) -> Result<Vec<Path>, DocumentError> {
@@ -219,10 +244,11 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// value that the peer's digest covers.
     ///
     /// # Errors
-    /// [`DocumentError::Envelope`] under the same conditions as [`save`](Self::save).
+    /// The errors of [`save`](Self::save).
     pub fn sync_message(&mut self, peer: &str) -> Result<Option<Vec<u8>>, DocumentError> {
         let link = self.links.entry(peer.into()).or_default();
         let message = link.message(&self.replica, &self.log);
+        let encode = |message| self.format.encode::<Message<T>>(message);
         let bytes = message.as_ref().map(encode).transpose()?;
         link.note_sent();
         Ok(bytes)
@@ -241,6 +267,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Errors
     /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `message` is not an intact
     ///   sync message for type `T`.
+    /// - [`DocumentError::UnknownField`] or [`DocumentError::Incompatible`] if another version of
+    ///   `T` wrote data that this version cannot hold.
     /// - [`DocumentError::WrongDocument`] if `message` belongs to another document.
     /// - [`DocumentError::ReplicaIdReused`] if `message` refers to changes under this handle's ID
     ///   that this handle did not make.
@@ -280,6 +308,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             replica,
             log: Log::default(),
             links: BTreeMap::new(),
+            format: Format::default(),
         }
     }
 

@@ -191,26 +191,36 @@ pub fn decode<T: Enveloped + DeserializeOwned>(
     bytes: &[u8],
     limit: usize,
 ) -> Result<T, EnvelopeError> {
+    decode_with(bytes, limit, read_payload)
+}
+
+/// Checks an envelope as [`decode`] does. `read` decodes the payload, and counts the unread bytes.
+pub(crate) fn decode_with<T: Enveloped, E: From<EnvelopeError>>(
+    bytes: &[u8],
+    limit: usize,
+    read: impl FnOnce(&[u8]) -> Result<(T, usize), E>,
+) -> Result<T, E> {
     let size = bytes.len();
     if size > limit {
-        return Err(EnvelopeError::TooLarge { size, limit });
+        return Err(EnvelopeError::TooLarge { size, limit }.into());
     }
     let (header, rest) = bytes
         .split_first_chunk::<HEADER>()
         .ok_or(EnvelopeError::NotAnEnvelope)?;
     let [m0, m1, m2, m3, version, low, high] = *header;
     if [m0, m1, m2, m3] != MAGIC || version == 0 {
-        return Err(EnvelopeError::NotAnEnvelope);
+        return Err(EnvelopeError::NotAnEnvelope.into());
     }
     if version > VERSION {
-        return Err(EnvelopeError::UnknownVersion { version });
+        return Err(EnvelopeError::UnknownVersion { version }.into());
     }
     // One flipped bit turns version 3 into version 1, where the shape would be read as payload.
     // If it turns into version 2, the checksum is left over as trailing bytes.
     if version == WITHOUT_SHAPE && check_shape(T::SHAPE, rest).is_ok() && is_intact(bytes) {
-        return Err(EnvelopeError::Corrupt);
+        return Err(EnvelopeError::Corrupt.into());
     }
-    let opened = open(version, u16::from_le_bytes([low, high]), rest);
+    let payload = payload::<T>(version, u16::from_le_bytes([low, high]), rest);
+    let opened = payload.map_err(E::from).and_then(read);
     let trailer = match version {
         WITHOUT_SHAPE | WITHOUT_CHECKSUM => 0,
         _ => CHECKSUM,
@@ -219,28 +229,28 @@ pub fn decode<T: Enveloped + DeserializeOwned>(
     let count = (opened.as_ref()).map_or(Some(0), |(_, unread)| unread.checked_sub(trailer));
     let count = count.ok_or(EnvelopeError::Corrupt)?;
     if trailer > 0 && !is_intact(&bytes[..size - count]) {
-        return Err(EnvelopeError::Corrupt);
+        return Err(EnvelopeError::Corrupt.into());
     }
     match count {
         0 => opened.map(|(value, _)| value),
-        count => Err(EnvelopeError::TrailingBytes { count }),
+        count => Err(EnvelopeError::TrailingBytes { count }.into()),
     }
 }
 
-/// Decodes the bytes after the header. Returns the value and the number of bytes that follow it.
-fn open<T: Enveloped + DeserializeOwned>(
-    version: u8,
-    kind: u16,
-    bytes: &[u8],
-) -> Result<(T, usize), EnvelopeError> {
+/// Checks the type of an envelope, and finds the payload in the `bytes` after the header.
+fn payload<T: Enveloped>(version: u8, kind: u16, bytes: &[u8]) -> Result<&[u8], EnvelopeError> {
     let (expected, found) = (T::KIND, kind);
     if found != expected {
         return Err(EnvelopeError::WrongKind { expected, found });
     }
-    let payload = match version {
-        WITHOUT_SHAPE => bytes,
-        _ => check_shape(T::SHAPE, bytes)?,
-    };
+    match version {
+        WITHOUT_SHAPE => Ok(bytes),
+        _ => check_shape(T::SHAPE, bytes),
+    }
+}
+
+/// Returns the value and the number of bytes that follow it.
+fn read_payload<T: DeserializeOwned>(payload: &[u8]) -> Result<(T, usize), EnvelopeError> {
     let limit = depth::Limit::default();
     let mut deserializer = postcard::Deserializer::from_bytes(payload);
     let decoded = T::deserialize(limit.apply(&mut deserializer));
@@ -286,6 +296,7 @@ impl<S: Enveloped> Enveloped for Causal<S> {
 
 impl<S: Shape> Shape for Causal<S> {
     const SHAPE: u32 = shape_of("causal", &[S::SHAPE]);
+    const ALWAYS_DECODES: bool = S::ALWAYS_DECODES;
 }
 
 /// The kind of a [`Packet`] is the kind of its payload plus 0x1000.
@@ -308,6 +319,7 @@ macro_rules! kinds {
 
         impl $(<$($parameter: Shape $(+ $bound $(+ $more)*)?),+>)? Shape for $name $(<$($parameter),+>)? {
             const SHAPE: u32 = shape_of("crdt", &[$kind $($(, $parameter::SHAPE)+)?]);
+            const ALWAYS_DECODES: bool = true $($(&& $parameter::ALWAYS_DECODES)+)?;
         })*
 
         const KINDS: &[(u16, &str)] = &[
@@ -513,7 +525,7 @@ mod tests {
         }
         let mut bytes = encode(&Bytes(Vec::new())).expect("bytes encode");
         bytes[MAGIC.len()] = WITHOUT_SHAPE;
-        assert!(open::<Bytes>(WITHOUT_SHAPE, 0x8000, &bytes[HEADER..]).is_ok_and(|o| o.1 == 0));
+        assert!(read_payload::<Bytes>(&bytes[HEADER..]).is_ok_and(|o| o.1 == 0));
         let decoded = decode::<Bytes>(&bytes, LIMIT);
         assert_eq!(decoded.err(), Some(EnvelopeError::Corrupt));
     }

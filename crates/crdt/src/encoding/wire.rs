@@ -16,6 +16,19 @@ use serde::{Deserialize, Deserializer};
 
 use crate::InvalidBytes;
 
+/// Returns `true` if `E` is the error type of the format of compact documents, which writes a
+/// repeated replica ID as an index into a table.
+#[cfg(feature = "postcard")]
+pub(crate) fn has_tables<E>() -> bool {
+    typeid::of::<E>() == typeid::of::<super::compact::Error>()
+}
+
+#[cfg(not(feature = "postcard"))]
+pub(crate) fn has_tables<E>() -> bool {
+    let _ = PhantomData::<E>;
+    false
+}
+
 /// Decodes a list that must be strictly ascending.
 pub(crate) fn ascending<'de, D, T>(deserializer: D, what: &'static str) -> Result<Vec<T>, D::Error>
 where

@@ -5,10 +5,9 @@ use core::ops::Range;
 use serde_json::Value;
 
 use super::assign::{assign, assign_text, check, discard, in_range, keep_present};
-use super::error::TOO_DEEP;
 use super::node::{Head, NodeEdit, edit_array, edit_object, edit_text, register};
 use super::pointer::Hop;
-use super::{Json, JsonError, MAX_JSON_DEPTH, Pointer};
+use super::{Json, JsonError, Pointer};
 use crate::{DotStore as _, Edit, Text};
 
 impl Edit<'_, Json> {
@@ -25,15 +24,15 @@ impl Edit<'_, Json> {
     ///
     /// # Errors
     /// [`JsonError`] if the pointer is malformed, leads through a value of another type or past the
-    /// end of an array, or if the result would be deeper than [`MAX_JSON_DEPTH`].
+    /// end of an array, or if the result would be deeper than [the limit](super::MAX_JSON_DEPTH).
     #[doc(alias("assign", "reconcile"))]
     pub fn set<'a>(
         &mut self,
         pointer: impl Into<Pointer<'a>>,
         value: &Value,
     ) -> Result<(), JsonError> {
-        let hops = pointer.into().route(&self.root)?.hops;
-        check(value, MAX_JSON_DEPTH - hops.len())?;
+        let hops = pointer.into().route(&self.root, self.max_depth())?.hops;
+        self.check_value(value, hops.len())?;
         self.at(&hops, &mut |node| assign(node, value, true));
         Ok(())
     }
@@ -50,7 +49,7 @@ impl Edit<'_, Json> {
         pointer: impl Into<Pointer<'a>>,
         text: &str,
     ) -> Result<(), JsonError> {
-        let hops = pointer.into().route(&self.root)?.hops;
+        let hops = pointer.into().route(&self.root, self.max_depth())?.hops;
         self.at(&hops, &mut |node| assign_text(node, text, true));
         Ok(())
     }
@@ -61,7 +60,7 @@ impl Edit<'_, Json> {
     /// # Errors
     /// [`JsonError`] if the pointer is malformed or names no value.
     pub fn remove<'a>(&mut self, pointer: impl Into<Pointer<'a>>) -> Result<(), JsonError> {
-        let route = pointer.into().route(&self.root)?;
+        let route = pointer.into().route(&self.root, self.max_depth())?;
         route.node.ok_or_else(|| route.not_found())?;
         let mut hops = route.hops;
         let last = hops.pop();
@@ -83,7 +82,7 @@ impl Edit<'_, Json> {
     ///
     /// # Errors
     /// [`JsonError`] if the pointer names no array, `index` is greater than the array's length, or
-    /// the result would be deeper than [`MAX_JSON_DEPTH`].
+    /// the result would be deeper than [the limit](super::MAX_JSON_DEPTH).
     pub fn insert<'a>(
         &mut self,
         pointer: impl Into<Pointer<'a>>,
@@ -97,7 +96,7 @@ impl Edit<'_, Json> {
     ///
     /// # Errors
     /// [`JsonError`] if the pointer names no array, or the result would be deeper than
-    /// [`MAX_JSON_DEPTH`].
+    /// [the limit](super::MAX_JSON_DEPTH).
     pub fn push<'a>(
         &mut self,
         pointer: impl Into<Pointer<'a>>,
@@ -117,7 +116,7 @@ impl Edit<'_, Json> {
         from: usize,
         to: usize,
     ) -> Result<(), JsonError> {
-        let route = pointer.into().route(&self.root)?;
+        let route = pointer.into().route(&self.root, self.max_depth())?;
         let len = route.container(&Head::Array)?.item_count();
         route.check(from.max(to) < len, from.max(to), len)?;
         let hops = route.hops;
@@ -139,7 +138,7 @@ impl Edit<'_, Json> {
         range: Range<usize>,
         inserted: &str,
     ) -> Result<(), JsonError> {
-        let route = pointer.into().route(&self.root)?;
+        let route = pointer.into().route(&self.root, self.max_depth())?;
         let len = route.container(&Head::Text)?.text().map_or(0, Text::len);
         let Range { start, end } = range;
         if end < start {
@@ -160,19 +159,31 @@ impl Edit<'_, Json> {
         index: Option<usize>,
         value: &Value,
     ) -> Result<(), JsonError> {
-        let route = pointer.route(&self.root)?;
+        let route = pointer.route(&self.root, self.max_depth())?;
         let len = route.container(&Head::Array)?.item_count();
         let index = index.unwrap_or(len);
         route.check(index <= len, index, len)?;
         let hops = route.hops;
-        let levels = (MAX_JSON_DEPTH - hops.len()).checked_sub(1);
-        check(value, levels.ok_or(TOO_DEEP)?)?;
+        self.check_value(value, hops.len() + 1)?;
         self.at(&hops, &mut |node| {
             edit_array(node, |array| {
                 in_range(array.insert(index, |item| assign(item, value, false)));
             });
         });
         Ok(())
+    }
+
+    fn max_depth(&self) -> usize {
+        super::max_depth(self.is_compact())
+    }
+
+    /// Checks that `value` can be stored `steps` steps from the root.
+    fn check_value(&self, value: &Value, steps: usize) -> Result<(), JsonError> {
+        let limit = self.max_depth();
+        match limit.checked_sub(steps).map(|levels| check(value, levels)) {
+            None | Some(Err(JsonError::TooDeep { .. })) => Err(JsonError::TooDeep { limit }),
+            Some(result) => result,
+        }
     }
 
     fn at(&mut self, hops: &[Hop], change: &mut dyn FnMut(&mut NodeEdit<'_>)) {

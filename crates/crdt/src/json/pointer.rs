@@ -6,9 +6,8 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use smallvec::SmallVec;
 
-use super::error::TOO_DEEP;
 use super::node::{Head, Node};
-use super::{JsonError, MAX_JSON_DEPTH};
+use super::{JsonError, max_depth};
 use crate::Dot;
 use crate::document::{Path, Segment};
 
@@ -59,14 +58,14 @@ pub(super) struct Route<'n> {
 impl Pointer<'_> {
     /// Returns the existing place that this pointer names.
     pub(super) fn find<'n>(&self, root: &'n Node) -> Option<&'n Node> {
-        self.route(root).ok()?.node
+        self.route(root, max_depth(true)).ok()?.node
     }
 
     /// Follows the pointer from `root`. Missing keys are allowed, and missing items are not.
-    pub(super) fn route<'n>(&self, root: &'n Node) -> Result<Route<'n>, JsonError> {
+    pub(super) fn route<'n>(&self, root: &'n Node, limit: usize) -> Result<Route<'n>, JsonError> {
         let tokens = self.0.as_ref().map_err(Clone::clone)?;
-        if tokens.len() > MAX_JSON_DEPTH {
-            return Err(TOO_DEEP);
+        if tokens.len() > limit {
+            return Err(JsonError::TooDeep { limit });
         }
         let (hops, node) = (SmallVec::new(), Some(root));
         let mut route = Route { hops, node };

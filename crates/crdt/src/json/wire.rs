@@ -9,12 +9,15 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::error::TOO_DEEP;
 use super::node::{Head, Node, Object};
 use super::store::Boxed;
-use super::{Json, MAX_JSON_DEPTH};
+use super::{Json, JsonError, MAX_JSON_DEPTH, max_depth};
+use crate::encoding::compact::Deep;
 use crate::encoding::envelope::{JSON, depth::Limit};
-use crate::{DotStore, Enveloped, InvalidBytes, List, Register, Shape, Text, shape_of};
+use crate::encoding::wire::has_tables;
+use crate::{Enveloped, InvalidBytes, List, Register, Shape, Text, shape_of};
 
 impl Shape for Json {
     const SHAPE: u32 = shape_of("crdt", &[JSON as u32]);
+    const ALWAYS_DECODES: bool = true;
 }
 
 impl Enveloped for Json {
@@ -23,24 +26,36 @@ impl Enveloped for Json {
 
 impl Serialize for Json {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if has_tables::<S::Error>() {
+            return Deep(&self.root).serialize(serializer);
+        }
+        if !fits(&self.root, MAX_JSON_DEPTH) {
+            return Err(serde::ser::Error::custom(TOO_DEEP));
+        }
         self.root.serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Json {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // The limit stops the recursion in formats that have none. The exact depth is checked after.
-        let limit = Limit::default();
-        match Node::deserialize(limit.apply(deserializer)) {
-            Ok(root) if fits(&root, MAX_JSON_DEPTH) => Ok(Self { root }),
-            Err(error) if !limit.is_exceeded() => Err(error),
-            _ => Err(D::Error::custom(TOO_DEEP)),
+        // The guard stops the recursion in formats without a limit. `fits` checks the exact depth.
+        let (guard, is_compact) = (Limit::default(), has_tables::<D::Error>());
+        let root = match is_compact {
+            true => Deep::<Node>::deserialize(deserializer).map(|deep| deep.0),
+            false => Node::deserialize(guard.apply(deserializer)),
+        };
+        let limit = max_depth(is_compact);
+        match root {
+            Ok(root) if fits(&root, limit) => Ok(Self { root }),
+            Err(error) if !guard.is_exceeded() => Err(error),
+            _ => Err(D::Error::custom(JsonError::TooDeep { limit })),
         }
     }
 }
 
 fn fits(node: &Node, levels: usize) -> bool {
-    let mut children = node.entries().map(|(_, child)| child).chain(node.items());
+    let items = node.array().into_iter().flat_map(List::unordered);
+    let mut children = node.entries().map(|(_, child)| child).chain(items);
     children.all(|child| levels > 0 && fits(child, levels - 1))
 }
 
@@ -90,13 +105,13 @@ impl<'de> Visitor<'de> for Parts {
         let register = register.ok_or_else(|| A::Error::invalid_length(0, &self))?;
         register.values().try_for_each(check_number)?;
         let mut count = 0;
-        let object: Object = next_part(&mut parts, 0, &mut count)?;
-        let array: List<Node> = next_part(&mut parts, 1, &mut count)?;
-        let text: Text = next_part(&mut parts, 2, &mut count)?;
+        let object = next_part(&mut parts, 0, &mut count, |object: Object| object)?;
+        let array = next_part(&mut parts, 1, &mut count, Boxed::<List<Node>>::new)?;
+        let text = next_part(&mut parts, 2, &mut count, Boxed::<Text>::new)?;
         if count == 3 && parts.next_element::<()>()?.is_some() {
             return Err(A::Error::invalid_length(5, &self));
         }
-        let containers = Boxed::new((object, (Boxed::new(array), Boxed::new(text))));
+        let containers = Boxed::new((object, (array, text)));
         let parts = (register, containers);
         let node = Node { parts };
         let empty = InvalidBytes::Empty("the last container of a JSON value");
@@ -108,13 +123,16 @@ impl<'de> Visitor<'de> for Parts {
 }
 
 /// Reads container number `index`, unless the list has ended. `count` counts those that were read.
-fn next_part<'de, A, T>(parts: &mut A, index: usize, count: &mut usize) -> Result<T, A::Error>
-where
-    A: SeqAccess<'de>,
-    T: DotStore + Deserialize<'de>,
-{
+///
+/// `keep` can box the container, which keeps it out of the stack frames of the recursion.
+fn next_part<'de, A: SeqAccess<'de>, T: Deserialize<'de>, K: Default>(
+    parts: &mut A,
+    index: usize,
+    count: &mut usize,
+    keep: fn(T) -> K,
+) -> Result<K, A::Error> {
     let part = match *count == index {
-        true => parts.next_element()?,
+        true => parts.next_element().map(|part: Option<T>| part.map(keep))?,
         false => None,
     };
     *count += usize::from(part.is_some());

@@ -14,6 +14,10 @@
 //! A dot of the same replica as its base is twice the zigzag difference of the counters. Any other
 //! dot is `2 * index + 1` and then the counter, where replicas are indexed in order of appearance.
 //! The first appearance has the replica ID between the two numbers.
+//!
+//! The format of compact documents differs in two ways. The first dot of each replica is in a list
+//! before the byte string, where the format's tables shorten it, and only its index is in the
+//! column. A single run has no column lengths, and several runs start with a zero byte.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -27,6 +31,7 @@ use super::list::Items;
 use super::run::{Anchor, BLOCK, Content, Run, Side, max_len, plus, split_chars};
 use super::runs::Runs;
 use super::{List, Text};
+use crate::encoding::wire::has_tables;
 use crate::{Dot, DotStore, InvalidBytes, ReplicaId};
 
 /// The largest accepted counter. The margin lets the code add a run's length without overflow.
@@ -52,14 +57,14 @@ const TRUNCATED: InvalidBytes = InvalidBytes::Sequence("the data ends inside a r
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Text")]
 struct TextWire {
-    runs: Bytes,
+    runs: Packed,
     text: String,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "List")]
 struct ListWire<I> {
-    positions: Bytes,
+    positions: Packed,
     items: I,
 }
 
@@ -67,7 +72,7 @@ impl Serialize for Text {
     /// Serialises the events as a compact byte string, and the characters as one string. The string
     /// is ordered by writer and time of insertion, not in reading order.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let runs = Bytes(encode(&self.runs));
+        let runs = encode(&self.runs, has_tables::<S::Error>());
         let text = self.runs.iter().map(|run| run.text((0, run.len))).collect();
         TextWire { runs, text }.serialize(serializer)
     }
@@ -76,7 +81,7 @@ impl Serialize for Text {
 impl<'de> Deserialize<'de> for Text {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let TextWire { runs, text } = TextWire::deserialize(deserializer)?;
-        let runs = decode(&runs.0, Some(&text));
+        let runs = decode(&runs, Some(&text));
         runs.map(Self::new).map_err(D::Error::custom)
     }
 }
@@ -84,24 +89,65 @@ impl<'de> Deserialize<'de> for Text {
 impl<T: Serialize> Serialize for List<T> {
     /// Serialises the positions as a compact byte string, and the items in order of their IDs.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (positions, items) = (Bytes(encode(&self.store.0)), &self.store.1);
+        let positions = encode(&self.store.0, has_tables::<S::Error>());
+        let items = &self.store.1;
         ListWire { positions, items }.serialize(serializer)
     }
 }
 
 impl<'de, T: DotStore + Deserialize<'de>> Deserialize<'de> for List<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let ListWire { positions, items } = ListWire::<Items<T>>::deserialize(deserializer)?;
-        if items.keys().any(|id| id.counter == 0) {
-            return Err(D::Error::custom(InvalidBytes::ZeroCounter));
-        }
-        let positions = decode(&positions.0, None).map_err(D::Error::custom)?;
-        Ok(Self::new((positions, items)))
+        // The closure keeps its locals off the stack while nested lists are decoded.
+        ListWire::<Items<T>>::deserialize(deserializer).and_then(|ListWire { positions, items }| {
+            if items.keys().any(|id| id.counter == 0) {
+                return Err(D::Error::custom(InvalidBytes::ZeroCounter));
+            }
+            let positions = decode(&positions, None).map_err(D::Error::custom)?;
+            Ok(Self::new((positions, items)))
+        })
     }
 }
 
-fn encode(runs: &Runs) -> Vec<u8> {
-    let mut writer = Writer::default();
+#[cfg(feature = "json")]
+impl<T> List<T> {
+    /// Returns the items in the order of their IDs, which needs no index.
+    pub(crate) fn unordered(&self) -> impl Iterator<Item = &T> {
+        self.store.1.values().map(|(_, item)| item)
+    }
+}
+
+/// Encoded runs.
+#[derive(PartialEq)]
+struct Packed {
+    /// The first dot of each replica, in a compact document only.
+    firsts: Option<Vec<Dot>>,
+    bytes: Bytes,
+}
+
+impl Serialize for Packed {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match &self.firsts {
+            Some(firsts) => (firsts, &self.bytes).serialize(serializer),
+            None => self.bytes.serialize(serializer),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Packed {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let (firsts, bytes) = match has_tables::<D::Error>() {
+            true => Deserialize::deserialize(from).map(|(firsts, bytes)| (Some(firsts), bytes))?,
+            false => (None, Bytes::deserialize(from)?),
+        };
+        Ok(Self { firsts, bytes })
+    }
+}
+
+fn encode(runs: &Runs, is_compact: bool) -> Packed {
+    let mut writer = Writer {
+        firsts: is_compact.then(Vec::new),
+        ..Writer::default()
+    };
     let (mut end, mut previous) = (Anchor::ROOT.parent(), Anchor::ROOT.parent());
     for run in runs.iter() {
         let (node, has_gap) = (run.node(), run.dot != end);
@@ -131,22 +177,23 @@ fn encode(runs: &Runs) -> Vec<u8> {
         put(&mut writer.columns[HEADERS], header);
         (end, previous) = (plus(run.dot, run.len), node);
     }
-    if runs.is_bottom() {
-        return Vec::new();
-    }
+    let has_lengths = runs.iter().nth(is_compact.into()).is_some();
     let mut bytes = Vec::with_capacity(writer.columns.iter().map(|c| c.len() + 4).sum());
+    // The first header has the gap flag, so a single run never starts with zero.
+    bytes.extend((is_compact && has_lengths).then_some(0));
     for (i, column) in writer.columns.iter().enumerate() {
-        if i != PARENTS {
+        if has_lengths && i != PARENTS {
             put(&mut bytes, column.len() as u128);
         }
         bytes.extend_from_slice(column);
     }
-    bytes
+    let (firsts, bytes) = (writer.firsts, Bytes(bytes));
+    Packed { firsts, bytes }
 }
 
 /// Decodes the runs of a text with the characters `text`, or of a list if `text` is `None`.
-fn decode(bytes: &[u8], text: Option<&str>) -> Result<Runs, InvalidBytes> {
-    let mut reader = Reader::new(bytes, text)?;
+fn decode(packed: &Packed, text: Option<&str>) -> Result<Runs, InvalidBytes> {
+    let mut reader = Reader::new(packed, text)?;
     let mut runs = Runs::default();
     let (mut end, mut previous) = (Anchor::ROOT.parent(), Anchor::ROOT.parent());
     while !reader.columns[HEADERS].is_empty() {
@@ -159,7 +206,7 @@ fn decode(bytes: &[u8], text: Option<&str>) -> Result<Runs, InvalidBytes> {
             "there are more characters than events",
         ));
     }
-    match encode(&runs) == bytes {
+    match encode(&runs, packed.firsts.is_some()) == *packed {
         true => Ok(runs),
         false => Err(InvalidBytes::Sequence("the runs are not in canonical form")),
     }
@@ -169,6 +216,7 @@ fn decode(bytes: &[u8], text: Option<&str>) -> Result<Runs, InvalidBytes> {
 struct Writer {
     columns: [SmallVec<[u8; 32]>; 4],
     replicas: BTreeMap<ReplicaId, usize>,
+    firsts: Option<Vec<Dot>>,
 }
 
 impl Writer {
@@ -185,6 +233,9 @@ impl Writer {
         let index = *self.replicas.entry(dot.replica).or_insert(count);
         put(column, (index as u128) << 1 | 1);
         if index == count {
+            if let Some(firsts) = &mut self.firsts {
+                return firsts.push(dot);
+            }
             put(column, dot.replica.0.into());
         }
         put(column, dot.counter.into());
@@ -214,14 +265,22 @@ fn take(bytes: &mut &[u8]) -> Result<u128, InvalidBytes> {
 
 struct Reader<'a> {
     columns: [&'a [u8]; 4],
+    /// Without column lengths, all numbers are read from the first column.
+    has_lengths: bool,
     replicas: Vec<ReplicaId>,
+    firsts: Option<&'a [Dot]>,
     text: Option<&'a str>,
 }
 
 impl<'a> Reader<'a> {
-    fn new(mut bytes: &'a [u8], text: Option<&'a str>) -> Result<Self, InvalidBytes> {
-        let mut columns: [&[u8]; 4] = [&[]; 4];
-        if !bytes.is_empty() {
+    fn new(packed: &'a Packed, text: Option<&'a str>) -> Result<Self, InvalidBytes> {
+        let firsts = packed.firsts.as_deref();
+        let (has_lengths, mut bytes) = match (firsts, &packed.bytes.0[..]) {
+            (Some(_), [0, rest @ ..]) => (true, rest),
+            (_, bytes) => (firsts.is_none() && !bytes.is_empty(), bytes),
+        };
+        let mut columns = [bytes, &[], &[], &[]];
+        if has_lengths {
             for column in &mut columns[..PARENTS] {
                 let len = usize::try_from(take(&mut bytes)?).map_err(|_| TRUNCATED)?;
                 *column = bytes.split_off(..len).ok_or(TRUNCATED)?;
@@ -230,7 +289,9 @@ impl<'a> Reader<'a> {
         }
         Ok(Self {
             columns,
+            has_lengths,
             replicas: Vec::new(),
+            firsts,
             text,
         })
     }
@@ -295,7 +356,7 @@ impl<'a> Reader<'a> {
     }
 
     fn dot(&mut self, column: usize, base: Dot) -> Result<Dot, InvalidBytes> {
-        let column = &mut self.columns[column];
+        let column = &mut self.columns[if self.has_lengths { column } else { HEADERS }];
         let code = take(column)? as i128;
         if code & 1 == 0 {
             let difference = (code >> 2) ^ -(code >> 1 & 1);
@@ -303,6 +364,11 @@ impl<'a> Reader<'a> {
         }
         let index = usize::try_from(code >> 1).unwrap_or(usize::MAX);
         if index == self.replicas.len() {
+            if let Some(firsts) = self.firsts {
+                let first = firsts.get(index).ok_or(TRUNCATED)?;
+                self.replicas.push(first.replica);
+                return checked(first.replica, first.counter.into());
+            }
             let id = u64::try_from(take(column)?).map_err(|_| InvalidBytes::CounterOverflow)?;
             self.replicas.push(ReplicaId(id));
         }
@@ -321,6 +387,7 @@ fn checked(replica: ReplicaId, counter: i128) -> Result<Dot, InvalidBytes> {
 }
 
 /// A byte string. Formats without byte strings, such as JSON, write a list of numbers.
+#[derive(PartialEq)]
 struct Bytes(Vec<u8>);
 
 impl Serialize for Bytes {

@@ -1,5 +1,6 @@
 //! Tests of the types for application state, and of the handle that syncs them.
 
+mod compact;
 mod counter;
 mod derive;
 mod document;

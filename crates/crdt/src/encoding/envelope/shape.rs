@@ -46,6 +46,10 @@ pub trait Shape {
     /// different fingerprints, except for a collision in about one of 2^32 pairs. The fingerprint
     /// must not change unless the serialised form changes.
     const SHAPE: u32;
+
+    /// Whether every encoded value is known to decode, so that a document need not try it.
+    #[doc(hidden)]
+    const ALWAYS_DECODES: bool = false;
 }
 
 /// Computes the [`Shape`] fingerprint of a type from its name and the shapes of its parts. The
@@ -92,6 +96,7 @@ macro_rules! named {
     ($($name:literal: $($type:ty),+;)*) => {
         $($(impl Shape for $type {
             const SHAPE: u32 = shape_of($name, &[]);
+            const ALWAYS_DECODES: bool = true;
         })+)*
     };
 }

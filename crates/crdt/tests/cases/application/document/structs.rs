@@ -113,7 +113,7 @@ fn older_program_refuses_data_in_a_new_field_until_it_is_upgraded() -> Outcome {
     let file = old.save()?;
     let refused = sync(&mut old, &mut new);
     assert!(
-        matches!(refused, Err(DocumentError::Envelope(_))),
+        matches!(refused, Err(DocumentError::UnknownField { .. })),
         "{refused:?}"
     );
     assert_eq!(old.save()?, file);

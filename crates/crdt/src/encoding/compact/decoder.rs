@@ -1,0 +1,220 @@
+//! Decodes the compact format and postcard, which differ only in their scalars.
+
+use alloc::vec::Vec;
+use postcard::Error::{DeserializeBadBool, DeserializeBadOption, DeserializeBadUtf8};
+use serde::de::value::U32Deserializer;
+use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
+
+use super::reader::Reader;
+use super::{DEEP, Error, Fault, MAX_DEPTH, Tables};
+
+type Name = &'static str;
+type Names = &'static [Name];
+type Read<T, const COMPACT: bool> = Result<T, Error<COMPACT>>;
+
+/// The most items that a list reserves memory for before they are read.
+const MAX_RESERVED: usize = 32;
+
+/// Decodes one value, and returns it with the unread bytes. After an error, discard `tables`.
+pub(crate) fn decode<'a, T: DeserializeOwned>(
+    bytes: &'a [u8],
+    tables: &mut Tables,
+) -> Result<(T, &'a [u8]), Fault> {
+    // One string more than the capacity has the same effect as all of them.
+    let most = tables.capacity.saturating_add(1);
+    let mut reader = Reader::<true>::new(bytes, tables);
+    let value = T::deserialize(&mut reader).map_err(|error| *error.0)?;
+    let rest = &bytes[bytes.len() - reader.rest.len()..];
+    let strings = reader.new_strings.into_iter().take(most);
+    let strings: Vec<_> = strings.map(Into::into).collect();
+    tables.strings.entries.extend(strings);
+    tables.trim();
+    Ok((value, rest))
+}
+
+/// Decodes the payload of an [envelope](crate::encode), and returns it with the number of unread
+/// bytes. Unlike postcard's own decoder, this one keeps the text of an error.
+pub(crate) fn decode_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), Fault> {
+    let mut unused = Tables::default();
+    let mut reader = Reader::<false>::new(bytes, &mut unused);
+    let value = T::deserialize(&mut reader).map_err(|error| *error.0)?;
+    Ok((value, reader.rest.len()))
+}
+
+impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
+    /// Opens a container that does not count as a level.
+    const fn fields(&mut self, left: usize) -> Contents<'_, 'de, COMPACT> {
+        Contents {
+            outer: self.depth,
+            reader: self,
+            left,
+            is_counted: false,
+        }
+    }
+
+    /// Opens a container that counts as a level.
+    fn nested(&mut self, left: usize) -> Read<Contents<'_, 'de, COMPACT>, COMPACT> {
+        if self.depth == self.limit {
+            return Err(Fault::TooDeep { limit: self.limit }.into());
+        }
+        let contents = self.fields(left);
+        contents.reader.depth += 1;
+        Ok(contents)
+    }
+
+    /// Opens a list or a map.
+    fn counted(&mut self) -> Read<Contents<'_, 'de, COMPACT>, COMPACT> {
+        let mut contents = self.nested(0)?;
+        (contents.left, contents.is_counted) = (contents.reader.code()?, true);
+        Ok(contents)
+    }
+}
+
+/// Defines methods that take a visitor as their last argument.
+macro_rules! methods {
+    ($this:ident, $to:tt; $($method:ident($($argument:tt: $type:ty),*) = $body:expr;)*) => {$(
+        fn $method<V: Visitor<'de>>($this, $($argument: $type,)* $to: V)
+        -> Read<V::Value, COMPACT> {
+            $body
+        }
+    )*};
+}
+
+impl<'de, const COMPACT: bool> Deserializer<'de> for &mut Reader<'de, COMPACT> {
+    type Error = Error<COMPACT>;
+
+    methods! { self, _; deserialize_any() = Err(postcard::Error::WontImplement.into()); }
+    serde::forward_to_deserialize_any! { identifier ignored_any }
+
+    methods! { self, to;
+        deserialize_bool() = to.visit_bool(self.flag(DeserializeBadBool)?);
+        deserialize_char() = to.visit_char(self.postcard()?);
+        deserialize_f32() = to.visit_f32(self.postcard()?);
+        deserialize_f64() = to.visit_f64(self.postcard()?);
+        deserialize_i8() = to.visit_i8(self.postcard()?);
+        deserialize_i16() = to.visit_i16(self.postcard()?);
+        deserialize_i32() = to.visit_i32(self.postcard()?);
+        deserialize_i64() = to.visit_i64(self.postcard()?);
+        deserialize_i128() = to.visit_i128(self.postcard()?);
+        deserialize_u8() = to.visit_u8(self.postcard()?);
+        deserialize_u16() = to.visit_u16(self.unsigned()?);
+        deserialize_u32() = to.visit_u32(self.unsigned()?);
+        deserialize_u64() = to.visit_u64(self.unsigned()?);
+        deserialize_u128() = to.visit_u128(self.unsigned()?);
+        deserialize_str()
+            = to.visit_borrowed_str(str::from_utf8(self.string()?).or(Err(DeserializeBadUtf8))?);
+        deserialize_string() = self.deserialize_str(to);
+        deserialize_bytes() = to.visit_borrowed_bytes(self.string()?);
+        deserialize_byte_buf() = self.deserialize_bytes(to);
+        deserialize_option() = match self.flag(DeserializeBadOption)? {
+            true => to.visit_some(&mut *self.nested(1)?.reader),
+            false => to.visit_none(),
+        };
+        deserialize_unit() = to.visit_unit();
+        deserialize_unit_struct(_: Name) = to.visit_unit();
+        deserialize_newtype_struct(name: Name) = {
+            let outer = self.limit;
+            self.limit = if name == DEEP { MAX_DEPTH } else { outer };
+            to.visit_newtype_struct(&mut *self).inspect(|_| self.limit = outer)
+        };
+        deserialize_tuple(len: usize) = to.visit_seq(self.fields(len));
+        deserialize_tuple_struct(_: Name, len: usize) = to.visit_seq(self.fields(len));
+        deserialize_struct(_: Name, fields: Names) = to.visit_seq(self.fields(fields.len()));
+        deserialize_seq() = to.visit_seq(self.counted()?);
+        deserialize_map() = to.visit_map(self.counted()?);
+        deserialize_enum(_: Name, _: Names) = to.visit_enum(self);
+    }
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+}
+
+impl<'de, const COMPACT: bool> de::EnumAccess<'de> for &mut Reader<'de, COMPACT> {
+    type Error = Error<COMPACT>;
+    type Variant = Self;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Read<(S::Value, Self), COMPACT> {
+        let index = U32Deserializer::<Self::Error>::new(self.code()?);
+        Ok((seed.deserialize(index)?, self))
+    }
+}
+
+impl<'de, const COMPACT: bool> de::VariantAccess<'de> for &mut Reader<'de, COMPACT> {
+    type Error = Error<COMPACT>;
+
+    fn unit_variant(self) -> Read<(), COMPACT> {
+        Ok(())
+    }
+
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Read<S::Value, COMPACT> {
+        seed.deserialize(&mut *self.nested(1)?.reader)
+    }
+
+    methods! { self, to;
+        tuple_variant(len: usize) = to.visit_seq(self.nested(len)?);
+        struct_variant(fields: Names) = to.visit_seq(self.nested(fields.len())?);
+    }
+}
+
+/// An open container.
+struct Contents<'a, 'de, const COMPACT: bool> {
+    reader: &'a mut Reader<'de, COMPACT>,
+    /// The depth outside the container.
+    outer: usize,
+    left: usize,
+    /// Whether `left` comes from the input, and not from the type.
+    is_counted: bool,
+}
+
+impl<const COMPACT: bool> Drop for Contents<'_, '_, COMPACT> {
+    fn drop(&mut self) {
+        self.reader.depth = self.outer;
+    }
+}
+
+impl<'de, const COMPACT: bool> de::SeqAccess<'de> for Contents<'_, 'de, COMPACT> {
+    type Error = Error<COMPACT>;
+
+    fn next_element_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Read<Option<S::Value>, COMPACT> {
+        if self.left == 0 {
+            return Ok(None);
+        }
+        self.left -= 1;
+        let before = (self.reader.rest.len(), self.reader.nibble);
+        // In a debug build, `?` would keep several copies of the item on the stack at each level.
+        let item = seed.deserialize(&mut *self.reader).map(Some);
+        let is_empty = before == (self.reader.rest.len(), self.reader.nibble);
+        if COMPACT && self.is_counted && is_empty && item.is_ok() {
+            self.reader.code::<u8>()?;
+        }
+        item
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        let is_plausible = !COMPACT && self.left <= self.reader.rest.len();
+        (self.left <= MAX_RESERVED || is_plausible).then_some(self.left)
+    }
+}
+
+impl<'de, const COMPACT: bool> de::MapAccess<'de> for Contents<'_, 'de, COMPACT> {
+    type Error = Error<COMPACT>;
+
+    fn next_key_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Read<Option<S::Value>, COMPACT> {
+        de::SeqAccess::next_element_seed(self, seed)
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Read<S::Value, COMPACT> {
+        seed.deserialize(&mut *self.reader)
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        de::SeqAccess::size_hint(self)
+    }
+}

@@ -1,0 +1,61 @@
+//! The numbers and strings that are written by index.
+
+use alloc::vec::Vec;
+use core::hash::BuildHasher as _;
+use foldhash::fast::FixedState;
+use hashbrown::HashTable;
+use smallvec::SmallVec;
+
+/// The large numbers and short strings of earlier payloads.
+///
+/// A payload must be decoded with the tables that it was encoded with. Encoding and decoding it
+/// change the tables in the same way. A failure leaves them half changed, so pass a clone if you
+/// need them afterwards.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Tables {
+    pub(super) numbers: Table<[u8; 8]>,
+    /// For each large number, the last small number that followed it.
+    pub(super) followers: Vec<u64>,
+    pub(super) strings: Table<SmallVec<[u8; 24]>>,
+    pub(super) capacity: usize,
+}
+
+impl Tables {
+    /// Creates empty tables that keep at most `capacity` numbers and as many strings between
+    /// payloads, at up to about 100 bytes each. Both ends must use the same capacity.
+    pub(crate) fn new(capacity: usize) -> Self {
+        Self {
+            capacity,
+            ..Self::default()
+        }
+    }
+
+    /// Ends a payload. An overfull table is emptied, so that it refills with the entries in use.
+    pub(super) fn trim(&mut self) {
+        if self.numbers.entries.len() > self.capacity {
+            (self.numbers, self.followers) = Default::default();
+        }
+        if self.strings.entries.len() > self.capacity {
+            self.strings = Table::default();
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Table<K> {
+    pub(super) entries: Vec<K>,
+    /// Covers a prefix of `entries`. It catches up on use, so a decoder never hashes.
+    index: HashTable<usize>,
+}
+
+impl<K: AsRef<[u8]>> Table<K> {
+    pub(super) fn find(&mut self, bytes: &[u8]) -> Option<usize> {
+        let hasher = FixedState::default();
+        let hash = |at: &usize| hasher.hash_one(self.entries[*at].as_ref());
+        for at in self.index.len()..self.entries.len() {
+            self.index.insert_unique(hash(&at), at, hash);
+        }
+        let is_equal = |at: &usize| self.entries[*at].as_ref() == bytes;
+        self.index.find(hasher.hash_one(bytes), is_equal).copied()
+    }
+}
