@@ -131,13 +131,15 @@
 //! | `postcard` | a versioned binary envelope format, and `Document` |
 //! | `getrandom` | `postcard`, and constructors of `Document` that choose their own random IDs |
 //! | `json` | `postcard`, and the `Json` type |
+//! | `std` | `SystemTime` as a value; serde refuses times before 1970 |
+//! | `uuid` | `serde`, and `Uuid` as a value, key or element |
 //! | `im` | persistent sets and maps as lattices, in `lattice::persistent` |
 //! | `proptest`, `quickcheck`, `arbitrary` | generators of operation scripts for the checks in [`laws`] |
 //!
 //! The crate is `no_std`. It needs `alloc` and atomic compare-and-swap on pointers. It builds for
-//! targets without `std` with the features `derive`, `serde`, `postcard` and `json`; `.ci/run`
-//! checks this. The other features need `std` or an operating system. [`SharedHybridClock`] is
-//! available only on targets with 64-bit atomics.
+//! targets without `std` with the features `derive`, `serde`, `postcard`, `json` and `uuid`;
+//! `.ci/run` checks this. The other features need `std` or an operating system.
+//! [`SharedHybridClock`] is available only on targets with 64-bit atomics.
 //!
 //! The [`encoding`] module lists the supported serde formats and the types that cannot be
 //! serialised.
@@ -152,6 +154,8 @@
 )]
 
 extern crate alloc;
+#[cfg(feature = "std")]
+extern crate std;
 
 pub mod causal;
 pub mod clock;

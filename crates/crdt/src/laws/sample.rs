@@ -2,6 +2,9 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
+
+use crate::{Dot, ObjectId, ReplicaId};
 
 /// The bit of a change's `what` that allows wide values. Clearing it changes no other decision.
 pub(super) const WIDE: u8 = 0x80;
@@ -123,6 +126,21 @@ samples! {
     i8, i16, i32, i64, i128, isize => [-1, 1, 2], |it| it.wide(Self::BITS as usize) as Self;
     f32, f64 => [0.0, 0.1, -2.5],
         |it| it.one_of(&[-0.0, 0.2, 1e16, Self::MIN_POSITIVE, Self::MIN, Self::MAX]);
+    Duration => [0, 1, 1_500].map(Self::from_millis), |it| Self::from_nanos(it.wide(64) as u64);
+    ObjectId => [0, 1, 2].map(Self), |it| Self(it.wide(64) as u64);
+    Dot => [(1, 1), (1, 2), (2, 1)].map(|(id, counter)| Self::new(ReplicaId(id), counter)),
+        |it| Self::new(ReplicaId(it.wide(64) as u64), (it.wide(64) as u64).max(1));
+}
+
+#[cfg(feature = "uuid")]
+samples! { uuid::Uuid => [0, 1, 2].map(Self::from_u128), |it| Self::from_u128(it.wide(128)); }
+
+#[cfg(feature = "std")]
+#[expect(clippy::disallowed_types, reason = "reads no clock")]
+impl Sample for std::time::SystemTime {
+    fn sample(choices: &mut Choices) -> Self {
+        Self::UNIX_EPOCH + Duration::sample(choices)
+    }
 }
 
 impl Sample for String {

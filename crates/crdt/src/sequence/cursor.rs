@@ -1,6 +1,7 @@
 //! Positions that follow edits.
 
 use crate::Dot;
+use crate::laws::{Choices, Sample};
 
 /// The neighbouring character to which a [`Cursor`] is attached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -21,6 +22,9 @@ pub enum Bias {
 /// A cursor is valid on every replica of the text. If its character is deleted, the cursor stays
 /// where the character was.
 ///
+/// `Ord` lets a cursor be the value of a register, and is unrelated to the order in the text. To
+/// compare positions, [resolve](super::Text::resolve) the cursors.
+///
 /// ```
 /// use crdt::sequence::Bias;
 /// use crdt::{CausalReplica, ObjectId, ReplicaId, Text};
@@ -33,10 +37,18 @@ pub enum Bias {
 /// # Ok::<(), crdt::sequence::PositionError>(())
 /// ```
 #[doc(alias("relative position", "sticky index"))]
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Cursor {
     /// `None` at an end of the text.
     pub(super) character: Option<Dot>,
     pub(super) bias: Bias,
+}
+
+impl Sample for Cursor {
+    fn sample(choices: &mut Choices) -> Self {
+        let character = Sample::sample(choices);
+        let bias = [Bias::Left, Bias::Right][choices.pick(2)];
+        Self { character, bias }
+    }
 }

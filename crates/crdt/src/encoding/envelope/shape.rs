@@ -118,6 +118,17 @@ named! {
     "dot": Dot;
     "dot range": DotRange;
     "timestamp": Timestamp;
+    "duration": core::time::Duration;
+    "cursor": crate::sequence::Cursor;
+}
+
+#[cfg(feature = "uuid")]
+named! { "uuid": uuid::Uuid; }
+
+#[cfg(feature = "std")]
+#[expect(clippy::disallowed_types, reason = "reads no clock")]
+impl Shape for std::time::SystemTime {
+    const SHAPE: u32 = shape_of("system time", &[]);
 }
 
 macro_rules! same {
