@@ -9,6 +9,7 @@ mod input;
 mod product;
 mod sample;
 mod variants;
+mod value;
 
 use proc_macro::TokenStream;
 use syn::{DeriveInput, Error, parse_macro_input};
@@ -233,6 +234,73 @@ pub fn derive_lattice(input: TokenStream) -> TokenStream {
 /// ```
 #[proc_macro_derive(Sample, attributes(crdt))]
 pub fn derive_sample(input: TokenStream) -> TokenStream {
-    let derived = sample::derive(&parse_macro_input!(input as DeriveInput));
+    let derived = sample::derive(&parse_macro_input!(input as DeriveInput), &quote::quote!());
+    derived.unwrap_or_else(Error::into_compile_error).into()
+}
+
+/// Makes a plain enum or struct a value of a `Register` or an `MvCell`, or an element of a set.
+///
+/// A write replaces the whole value. To merge fields separately, derive [`Crdt`](macro@Crdt).
+///
+/// ```
+/// use crdt::{Document, ObjectId, Register, Value};
+///
+/// #[derive(Value)]
+/// enum Status {
+///     Open,
+///     Blocked { reason: String },
+///     Done,
+/// }
+///
+/// let mut task = Document::<Register<Status>>::new_with_random(ObjectId(1), 1);
+/// task.change(|status| status.set(Status::Done));
+/// let opened = Document::<Register<Status>>::open_with_random(&task.save()?, 2)?;
+/// assert_eq!(opened.get(), Some(&Status::Done));
+/// # Ok::<(), crdt::document::DocumentError>(())
+/// ```
+///
+/// Each field must implement `Clone`, `Debug`, `Ord`, `Hash` and serde's traits. Use `Float` for a
+/// float, and `encoding::Cbor<T>` for any other serde type.
+///
+/// # Generated items
+///
+/// | Item | Condition |
+/// |---|---|
+/// | `Clone`, `Debug`, `PartialEq`, `Eq`, `PartialOrd`, `Ord`, `Hash` | always; you can add `Copy` and `Default` |
+/// | `Serialize`, `Deserialize`, `Shape` | feature `postcard`; your crate needs no dependency on serde |
+/// | `laws::Sample` | all fields implement it, and the type is not recursive |
+///
+/// **The order is alphabetical.** Variants and named fields compare in the order of their stored
+/// names, so `High < Low`. Stored sets are sorted, and stay so when a declaration is reordered.
+///
+/// # Attributes
+///
+/// `#[crdt(rename = "name")]` and `#[crdt(crate = path)]` on the type, and `#[crdt(recursive)]` on
+/// a field, work as for [`Crdt`](macro@Crdt). `#[serde(..)]` attributes work, except for `alias`,
+/// `bound`, `crate` and `remote`. A flattened enum with a `tag` must be the last flattened field.
+///
+/// # Changing the type
+///
+/// Readable formats get the ordinary serde form. Binary formats get that form as one byte string of
+/// CBOR, with at most `MAX_ENVELOPE_DEPTH` levels. Both store variants and fields by name.
+///
+/// | Change | Old data in the new program |
+/// |---|---|
+/// | add a variant; reorder variants or named fields | opens |
+/// | add a field | opens if the field is an `Option` or has `#[serde(default)]` |
+/// | rename the type | opens if `#[crdt(rename)]` keeps the stored name |
+/// | rename a variant or field | opens if `#[serde(rename)]` keeps the stored name |
+/// | remove a variant or field | is refused if the data has it |
+///
+/// A program refuses a variant or field that it does not know with `EnvelopeError::InvalidValue`,
+/// because it would pass the value on without that part. Give a new field `skip_serializing_if`, so
+/// that old programs read the values that do not use it. Readable formats only get the check of
+/// `#[serde(deny_unknown_fields)]`, and no check with `flatten` or in a tagged struct.
+///
+/// Encoding returns the same error for a value that would be read as another one. Examples are
+/// `Some(None)`, and an untagged variant that looks like an earlier one.
+#[proc_macro_derive(Value, attributes(crdt, serde))]
+pub fn derive_value(input: TokenStream) -> TokenStream {
+    let derived = value::derive(&parse_macro_input!(input as DeriveInput));
     derived.unwrap_or_else(Error::into_compile_error).into()
 }

@@ -7,7 +7,8 @@ use syn::{Data, DeriveInput, Error, Fields, Result};
 
 use crate::input::Input;
 
-pub(crate) fn derive(syntax: &DeriveInput) -> Result<TokenStream> {
+/// Implements `Sample` under the additional predicates `bounds`.
+pub(crate) fn derive(syntax: &DeriveInput, bounds: &TokenStream) -> Result<TokenStream> {
     let input = Input::new(syntax, &Fields::Unit, true)?;
     let (krate, this, generics) = (&input.krate, &input.this, &input.generics);
     let construct = |path: TokenStream, fields: &Fields| {
@@ -40,6 +41,7 @@ pub(crate) fn derive(syntax: &DeriveInput) -> Result<TokenStream> {
         impl<#generics> #krate::laws::Sample for #this
         where
             #predicates
+            #bounds
             #(#parameters: #krate::laws::Sample,)*
         {
             fn sample(_choices: &mut #krate::laws::Choices) -> Self {

@@ -44,11 +44,15 @@ pub mod product;
 pub mod store;
 #[cfg(feature = "json")]
 pub mod view;
+#[cfg(feature = "postcard")]
+pub mod value;
+mod value_impls;
 #[cfg(feature = "serde")]
 pub mod wire;
 
+use core::cmp::Ordering;
 use core::fmt::{Debug, Display};
-use core::hash::Hash;
+use core::hash::{Hash, Hasher};
 
 pub use crate::causal::edit::project;
 pub use crate::document::one_of::select;
@@ -155,6 +159,26 @@ pub trait LatticeField: Lattice {}
 
 #[diagnostic::do_not_recommend]
 impl<T: Lattice> LatticeField for T {}
+
+/// The bounds on a field of a type that derives `Value`, with a compile error that says what to do.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be a field of a type that derives `Value`",
+    label = "this type must implement `Clone`, `Debug`, `Ord` and `Hash`",
+    note = "for a float use `crdt::Float`; for your own type add `#[derive(crdt::Value)]`; wrap any other serde type in `crdt::encoding::Cbor`"
+)]
+pub trait ValueField: Clone + Debug + Ord + Hash {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Clone + Debug + Ord + Hash> ValueField for T {}
+
+type Operations<F> = (fn(&F, &F) -> Ordering, fn(&F, &mut dyn Hasher));
+
+/// Returns the functions that compare and hash a field. With one function for both, a wrong type
+/// causes one compile error.
+#[inline]
+pub fn operations<F: ValueField>() -> Operations<F> {
+    (F::cmp, |field, mut state| field.hash(&mut state))
+}
 
 /// The bounds on the key of a map that is a [`Crdt`].
 pub trait Key: Clone + Ord + Debug + Display + Hash {}

@@ -16,6 +16,8 @@
 //! - Binary formats with a single `null` decode `Some` of an empty [`LwwRegister`] as `None`.
 //! - [`RunningTotalCounter`](crate::RunningTotalCounter) writes its totals as plain `i128` numbers
 //!   in every format, and cannot be decoded under those three attributes.
+//! - `Cbor` and the types that derive `Value` can use those attributes inside, in every format.
+//!   Under such an attribute of a plain serde type, CBOR and MessagePack cannot decode them.
 //! - Only `decode` limits how deeply recursive types may nest. With another decoder, use that
 //!   decoder's limit for untrusted input; plain postcard and bincode have none.
 //!
@@ -50,6 +52,8 @@
 //! [`Stable`]: crate::Stable
 
 #[cfg(feature = "postcard")]
+pub(crate) mod cbor;
+#[cfg(feature = "postcard")]
 pub(crate) mod compact;
 #[cfg(feature = "postcard")]
 pub(crate) mod envelope;
@@ -59,6 +63,8 @@ pub mod legacy;
 #[cfg(feature = "serde")]
 pub(crate) mod wire;
 
+#[cfg(feature = "postcard")]
+pub use cbor::Cbor;
 #[cfg(feature = "postcard")]
 pub use envelope::{EnvelopeError, Enveloped, MAX_ENVELOPE_DEPTH, Shape, decode, encode, shape_of};
 pub use invalid_bytes::InvalidBytes;

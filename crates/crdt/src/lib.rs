@@ -58,6 +58,7 @@
 //! Values, keys and elements must implement `Ord`, and in causal types also `Hash` ([`AddWinsSet`]
 //! needs only `Eq` and `Hash`). The order gives equal states the same encoding and breaks every
 //! tie. `f64` and `serde_json::Value` do not implement `Ord`; use [`Float`] and `Json` instead.
+//! Your own enum or struct needs `#[derive(Value)]`, and `encoding::Cbor` wraps any serde type.
 //!
 //! # The lower-level API
 //!
@@ -126,7 +127,7 @@
 //!
 //! | Feature | Provides |
 //! |---|---|
-//! | `derive` | `#[derive(Crdt)]` and `#[derive(Lattice)]` |
+//! | `derive` | `#[derive(Crdt)]`, `#[derive(Value)]` and `#[derive(Lattice)]` |
 //! | `serde` | serialisation of all data types, with validation on decoding |
 //! | `postcard` | a versioned binary envelope format, and `Document` |
 //! | `getrandom` | `postcard`, and constructors of `Document` that choose their own random IDs |
@@ -217,7 +218,7 @@ pub use self::document::OneOf;
 #[doc(inline)]
 pub use self::{json::Json, view::View};
 #[cfg(feature = "derive")]
-pub use crdt_derive::{Crdt, Lattice};
+pub use crdt_derive::{Crdt, Lattice, Value};
 
 // The other names are documented only in their modules.
 #[cfg(target_has_atomic = "64")]

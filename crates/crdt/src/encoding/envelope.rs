@@ -132,6 +132,14 @@ pub enum EnvelopeError {
         #[source]
         cause: postcard::Error,
     },
+    /// A [`Cbor`](super::Cbor) or a derived `Value` cannot be stored or read without loss.
+    /// If a variant or field is unknown, the reading program needs an upgrade.
+    #[error("invalid value of type {reason}")]
+    #[non_exhaustive]
+    InvalidValue {
+        /// The name of the type, and the cause.
+        reason: alloc::string::String,
+    },
 }
 
 /// Serialises `value` into an envelope: a versioned binary format that identifies the value's type.
@@ -144,6 +152,7 @@ pub enum EnvelopeError {
 ///
 /// # Errors
 /// - [`EnvelopeError::TooDeep`] if the value has more than [`MAX_ENVELOPE_DEPTH`] levels.
+/// - [`EnvelopeError::InvalidValue`] if a derived `Value` would not decode to an equal value.
 /// - [`EnvelopeError::Unencodable`] if the `Serialize` implementation of one of the caller's types
 ///   fails.
 ///
@@ -260,6 +269,9 @@ fn read_payload<T: DeserializeOwned>(payload: &[u8]) -> Result<(T, usize), Envel
 }
 
 fn check_depth(limit: &depth::Limit) -> Result<(), EnvelopeError> {
+    if let Some(reason) = limit.refusal.take() {
+        return Err(EnvelopeError::InvalidValue { reason });
+    }
     match limit.is_exceeded() {
         true => Err(EnvelopeError::TooDeep {
             limit: MAX_ENVELOPE_DEPTH,

@@ -10,3 +10,4 @@ mod list;
 mod persistent;
 mod register;
 mod text;
+mod value;

@@ -21,9 +21,20 @@ pub const MAX_ENVELOPE_DEPTH: usize = 128;
 #[derive(Default)]
 pub(crate) struct Limit {
     is_exceeded: Cell<bool>,
+    /// The reason why a value that is stored as CBOR was refused.
+    pub(crate) refusal: Cell<Option<alloc::string::String>>,
+    is_for_tree: bool,
 }
 
 impl Limit {
+    /// Creates a limit under which values write their readable form, and mark skipped fields.
+    pub(crate) fn for_tree() -> Self {
+        Self {
+            is_for_tree: true,
+            ..Self::default()
+        }
+    }
+
     /// Wraps an outermost value or a deserialiser.
     pub(crate) fn apply<T>(&self, inner: T) -> Limited<'_, T> {
         let (limit, levels) = (self, 0);

@@ -16,9 +16,11 @@ use crate::{Dot, DotRange, LwwEntry, ObjectId, ReplicaId, Timestamp};
 /// For example, the fingerprint prevents a set of integers from being decoded as a set of strings.
 ///
 /// Keys, values and elements must implement this trait. It is implemented for common standard
-/// library types and for the types of this crate. For your own type, call [`shape_of`] with a
-/// unique name and the shapes of its fields. Change the name whenever the type's serialised form
-/// changes.
+/// library types and for the types of this crate. For any other type, use `#[derive(Value)]` or
+/// [`Cbor`](crate::encoding::Cbor), which store variants and fields by name.
+///
+/// For a smaller encoding by position, call [`shape_of`] with a unique name and the shapes of the
+/// fields. Change the name whenever the type's serialised form changes.
 ///
 /// ```
 /// use crdt::{EnvelopeError, GSet, Shape, decode, encode, shape_of};
@@ -39,6 +41,11 @@ use crate::{Dot, DotRange, LwwEntry, ObjectId, ReplicaId, Timestamp};
 /// # Ok::<(), EnvelopeError>(())
 /// ```
 #[doc(alias("schema", "fingerprint"))]
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be stored, because it does not implement `Shape`",
+    note = "for your own enum or struct add `#[derive(crdt::Value)]`; wrap any other serde type in `crdt::encoding::Cbor`",
+    note = "`Uuid` and `SystemTime` need the features `uuid` and `std` of `crdt`"
+)]
 pub trait Shape {
     /// The fingerprint of the type's serialised form, computed with [`shape_of`].
     ///

@@ -6,6 +6,7 @@ use serde::de::{
 };
 
 use super::Limited;
+use crate::encoding::cbor::{Bytes, EXPLAINED};
 
 type Names = &'static [&'static str];
 
@@ -41,12 +42,26 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<'_, D> {
     requests! { same:
         deserialize_option()
         deserialize_enum(name: &'static str, variants: Names)
-        deserialize_newtype_struct(name: &'static str)
         deserialize_tuple(length: usize)
         deserialize_tuple_struct(name: &'static str, length: usize)
         deserialize_struct(name: &'static str, fields: Names)
     }
     requests! { deeper: deserialize_seq() deserialize_map() }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, D::Error> {
+        if name != EXPLAINED {
+            return (self.inner).deserialize_newtype_struct(name, self.depth.wrap(visitor));
+        }
+        self.inner.deserialize_byte_buf(Bytes(|bytes: &[u8]| {
+            let visited = visitor.visit_bytes::<serde::de::value::Error>(bytes);
+            let visited = visited.map_err(|error| alloc::format!("{error}"));
+            visited.inspect_err(|reason| self.depth.limit.refusal.set(Some(reason.clone())))
+        }))
+    }
 
     fn is_human_readable(&self) -> bool {
         self.inner.is_human_readable()

@@ -4,6 +4,7 @@ use core::fmt::Display;
 use serde::ser::{self, Error as _, Serialize, Serializer};
 
 use super::Limited;
+use crate::encoding::cbor::{EXPLAINED, tree};
 
 type Name = &'static str;
 
@@ -73,6 +74,10 @@ impl<'a, S: Serializer> Serializer for Limited<'a, S> {
         name: Name,
         value: &T,
     ) -> Result<S::Ok, S::Error> {
+        if name == EXPLAINED {
+            let reason = tree::Tree::serialized(value).ok();
+            (self.depth.limit.refusal).set(reason.and_then(|it| it.into_text().ok()));
+        }
         let value = self.depth.wrap(value);
         self.inner.serialize_newtype_struct(name, &value)
     }
@@ -93,7 +98,7 @@ impl<'a, S: Serializer> Serializer for Limited<'a, S> {
     }
 
     fn is_human_readable(&self) -> bool {
-        self.inner.is_human_readable()
+        self.depth.limit.is_for_tree || self.inner.is_human_readable()
     }
 }
 
@@ -111,6 +116,14 @@ macro_rules! contents {
             ) -> Result<(), S::Error> {
                 self.inner.$method($($key,)? &self.depth.wrap(value))
             })+
+
+            $($(fn skip_field(&mut self, $key: Name) -> Result<(), S::Error> {
+                let mark = ciborium::tag::Required::<(), { tree::SKIPPED }>(());
+                match self.depth.limit.is_for_tree {
+                    true => self.inner.serialize_field($key, &mark),
+                    false => Ok(()),
+                }
+            })?)+
 
             fn end(self) -> Result<S::Ok, S::Error> {
                 self.inner.end()

@@ -1,0 +1,81 @@
+//! The binary form of a type that derives `Value`. Its readable form comes from serde's derives.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use core::iter::zip;
+use serde::de::DeserializeOwned;
+use serde::ser::Error as _;
+
+pub use serde::{self, Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::encoding::cbor::tree::{self, Keys, SKIPPED, Tree};
+use crate::encoding::cbor::{Bytes, CHANGED, EXPLAINED, about};
+
+/// The bounds of the serde implementations. Each direction runs the other one as a check.
+pub trait Stored: Serialize + DeserializeOwned + super::ValueField {}
+
+impl<T: Serialize + DeserializeOwned + super::ValueField> Stored for T {}
+
+/// Writes `value` as a byte string, unless the bytes would decode to another value.
+pub fn serialize<S: Serializer, T: Stored>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
+    let checked =
+        tree::encode(value, Keys::Names).and_then(|bytes| match decode::<T>(&bytes)? == *value {
+            true => Ok(bytes),
+            false => Err(CHANGED.into()),
+        });
+    match checked.map_err(about::<T>) {
+        Ok(bytes) => serializer.serialize_bytes(&bytes),
+        Err(reason) => {
+            let _ = serializer.serialize_newtype_struct(EXPLAINED, &reason);
+            Err(S::Error::custom(reason))
+        }
+    }
+}
+
+/// Reads a byte string, unless `T` would drop a part of it.
+pub fn deserialize<'de, D: Deserializer<'de>, T: Stored>(deserializer: D) -> Result<T, D::Error> {
+    deserializer.deserialize_newtype_struct(EXPLAINED, Bytes(decode))
+}
+
+fn decode<T: Stored>(bytes: &[u8]) -> Result<T, String> {
+    let stored = tree::parse(bytes)?;
+    let value = tree::read(&stored)?;
+    check_kept(&stored, &tree::write(&value)?).map(|()| value)
+}
+
+/// Checks that `kept` has all data of `stored`. It may have further fields.
+///
+/// `deny_unknown_fields` is not enough. It misses foreign types, `flatten`, `other`, and the new
+/// fields of a tagged unit variant.
+fn check_kept(stored: &Tree, kept: &Tree) -> Result<(), String> {
+    match (stored, kept) {
+        (_, Tree::Tag(SKIPPED, _)) => Ok(()),
+        (Tree::Array(stored), Tree::Array(kept)) if stored.len() == kept.len() => {
+            zip(stored, kept).try_for_each(|(stored, kept)| check_kept(stored, kept))
+        }
+        (Tree::Map(stored), Tree::Map(kept)) => {
+            let by_name: BTreeMap<_, _> = kept.iter().map(|it| (it.0.as_text(), it)).collect();
+            // Other keys can gain fields themselves, so they are matched in their order.
+            let mut others = kept.iter().filter(|it| !it.0.is_text());
+            stored.iter().try_for_each(|(key, value)| {
+                let kept = match key.as_text() {
+                    None => others.next(),
+                    name => by_name.get(&name).copied(),
+                };
+                let kept = kept.ok_or_else(|| unknown(key))?;
+                check_kept(key, &kept.0).and_then(|()| check_kept(value, &kept.1))
+            })
+        }
+        (Tree::Float(stored), Tree::Float(kept)) if stored.to_bits() == kept.to_bits() => Ok(()),
+        _ if stored == kept => Ok(()),
+        _ => Err(unknown(stored)),
+    }
+}
+
+fn unknown(part: &Tree) -> String {
+    match part.as_text() {
+        Some(name) => format!("unknown field or variant `{name:.64}`"),
+        None => "it has data that this version of the type would drop".into(),
+    }
+}
