@@ -1,7 +1,6 @@
 //! A schemaless document: [`Json`], the [`Pointer`]s into it, and its [`Conflict`]s.
 
 mod assign;
-mod diff;
 mod edit;
 mod error;
 mod generate;

@@ -26,6 +26,8 @@
 
 mod cursor;
 pub(crate) mod list;
+#[cfg(feature = "json")]
+pub(crate) mod diff;
 mod order;
 mod position;
 mod record_list;

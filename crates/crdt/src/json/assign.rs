@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 use serde_json::{Map, Value};
 
 use super::JsonError;
-use super::diff::{Hunk, hunks};
 use super::error::TOO_DEEP;
 use super::node::{Head, Node, NodeEdit, containers, edit_array, edit_object, edit_text, register};
 use super::store::Boxed;
+use crate::sequence::diff::{Hunk, hunks};
 use crate::{DotStore, Edit};
 
 /// Checks that `value` can be stored with at most `levels` steps below it.

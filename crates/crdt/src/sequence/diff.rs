@@ -9,16 +9,16 @@ use core::ops::Range;
 const MAX_EDITS: usize = 256;
 
 /// A part of the old sequence, and the part of the new sequence that replaces it.
-pub(super) struct Hunk {
-    pub(super) old: Range<usize>,
-    pub(super) new: Range<usize>,
+pub(crate) struct Hunk {
+    pub(crate) old: Range<usize>,
+    pub(crate) new: Range<usize>,
 }
 
 /// Returns the replacements that turn `old` into `new`, last first.
 ///
 /// They are minimal up to [`MAX_EDITS`]. Beyond that, one hunk covers everything between the common
 /// prefix and the common suffix.
-pub(super) fn hunks<A, B>(old: &[A], new: &[B], is_same: impl Fn(&A, &B) -> bool) -> Vec<Hunk> {
+pub(crate) fn hunks<A, B>(old: &[A], new: &[B], is_same: impl Fn(&A, &B) -> bool) -> Vec<Hunk> {
     let is_common = |(a, b): &(&A, &B)| is_same(a, b);
     let start = old.iter().zip(new).take_while(is_common).count();
     let (old, new) = (&old[start..], &new[start..]);
