@@ -8,8 +8,8 @@ mod causal;
 mod input;
 mod product;
 mod sample;
-mod variants;
 mod value;
+mod variants;
 
 use proc_macro::TokenStream;
 use syn::{DeriveInput, Error, parse_macro_input};

@@ -42,11 +42,11 @@ macro_rules! fold {
 mod impls;
 pub mod product;
 pub mod store;
-#[cfg(feature = "json")]
-pub mod view;
 #[cfg(feature = "postcard")]
 pub mod value;
 mod value_impls;
+#[cfg(feature = "json")]
+pub mod view;
 #[cfg(feature = "serde")]
 pub mod wire;
 

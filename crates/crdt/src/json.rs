@@ -5,6 +5,7 @@ mod edit;
 mod error;
 mod generate;
 mod node;
+mod pairing;
 pub(crate) mod pointer;
 mod store;
 mod view;
@@ -45,7 +46,8 @@ const fn max_depth(is_compact: bool) -> usize {
 /// as a whole, unless `set_text` has made it a [`Text`]. A new document reads as `null`.
 ///
 /// Write with the methods of [`Edit<Json>`](crate::Edit): `set`, `remove`, `insert`, `push`,
-/// `move_item`, `set_text` and `splice`. Each takes a [`Pointer`], and changes nothing if it fails.
+/// `move_item`, `set_keyed`, `replace`, `set_text` and `splice`. Each takes a [`Pointer`], and
+/// changes nothing if it fails.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|

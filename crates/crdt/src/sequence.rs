@@ -25,9 +25,8 @@
 //     therefore lands at the requested position, whichever rule of S4 placed its neighbours.
 
 mod cursor;
-pub(crate) mod list;
-#[cfg(feature = "json")]
 pub(crate) mod diff;
+pub(crate) mod list;
 mod order;
 mod position;
 mod record_list;

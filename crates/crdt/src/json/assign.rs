@@ -1,16 +1,50 @@
 //! Writes a value to a place, with events only for the parts that differ.
 
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec;
 use alloc::vec::Vec;
 use serde_json::{Map, Value};
 
 use super::JsonError;
 use super::error::TOO_DEEP;
 use super::node::{Head, Node, NodeEdit, containers, edit_array, edit_object, edit_text, register};
+use super::pairing::{Source, sources};
 use super::store::Boxed;
-use crate::sequence::diff::{Hunk, hunks};
-use crate::{DotStore, Edit};
+use crate::{Dot, DotStore, Edit, List};
+
+/// How many levels are compared to skip an unchanged value. Without a limit, a deep value would be
+/// compared once for each of its ancestors.
+const LOOKAHEAD: usize = 4;
+
+/// What a write needs to know beyond its value.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Hints<'a> {
+    /// The fields that identify the records of an array.
+    pub(super) keys: &'a [&'a str],
+    /// Inside a new item, the texts of the items that it replaces.
+    pub(super) texts: Option<&'a Texts>,
+}
+
+/// The fields of some values that hold texts. An array counts as all of its items.
+#[derive(Default)]
+pub(super) struct Texts {
+    is_text: bool,
+    fields: BTreeMap<Arc<str>, Self>,
+}
+
+impl Texts {
+    pub(super) fn add(&mut self, node: &Node) {
+        self.is_text |= node.head() == Some(&Head::Text);
+        for item in node.items() {
+            self.add(item);
+        }
+        for (key, child) in node.entries() {
+            self.fields.entry(Arc::clone(key)).or_default().add(child);
+        }
+    }
+}
 
 /// Checks that `value` can be stored with at most `levels` steps below it.
 pub(super) fn check(value: &Value, levels: usize) -> Result<(), JsonError> {
@@ -26,34 +60,25 @@ pub(super) fn check(value: &Value, levels: usize) -> Result<(), JsonError> {
 /// Makes `node` read as `value`, which has passed [`check`].
 ///
 /// A conflict at `node` is resolved if the head changes or `resolve` is set.
-pub(super) fn assign(node: &mut NodeEdit<'_>, value: &Value, resolve: bool) {
-    let head = match value {
-        Value::String(text) if node.head() == Some(&Head::Text) => {
-            return assign_text(node, text, resolve);
-        }
-        Value::Null => Head::Null,
-        Value::Bool(value) => Head::Bool(*value),
-        Value::Number(number) => Head::of_number(number).unwrap_or(Head::Null),
-        Value::String(text) => Head::String(text.as_str().into()),
-        Value::Object(_) => Head::Object,
-        Value::Array(_) => Head::Array,
-    };
-    select(node, head, resolve);
+pub(super) fn assign(node: &mut NodeEdit<'_>, value: &Value, resolve: bool, hints: Hints<'_>) {
+    if let Value::String(text) = value
+        && (node.head() == Some(&Head::Text) || hints.texts.is_some_and(|texts| texts.is_text))
+    {
+        return assign_text(node, text, resolve);
+    }
+    select(node, Head::of(value), resolve);
     match value {
-        Value::Object(entries) => assign_entries(node, entries),
-        Value::Array(items) => assign_items(node, items),
+        Value::Object(entries) => assign_entries(node, entries, hints),
+        Value::Array(items) => assign_items(node, items, hints),
         _ => {}
     }
 }
 
 pub(super) fn assign_text(node: &mut NodeEdit<'_>, new: &str, resolve: bool) {
     select(node, Head::Text, resolve);
-    let old: Vec<char> = node.text_string().chars().collect();
-    let new: Vec<char> = new.chars().collect();
-    for hunk in hunks(&old, &new, char::eq) {
-        let inserted: String = new[hunk.new].iter().collect();
+    if node.text_string() != new {
         keep_present(node);
-        edit_text(node, |text| in_range(text.splice(hunk.old, &inserted)));
+        edit_text(node, |text| text.set(new));
     }
 }
 
@@ -93,7 +118,7 @@ pub(super) fn discard<S: DotStore>(edit: &mut Edit<'_, S>, is_replaced: bool) {
     }
 }
 
-fn assign_entries(node: &mut NodeEdit<'_>, new: &Map<String, Value>) {
+fn assign_entries(node: &mut NodeEdit<'_>, new: &Map<String, Value>, hints: Hints<'_>) {
     let keys = node.entries().map(|(key, _)| key);
     let removed: Vec<Arc<str>> = keys.filter(|k| !new.contains_key(&***k)).cloned().collect();
     if !removed.is_empty() {
@@ -103,31 +128,58 @@ fn assign_entries(node: &mut NodeEdit<'_>, new: &Map<String, Value>) {
         removed.iter().for_each(|key| object.remove(key));
         for (key, value) in new {
             let held = object.get(key.as_str());
-            if !held.is_some_and(|held| held.matches(value)) {
-                object.update(key.as_str().into(), |child| assign(child, value, false));
+            if !held.is_some_and(|held| held.matches(value, LOOKAHEAD)) {
+                let texts = hints.texts.and_then(|texts| texts.fields.get(key.as_str()));
+                let hints = Hints { texts, ..hints };
+                object.update(key.as_str().into(), |at| assign(at, value, false, hints));
             }
         }
     });
 }
 
-fn assign_items(node: &mut NodeEdit<'_>, values: &[Value]) {
-    let items: Vec<&Node> = node.items().collect();
-    let hunks = hunks(&items, values, |item, value| item.matches(value));
-    // Going backwards keeps the indices valid, even if an unobserved item survives its removal.
-    for Hunk { old, new } in hunks {
+fn assign_items(node: &mut NodeEdit<'_>, values: &[Value], hints: Hints<'_>) {
+    let sources = sources(node, values, hints.keys);
+    if sources.iter().flatten().count() < node.item_count() {
         keep_present(node);
-        let kept_end = old.start + old.len().min(new.len());
-        edit_array(node, |array| {
-            for index in (kept_end..old.end).rev() {
-                in_range(array.remove(index));
-            }
-            for (index, value) in (old.start..).zip(&values[new]) {
-                let write = |item: &mut NodeEdit<'_>| assign(item, value, false);
-                match index < kept_end {
-                    true => in_range(array.update(index, write)),
-                    false => in_range(array.insert(index, write)),
-                }
-            }
-        });
     }
+    edit_array(node, |array| {
+        let ids: Vec<Dot> = array.ids().collect();
+        let removed = remove_others(array, &sources);
+        let texts = hints.texts.or(Some(&removed));
+        // The index after the last item that is in its place. Items that have yet to move, and
+        // unobserved items that survive their removal, may lie before it.
+        let mut next = 0;
+        for (value, source) in values.iter().zip(sources) {
+            let held = source.and_then(|s| Some((array.index_of(ids[s.index])?, s.is_moved)));
+            let Some((from, is_moved)) = held else {
+                let hints = Hints { texts, ..hints };
+                in_range(array.insert(next, |item| assign(item, value, false, hints)));
+                next += 1;
+                continue;
+            };
+            if !array.get(from).is_some_and(|v| v.matches(value, LOOKAHEAD)) {
+                in_range(array.update(from, |item| assign(item, value, false, hints)));
+            }
+            if is_moved {
+                next += usize::from(from >= next);
+                in_range(array.move_item(from, next - 1));
+            } else {
+                next = from + 1;
+            }
+        }
+    });
+}
+
+/// Removes the items that are not among `sources`, and returns their texts.
+fn remove_others(array: &mut Edit<'_, List<Node>>, sources: &[Option<Source>]) -> Texts {
+    let (mut is_kept, mut texts) = (vec![false; array.len()], Texts::default());
+    for source in sources.iter().flatten() {
+        is_kept[source.index] = true;
+    }
+    // Going backwards keeps the indices valid, even if an unobserved item survives its removal.
+    for index in (0..array.len()).rev().filter(|index| !is_kept[*index]) {
+        array.get(index).into_iter().for_each(|v| texts.add(v));
+        in_range(array.remove(index));
+    }
+    texts
 }

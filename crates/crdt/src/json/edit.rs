@@ -4,9 +4,10 @@ use alloc::sync::Arc;
 use core::ops::Range;
 use serde_json::Value;
 
-use super::assign::{assign, assign_text, check, discard, in_range, keep_present};
+use super::assign::{Hints, Texts, assign, assign_text, check, discard, in_range, keep_present};
 use super::node::{Head, NodeEdit, edit_array, edit_object, edit_text, register};
-use super::pointer::Hop;
+use super::pairing::is_another_record;
+use super::pointer::{Hop, Route};
 use super::{Json, JsonError, Pointer};
 use crate::{DotStore as _, Edit, Text};
 
@@ -18,9 +19,18 @@ impl Edit<'_, Json> {
     /// the [`Value`] and write it back without overwriting concurrent changes to other parts. A
     /// text stays a text if it is set to a string.
     ///
-    /// Arrays and texts are compared by their shortest edit script. If that has more than 256
-    /// insertions and deletions, everything between the first and the last difference is rewritten.
-    /// A reordered item is removed and inserted; to keep its identity, use `move_item`.
+    /// **Arrays.** An old and a new item are the same if they alone have a certain `id` (or else
+    /// `_id` or `uuid`), or if their contents are equal; that item is updated and moved, and
+    /// concurrent edits follow it. Every other object, array or text in an array is removed or
+    /// inserted, so that no edit reaches another record.
+    ///
+    /// - A changed record without a key is therefore replaced. A concurrent edit of it remains as a
+    ///   separate item with only that edit, and two concurrent replacements both remain. To merge
+    ///   them, name its key with [`set_keyed`](Self::set_keyed), or point to the item.
+    /// - An item that `pointer` names is updated, unless it has a key that `value` does not have.
+    /// - Items that occur several times are matched in order, and are never moved.
+    /// - A number, boolean, plain string or `null` is overwritten by one that takes its place.
+    /// - Inserted items get texts in the fields in which the removed items had texts.
     ///
     /// # Errors
     /// [`JsonError`] if the pointer is malformed, leads through a value of another type or past the
@@ -31,9 +41,80 @@ impl Edit<'_, Json> {
         pointer: impl Into<Pointer<'a>>,
         value: &Value,
     ) -> Result<(), JsonError> {
+        self.set_keyed(pointer, value, &["id", "_id", "uuid"])
+    }
+
+    /// Makes the value at `pointer` equal to `value` like `set`, and identifies the records in
+    /// arrays by the fields `keys`.
+    ///
+    /// A record's key is the first of these fields that it has and that is not `null`, in arrays at
+    /// any depth. With no `keys`, only equal items are the same; use that if `id` is a row number.
+    ///
+    /// ```
+    /// # use crdt::{CausalReplica, Json, ObjectId, ReplicaId};
+    /// # use serde_json::json;
+    /// # let replica = |id| CausalReplica::<Json>::new(ObjectId(1), ReplicaId(id));
+    /// # let (mut a, mut b) = (replica(1), replica(2));
+    /// b.join(&a.change(|doc| doc.set("", &json!([{"sku": "tea"}]))))?;
+    /// let cart = json!([{"sku": "jam"}, {"sku": "tea", "count": 2}]);
+    /// let _ = a.change(|doc| doc.set_keyed("", &cart, &["sku"]));
+    /// a.join(&b.change(|doc| doc.set("/0/paid", &json!(true))))?;
+    /// assert_eq!(a.get("/1"), Some(json!({"sku": "tea", "count": 2, "paid": true})));
+    /// # Ok::<(), crdt::IdentityReused>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`JsonError`] under the same conditions as `set`.
+    pub fn set_keyed<'a>(
+        &mut self,
+        pointer: impl Into<Pointer<'a>>,
+        value: &Value,
+        keys: &[&str],
+    ) -> Result<(), JsonError> {
+        let Route { hops, node } = pointer.into().route(&self.root, self.max_depth())?;
+        self.check_value(value, hops.len())?;
+        if let (Some(Hop::Index(_)), Some(item)) = (hops.last(), node)
+            && is_another_record(item, value, keys)
+        {
+            let mut texts = Texts::default();
+            texts.add(item);
+            self.replace_at(&hops, value, Some(&texts));
+        } else {
+            let hints = Hints { keys, texts: None };
+            self.at(&hops, &mut |node| assign(node, value, true, hints));
+        }
+        Ok(())
+    }
+
+    /// Removes the value at `pointer`, if any, and writes `value` there without comparing the two.
+    ///
+    /// Every array item in `value` is new, as is an item that `pointer` names, so no concurrent
+    /// edit reaches it. All strings are plain. As after `remove`, concurrent edits themselves
+    /// survive: those of an old item as a separate item, and those of an object outside the
+    /// replaced items under their keys in the new object.
+    ///
+    /// ```
+    /// # use crdt::{CausalReplica, Json, ObjectId, ReplicaId};
+    /// # use serde_json::json;
+    /// # let replica = |id| CausalReplica::<Json>::new(ObjectId(1), ReplicaId(id));
+    /// # let (mut a, mut b) = (replica(1), replica(2));
+    /// b.join(&a.change(|doc| doc.set("", &json!([{"name": "tea"}]))))?;
+    /// let _ = a.change(|doc| doc.replace("/0", &json!({"name": "jam"})));
+    /// a.join(&b.change(|doc| doc.set("/0/paid", &json!(true))))?;
+    /// assert_eq!(a.to_value(), json!([{"name": "jam"}, {"paid": true}]));
+    /// # Ok::<(), crdt::IdentityReused>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`JsonError`] under the same conditions as `set`.
+    pub fn replace<'a>(
+        &mut self,
+        pointer: impl Into<Pointer<'a>>,
+        value: &Value,
+    ) -> Result<(), JsonError> {
         let hops = pointer.into().route(&self.root, self.max_depth())?.hops;
         self.check_value(value, hops.len())?;
-        self.at(&hops, &mut |node| assign(node, value, true));
+        self.replace_at(&hops, value, None);
         Ok(())
     }
 
@@ -167,7 +248,7 @@ impl Edit<'_, Json> {
         self.check_value(value, hops.len() + 1)?;
         self.at(&hops, &mut |node| {
             edit_array(node, |array| {
-                in_range(array.insert(index, |item| assign(item, value, false)));
+                in_range(array.insert(index, |item| assign(item, value, false, Hints::default())));
             });
         });
         Ok(())
@@ -184,6 +265,22 @@ impl Edit<'_, Json> {
             None | Some(Err(JsonError::TooDeep { .. })) => Err(JsonError::TooDeep { limit }),
             Some(result) => result,
         }
+    }
+
+    fn replace_at(&mut self, hops: &[Hop], value: &Value, texts: Option<&Texts>) {
+        let mut write = |node: &mut NodeEdit<'_>| {
+            discard(node, true);
+            assign(node, value, true, Hints { keys: &[], texts });
+        };
+        let [parent @ .., Hop::Index(index)] = hops else {
+            return self.at(hops, &mut write);
+        };
+        self.at(parent, &mut |node| {
+            edit_array(node, |array| {
+                in_range(array.remove(*index));
+                in_range(array.insert(*index, write));
+            });
+        });
     }
 
     fn at(&mut self, hops: &[Hop], change: &mut dyn FnMut(&mut NodeEdit<'_>)) {

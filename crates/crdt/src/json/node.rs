@@ -30,6 +30,17 @@ pub(super) enum Head {
 }
 
 impl Head {
+    pub(super) fn of(value: &Value) -> Self {
+        match value {
+            Value::Null => Self::Null,
+            Value::Bool(value) => Self::Bool(*value),
+            Value::Number(number) => Self::of_number(number).unwrap_or(Self::Null),
+            Value::String(text) => Self::String(text.as_str().into()),
+            Value::Object(_) => Self::Object,
+            Value::Array(_) => Self::Array,
+        }
+    }
+
     /// Returns `None` for a number that exceeds the range of `f64`.
     pub(super) fn of_number(number: &Number) -> Option<Self> {
         let unsigned = number.as_u64().map(Self::Unsigned);
@@ -135,8 +146,9 @@ impl Node {
         }
     }
 
-    /// Returns `true` if this place reads as `value`.
-    pub(super) fn matches(&self, value: &Value) -> bool {
+    /// Returns `true` if this place reads as `value`, and has at most `levels` steps below it.
+    pub(super) fn matches(&self, value: &Value, levels: usize) -> bool {
+        let inner = |node: &Self, value| levels > 0 && node.matches(value, levels - 1);
         match (self.head().unwrap_or(&Head::Null), value) {
             (Head::Null, Value::Null) => true,
             (Head::Bool(held), Value::Bool(new)) => held == new,
@@ -145,10 +157,10 @@ impl Node {
             (Head::Text, Value::String(new)) => self.text_string() == *new,
             (Head::Object, Value::Object(new)) => {
                 self.object().map_or(0, Object::len) == new.len()
-                    && (self.entries()).all(|(k, v)| new.get(&**k).is_some_and(|n| v.matches(n)))
+                    && (self.entries()).all(|(k, v)| new.get(&**k).is_some_and(|n| inner(v, n)))
             }
             (Head::Array, Value::Array(new)) => {
-                self.item_count() == new.len() && self.items().zip(new).all(|(v, n)| v.matches(n))
+                self.item_count() == new.len() && self.items().zip(new).all(|(v, n)| inner(v, n))
             }
             _ => false,
         }

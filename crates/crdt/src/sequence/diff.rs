@@ -1,12 +1,17 @@
 //! The differences between two sequences, by the greedy algorithm of Myers, *An O(ND) Difference
-//! Algorithm and Its Variations*, 1986.
+//! Algorithm and Its Variations*, 1986. The sequences are divided at their unique words, as in
+//! patience diff, which bounds the search and keeps those words whole.
 
-use alloc::vec;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::iter::{successors, zip};
 use core::ops::Range;
 
-/// The most insertions and deletions to search for. It bounds the comparisons per element.
+/// The most insertions and deletions in one search. It bounds the comparisons per element.
 const MAX_EDITS: usize = 256;
+
+/// An index into the old sequence and an index into the new one.
+type Pair = (usize, usize);
 
 /// A part of the old sequence, and the part of the new sequence that replaces it.
 pub(crate) struct Hunk {
@@ -14,74 +19,147 @@ pub(crate) struct Hunk {
     pub(crate) new: Range<usize>,
 }
 
-/// Returns the replacements that turn `old` into `new`, last first.
-///
-/// They are minimal up to [`MAX_EDITS`]. Beyond that, one hunk covers everything between the common
-/// prefix and the common suffix.
-pub(crate) fn hunks<A, B>(old: &[A], new: &[B], is_same: impl Fn(&A, &B) -> bool) -> Vec<Hunk> {
-    let is_common = |(a, b): &(&A, &B)| is_same(a, b);
-    let start = old.iter().zip(new).take_while(is_common).count();
-    let (old, new) = (&old[start..], &new[start..]);
-    let from_end = old.iter().rev().zip(new.iter().rev());
-    let end = from_end.take_while(is_common).count();
-    let (old, new) = (&old[..old.len() - end], &new[..new.len() - end]);
-    let found = match (old.len(), new.len()) {
-        (0, 0) => Some(Vec::new()),
-        (0, _) | (_, 0) => None,
-        (n, m) => search(n, m, &|x, y| is_same(&old[x], &new[y])),
-    };
-    let (old, new) = (0..old.len(), 0..new.len());
-    let mut hunks = found.unwrap_or_else(|| vec![Hunk { old, new }]);
-    for range in hunks.iter_mut().flat_map(|h| [&mut h.old, &mut h.new]) {
-        *range = range.start + start..range.end + start;
+impl Hunk {
+    pub(crate) const fn between(start: Pair, end: Pair) -> Self {
+        let (old, new) = (start.0..end.0, start.1..end.1);
+        Self { old, new }
     }
+}
+
+/// Returns the replacements that turn `old` into `new`, last first, in O(n log n) comparisons and
+/// O(n) memory. They are minimal up to [`MAX_EDITS`].
+pub(crate) fn hunks<T: Ord>(old: &[T], new: &[T], ends_word: fn(&T) -> bool) -> Vec<Hunk> {
+    let direct = compare(old, new, &[]);
+    let is_minimal = cost(&direct) <= MAX_EDITS.max(old.len().abs_diff(new.len()));
+    if is_minimal && direct.len() <= 1 {
+        return direct;
+    }
+    let words = [old, new].map(|all| {
+        all.split_inclusive(ends_word).scan(0, |end, word| {
+            *end += word.len();
+            Some((*end - word.len(), word))
+        })
+    });
+    let divided = compare(old, new, &longest_ascending(&unique_pairs(words)));
+    // A long script can be shorter by turning each line into a similar one, which misplaces edits.
+    match is_minimal && cost(&direct) < cost(&divided) {
+        true => direct,
+        false => divided,
+    }
+}
+
+/// Returns the number of elements that `hunks` insert and delete.
+pub(crate) fn cost(hunks: &[Hunk]) -> usize {
+    hunks.iter().map(|h| h.old.len() + h.new.len()).sum()
+}
+
+/// Returns the indices of the values that occur exactly once on each side, by ascending old index.
+pub(crate) fn unique_pairs<T: Ord>(sides: [impl Iterator<Item = (usize, T)>; 2]) -> Vec<Pair> {
+    let mut found = BTreeMap::<T, ([usize; 2], [usize; 2])>::new();
+    for (side, values) in sides.into_iter().enumerate() {
+        for (index, value) in values {
+            let (counts, indices) = found.entry(value).or_default();
+            counts[side] += 1;
+            indices[side] = index;
+        }
+    }
+    let unique = found.into_values().filter(|(counts, _)| *counts == [1, 1]);
+    let mut pairs: Vec<Pair> = unique.map(|(_, indices)| indices.into()).collect();
+    pairs.sort_unstable();
+    pairs
+}
+
+/// Returns a longest subsequence of `pairs` whose new indices ascend, last first.
+fn longest_ascending(pairs: &[Pair]) -> Vec<Pair> {
+    // `ends[n]` is the pair with the least new index that ends a subsequence of length `n + 1`.
+    let (mut ends, mut previous) = (Vec::<usize>::new(), Vec::new());
+    for (index, pair) in pairs.iter().enumerate() {
+        let len = ends.partition_point(|end| pairs[*end].1 < pair.1);
+        previous.push(ends[..len].last().copied());
+        match ends.get_mut(len) {
+            Some(end) => *end = index,
+            None => ends.push(index),
+        }
+    }
+    let indices = successors(ends.pop(), |index| previous[*index]);
+    indices.map(|index| pairs[index]).collect()
+}
+
+/// Compares the parts between `bounds` separately. The bounds and the result are last first.
+fn compare<T: Eq>(old: &[T], new: &[T], bounds: &[Pair]) -> Vec<Hunk> {
+    let (mut hunks, mut start) = (Vec::new(), (0, 0));
+    for &end in bounds.iter().rev().chain([&(old.len(), new.len())]) {
+        let is_common = |(a, b): &(&T, &T)| a == b;
+        let (a, b) = (&old[start.0..end.0], &new[start.1..end.1]);
+        let prefix = zip(a, b).take_while(is_common).count();
+        let from_end = zip(a[prefix..].iter().rev(), b[prefix..].iter().rev());
+        let suffix = from_end.take_while(is_common).count();
+        let (old, new) = (&old[..end.0 - suffix], &new[..end.1 - suffix]);
+        start = (start.0 + prefix, start.1 + prefix);
+        while let Some(reached) = search(old, new, start, &mut hunks) {
+            start = reached;
+        }
+        start = end;
+    }
+    hunks.sort_unstable_by_key(|hunk| core::cmp::Reverse((hunk.old.start, hunk.new.start)));
+    // The search matches elements as early as it can, which scatters the letters of a word over
+    // an insertion before it. Two hunks become one if the elements between them also fit behind.
+    hunks.dedup_by(|hunk, next| {
+        let between = next.old.start - hunk.old.end;
+        let end = (next.old.end - between, next.new.end - between);
+        let fits = old[end.0..next.old.end] == new[end.1..next.new.end];
+        if fits {
+            *next = Hunk::between((hunk.old.start, hunk.new.start), end);
+        }
+        fits
+    });
     hunks
 }
 
-/// `rows[edits][deletions]` is the furthest position in the old sequence that a script with these
-/// numbers of edits and deletions reaches.
-fn search(n: usize, m: usize, is_same: &dyn Fn(usize, usize) -> bool) -> Option<Vec<Hunk>> {
-    let mut rows: Vec<Vec<usize>> = Vec::new();
+/// Adds the hunks from `start` on, in any order. If there are more than [`MAX_EDITS`], returns the
+/// place at which to continue, or replaces the rest if the sequences have too little in common.
+fn search<T: Eq>(old: &[T], new: &[T], start: Pair, hunks: &mut Vec<Hunk>) -> Option<Pair> {
+    // `rows[edits][deletions]` is the furthest place that a script with these numbers reaches.
+    let mut rows: Vec<Vec<Pair>> = Vec::new();
     for edits in 0..=MAX_EDITS {
         let mut row = Vec::with_capacity(edits + 1);
         for deletions in 0..=edits {
-            let mut x = match rows.last() {
-                None => 0,
-                Some(before) if ends_with_insertion(before, deletions) => before[deletions],
-                Some(before) => before[deletions - 1] + 1,
-            };
-            let mut y = x + edits - 2 * deletions;
-            while x < n && y < m && is_same(x, y) {
+            let (mut x, mut y) = rows.last().map_or(start, |row| last_edit(row, deletions).1);
+            while x < old.len() && y < new.len() && old[x] == new[y] {
                 (x, y) = (x + 1, y + 1);
             }
-            if x >= n && y >= m {
-                return Some(trace_back(&rows, deletions));
+            if (x, y) == (old.len(), new.len()) {
+                trace_back(&rows, deletions, hunks);
+                return None;
             }
-            row.push(x);
+            row.push((x, y));
         }
         rows.push(row);
     }
+    let places = rows.pop()?.into_iter().enumerate();
+    let inside = places.filter(|(_, (x, y))| *x <= old.len() && *y <= new.len());
+    if let Some((deletions, reached)) = inside.max_by_key(|(_, (x, y))| x + y)
+        && reached.0 - start.0 - deletions >= MAX_EDITS / 2
+    {
+        trace_back(&rows, deletions, hunks);
+        return Some(reached);
+    }
+    hunks.push(Hunk::between(start, (old.len(), new.len())));
     None
 }
 
-fn ends_with_insertion(before: &[usize], deletions: usize) -> bool {
-    deletions == 0 || (deletions < before.len() && before[deletions - 1] < before[deletions])
+/// Returns the places before and after the last edit of the best script with `deletions`.
+fn last_edit(row: &[Pair], deletions: usize) -> (Pair, Pair) {
+    let inserts =
+        deletions == 0 || (deletions < row.len() && row[deletions - 1].0 < row[deletions].0);
+    let (x, y) = row[deletions - usize::from(!inserts)];
+    ((x, y), if inserts { (x, y + 1) } else { (x + 1, y) })
 }
 
-fn trace_back(rows: &[Vec<usize>], mut deletions: usize) -> Vec<Hunk> {
-    let mut hunks: Vec<Hunk> = Vec::new();
-    for (edits, row) in rows.iter().enumerate().rev() {
-        let inserted = usize::from(ends_with_insertion(row, deletions));
-        deletions -= 1 - inserted;
-        let x = row[deletions];
-        let y = x + edits - 2 * deletions;
-        let (old, new) = (x..x + 1 - inserted, y..y + inserted);
-        match hunks.last_mut() {
-            Some(next) if (next.old.start, next.new.start) == (old.end, new.end) => {
-                (next.old.start, next.new.start) = (x, y);
-            }
-            _ => hunks.push(Hunk { old, new }),
-        }
+fn trace_back(rows: &[Vec<Pair>], mut deletions: usize, hunks: &mut Vec<Hunk>) {
+    for row in rows.iter().rev() {
+        let (start, end) = last_edit(row, deletions);
+        deletions -= end.0 - start.0;
+        hunks.push(Hunk::between(start, end));
     }
-    hunks
 }

@@ -4,10 +4,12 @@
 mod view;
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 use core::ops::{Range, RangeBounds};
 
+use super::diff::hunks;
 use super::order::Order;
 use super::position::{check, check_range, measure};
 use super::run::{Content, Run, max_len, plus, range, split_chars};
@@ -114,6 +116,51 @@ impl Text {
         self.chunks().flat_map(str::chars)
     }
 
+    /// Returns a copy of the characters in `range`.
+    ///
+    /// Takes O(log n) time for each run in the range, plus the time to copy the characters. Deleted
+    /// characters and those outside the range are not visited.
+    ///
+    /// ```
+    /// # use crdt::{CausalReplica, ObjectId, ReplicaId, Text, sequence::Unit};
+    /// let mut text = CausalReplica::<Text>::new(ObjectId(1), ReplicaId(1));
+    /// let _ = text.change(|text| text.set("🍵 tea"));
+    /// assert_eq!(text.slice(2..)?, "tea");
+    /// assert_eq!(text.slice_in(Unit::Utf16, ..2)?, "🍵");
+    /// # Ok::<(), crdt::sequence::PositionError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`PositionError`] if the range is reversed or extends beyond the end of the text.
+    #[doc(alias = "substring")]
+    pub fn slice(&self, range: impl RangeBounds<usize>) -> Result<String, PositionError> {
+        let Range { mut start, end } = check_range(&range, self.len())?;
+        let mut slice = String::new();
+        while start < end {
+            let (mut nodes, offset, _) = self.order().span_at(start, Unit::Char, Unit::Char);
+            nodes.first += offset as u64;
+            nodes.last = nodes.first + (nodes.last - nodes.first).min((end - start - 1) as u64);
+            slice.extend(self.runs.text(nodes));
+            start += (nodes.last - nodes.first) as usize + 1;
+        }
+        Ok(slice)
+    }
+
+    /// Returns a copy of `range`, which is counted in `unit`. See [`slice`](Self::slice).
+    ///
+    /// # Errors
+    /// [`PositionError`] if the range is reversed, extends beyond the end of the text, or starts or
+    /// ends inside a character.
+    pub fn slice_in(
+        &self,
+        unit: Unit,
+        range: impl RangeBounds<usize>,
+    ) -> Result<String, PositionError> {
+        let range = check_range(&range, self.len_in(unit))?;
+        let start = self.convert(range.start, unit, Unit::Char)?;
+        self.slice(start..self.convert(range.end, unit, Unit::Char)?)
+    }
+
     /// Converts `position` from the unit `from` to the unit `to`.
     ///
     /// # Errors
@@ -181,6 +228,34 @@ fn build(runs: &Runs) -> Order {
 }
 
 impl Edit<'_, Text> {
+    /// Makes the text equal to `text`. Only the characters that differ change, so cursors and
+    /// concurrent edits elsewhere keep their places.
+    ///
+    /// The change is the smallest possible one if that inserts and deletes at most 256 characters.
+    /// Otherwise the texts are aligned at their unique words, and passages with little in common
+    /// are replaced. For n characters this takes O(n log n) time and O(n) memory, so prefer
+    /// [`splice`](Self::splice) if you know the position. Derive `text` from the current text: an
+    /// older copy reverts the edits that have arrived since.
+    ///
+    /// ```
+    /// # use crdt::{CausalReplica, ObjectId, ReplicaId, Text};
+    /// let replica = |id| CausalReplica::<Text>::new(ObjectId(1), ReplicaId(id));
+    /// let (mut a, mut b) = (replica(1), replica(2));
+    /// b.join(&a.change(|text| text.set("buy tea")))?;
+    /// let _ = a.change(|text| text.set("Buy tea!"));
+    /// a.join(&b.change(|text| text.set("buy green tea")))?;
+    /// assert_eq!(a.state().store().to_string(), "Buy green tea!");
+    /// # Ok::<(), crdt::IdentityReused>(())
+    /// ```
+    #[doc(alias("update", "diff"))]
+    pub fn set(&mut self, text: &str) {
+        let old: Vec<char> = self.chars().collect();
+        let new: Vec<char> = text.chars().collect();
+        for hunk in hunks(&old, &new, |character| !character.is_alphanumeric()) {
+            self.replace(hunk.old, &String::from_iter(&new[hunk.new]));
+        }
+    }
+
     /// Replaces the characters in `range` with `text`.
     ///
     /// The range refers to the current text. Characters in it that this change has not

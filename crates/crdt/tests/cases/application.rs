@@ -1,13 +1,15 @@
 //! Tests of the types for application state, and of the handle that syncs them.
 
-mod compact;
 mod common_types;
+mod compact;
 mod counter;
 mod derive;
 mod document;
 mod json;
+mod json_identity;
 mod list;
 mod persistent;
 mod register;
 mod text;
+mod text_set;
 mod value;

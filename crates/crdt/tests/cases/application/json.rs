@@ -106,7 +106,8 @@ proptest! {
         let delta = change(&mut a, &|doc| doc.set("", &value));
         prop_assert_eq!(a.to_value(), value);
         let written = delta.get("/array").map_or(0, |items| items.as_array().unwrap().len());
-        prop_assert_eq!(written, new.len() - common_subsequence(old.as_bytes(), new.as_bytes()));
+        // A moved item is not written.
+        prop_assert!(written <= new.len() - common_subsequence(old.as_bytes(), new.as_bytes()));
     }
 }
 

@@ -1,0 +1,109 @@
+//! Decides which item of an array each item of its new value continues.
+
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
+use serde_json::Value;
+
+use super::node::{Head, Node};
+use crate::sequence::diff::{Hunk, cost, hunks, unique_pairs};
+
+/// The old item that a new item continues.
+#[derive(Clone, Copy)]
+pub(super) struct Source {
+    pub(super) index: usize,
+    pub(super) is_moved: bool,
+}
+
+/// The evidence of an item's identity, in a form that can be sorted.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Label {
+    /// The item has the unique key of the old item at this index. Its contents are not visited.
+    Keyed(usize),
+    Scalar(Head),
+    Array(Vec<Self>),
+    Object(Vec<(String, Self)>),
+}
+
+fn content(value: &Value) -> Label {
+    match value {
+        Value::Array(items) => Label::Array(items.iter().map(content).collect()),
+        Value::Object(map) => {
+            let mut entries: Vec<_> = map.iter().map(|(k, v)| (k.clone(), content(v))).collect();
+            // The `preserve_order` feature of `serde_json` leaves the keys unsorted.
+            entries.sort_unstable();
+            Label::Object(entries)
+        }
+        _ => Label::Scalar(Head::of(value)),
+    }
+}
+
+fn old_key<'k>(item: &Node, keys: &[&'k str]) -> Option<(&'k str, Label)> {
+    let object = item.object().filter(|_| item.head() == Some(&Head::Object));
+    (keys.iter()).find_map(|name| key(name, &object?.get(*name)?.to_value()))
+}
+
+fn new_key<'k>(item: &Value, keys: &[&'k str]) -> Option<(&'k str, Label)> {
+    keys.iter().find_map(|name| key(name, item.get(name)?))
+}
+
+fn key<'k>(name: &'k str, value: &Value) -> Option<(&'k str, Label)> {
+    (!value.is_null()).then(|| (name, content(value)))
+}
+
+/// Returns `true` if `old` has a key, and `new` is an object without that key.
+pub(super) fn is_another_record(old: &Node, new: &Value, keys: &[&str]) -> bool {
+    new.is_object() && old_key(old, keys).is_some_and(|key| Some(key) != new_key(new, keys))
+}
+
+fn labels(old: &[&Node], new: &[Value], keys: &[&str]) -> [Vec<Label>; 2] {
+    let old_keys: Vec<_> = old.iter().map(|item| old_key(item, keys)).collect();
+    let new_keys = new.iter().map(|item| new_key(item, keys)).collect();
+    let keys = [old_keys, new_keys].map(|keys| (0..).zip(keys).filter(|(_, key)| key.is_some()));
+    let (mut olds, mut news) = (vec![None; old.len()], vec![None; new.len()]);
+    for (from, to) in unique_pairs(keys) {
+        (olds[from], news[to]) = (Some(from), Some(from));
+    }
+    let of_old = |i: usize| olds[i].map_or_else(|| content(&old[i].to_value()), Label::Keyed);
+    let of_new = |i: usize| news[i].map_or_else(|| content(&new[i]), Label::Keyed);
+    let old = (0..old.len()).map(of_old).collect();
+    [old, (0..new.len()).map(of_new).collect()]
+}
+
+/// Returns the source of each of `values`. The sources that are not moved ascend.
+pub(super) fn sources(array: &Node, values: &[Value], keys: &[&str]) -> Vec<Option<Source>> {
+    let items: Vec<&Node> = array.items().collect();
+    let mut sources = vec![None; values.len()];
+    if items.is_empty() {
+        return sources;
+    }
+    let [old, new] = labels(&items, values, keys);
+    let mut hunks = hunks(&old, &new, |_| true);
+    if old.len() == new.len() {
+        // Equal items allow many shortest scripts. Prefer the one that shifts no item.
+        let changed = (0..old.len()).rev().filter(|i| old[*i] != new[*i]);
+        let in_place = changed.map(|i| Hunk::between((i, i), (i + 1, i + 1)));
+        hunks = core::cmp::min_by_key(in_place.collect(), hunks, |hunks| cost(hunks));
+    }
+    let source = |index, is_moved| Some(Source { index, is_moved });
+    let mut is_taken = vec![false; old.len()];
+    for (from, to) in unique_pairs([&old, &new].map(|labels| labels.iter().enumerate())) {
+        (sources[to], is_taken[from]) = (source(from, true), true);
+    }
+    let (mut start, end) = ((0, 0), (old.len(), new.len()));
+    for hunk in hunks.into_iter().rev().chain([Hunk::between(end, end)]) {
+        for (from, to) in (start.0..hunk.old.start).zip(start.1..) {
+            sources[to] = source(from, false);
+        }
+        start = (hunk.old.end, hunk.new.end);
+        // A scalar has no parts that could reach another record. Overwriting it keeps the length
+        // of an array such as `[x, y]` when two replicas write it.
+        for (from, to) in hunk.old.zip(hunk.new) {
+            let is_plain = !is_taken[from] && items[from].head() != Some(&Head::Text);
+            if let (Label::Scalar(_), Label::Scalar(_), true) = (&old[from], &new[to], is_plain) {
+                sources[to] = sources[to].or(source(from, false));
+            }
+        }
+    }
+    sources
+}
