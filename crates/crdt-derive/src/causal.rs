@@ -48,7 +48,7 @@ pub(crate) fn implementations(input: &mut Input<'_>, empty: &TokenStream) -> Tok
         stored_name,
         ..
     } = &*input;
-    let Parts { stores, keys } = input.parts();
+    let Parts { stores, keys, .. } = input.parts();
     let bounds = input.crdt_bounds();
 
     let header = quote!([#generics] #this, [#bounds]);
@@ -61,6 +61,8 @@ pub(crate) fn implementations(input: &mut Input<'_>, empty: &TokenStream) -> Tok
     let fields = quote!([#(#fields)*]);
     let parameters = syntax.generics.type_params().map(|p| &p.ident);
     let name = unraw(&syntax.ident);
+    let view =
+        (input.may_have_view()).then(|| quote!(#krate::__impl_view!(#header #parts #fields);));
     let field_list = field_list(input, &bounds, empty);
     quote! {
         #errors
@@ -69,7 +71,7 @@ pub(crate) fn implementations(input: &mut Input<'_>, empty: &TokenStream) -> Tok
         #krate::__impl_generate!(#header #parts #fields);
         #krate::__impl_serde!(#header #parts #fields #stored_name);
         #krate::__impl_shape!(#header #parts [#(#parameters)*] #stored_name);
-        #krate::__impl_view!(#header #parts #fields);
+        #view
     }
 }
 

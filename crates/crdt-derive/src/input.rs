@@ -34,6 +34,8 @@ pub(crate) struct Field {
     pub(crate) ty: Type,
     /// Whether the field has `#[crdt(recursive)]`.
     is_marked_recursive: bool,
+    /// Whether the field has `#[crdt(view)]`.
+    has_view: bool,
 }
 
 impl Field {
@@ -57,6 +59,8 @@ pub(crate) struct Parts<'a> {
     pub(crate) stores: Vec<&'a Type>,
     /// The key types of maps whose values contain the struct.
     pub(crate) keys: Vec<&'a Type>,
+    /// Whether a container that is not of the `crdt` crate contains the struct.
+    has_own_container: bool,
 }
 
 impl<'a> Input<'a> {
@@ -77,6 +81,7 @@ impl<'a> Input<'a> {
                 name,
                 ty: syn::parse2(replace_self(field.ty.to_token_stream(), &this))?,
                 is_marked_recursive: options.is_recursive,
+                has_view: options.has_view,
             })
         });
         let predicates = clause.iter().flat_map(|clause| &clause.predicates);
@@ -112,6 +117,17 @@ impl<'a> Input<'a> {
             parameters.any(|parameter| mentions(ty.to_token_stream(), parameter))
         });
         quote!(#(#generic: #bound,)*)
+    }
+
+    /// Returns `false` if the struct might not compile with an implementation of `View`, because no
+    /// bound can ask whether one of its fields has a view.
+    pub(crate) fn may_have_view(&self) -> bool {
+        self.fields.iter().all(|field| {
+            let mut parts = Parts::default();
+            self.split(&field.ty, &mut parts);
+            let is_bounded = !field.is_marked_recursive && !parts.has_own_container;
+            is_bounded || field.has_view || field.variant.is_some()
+        })
     }
 
     /// Returns the bounds under which all fields implement `Crdt`.
@@ -171,6 +187,16 @@ impl<'a> Input<'a> {
                 {
                     parts.keys.push(key);
                 }
+                let known = [
+                    "DotMap",
+                    "List",
+                    "Optional",
+                    "OrMap",
+                    "RecordList",
+                    "RecordMap",
+                ];
+                parts.has_own_container |=
+                    last.ident != self.syntax.ident && !known.contains(&&*unraw(&last.ident));
                 for argument in arguments.into_iter().filter(|ty| self.is_in(ty)) {
                     self.split(argument, parts);
                 }
@@ -189,6 +215,7 @@ struct Options {
     rename: Option<String>,
     krate: Option<Path>,
     is_recursive: bool,
+    has_view: bool,
 }
 
 impl Options {
@@ -201,6 +228,8 @@ impl Options {
                 let is_repeated = if is_stored && meta.path.is_ident("rename") {
                     let name = stored_name(&meta.value()?.parse()?)?;
                     options.rename.replace(name).is_some()
+                } else if allowed == "recursive" && meta.path.is_ident("view") {
+                    std::mem::replace(&mut options.has_view, true)
                 } else if !meta.path.is_ident(allowed) {
                     let rename = if is_stored && allowed != "rename" {
                         " or `rename`"

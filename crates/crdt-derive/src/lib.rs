@@ -156,7 +156,8 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// The macro recognises the struct's unqualified name and `Self`. If the cycle passes through
 /// another struct, a type alias or a qualified path, put `#[crdt(recursive)]` on one field of the
 /// cycle. Without it, the compiler reports an overflow while evaluating a requirement. The type of
-/// a marked field must meet all conditions in the table of generated items.
+/// a marked field must meet all conditions in the table of generated items. A struct with a marked
+/// field implements `View` only if you write `#[crdt(recursive, view)]`.
 ///
 /// Each struct counts as one level towards `MAX_ENVELOPE_DEPTH`, and so does each map.
 ///

@@ -83,6 +83,8 @@
 //! it from every device. Sync resumes after that program is upgraded.
 
 #[cfg(feature = "postcard")]
+mod chunks;
+#[cfg(feature = "postcard")]
 mod error;
 #[cfg(feature = "postcard")]
 mod format;
@@ -99,11 +101,15 @@ mod optional;
 mod path;
 #[cfg(feature = "postcard")]
 mod sync;
+#[cfg(feature = "json")]
+mod template;
 
 #[cfg(feature = "postcard")]
 pub use self::{
     error::DocumentError, format::Format, format::MAX_DOCUMENT_BYTES, handle::Document,
 };
+#[cfg(feature = "postcard")]
+pub use chunks::{Chunk, SavePoint};
 pub use nesting::Crdt;
 #[cfg(feature = "derive")]
 pub use one_of::OneOf;

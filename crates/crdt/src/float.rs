@@ -105,6 +105,10 @@ mod wire {
 
     impl Serialize for Float {
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            #[cfg(feature = "json")]
+            if crate::view::is_view::<S>() && self.0.is_finite() {
+                return serializer.serialize_f64(self.0);
+            }
             let bits = self.0.to_bits();
             if !serializer.is_human_readable() {
                 serializer.serialize_f64(self.0)

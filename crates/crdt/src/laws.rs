@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | any type with `Clone`, `Debug`, `PartialEq` and a merge function | [`Harness`] | the merge laws and convergence; optionally deltas, a specification, invariants and an encoding |
 //! | a derived struct, or any composition of this crate's [`Crdt`](trait@crate::Crdt) types | [`check`] | all laws, on generated changes; your own key and value types need [`Sample`] |
+//! | such a type in a `Document` | `check_document` (feature `json`) | also saving, chunks, sync and patches |
 //! | two or three states | [`check_lattice`], [`check_delta`], [`check_difference`], [`check_least_difference`] | the laws, on those states |
 //! | two states and an encoding | [`check_canonical`] | round trips, and that each state has one encoding |
 //! | a [`Subject`] | [`check_script`] on generated [`Script`]s | the specification and all laws, on the states that a script reaches |
@@ -57,6 +58,8 @@
 //!
 //! `docs/libraries.md` in the repository covers specifications, encodings and your own generators.
 
+#[cfg(feature = "json")]
+mod document;
 mod generate;
 mod harness;
 mod history;
@@ -74,6 +77,8 @@ mod violation;
 use alloc::vec::Vec;
 #[cfg(feature = "derive")]
 pub use crdt_derive::Sample;
+#[cfg(feature = "json")]
+pub use document::{check_document, check_document_script};
 pub use generate::{Generate, Generated, check};
 pub use harness::Harness;
 pub use history::{Event, History};

@@ -50,7 +50,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::encoding::envelope::depth::Limit;
+use crate::encoding::envelope::depth::{Limit, Limited};
 use crate::{CausalContext, Crdt, Edit};
 
 /// A CRDT that converts to and from plain data. See the [module documentation](self).
@@ -128,7 +128,12 @@ pub(crate) fn write<T: View>(edit: &mut Edit<'_, T>, json: &Value) -> Result<(),
     }
 }
 
-fn to_json(plain: &impl Serialize) -> Result<Value, ViewError> {
+/// Returns `true` if `S` is the serialiser of views.
+pub(crate) fn is_view<S>() -> bool {
+    typeid::of::<S>() == typeid::of::<Limited<'_, serde_json::value::Serializer>>()
+}
+
+pub(crate) fn to_json(plain: &impl Serialize) -> Result<Value, ViewError> {
     serde_json::to_value(Limit::default().apply(plain)).map_err(ViewError::new)
 }
 

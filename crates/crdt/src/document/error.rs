@@ -86,6 +86,16 @@ pub enum DocumentError {
          JSON; opt in with `with_format(Format::Compact)`"
     )]
     NeedsCompactFormat,
+    /// A chunk follows another one that is not there, so the chunks would give a wrong state.
+    #[error(
+        "a chunk of the document is missing; pass all of its stored chunks together, or use \
+         another copy of the document"
+    )]
+    MissingChunk,
+    /// Plain data does not fit the type of the document.
+    #[cfg(feature = "json")]
+    #[error(transparent)]
+    View(#[from] crate::view::ViewError),
 }
 
 /// Explains why the payload of an intact file or message does not decode.

@@ -47,6 +47,11 @@ pub(super) fn write(kind: u8, shape: u32, payload: &[u8]) -> Vec<u8> {
     [header, &checksum(header), payload, &checksum(payload)].concat()
 }
 
+/// Returns the kind of the frame at the start of `bytes`, without checking the frame.
+pub(super) fn kind_of(bytes: &[u8]) -> Option<u8> {
+    bytes.strip_prefix(START)?.first().copied()
+}
+
 /// Reads the frame at the start of the input.
 pub(super) fn read(mut rest: &[u8]) -> Result<Frame<'_>, Damage> {
     if !rest.starts_with(START) && !START.starts_with(rest) {

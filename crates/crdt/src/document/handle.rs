@@ -8,6 +8,7 @@ use core::ops::Deref;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::chunks::{Ancestry, load};
 use super::format::{File, Format, Message, decode};
 use super::log::Log;
 use super::sync::Link;
@@ -21,7 +22,8 @@ use crate::{Causal, CausalReplica, Difference as _, Edit, ObjectId, ReplicaId, S
 /// | create a document | `new` |
 /// | get it on a second device | `open` with a saved file, or `with_id` and then sync |
 /// | edit it | [`change`](Self::change), [`try_change`](Self::try_change) |
-/// | store it | [`save`](Self::save), `open` |
+/// | store it | [`save`](Self::save) or [`changes_since`](Self::changes_since), `open` |
+/// | follow it in a user interface | `view::Observer` (feature `json`) |
 /// | sync through files | [`merge`](Self::merge) |
 /// | sync over a network | [`sync_message`](Self::sync_message), [`receive`](Self::receive) |
 ///
@@ -52,7 +54,7 @@ use crate::{Causal, CausalReplica, Difference as _, Edit, ObjectId, ReplicaId, S
 /// **Trust.** Checksums detect accidental damage. A peer can change or remove any data, so
 /// authenticate the channel.
 ///
-/// **When not to use it.** A document is saved in one piece, and a first sync sends it in one
+/// **When not to use it.** A document is loaded in one piece, and a first sync sends it in one
 /// message, of at most [`MAX_DOCUMENT_BYTES`](super::MAX_DOCUMENT_BYTES). Split larger data into
 /// several documents, or use a [`MapReplica`](crate::MapReplica). A document does not
 /// garbage-collect the tombstones of remove-wins types; a [`CausalReplica`] can.
@@ -62,6 +64,7 @@ pub struct Document<T> {
     pub(crate) log: Log<T>,
     links: BTreeMap<String, Link>,
     format: Format,
+    pub(super) ancestry: Ancestry,
 }
 
 #[cfg(feature = "getrandom")]
@@ -88,7 +91,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     }
 
     /// Opens the bytes that [`save`](Self::save) returned, on any device and at any earlier time.
-    /// The handle keeps the [`Format`] of the file.
+    /// The bytes can also be concatenated [chunks](Self::changes_since). The handle keeps the
+    /// [`Format`] of the file.
     ///
     /// # Errors
     /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `file` is not an intact saved
@@ -123,7 +127,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   `T` wrote data that this version cannot hold.
     /// - [`DocumentError::ReplicaIdReused`] if the file has changes that were made under `random`.
     pub fn open_with_random(file: &[u8], random: u64) -> Result<Self, DocumentError> {
-        let File::<Causal<T>> { document, state } = decode(file)?;
+        let (File { document, state }, ancestry) = load::<T>(file, None)?;
         state.validate()?;
         let replica = ReplicaId(random);
         let reused = DocumentError::ReplicaIdReused { replica };
@@ -132,7 +136,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         }
         let restored = CausalReplica::restore(document, replica, state);
         let opened = Self::from_replica(restored.map_err(|_| reused)?);
-        Ok(opened.with_format(Format::of(file)))
+        Ok(Self { ancestry, ..opened }.with_format(Format::of(file)))
     }
 
     /// Sets the format of the files and messages that this handle writes. See [`Format`].
@@ -206,7 +210,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     }
 
     /// Merges another saved copy of this document, and returns the paths of the changed values as
-    /// [`receive`](Self::receive) does.
+    /// [`receive`](Self::receive) does. `file` can also be [chunks](Self::changes_since), if this
+    /// handle has opened, merged or written the chunks before them.
     ///
     /// # Errors
     /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `file` is not an intact saved
@@ -216,13 +221,16 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// - [`DocumentError::WrongDocument`] if `file` is a copy of another document.
     /// - [`DocumentError::ReplicaIdReused`] if the copies reveal that two handles had one ID.
     pub fn merge(&mut self, file: &[u8]) -> Result<Vec<Path>, DocumentError> {
-        let File::<Causal<T>> { document, state } = decode(file)?;
+        let held = (self.id(), self.known_chunks());
+        let (File { document, state }, ancestry) = load::<T>(file, Some(held))?;
         self.check_document(document)?;
         if let Some(dot) = self.replica.conflict(&state) {
             let replica = dot.replica;
             return Err(DocumentError::ReplicaIdReused { replica });
         }
-        self.join(None, &state)
+        let paths = self.join(None, &state)?;
+        self.ancestry = ancestry;
+        Ok(paths)
     }
 
     /// Returns the next message for `peer`, or `None` if the peer has confirmed that both copies
@@ -309,6 +317,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             log: Log::default(),
             links: BTreeMap::new(),
             format: Format::default(),
+            ancestry: Ancestry::default(),
         }
     }
 
@@ -321,7 +330,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     }
 
     /// Joins a state, or a delta that leaves no gap, and returns the changed paths.
-    fn join(
+    pub(crate) fn join(
         &mut self,
         origin: Option<ReplicaId>,
         other: &Causal<T>,

@@ -1,9 +1,11 @@
 //! The recent deltas of one handle, shared by all of its peers.
 
 use alloc::collections::VecDeque;
+use alloc::vec::Vec;
 use postcard::ser_flavors::Size;
 use serde::Serialize;
 
+use crate::encoding::compact::{self, Tables};
 use crate::{Causal, DotStore, Lattice as _, ReplicaId};
 
 /// The most deltas that are kept. It bounds the joins that one message takes.
@@ -63,7 +65,11 @@ impl<T: DotStore + Serialize> Log<T> {
     }
 
     pub(super) fn push(&mut self, origin: Option<ReplicaId>, delta: Causal<T>) {
-        let size = postcard::serialize_with_flavor(&delta, Size::default());
+        // Only the compact format holds deeply nested JSON.
+        let size = postcard::serialize_with_flavor(&delta, Size::default()).or_else(|_| {
+            let mut bytes = Vec::new();
+            compact::encode(&delta, &mut Tables::new(0), &mut bytes).map(|()| bytes.len())
+        });
         let Some(bytes) = size.ok().filter(|bytes| *bytes <= MAX_BYTES) else {
             *self = self.skipped();
             return;

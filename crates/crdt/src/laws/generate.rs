@@ -70,16 +70,20 @@ impl<T: Generate> Subject for Generated<T> {
     }
 
     fn apply(&mut self, choice: &Choice) -> Causal<T> {
-        let mut choices = Choices::new(choice.number().into());
-        // Some changes have several operations, because later ones must also update the delta.
-        let operations = [1, 1, 2, 3][choices.pick(4)];
-        self.0
-            .change(|edit| (0..operations).for_each(|_| T::generate(edit, &mut choices)))
+        self.0.change(|edit| change(edit, *choice))
     }
 
     fn value(_: &Causal<T>) {}
 
     fn expected(_: &History<'_, Choice>) {}
+}
+
+/// Makes the change that `choice` selects.
+pub(super) fn change<T: Generate>(edit: &mut Edit<'_, T>, choice: Choice) {
+    let mut choices = Choices::new(choice.number().into());
+    // Some changes have several operations, because later ones must also update the delta.
+    let operations = [1, 1, 2, 3][choices.pick(4)];
+    (0..operations).for_each(|_| T::generate(edit, &mut choices));
 }
 
 impl Generate for DotSet {

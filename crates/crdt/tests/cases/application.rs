@@ -5,6 +5,7 @@ mod compact;
 mod counter;
 mod derive;
 mod document;
+mod editor;
 mod json;
 mod json_identity;
 mod list;

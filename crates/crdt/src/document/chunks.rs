@@ -1,0 +1,170 @@
+//! Incremental saving: a stored document is a set of chunks, and its state is their join.
+
+mod stored;
+
+use alloc::vec;
+use alloc::vec::Vec;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Crdt, Document, DocumentError, Format};
+use crate::{Causal, ReplicaId, Shape};
+pub(super) use stored::{Ancestry, load};
+use stored::{Contents, Header, Stored};
+
+/// Deltas may take this many bytes even if the whole state is smaller, because replacing a file
+/// costs more than appending to it.
+const MIN_DELTA_BYTES: u64 = 16 << 10;
+
+/// Bytes to store, from [`Document::changes_since`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Chunk {
+    /// The bytes. `open` and `merge` take a document's chunks concatenated, in any order.
+    pub bytes: Vec<u8>,
+    /// If `true`, the chunk has the whole document. It replaces the chunks that this handle has
+    /// read or written; do that atomically. If `false`, add the chunk to them.
+    pub is_whole: bool,
+    /// The argument for the next call, once the chunk is durable.
+    pub saved: SavePoint,
+}
+
+/// How much of one [`Document`] handle a store holds. The default stands for an empty store.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SavePoint {
+    handle: Option<ReplicaId>,
+    /// The version in the handle's latest chunk. Without one, the store has the chunks that the
+    /// handle was opened from.
+    version: Option<u64>,
+    /// The size of the intact chunks, and of the largest whole one.
+    bytes: u64,
+    whole_bytes: u64,
+}
+
+impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
+    /// Returns a chunk with the changes that a store lacks, or `None` if it lacks nothing.
+    ///
+    /// A keystroke takes under 100 bytes, however large the document is. `stored_len` is the size
+    /// of the store now. The chunk has the whole document if that size is not as `saved` expects,
+    /// because the store was cleared or an append was torn. It is also whole if the appended chunks
+    /// outweigh the rest, or if more than 1,024 changes or 1 MiB are unsaved.
+    ///
+    /// ```
+    /// use crdt::document::{Format, SavePoint};
+    /// use crdt::{Document, Text};
+    ///
+    /// let mut note = Document::<Text>::new()?.with_format(Format::Compact);
+    /// let (mut file, mut saved) = (Vec::new(), SavePoint::default());
+    /// for word in ["buy", " tea"] {
+    ///     note.change(|text| text.push_str(word));
+    ///     if let Some(chunk) = note.changes_since(saved, file.len() as u64)? {
+    ///         match chunk.is_whole {
+    ///             true => file = chunk.bytes, // write a temporary file, fsync it and rename it
+    ///             false => file.extend(chunk.bytes), // append and fsync
+    ///         }
+    ///         saved = chunk.saved;
+    ///     }
+    /// }
+    ///
+    /// let mut reopened = Document::<Text>::open(&file)?;
+    /// let saved = reopened.resume_saving(&file)?;
+    /// assert_eq!(reopened.to_string(), "buy tea");
+    /// assert_eq!(reopened.changes_since(saved, file.len() as u64)?, None);
+    /// # Ok::<(), crdt::document::DocumentError>(())
+    /// ```
+    ///
+    /// A crash during an append loses only that chunk. Chunks are always in [`Format::Compact`].
+    ///
+    /// **Several handles, one store.** Keep each chunk under its own key, because a file that is
+    /// replaced loses the appends of other handles. For `stored_len`, add up the chunks that this
+    /// handle has read or written and that are still there. If some are gone, another handle has
+    /// compacted them; [`resume_saving`](Self::resume_saving) then avoids a second whole chunk.
+    ///
+    /// # Errors
+    /// The errors of [`save`](Self::save).
+    #[doc(alias("autosave", "save_incremental", "append"))]
+    pub fn changes_since(
+        &mut self,
+        saved: SavePoint,
+        stored_len: u64,
+    ) -> Result<Option<Chunk>, DocumentError> {
+        self.log.follow();
+        let (handle, since) = (self.replica.id(), saved.version.unwrap_or(0));
+        let is_valid = saved.handle == Some(handle) && saved.bytes == stored_len;
+        if is_valid && since == self.log.version() {
+            return Ok(None);
+        }
+        let is_light = saved.bytes - saved.whole_bytes < saved.whole_bytes.max(MIN_DELTA_BYTES);
+        let delta = (is_valid && is_light)
+            .then(|| self.log.since(since, handle))
+            .flatten();
+        let header = Header {
+            id: (handle, self.log.version()),
+            document: delta.is_none().then(|| self.id()),
+            others: match (&delta, saved.version) {
+                (None, _) => self.ancestry.included().collect(),
+                (Some(_), Some(version)) => vec![(handle, version)],
+                (Some(_), None) => self.ancestry.opened_from.clone(),
+            },
+        };
+        let (state, is_whole) = (
+            delta.as_ref().unwrap_or(self.replica.state()),
+            delta.is_none(),
+        );
+        let bytes = Format::Compact.encode::<Contents<Causal<T>>>(&Contents { header, state })?;
+        let len = bytes.len() as u64;
+        let saved = SavePoint {
+            handle: Some(handle),
+            version: Some(self.log.version()),
+            bytes: if is_whole { len } else { saved.bytes + len },
+            whole_bytes: if is_whole { len } else { saved.whole_bytes },
+        };
+        Ok(Some(Chunk {
+            bytes,
+            is_whole,
+            saved,
+        }))
+    }
+
+    /// Returns the [`SavePoint`] of a store with the contents `stored`, so that saving can append.
+    ///
+    /// Call this after `open`, with the same bytes. If `stored` has data that this handle lacks, the
+    /// call first [merges](Self::merge) it.
+    ///
+    /// # Errors
+    /// The errors of `merge`. Empty bytes are an empty store.
+    pub fn resume_saving(&mut self, stored: &[u8]) -> Result<SavePoint, DocumentError> {
+        self.log.follow();
+        let (handle, chunks) = (self.replica.id(), Stored::read(stored)?);
+        let known = self.known_chunks();
+        let is_known = chunks
+            .as_ref()
+            .is_some_and(|it| it.ids().all(|id| known.includes(id)));
+        if !is_known && !stored.is_empty() {
+            self.merge(stored)?;
+        }
+        // A store that does not open by itself needs a whole chunk.
+        let complete = chunks.and_then(|it| Some((it.extend(Ancestry::default()).ok()?, it)));
+        let Some((held, chunks)) = complete else {
+            return Ok(SavePoint::default());
+        };
+        let (version, base) = (held.version_of(handle), &self.ancestry.opened_from);
+        let has_base = !base.is_empty() && base.iter().all(|id| held.includes(*id));
+        Ok(SavePoint {
+            handle: (version.is_some() || has_base).then_some(handle),
+            version,
+            bytes: chunks.sizes().map(|(len, _)| len).sum(),
+            whole_bytes: chunks
+                .sizes()
+                .filter_map(|(len, is_whole)| is_whole.then_some(len))
+                .max()
+                .unwrap_or(0),
+        })
+    }
+
+    pub(super) fn known_chunks(&self) -> Ancestry {
+        let mut known = self.ancestry.clone();
+        known.include((self.replica.id(), self.log.version()));
+        known
+    }
+}

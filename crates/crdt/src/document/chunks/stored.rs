@@ -1,0 +1,195 @@
+//! The stored form of chunks, and the check that none is missing. The fields are frozen.
+//!
+//! A causal context shows no gap if a lost chunk only removed data, so chunks name each other.
+//!
+//! **Invariant.** A chunk's ID is a handle and one of its versions. A whole chunk has the state of
+//! that version. So has a delta, together with the chunks that it follows.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::document::error::refused;
+use crate::document::format::{File, decode};
+use crate::document::frame::{self, Damage};
+use crate::document::{Crdt, DocumentError};
+use crate::encoding::compact::{self, Tables};
+use crate::encoding::envelope::DOCUMENT_CHUNK;
+use crate::{Causal, EnvelopeError, Enveloped, Lattice as _, ObjectId, ReplicaId, Shape};
+
+type ChunkId = (ReplicaId, u64);
+
+/// The payload of a chunk's frame. `S` is a [`Causal`] state or a reference to one.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Contents<S> {
+    pub(super) header: Header,
+    pub(super) state: S,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Header {
+    pub(super) id: ChunkId,
+    /// Only a whole chunk names its document.
+    pub(super) document: Option<ObjectId>,
+    /// The chunks that a whole chunk includes, or that a delta follows.
+    pub(super) others: Vec<ChunkId>,
+}
+
+impl<S: Shape> Shape for Contents<S> {
+    const SHAPE: u32 = S::SHAPE;
+    const ALWAYS_DECODES: bool = S::ALWAYS_DECODES;
+}
+
+impl<S: Shape> Enveloped for Contents<S> {
+    const KIND: u16 = DOCUMENT_CHUNK;
+}
+
+/// The chunks that a state includes.
+#[derive(Debug, Clone, Default)]
+pub(in crate::document) struct Ancestry {
+    /// The latest included version of each handle.
+    versions: BTreeMap<ReplicaId, u64>,
+    /// The chunks that stand for all that the handle was opened from.
+    pub(super) opened_from: Vec<ChunkId>,
+}
+
+impl Ancestry {
+    pub(super) fn version_of(&self, handle: ReplicaId) -> Option<u64> {
+        self.versions.get(&handle).copied()
+    }
+
+    pub(super) fn includes(&self, (handle, version): ChunkId) -> bool {
+        self.version_of(handle) >= Some(version)
+    }
+
+    pub(super) fn included(&self) -> impl Iterator<Item = ChunkId> {
+        self.versions
+            .iter()
+            .map(|(handle, version)| (*handle, *version))
+    }
+
+    pub(super) fn include(&mut self, (handle, version): ChunkId) {
+        let latest = self.versions.entry(handle).or_default();
+        *latest = version.max(*latest);
+    }
+}
+
+/// The intact chunks of a store, each with its bytes.
+pub(super) struct Stored<'a>(Vec<(Header, &'a [u8])>);
+
+impl<'a> Stored<'a> {
+    /// Splits `bytes` into chunks, and drops a torn last one. Returns `None` if the bytes do not
+    /// start with an intact chunk.
+    pub(super) fn read(mut bytes: &'a [u8]) -> Result<Option<Self>, DocumentError> {
+        let mut chunks = Vec::new();
+        while frame::kind_of(bytes) == Some(DOCUMENT_CHUNK as u8)
+            && let Ok(frame) = frame::read(bytes)
+        {
+            let (header, _) =
+                compact::decode(frame.payload, &mut Tables::new(0)).map_err(refused)?;
+            chunks.push((header, &bytes[..bytes.len() - frame.rest.len()]));
+            bytes = frame.rest;
+        }
+        if chunks.is_empty() {
+            return Ok(None);
+        }
+        // After a crash, a file can have its new size, and zeros in place of the unwritten bytes.
+        let written = bytes
+            .iter()
+            .rposition(|byte| *byte != 0)
+            .map_or(0, |last| last + 1);
+        match frame::read(bytes).is_err() && frame::read(&bytes[..written]) == Err(Damage::Torn) {
+            true => Ok(Some(Self(chunks))),
+            false => Err(EnvelopeError::Corrupt.into()),
+        }
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = ChunkId> {
+        self.0.iter().map(|(header, _)| header.id)
+    }
+
+    /// Iterates over the size of each chunk, and whether it is whole.
+    pub(super) fn sizes(&self) -> impl Iterator<Item = (u64, bool)> {
+        (self.0.iter()).map(|(header, bytes)| (bytes.len() as u64, header.document.is_some()))
+    }
+
+    /// Adds these chunks to `known`, unless a delta follows a chunk that is in neither.
+    pub(super) fn extend(&self, mut known: Ancestry) -> Result<Ancestry, DocumentError> {
+        let wholes = self.0.iter().filter(|(it, _)| it.document.is_some());
+        for (whole, _) in wholes {
+            whole
+                .others
+                .iter()
+                .chain([&whole.id])
+                .for_each(|id| known.include(*id));
+        }
+        // Each delta with its unchecked predecessors. It waits under the first that is unknown.
+        let mut ready: Vec<_> = self.deltas().map(|it| (it.id, &it.others[..])).collect();
+        let mut waiting = BTreeMap::<ChunkId, Vec<_>>::new();
+        while let Some((id, after)) = ready.pop() {
+            if let Some(at) = after.iter().position(|it| !known.includes(*it)) {
+                waiting
+                    .entry(after[at])
+                    .or_default()
+                    .push((id, &after[at..]));
+                continue;
+            }
+            known.include(id);
+            while let Some((&reached, _)) = waiting.range((id.0, 0)..=id).next() {
+                ready.extend(waiting.remove(&reached).unwrap_or_default());
+            }
+        }
+        match waiting.is_empty() {
+            true => Ok(known),
+            false => Err(DocumentError::MissingChunk),
+        }
+    }
+
+    /// Returns the chunks that no delta follows.
+    fn latest(&self) -> Vec<ChunkId> {
+        let followed: BTreeSet<_> = self.deltas().flat_map(|it| &it.others).collect();
+        self.ids().filter(|id| !followed.contains(id)).collect()
+    }
+
+    fn deltas(&self) -> impl Iterator<Item = &Header> {
+        self.0
+            .iter()
+            .map(|(it, _)| it)
+            .filter(|it| it.document.is_none())
+    }
+}
+
+/// Decodes a saved file or concatenated chunks, for a new handle or for merging into the handle
+/// with the document and the chunks `held`. Also returns the ancestry that the handle has then.
+pub(in crate::document) fn load<T: Crdt + Shape + DeserializeOwned>(
+    bytes: &[u8],
+    held: Option<(ObjectId, Ancestry)>,
+) -> Result<(File<Causal<T>>, Ancestry), DocumentError> {
+    let (mut document, known) = held.unzip();
+    let Some(chunks) = Stored::read(bytes)? else {
+        return Ok((decode(bytes)?, known.unwrap_or_default()));
+    };
+    for found in chunks.0.iter().filter_map(|(header, _)| header.document) {
+        let expected = *document.get_or_insert(found);
+        if found != expected {
+            return Err(DocumentError::WrongDocument { expected, found });
+        }
+    }
+    let document = document.ok_or(DocumentError::MissingChunk)?;
+    let ancestry = chunks.extend(known.unwrap_or_else(|| Ancestry {
+        opened_from: chunks.latest(),
+        ..Ancestry::default()
+    }))?;
+    let mut state = Causal::<T>::default();
+    for (_, bytes) in &chunks.0 {
+        let chunk = decode::<Contents<Causal<T>>>(bytes)?.state;
+        chunk.validate()?;
+        state = if state.context().is_empty() {
+            chunk
+        } else {
+            state.joined(&chunk)
+        };
+    }
+    Ok((File { document, state }, ancestry))
+}

@@ -1,0 +1,206 @@
+//! The laws of a type as a `Document`: saving, syncing and patches.
+
+use alloc::format;
+use alloc::vec::Vec;
+use core::fmt::Display;
+use core::marker::PhantomData;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::generate::change;
+use super::run::{Checked, Driver, Run};
+use super::shrink::{attempt, shrinking};
+use super::{Choice, Event, Generate, Generated, History, LawViolation, Script};
+use super::{check_equal, check_script};
+use crate::document::{Format, SavePoint};
+use crate::sequence::Unit;
+use crate::view::Observer;
+use crate::{Causal, Document, Lattice as _, ObjectId, ReplicaId, Shape, View};
+
+const SAVING: &str = "saved bytes reopen";
+const CHUNKS: &str = "chunks add up to the whole";
+const SYNC: &str = "sync delivers the sender's state";
+const PATCHES: &str = "patches turn the old view into the new view";
+
+/// The most round trips that a sync without losses may take.
+const ROUND_TRIPS: usize = 8;
+
+/// Checks the laws of [`check`](super::check), and that `T` works in a [`Document`].
+///
+/// After each step of 32 fixed scripts, the function checks that:
+///
+/// - Saved bytes reopen as the same state, in each [`Format`].
+/// - The chunks of [`Document::changes_since`] add up to that state.
+/// - Sync messages deliver the sender's state.
+/// - An [`Observer`]'s patches turn the old view into the new view.
+///
+/// ```
+/// use crdt::{RecordList, Text};
+///
+/// crdt::laws::check_document::<RecordList<Text>>()?;
+/// # Ok::<(), crdt::laws::LawViolation>(())
+/// ```
+///
+/// # Errors
+/// A violated law, with a script from which no single step can be removed.
+pub fn check_document<T>() -> Result<(), LawViolation>
+where
+    T: Generate + View + Shape + Serialize + DeserializeOwned,
+{
+    (0..32).try_for_each(|seed| check_document_script::<T>(&Script::from_seed(seed)))
+}
+
+/// Checks the laws of [`check_document`] on one script from proptest, quickcheck or a fuzzer.
+///
+/// # Errors
+/// A violated law, with a script from which no single step can be removed.
+pub fn check_document_script<T>(script: &Script) -> Result<(), LawViolation>
+where
+    T: Generate + View + Shape + Serialize + DeserializeOwned,
+{
+    shrinking(script, |script| {
+        check_script::<Generated<T>>(script)?;
+        attempt(&Devices::<T>(PhantomData), script)
+    })
+}
+
+struct Devices<T>(PhantomData<T>);
+
+/// A document with the file and the view that follow it.
+struct Device<T> {
+    document: Document<T>,
+    file: Vec<u8>,
+    saved: SavePoint,
+    observer: Observer<T>,
+    /// `None` before the first step.
+    view: Option<Value>,
+    /// The latest of the replica IDs that this device has used. No other device uses them.
+    last_id: u64,
+}
+
+impl<T: Generate + View + Shape + Serialize + DeserializeOwned> Driver for Devices<T> {
+    type Replica = Device<T>;
+    type State = Causal<T>;
+    type Op = Choice;
+
+    fn has_hostile_clocks(&self) -> bool {
+        false
+    }
+
+    fn reopens(&self) -> bool {
+        true
+    }
+
+    fn replica(&self, ReplicaId(id): ReplicaId) -> Device<T> {
+        let format = [Format::Compatible, Format::Compact][id as usize % 2];
+        let unit = [Unit::Char, Unit::Utf8, Unit::Utf16][id as usize % 3];
+        let mut document = Document::<T>::new_with_random(ObjectId(1), id).with_format(format);
+        Device {
+            observer: Observer::new(&mut document, unit),
+            document,
+            file: Vec::new(),
+            saved: SavePoint::default(),
+            view: None,
+            last_id: id << 56,
+        }
+    }
+
+    fn state(device: &Device<T>) -> &Causal<T> {
+        device.document.replica.state()
+    }
+
+    fn op(&self, choice: Choice) -> Choice {
+        choice
+    }
+
+    fn apply(&self, device: &mut Device<T>, event: &Event<Choice>) -> Checked<Causal<T>> {
+        device.document.change(|edit| change(edit, event.op));
+        device.check()?;
+        Ok(Self::state(device).clone())
+    }
+
+    fn receive(&self, device: &mut Device<T>, sent: &Causal<T>) -> Checked {
+        let expected = Self::state(device).clone().joined(sent);
+        let sender = Document::<T>::new_with_random(ObjectId(1), device.next_id());
+        let mut sender = sender.with_format(device.document.format());
+        required(SYNC, sender.join(None, sent))?;
+        let mut ends = [&mut sender, &mut device.document];
+        for _ in 0..2 * ROUND_TRIPS {
+            if let Some(message) = required(SYNC, ends[0].sync_message("peer"))? {
+                required(SYNC, ends[1].receive("peer", &message))?;
+            }
+            ends.reverse();
+        }
+        let after = ("state after sync", Self::state(device));
+        check_equal(SYNC, &[], after, ("join(before, sent)", &expected))?;
+        device.check()
+    }
+
+    fn reopen(&self, device: &mut Device<T>) -> Checked {
+        let id = device.next_id();
+        device.document = required(CHUNKS, Document::open_with_random(&device.file, id))?;
+        device.saved = required(CHUNKS, device.document.resume_saving(&device.file))?;
+        device.check()
+    }
+
+    fn includes(&self, _: &Causal<T>, _: &Causal<T>, _: &Causal<T>) -> bool {
+        true
+    }
+
+    fn check_value(&self, _: &Causal<T>, _: &History<'_, Choice>) -> Checked {
+        Ok(())
+    }
+
+    fn finish(&self, run: &mut Run<'_, Self>) -> Checked {
+        run.exchange_all().map(drop)
+    }
+}
+
+impl<T: View + Shape + Serialize + DeserializeOwned> Device<T> {
+    const fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
+    }
+
+    /// Brings the file and the view up to date, and compares them with the document.
+    fn check(&mut self) -> Checked {
+        self.check_bytes(SAVING, &required(SAVING, self.document.save())?)?;
+        let chunk = self
+            .document
+            .changes_since(self.saved, self.file.len() as u64);
+        if let Some(chunk) = required(CHUNKS, chunk)? {
+            self.file
+                .truncate(if chunk.is_whole { 0 } else { usize::MAX });
+            self.file.extend(chunk.bytes);
+            self.saved = chunk.saved;
+            self.check_bytes(CHUNKS, &self.file)?;
+        }
+        let old = self.view.take().map_or_else(|| T::default().to_json(), Ok);
+        let old = required(PATCHES, old)?;
+        let patches = required(PATCHES, self.observer.patches(&self.document))?;
+        let view = self.view.insert(old.clone());
+        let patched = patches.iter().try_for_each(|patch| patch.apply(view));
+        check_equal(
+            PATCHES,
+            &[("old view", &old), ("patches", &patches)],
+            ("patched view", &patched.map(|()| view.clone())),
+            ("new view", &self.document.to_json()),
+        )
+    }
+
+    fn check_bytes(&self, law: &'static str, bytes: &[u8]) -> Checked {
+        let opened = required(law, Document::<T>::open_with_random(bytes, 0))?;
+        let state = ("state", self.document.replica.state());
+        check_equal(law, &[], ("open(bytes)", opened.replica.state()), state)
+    }
+}
+
+/// Reports an error as a violation of `law`.
+fn required<V>(law: &'static str, result: Result<V, impl Display>) -> Checked<V> {
+    result.map_err(|error| LawViolation {
+        law,
+        states: format!("  error: {error}"),
+        script: None,
+    })
+}

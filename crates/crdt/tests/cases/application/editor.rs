@@ -1,0 +1,89 @@
+//! Tests of what an editor needs: records, plain views, patches and incremental saving.
+
+mod chunks;
+mod laws;
+mod patches;
+mod records;
+mod views;
+
+use crdt::document::Format;
+use crdt::{Counter, Crdt, Document, Edit, Float, List, ObjectId, OneOf, Optional, OrMap};
+use crdt::{RecordList, RecordMap, Register, Text, View as _};
+use serde_json::Value;
+
+#[derive(crdt::Value)]
+enum Status {
+    Open,
+    Done { hours: Float },
+}
+
+#[derive(Crdt)]
+enum Block {
+    Divider,
+    Paragraph(Text),
+    Image {
+        url: Register<String>,
+        caption: Text,
+    },
+}
+
+#[derive(Crdt)]
+struct Note {
+    body: Text,
+    steps: List<Text>,
+    title: Register<String>,
+}
+
+/// One type for all tests, because each further document type takes long to compile.
+#[derive(Crdt)]
+struct Book {
+    block: OneOf<Block>,
+    by_number: RecordMap<u32, Text>,
+    lines: List<Text>,
+    notes: RecordList<Note>,
+    status: Register<Status>,
+    summary: Optional<Text>,
+    texts: OrMap<String, Text>,
+    title: Text,
+    votes: Counter,
+}
+
+type Doc = Document<Book>;
+
+fn empty() -> Doc {
+    Doc::with_id(ObjectId(7))
+        .unwrap()
+        .with_format(Format::Compact)
+}
+
+/// Returns `N` copies of a document with the given view.
+fn copies<const N: usize>(view: &Value) -> [Doc; N] {
+    let mut first = empty();
+    first.change(|book| Book::fill(book, view)).unwrap();
+    let file = first.save().unwrap();
+    [(); N].map(|()| Doc::open(&file).unwrap())
+}
+
+/// Merges `from` into `to`, and returns the changed paths.
+fn merge(to: &mut Doc, from: &Doc) -> Vec<String> {
+    let paths = to.merge(&from.save().unwrap()).unwrap();
+    paths.iter().map(ToString::to_string).collect()
+}
+
+fn view(doc: &Doc) -> Value {
+    doc.to_json().unwrap()
+}
+
+type Change = fn(&mut Edit<'_, Book>);
+
+/// Makes two concurrent changes to `start`, and returns the view on which both copies agree.
+fn concurrently(start: &Value, first: Change, second: Change) -> Value {
+    let [mut a, mut b] = copies(start);
+    a.change(first);
+    b.change(second);
+    merge(&mut a, &b);
+    merge(&mut b, &a);
+    assert_eq!(view(&a), view(&b));
+    assert_eq!(view(&a), view(&Doc::open(&a.save().unwrap()).unwrap()));
+    view(&a)
+}
