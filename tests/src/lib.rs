@@ -17,6 +17,12 @@ pub struct Readme;
 #[derive(Debug)]
 pub struct LibraryGuide;
 
+/// The examples of the guide to documents.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/documents.md")]
+#[derive(Debug)]
+pub struct DocumentGuide;
+
 /// The examples of the runtime guide.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/runtime.md")]

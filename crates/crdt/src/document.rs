@@ -59,9 +59,12 @@
 //! | a set | [`AddWinsSet`](crate::AddWinsSet) | an add wins over a remove |
 //! | items by key | [`OrMap`](crate::OrMap) | a remove keeps the edits that it did not observe |
 //! | a record | another derived struct | each field merges separately |
+//! | records in order or by key | [`RecordList`](crate::RecordList), [`RecordMap`](crate::RecordMap) | a remove wins |
+//! | an optional record | [`Optional`] | a remove wins |
+//! | an enum whose fields merge | `OneOf` | one variant wins |
 //!
 //! Every type that implements [`Crdt`](trait@Crdt) can be a field or a whole document. Your own
-//! keys and plain values also need serde's traits and `Shape`.
+//! keys and plain values need `#[derive(Value)]`, or serde's traits and `Shape`.
 //!
 //! # Guarantees
 //!
@@ -80,7 +83,7 @@
 //!
 //! A program with a new field opens old files and accepts old messages. A program without that
 //! field refuses files and messages that have data in it, because dropping the data would remove
-//! it from every device. Sync resumes after that program is upgraded.
+//! it from every device. Its own edits still arrive, and it catches up after an upgrade.
 
 #[cfg(feature = "postcard")]
 mod chunks;

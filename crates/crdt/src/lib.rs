@@ -27,6 +27,8 @@
 //! | a record with named fields | [`Causal`] of a struct with `#[derive(Crdt)]` | each field merges separately; fields can be added and renamed |
 //! | editable text | [`Causal`] of [`Text`] | concurrent runs do not interleave; has stable cursors |
 //! | ordered items | [`Causal`] of [`List`] | insert, update, remove and move |
+//! | records that stay removed | [`Causal`] of [`RecordList`], [`RecordMap`] or [`Optional`] | a removal wins over a concurrent update |
+//! | an enum whose fields merge | [`Causal`] of `OneOf` | one of the concurrently chosen variants wins |
 //! | a document without a schema | [`Causal`] of `Json` | converts from and to `serde_json::Value` |
 //! | a field where the last write wins | [`Causal`] of [`Register`] | needs no clock; can be removed with its record |
 //! | a counter in a record | [`Causal`] of [`Counter`] | one total per writer; can be removed with its record |
@@ -131,7 +133,7 @@
 //! | `serde` | serialisation of all data types, with validation on decoding |
 //! | `postcard` | a versioned binary envelope format, and `Document` |
 //! | `getrandom` | `postcard`, and constructors of `Document` that choose their own random IDs |
-//! | `json` | `postcard`, and the `Json` type |
+//! | `json` | `postcard`, the `Json` type, and plain views and patches in `view` |
 //! | `std` | `SystemTime` as a value; serde refuses times before 1970 |
 //! | `uuid` | `serde`, and `Uuid` as a value, key or element |
 //! | `im` | persistent sets and maps as lattices, in `lattice::persistent` |

@@ -44,7 +44,7 @@ use crate::{Causal, CausalReplica, Difference as _, Edit, ObjectId, ReplicaId, S
 /// ```
 ///
 /// **Cost.** A handle that only reads and syncs leaves nothing in the document. A handle that
-/// writes adds about 12 bytes to every copy, forever, so keep a handle open instead of opening one
+/// writes adds 12 to 40 bytes to every copy, forever, so keep a handle open instead of opening one
 /// per change. Among a million handles that write, two share an ID with a probability of 3 in 10^8.
 ///
 /// For all peers together, a handle keeps at most 1,024 unacknowledged deltas with an encoded size

@@ -1,6 +1,7 @@
 //! Tests of what an editor needs: records, plain views, patches and incremental saving.
 
 mod chunks;
+mod cost;
 mod laws;
 mod patches;
 mod records;

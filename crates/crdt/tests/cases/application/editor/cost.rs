@@ -1,0 +1,105 @@
+//! A remote edit costs no more in a long list than in a short one.
+
+use crdt::sequence::Unit;
+use crdt::view::{Observer, View, ViewError};
+use crdt::{Cell, Dot, DotSet, DotStore, InvalidBytes, Knows, Shape, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::{Crdt, Document, Edit, List, Value};
+
+thread_local! {
+    static VISITS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+/// A store that counts how often its events are read.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Counted(DotSet);
+
+impl DotStore for Counted {
+    fn is_bottom(&self) -> bool {
+        self.0.is_bottom()
+    }
+
+    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        VISITS.set(VISITS.get() + 1);
+        self.0.dots()
+    }
+
+    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+        self.0.join(mine, &other.0, theirs)
+    }
+
+    fn unknown_to(&self, known: &impl Knows) -> Self {
+        Self(self.0.unknown_to(known))
+    }
+
+    fn conflict(&self, _: &Self) -> Option<Dot> {
+        None
+    }
+}
+
+impl Cell for Counted {
+    const PROVES_ITSELF: bool = false;
+
+    fn is_visible(&self) -> bool {
+        !self.is_bottom()
+    }
+
+    fn tombstone(&self) -> Option<Timestamp> {
+        None
+    }
+
+    fn validate(&self) -> Result<(), InvalidBytes> {
+        Ok(())
+    }
+}
+
+impl Crdt for Counted {}
+
+impl Shape for Counted {
+    const SHAPE: u32 = 1;
+}
+
+impl View for Counted {
+    fn to_json(&self) -> Result<Value, ViewError> {
+        Ok(self.dots().map(|dot| dot.counter).collect())
+    }
+
+    fn write_json(edit: &mut Edit<'_, Self>, _: &Value) -> Result<(), ViewError> {
+        write(edit);
+        Ok(())
+    }
+}
+
+fn write(edit: &mut Edit<'_, Counted>) {
+    let (store, delta, events) = edit.parts();
+    Edit::new(&mut store.0, &mut delta.0, events).replace();
+}
+
+/// Returns the visits for receiving a write in a list and a write beside it, with their patches.
+fn visits(items: usize) -> usize {
+    let mut sender = Document::<(List<Counted>, Counted)>::new().unwrap();
+    sender.change(|all| (0..items).for_each(|_| all.first().push(write)));
+    let mut receiver = Document::<(List<Counted>, Counted)>::open(&sender.save().unwrap()).unwrap();
+    let mut observer = Observer::new(&mut receiver, Unit::Char);
+    // The first rounds compare digests and build the indices.
+    for _ in 0..3 {
+        VISITS.set(0);
+        sender.change(|all| all.first().update(7, write)).unwrap();
+        sender.change(|all| write(&mut all.second()));
+        let mut ends = [&mut sender, &mut receiver];
+        for _ in 0..8 {
+            if let Some(message) = ends[0].sync_message("peer").unwrap() {
+                ends[1].receive("peer", &message).unwrap();
+            }
+            ends.reverse();
+        }
+        assert_eq!(observer.patches(&receiver).unwrap().len(), 2);
+    }
+    VISITS.get()
+}
+
+#[test]
+fn remote_edit_with_its_patch_visits_no_other_items() {
+    assert_eq!(visits(5_000), visits(100));
+}
