@@ -2,7 +2,7 @@
 
 #![no_main]
 
-use crdt::document::SavePoint;
+use crdt::document::{Format, SavePoint};
 use crdt::laws::{Choices, Generate as _, Script, check_document_script};
 use crdt::sequence::Unit;
 use crdt::view::Observer;
@@ -47,7 +47,7 @@ fn merge_damaged(choices: &mut Choices, damage: &[(u16, u8)]) {
     let mut edit = |document: &mut Document<Book>| {
         document.change(|book| (0..10).for_each(|_| Book::generate(book, choices)));
     };
-    let mut local = Document::<Book>::new_with_random(ObjectId(1), 1);
+    let mut local = Document::<Book>::new_with_random(ObjectId(1), 1).with_format(Format::Compact);
     edit(&mut local);
     let before = local.save().expect("it saves");
     let mut remote = Document::<Book>::open_with_random(&before, u64::MAX).expect("it opens");
@@ -62,7 +62,7 @@ fn merge_damaged(choices: &mut Choices, damage: &[(u16, u8)]) {
     }
     *checksum = crc32fast::hash(payload).to_le_bytes();
 
-    let mut observer = Observer::new(&mut local, Unit::Utf16);
+    let mut observer = Observer::new(&local, Unit::Utf16);
     if local.merge(&bytes).is_err() {
         return assert_eq!(local.save(), Ok(before));
     }

@@ -2,7 +2,7 @@
 
 use proc_macro2::{Literal, TokenStream};
 use quote::{ToTokens as _, format_ident, quote};
-use syn::{Data, DeriveInput, Error, Fields, Result, Type};
+use syn::{Data, DeriveInput, Error, Fields, Result};
 
 use crate::input::{Field, Input, Parts, unraw};
 
@@ -19,10 +19,11 @@ pub(crate) fn derive(syntax: &DeriveInput) -> Result<TokenStream> {
     let implementations = implementations(&mut input, &empty);
     let methods = input.fields.iter().map(|field| {
         let (krate, accessor) = (&input.krate, input.accessor(field, &quote!(&mut)));
+        let ty = &field.ty;
         Method {
             name: field.member.to_token_stream(),
             doc: format!("Returns an `Edit` for changing the field `{}`.", field.name),
-            field: Some(field.ty.clone()),
+            result: quote!(-> #krate::Edit<'_, #ty>),
             body: quote!(#krate::derived::project(self, #accessor)),
         }
     });
@@ -140,8 +141,8 @@ fn field_list(input: &Input<'_>, bounds: &TokenStream, empty: &TokenStream) -> T
 pub(crate) struct Method {
     pub(crate) name: TokenStream,
     pub(crate) doc: String,
-    /// The type of the field whose `Edit` the method returns.
-    pub(crate) field: Option<Type>,
+    /// The return type with its arrow, if any.
+    pub(crate) result: TokenStream,
     pub(crate) body: TokenStream,
 }
 
@@ -157,10 +158,9 @@ pub(crate) fn edit_trait(
     let edit = format_ident!("{name}Edit");
     let arguments = input.syntax.generics.split_for_impl().1;
     let summary = format!("Methods for changing the fields of `{name}` through an `Edit`.");
-    let signatures = methods.iter().map(|Method { name, field, .. }| {
-        let result = field.as_ref().map(|ty| quote!(-> #krate::Edit<'_, #ty>));
-        quote!(fn #name(&mut self) #result)
-    });
+    let signatures = methods
+        .iter()
+        .map(|Method { name, result, .. }| quote!(fn #name(&mut self) #result));
     let signatures: Vec<_> = signatures.collect();
     let (docs, bodies) = (
         methods.iter().map(|it| &it.doc),

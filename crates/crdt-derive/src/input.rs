@@ -126,7 +126,7 @@ impl<'a> Input<'a> {
             let mut parts = Parts::default();
             self.split(&field.ty, &mut parts);
             let is_bounded = !field.is_marked_recursive && !parts.has_own_container;
-            is_bounded || field.has_view || field.variant.is_some()
+            is_bounded || field.has_view
         })
     }
 
@@ -190,6 +190,7 @@ impl<'a> Input<'a> {
                 let known = [
                     "DotMap",
                     "List",
+                    "OneOf",
                     "Optional",
                     "OrMap",
                     "RecordList",

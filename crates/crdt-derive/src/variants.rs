@@ -3,6 +3,7 @@
 //! The fields of all variants become the fields of one hidden struct, which holds one value of the
 //! enum for each variant. `crdt::OneOf` adds the register that selects a variant.
 
+use heck::ToSnakeCase as _;
 use proc_macro2::{Ident, TokenStream};
 use quote::{ToTokens as _, format_ident, quote};
 use syn::{DataEnum, DeriveInput, Error, Fields, Result, Variant};
@@ -26,13 +27,8 @@ pub(crate) fn derive(syntax: &DeriveInput, data: &DataEnum) -> Result<TokenStrea
             return Err(Error::new(variant.ident.span(), message));
         }
         let fields = fields_of(&input, index, variant, &stored_name)?;
-        match &fields[..] {
-            [] => methods.push(method(&input, index, variant, None)),
-            all => methods.extend(
-                all.iter()
-                    .map(|it| method(&input, index, variant, Some(it))),
-            ),
-        }
+        methods.push(switch(&input, index, variant));
+        methods.extend(fields.iter().map(|it| accessor(&input, index, variant, it)));
         let (name, variant) = (&syntax.ident, &variant.ident);
         let empty = fields.iter().map(Field::initializer);
         values.push(quote!(#name::#variant { #(#empty,)* }));
@@ -94,26 +90,34 @@ fn fields_of(
     Ok(fields)
 }
 
-/// Returns the method that switches to a variant and edits `field`.
-fn method(input: &Input<'_>, index: usize, variant: &Variant, field: Option<&Field>) -> Method {
-    let (krate, variant_name) = (&input.krate, unraw(&variant.ident));
-    let mut name = heck::AsSnakeCase(&variant_name).to_string();
-    if let Some(field) = field.filter(|it| !it.name.is_empty()) {
+/// Returns the method that switches to a variant.
+fn switch(input: &Input<'_>, index: usize, variant: &Variant) -> Method {
+    let (krate, variant) = (&input.krate, unraw(&variant.ident));
+    Method {
+        name: format_ident!("set_{}", variant.to_snake_case()).into_token_stream(),
+        doc: format!("Switches to the variant `{variant}`, unless it is the current one."),
+        result: TokenStream::new(),
+        body: quote!(#krate::derived::select(self, #index);),
+    }
+}
+
+/// Returns the method that edits a field of a variant.
+fn accessor(input: &Input<'_>, index: usize, variant: &Variant, field: &Field) -> Method {
+    let (krate, variant, ty) = (&input.krate, unraw(&variant.ident), &field.ty);
+    let mut name = variant.to_snake_case();
+    if !field.name.is_empty() {
         name = format!("{name}_{}", field.name);
     }
-    // `get` and `clear` are methods of `OneOf`.
+    // `get` and `clear` are methods of `OneOf`, and `gen` is a keyword since Rust 2024.
     let is_taken = RESERVED.contains(&&*name) || ["get", "clear", "gen"].contains(&&*name);
     if is_taken || syn::parse_str::<Ident>(&name).is_err() {
         name.push('_');
     }
-    let select = quote!(#krate::derived::select);
+    let borrow = input.accessor(field, &quote!(&mut));
     Method {
         name: format_ident!("{name}").into_token_stream(),
-        doc: format!("Switches to the variant `{variant_name}`, unless it is the current one."),
-        field: field.map(|it| it.ty.clone()),
-        body: match field.map(|it| input.accessor(it, &quote!(&mut))) {
-            Some(accessor) => quote!(#select(self, #index, #accessor)),
-            None => quote!(#select(self, #index, |all| all);),
-        },
+        doc: format!("Returns an `Edit` for a field of `{variant}`, or `None` in another variant."),
+        result: quote!(-> ::core::option::Option<#krate::Edit<'_, #ty>>),
+        body: quote!(#krate::derived::project_variant(self, #index, #borrow)),
     }
 }

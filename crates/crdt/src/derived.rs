@@ -55,7 +55,7 @@ use core::fmt::{Debug, Display};
 use core::hash::{Hash, Hasher};
 
 pub use crate::causal::edit::project;
-pub use crate::document::one_of::select;
+pub use crate::document::one_of::{project_variant, select};
 use crate::{Crdt, Lattice};
 
 /// The envelope kind of every derived struct.

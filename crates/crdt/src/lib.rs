@@ -218,7 +218,7 @@ pub use self::document::Document;
 pub use self::document::OneOf;
 #[cfg(feature = "json")]
 #[doc(inline)]
-pub use self::{json::Json, view::View};
+pub use self::json::Json;
 #[cfg(feature = "derive")]
 pub use crdt_derive::{Crdt, Lattice, Value};
 

@@ -12,7 +12,8 @@
 //! | `OneOf` | `"Variant"` or `{"Variant": fields}`, as serde writes an enum; or `null` |
 //!
 //! ```
-//! use crdt::{Crdt, Document, Register, Text, View};
+//! use crdt::view::View;
+//! use crdt::{Crdt, Document, Register, Text};
 //!
 //! #[derive(Crdt)]
 //! struct Note {

@@ -336,7 +336,7 @@ macro_rules! __impl_view {
             impl<$($generics)*> __view::ViewFields for $Self
             where
                 $($bounds)*
-                $(for<'__a> $store: $crate::View,)*
+                $(for<'__a> $store: $crate::view::View,)*
                 $(for<'__a> $key: __view::Key,)*
             {
                 fn fields(_visitor: &mut impl __view::ViewVisitor<Self>) {
@@ -345,10 +345,10 @@ macro_rules! __impl_view {
             }
 
             #[automatically_derived]
-            impl<$($generics)*> $crate::View for $Self
+            impl<$($generics)*> $crate::view::View for $Self
             where
                 $($bounds)*
-                $(for<'__a> $store: $crate::View,)*
+                $(for<'__a> $store: $crate::view::View,)*
                 $(for<'__a> $key: __view::Key,)*
             {
                 fn to_json(&self) -> __view::Viewed<__view::Value> {

@@ -101,7 +101,7 @@ impl<E: Enum<Fields: ViewFields>> View for OneOf<E> {
             let index = E::NAMES.iter().position(|it| *it == variant);
             let unknown =
                 || ViewError::new(format_args!("expected one of the variants {:?}", E::NAMES));
-            let mut fields = select(edit, index.ok_or_else(unknown)?, |all| all);
+            let mut fields = select(edit, index.ok_or_else(unknown)?);
             match json {
                 Value::Null => Ok(()),
                 _ => write_json(&mut fields, variant, json),

@@ -73,7 +73,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Ok::<(), crdt::document::DocumentError>(())
     /// ```
     ///
-    /// A crash during an append loses only that chunk. Chunks are always in [`Format::Compact`].
+    /// A crash during an append loses only that chunk.
     ///
     /// **Several handles, one store.** Keep each chunk under its own key, because a file that is
     /// replaced loses the appends of other handles. For `stored_len`, add up the chunks that this
@@ -81,13 +81,17 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// compacted them; [`resume_saving`](Self::resume_saving) then avoids a second whole chunk.
     ///
     /// # Errors
-    /// The errors of [`save`](Self::save).
+    /// [`DocumentError::NeedsCompactFormat`] unless the handle has [`Format::Compact`], and the
+    /// errors of [`save`](Self::save).
     #[doc(alias("autosave", "save_incremental", "append"))]
     pub fn changes_since(
-        &mut self,
+        &self,
         saved: SavePoint,
         stored_len: u64,
     ) -> Result<Option<Chunk>, DocumentError> {
+        if self.format() != Format::Compact {
+            return Err(DocumentError::NeedsCompactFormat);
+        }
         self.log.follow();
         let (handle, since) = (self.replica.id(), saved.version.unwrap_or(0));
         let is_valid = saved.handle == Some(handle) && saved.bytes == stored_len;
@@ -137,9 +141,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         self.log.follow();
         let (handle, chunks) = (self.replica.id(), Stored::read(stored)?);
         let known = self.known_chunks();
-        let is_known = chunks
-            .as_ref()
-            .is_some_and(|it| it.ids().all(|id| known.includes(id)));
+        let is_known = chunks.as_ref().is_some_and(|it| it.is_within(&known));
         if !is_known && !stored.is_empty() {
             self.merge(stored)?;
         }

@@ -80,10 +80,10 @@ pub enum DocumentError {
         /// The failure of encoding or decoding the value.
         reason: String,
     },
-    /// The document has contents that only [`Format::Compact`](super::Format::Compact) can hold.
+    /// The call or the contents need [`Format::Compact`](super::Format::Compact).
     #[error(
-        "the document has contents that only the compact format can hold, such as deeply nested \
-         JSON; opt in with `with_format(Format::Compact)`"
+        "chunks and deeply nested JSON need the compact format; opt in with \
+         `with_format(Format::Compact)`"
     )]
     NeedsCompactFormat,
     /// A chunk follows another one that is not there, so the chunks would give a wrong state.

@@ -2,6 +2,7 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use postcard::ser_flavors::Size;
 use serde::Serialize;
 
@@ -22,7 +23,7 @@ pub(crate) struct Log<T> {
     entries: VecDeque<Entry<T>>,
     bytes: usize,
     /// Whether an observer or an incremental save needs the deltas, even if no peer does.
-    is_followed: bool,
+    is_followed: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -34,12 +35,12 @@ struct Entry<T> {
 }
 
 impl<T: DotStore + Serialize> Log<T> {
-    pub(crate) const fn follow(&mut self) {
-        self.is_followed = true;
+    pub(crate) fn follow(&self) {
+        self.is_followed.store(true, Relaxed);
     }
 
-    pub(super) const fn is_followed(&self) -> bool {
-        self.is_followed
+    pub(super) fn is_followed(&self) -> bool {
+        self.is_followed.load(Relaxed)
     }
 
     pub(crate) const fn version(&self) -> u64 {
@@ -59,7 +60,7 @@ impl<T: DotStore + Serialize> Log<T> {
     pub(super) fn skipped(&self) -> Self {
         Self {
             version: self.version + 1,
-            is_followed: self.is_followed,
+            is_followed: self.is_followed().into(),
             ..Self::default()
         }
     }

@@ -7,7 +7,7 @@ use core::hash::{Hash, Hasher};
 use super::Paths;
 use crate::causal::forward::forward_cell;
 use crate::causal::remove_observed;
-use crate::derived::Enum;
+use crate::derived::{Enum, project};
 use crate::laws::{Choices, Generate};
 use crate::{CausalContext, Crdt, Edit, Register};
 
@@ -15,9 +15,10 @@ use crate::{CausalContext, Crdt, Edit, Register};
 ///
 /// The enum cannot be a field itself, because the state must keep concurrently chosen variants.
 ///
-/// The derive adds a method on [`Edit`] for each field, and for each variant without fields. The
-/// method switches to its variant, unless that is the current one. A switch empties all fields.
-/// A name that is taken, such as `type` or `clear`, gets a trailing underscore.
+/// The derive adds two kinds of method on [`Edit`]. `set_image()` switches to the variant `Image`,
+/// with empty fields, unless that is the current one. `image_url()` edits the field `url`, and
+/// returns `None` in another variant. A name such as `type` or `clear` gets a trailing underscore.
+/// The derive implements no standard trait for the enum itself.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
@@ -37,9 +38,13 @@ use crate::{CausalContext, Crdt, Edit, Register};
 /// }
 ///
 /// let mut block = CausalReplica::<OneOf<Block>>::new(ObjectId(1), ReplicaId(1));
-/// let _delta = block.change(|block| block.divider());
-/// let _delta = block.change(|block| block.paragraph().push_str("A cat"));
-/// let _delta = block.change(|block| block.image_url().set("cat.png"));
+/// let _delta = block.change(|block| {
+///     block.set_image();
+///     assert!(block.paragraph().is_none());
+///     if let Some(mut url) = block.image_url() {
+///         url.set("cat.png");
+///     }
+/// });
 /// assert!(matches!(block.get(), Some(Block::Image { caption, .. }) if caption.is_empty()));
 /// ```
 ///
@@ -78,21 +83,23 @@ impl<E: Enum> Edit<'_, OneOf<E>> {
     }
 }
 
-/// Switches to the variant `index` unless it is current, and returns an edit of a part of the
-/// fields.
-pub fn select<'a, E: Enum, F>(
-    edit: &'a mut Edit<'_, OneOf<E>>,
-    index: usize,
-    part: fn(&mut E::Fields) -> &mut F,
-) -> Edit<'a, F> {
-    let is_current = edit.index() == Some(index);
-    let (this, delta, events) = edit.parts();
-    if !is_current {
-        let mut both = Edit::new(&mut this.store, &mut delta.store, events);
+/// Switches to the variant `index` unless it is current, and returns an edit of all fields.
+pub fn select<'a, E: Enum>(edit: &'a mut Edit<'_, OneOf<E>>, index: usize) -> Edit<'a, E::Fields> {
+    if edit.index() != Some(index) {
+        let mut both = project(edit, |it| &mut it.store);
         both.first().set(E::STORED_NAMES[index]);
         remove_observed(&mut both.second(), &CausalContext::default());
     }
-    Edit::new(&mut this.store.1, &mut delta.store.1, events).into_part(part)
+    project(edit, |it| &mut it.store.1)
+}
+
+/// Returns an edit of one field if the variant `index` is current.
+pub fn project_variant<'a, E: Enum, F>(
+    edit: &'a mut Edit<'_, OneOf<E>>,
+    index: usize,
+    field: fn(&mut E::Fields) -> &mut F,
+) -> Option<Edit<'a, F>> {
+    (edit.index() == Some(index)).then(|| select(edit, index).into_part(field))
 }
 
 forward_cell!([E: Enum] OneOf<E>, store, |this| this.get().is_some());
@@ -112,7 +119,7 @@ impl<E: Enum<Fields: Generate>> Generate for OneOf<E> {
             _ => choices.pick(E::NAMES.len()),
         };
         // This may change a field of another variant, as a concurrent change does.
-        E::Fields::generate(&mut select(edit, index, |all| all), choices);
+        E::Fields::generate(&mut select(edit, index), choices);
     }
 }
 

@@ -13,6 +13,7 @@ use crate::{CausalContext, Crdt, DotFun, DotMap, Edit};
 /// | two updates | the value's type resolves the conflict |
 /// | update and remove | the value is removed, and a value that is created later starts empty |
 /// | create, and a remove that did not observe it | the value is present |
+/// | create, and a remove followed by another create | the value that followed the remove wins |
 ///
 /// **Cost.** A removal leaves a marker of a few bytes. An update that was concurrent with the
 /// removal stays in the state, hidden, until the value is next created or removed.

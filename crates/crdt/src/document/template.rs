@@ -6,7 +6,8 @@ use twox_hash::XxHash3_64;
 
 use super::format::File;
 use super::{Document, DocumentError, Format};
-use crate::{Causal, CausalReplica, ReplicaId, Shape, View};
+use crate::view::View;
+use crate::{Causal, CausalReplica, ReplicaId, Shape};
 
 impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// Adds initial content from plain data, as [`View::fill`] does, but only once per document.

@@ -15,8 +15,8 @@ use super::{Choice, Event, Generate, Generated, History, LawViolation, Script};
 use super::{check_equal, check_script};
 use crate::document::{Format, SavePoint};
 use crate::sequence::Unit;
-use crate::view::Observer;
-use crate::{Causal, Document, Lattice as _, ObjectId, ReplicaId, Shape, View};
+use crate::view::{Observer, View};
+use crate::{Causal, Document, Lattice as _, ObjectId, ReplicaId, Shape};
 
 const SAVING: &str = "saved bytes reopen";
 const CHUNKS: &str = "chunks add up to the whole";
@@ -95,9 +95,9 @@ impl<T: Generate + View + Shape + Serialize + DeserializeOwned> Driver for Devic
     fn replica(&self, ReplicaId(id): ReplicaId) -> Device<T> {
         let format = [Format::Compatible, Format::Compact][id as usize % 2];
         let unit = [Unit::Char, Unit::Utf8, Unit::Utf16][id as usize % 3];
-        let mut document = Document::<T>::new_with_random(ObjectId(1), id).with_format(format);
+        let document = Document::<T>::new_with_random(ObjectId(1), id).with_format(format);
         Device {
-            observer: Observer::new(&mut document, unit),
+            observer: Observer::new(&document, unit),
             document,
             file: Vec::new(),
             saved: SavePoint::default(),
@@ -139,7 +139,11 @@ impl<T: Generate + View + Shape + Serialize + DeserializeOwned> Driver for Devic
 
     fn reopen(&self, device: &mut Device<T>) -> Checked {
         let id = device.next_id();
-        device.document = required(CHUNKS, Document::open_with_random(&device.file, id))?;
+        if device.file.is_empty() {
+            device.file = required(SAVING, device.document.save())?;
+        }
+        let opened = required(CHUNKS, Document::<T>::open_with_random(&device.file, id))?;
+        device.document = opened.with_format(Format::Compact);
         device.saved = required(CHUNKS, device.document.resume_saving(&device.file))?;
         device.check()
     }
@@ -166,6 +170,13 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Device<T> {
     /// Brings the file and the view up to date, and compares them with the document.
     fn check(&mut self) -> Checked {
         self.check_bytes(SAVING, &required(SAVING, self.document.save())?)?;
+        if self.document.format() == Format::Compact {
+            self.check_chunks()?;
+        }
+        self.check_patches()
+    }
+
+    fn check_chunks(&mut self) -> Checked {
         let chunk = self
             .document
             .changes_since(self.saved, self.file.len() as u64);
@@ -176,6 +187,10 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Device<T> {
             self.saved = chunk.saved;
             self.check_bytes(CHUNKS, &self.file)?;
         }
+        Ok(())
+    }
+
+    fn check_patches(&mut self) -> Checked {
         let old = self.view.take().map_or_else(|| T::default().to_json(), Ok);
         let old = required(PATCHES, old)?;
         let patches = required(PATCHES, self.observer.patches(&self.document))?;

@@ -19,6 +19,7 @@ use crate::{CausalContext, Crdt, DotMap, Edit, Optional};
 /// | two updates of one entry | the value's type resolves the conflict |
 /// | update and remove of one entry | the entry is removed, and starts empty if it is created again |
 /// | create, and a remove that did not observe it | the entry is present |
+/// | create, and a remove followed by another create | the value that followed the remove wins |
 ///
 /// An [`OrMap`](crate::OrMap) keeps a removed entry with only the concurrent update, for example a
 /// note without its title. Prefer `RecordMap` whenever a part of a value makes no sense alone.

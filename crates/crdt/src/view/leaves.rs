@@ -43,11 +43,11 @@ leaves! {
     DisableWinsFlag: |this| to_json(&this.is_enabled()),
         |edit, json| if_true(json, || edit.enable());
     AddWinsSet<V: Eq>: |this| sorted(this.iter()),
-        |edit, json| each_item(json, |item| from_json(item).map(|it| edit.add(it)));
+        |edit, json| each_element(json, |element| edit.add(element));
     RemoveWinsSet<V: Ord>: |this| sorted(this.iter()),
-        |edit, json| each_item(json, |item| from_json(item).map(|it| edit.add(it)));
+        |edit, json| each_element(json, |element| edit.add(element));
     DotFun<V: Ord>: |this| sorted(this.values()),
-        |edit, json| each_item(json, |item| from_json(item).map(|it| edit.add(it)));
+        |edit, json| each_element(json, |element| edit.add(element));
     MvCell<V: Ord>: |this| sorted(this.values()),
         |edit, json| at_most_one(json, |value| edit.set(value));
     Siblings<V: Ord>: |this| sorted(this.values()),
@@ -65,6 +65,20 @@ fn sorted<'a, V: Serialize + 'a>(values: impl Iterator<Item = &'a V>) -> Result<
     let mut items = values.map(to_json).collect::<Result<Vec<_>, _>>()?;
     items.sort_by_cached_key(|item| (item.as_i64(), item.to_string()));
     Ok(items.into())
+}
+
+/// Adds the elements in a fixed order, so that a template gets the same dots from every hash set.
+fn each_element<V: DeserializeOwned>(
+    json: &Value,
+    mut add: impl FnMut(V),
+) -> Result<(), ViewError> {
+    let mut elements = Vec::new();
+    each_item(json, |item| {
+        from_json(item).map(|it| elements.push((item.to_string(), it)))
+    })?;
+    elements.sort_by(|a, b| a.0.cmp(&b.0));
+    elements.into_iter().for_each(|(_, element)| add(element));
+    Ok(())
 }
 
 fn if_true(json: &Value, enable: impl FnOnce()) -> Result<(), ViewError> {

@@ -16,7 +16,7 @@ use crate::{Causal, Difference as _, Document, Lattice as _, ReplicaId};
 ///
 /// let mut here = Document::<Text>::new()?;
 /// here.change(|text| text.push_str("buy tea"));
-/// let (mut buffer, mut observer) = (here.to_string(), Observer::new(&mut here, Unit::Utf8));
+/// let (mut buffer, mut observer) = (here.to_string(), Observer::new(&here, Unit::Utf8));
 ///
 /// let mut there = Document::<Text>::open(&here.save()?)?;
 /// there.change(|text| text.insert(4, "green "))?;
@@ -34,7 +34,8 @@ use crate::{Causal, Difference as _, Document, Lattice as _, ReplicaId};
 /// Patches cover local changes too. Take them after each `receive` or `merge`. After a change that
 /// the editor has already made to its own copy, call [`skip`](Self::skip) instead.
 ///
-/// **Cost.** An observer keeps a second copy of the state. A patch takes O(log n) time, except that
+/// **Cost.** An observer keeps a second copy of the state. In a long text, list or map, a patch
+/// takes O(log n) time. A container with under 32 entries is searched, with all that it contains, and
 /// a changed set is assigned whole. An observer that is more than 1,024 changes or 1 MiB behind
 /// compares the two states once.
 #[derive(Debug)]
@@ -48,7 +49,7 @@ pub struct Observer<T> {
 
 impl<T: View + Serialize> Observer<T> {
     /// Starts to observe `document` in its current state. Positions in texts are counted in `unit`.
-    pub fn new(document: &mut Document<T>, unit: Unit) -> Self {
+    pub fn new(document: &Document<T>, unit: Unit) -> Self {
         document.log.follow();
         Self {
             unit,
@@ -91,6 +92,7 @@ impl<T: View + Serialize> Observer<T> {
             Some(delta) => drop(self.seen.join(&delta)),
             None => self.seen = document.replica.state().clone(),
         }
+        document.log.follow();
         (self.handle, self.version) = (document.replica.id(), document.log.version());
     }
 }

@@ -18,6 +18,9 @@ use crate::encoding::compact::{self, Tables};
 use crate::encoding::envelope::DOCUMENT_CHUNK;
 use crate::{Causal, EnvelopeError, Enveloped, Lattice as _, ObjectId, ReplicaId, Shape};
 
+/// The smallest unit that a disk writes.
+const SECTOR: usize = 512;
+
 type ChunkId = (ReplicaId, u64);
 
 /// The payload of a chunk's frame. `S` is a [`Causal`] state or a reference to one.
@@ -94,18 +97,21 @@ impl<'a> Stored<'a> {
         if chunks.is_empty() {
             return Ok(None);
         }
-        // After a crash, a file can have its new size, and zeros in place of the unwritten bytes.
-        let written = bytes
-            .iter()
-            .rposition(|byte| *byte != 0)
-            .map_or(0, |last| last + 1);
-        match frame::read(bytes).is_err() && frame::read(&bytes[..written]) == Err(Damage::Torn) {
+        match is_torn(bytes) {
             true => Ok(Some(Self(chunks))),
             false => Err(EnvelopeError::Corrupt.into()),
         }
     }
 
-    pub(super) fn ids(&self) -> impl Iterator<Item = ChunkId> {
+    /// Returns `true` if `known` includes these chunks and all that they name.
+    pub(super) fn is_within(&self, known: &Ancestry) -> bool {
+        let named = self.0.iter().flat_map(|(header, _)| &header.others);
+        self.ids()
+            .chain(named.copied())
+            .all(|id| known.includes(id))
+    }
+
+    fn ids(&self) -> impl Iterator<Item = ChunkId> {
         self.0.iter().map(|(header, _)| header.id)
     }
 
@@ -158,6 +164,20 @@ impl<'a> Stored<'a> {
             .map(|(it, _)| it)
             .filter(|it| it.document.is_none())
     }
+}
+
+/// Returns `true` if `tail` can be what a crash has left of one append. The file may have its new
+/// size, and zeros in place of any sectors.
+fn is_torn(tail: &[u8]) -> bool {
+    let written = tail
+        .iter()
+        .rposition(|byte| *byte != 0)
+        .map_or(0, |last| last + 1);
+    let has_hole =
+        tail.first() == Some(&0) || tail.split(|byte| *byte != 0).any(|it| it.len() >= SECTOR);
+    let is_last = !(tail.windows(frame::START.len()).skip(1)).any(|it| it == frame::START);
+    frame::read(tail).is_err()
+        && (frame::read(&tail[..written]) == Err(Damage::Torn) || has_hole && is_last)
 }
 
 /// Decodes a saved file or concatenated chunks, for a new handle or for merging into the handle

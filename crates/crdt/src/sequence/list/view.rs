@@ -9,7 +9,7 @@ use super::List;
 use crate::document::Segment;
 use crate::sequence::run::Run;
 use crate::view::{Action, Patches, View, ViewError, each_item, write};
-use crate::{CausalContext, Dot, Edit, RecordList};
+use crate::{CausalContext, Dot, DotStore as _, Edit, RecordList};
 
 impl<T: View> View for List<T> {
     fn to_json(&self) -> Result<Value, ViewError> {
@@ -67,7 +67,8 @@ impl<T: View> List<T> {
         let nodes = before.iter().map(Run::nodes).collect();
         let positioned = before.iter().chain(after.iter()).filter_map(Run::item);
         let updated = old.store.1.touched(dots).chain(self.store.1.touched(dots));
-        let keeps_order = self.index().order.extends(&old.index().order, &nodes);
+        let keeps_order = before.is_bottom() && after.is_bottom()
+            || self.index().order.extends(&old.index().order, &nodes);
         keeps_order.then(|| positioned.chain(updated.map(|(id, _)| *id)).collect())
     }
 

@@ -8,8 +8,9 @@ mod records;
 mod views;
 
 use crdt::document::Format;
+use crdt::view::View as _;
 use crdt::{Counter, Crdt, Document, Edit, Float, List, ObjectId, OneOf, Optional, OrMap};
-use crdt::{RecordList, RecordMap, Register, Text, View as _};
+use crdt::{RecordList, RecordMap, Register, Text};
 use serde_json::Value;
 
 #[derive(crdt::Value)]
@@ -44,6 +45,7 @@ struct Book {
     notes: RecordList<Note>,
     status: Register<Status>,
     summary: Optional<Text>,
+    tags: crdt::AddWinsSet<u8>,
     texts: OrMap<String, Text>,
     title: Text,
     votes: Counter,

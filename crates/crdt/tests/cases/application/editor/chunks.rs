@@ -129,8 +129,13 @@ fn damaged_middle_chunk_and_chunks_of_two_documents_are_refused() {
         chunks[1][at] ^= 0x40;
         assert_eq!(title(&chunks), Err(EnvelopeError::Corrupt.into()));
     }
-    let other = Doc::new()
-        .unwrap()
+    let other = Doc::new().unwrap();
+    assert_eq!(
+        other.changes_since(tab.saved, 0),
+        Err(DocumentError::NeedsCompactFormat)
+    );
+    let other = other
+        .with_format(Format::Compact)
         .changes_since(tab.saved, 0)
         .unwrap()
         .unwrap();
@@ -186,4 +191,18 @@ fn chunk_is_whole_once_the_deltas_outweigh_the_state_or_the_log_ends() {
     (0..1_100).for_each(|_| tab.doc.change(|book| book.votes().add(1)));
     assert!(tab.save());
     assert_eq!(*Tab::open(tab.chunks).doc, *tab.doc);
+}
+
+#[test]
+fn unwritten_sector_is_tolerated_only_in_the_last_chunk() {
+    let mut tab = Tab::new(&json!({"title": "a"}));
+    assert!(!tab.write(&"b".repeat(2_000)) && !tab.write("c"));
+    for hole in [0..100, 100..612] {
+        let mut chunks = tab.chunks.clone();
+        chunks[1][hole].fill(0);
+        assert_eq!(title(&chunks), Err(EnvelopeError::Corrupt.into()));
+        assert_eq!(title(&chunks[..2]).unwrap(), "a");
+    }
+    tab.chunks[1][100] ^= 1;
+    assert_eq!(title(&tab.chunks[..2]), Err(EnvelopeError::Corrupt.into()));
 }

@@ -81,7 +81,7 @@ fn visits(items: usize) -> usize {
     let mut sender = Document::<(List<Counted>, Counted)>::new().unwrap();
     sender.change(|all| (0..items).for_each(|_| all.first().push(write)));
     let mut receiver = Document::<(List<Counted>, Counted)>::open(&sender.save().unwrap()).unwrap();
-    let mut observer = Observer::new(&mut receiver, Unit::Char);
+    let mut observer = Observer::new(&receiver, Unit::Char);
     // The first rounds compare digests and build the indices.
     for _ in 0..3 {
         VISITS.set(0);

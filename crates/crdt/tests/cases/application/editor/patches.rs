@@ -112,7 +112,7 @@ fn many_concurrent_edits_arrive_as_positions_and_never_as_a_whole_list() {
 #[test]
 fn observer_catches_up_after_a_skip_a_long_pause_and_a_reopening() {
     let mut doc = empty();
-    let mut observer = Observer::new(&mut doc, Unit::Char);
+    let mut observer = Observer::new(&doc, Unit::Char);
     doc.change(|book| book.title().push_str("typed in the editor"));
     observer.skip(&doc);
     (0..1_100).for_each(|_| doc.change(|book| book.votes().add(1)));

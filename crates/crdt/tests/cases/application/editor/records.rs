@@ -95,21 +95,25 @@ fn containers_work_with_for_loops_and_indices() {
 #[test]
 fn fields_of_a_variant_merge_and_a_switch_wins_over_them() {
     let start = json!({"block": {"Image": {"url": "a"}}});
-    let caption: Change = |book| book.block().image_caption().push_str("cat");
-    let merged = concurrently(&start, caption, |book| book.block().image_url().set("b"));
+    let caption: Change = |book| book.block().image_caption().unwrap().push_str("cat");
+    let merged = concurrently(&start, caption, |book| {
+        book.block().image_url().unwrap().set("b")
+    });
     assert_eq!(
         merged["block"],
         json!({"Image": {"url": "b", "caption": "cat"}})
     );
-    let switched = concurrently(&start, caption, |book| book.block().divider());
+    let switched = concurrently(&start, caption, |book| book.block().set_divider());
     assert_eq!(switched["block"], "Divider");
 }
 
 #[test]
 fn losing_variant_appears_if_the_winner_is_removed_unaware_of_it() {
     let [mut a, mut b, mut c] = [2, 1, 3].map(|id| Doc::new_with_random(ObjectId(7), id));
-    a.change(|book| book.block().divider());
-    b.change(|book| book.block().paragraph().push_str("p"));
+    a.change(|book| book.block().set_divider());
+    assert!(a.change(|book| book.block().paragraph().is_none()));
+    b.change(|book| book.block().set_paragraph());
+    b.change(|book| book.block().paragraph().unwrap().push_str("p"));
     merge(&mut c, &a);
     c.change(|book| book.block().clear());
     assert_eq!(merge(&mut a, &b), ["/block", "/block/Paragraph"]);
@@ -130,10 +134,17 @@ fn variants_are_stored_by_name_and_an_unknown_one_is_refused() {
     }
     let mut newer = CausalReplica::<OneOf<Newer<Text>>>::new(ObjectId(1), ReplicaId(1));
     let read = |delta| serde_json::from_value::<Causal<OneOf<Block>>>(json!(delta));
-    let known = read(newer.change(|it| it.plain_text().push_str("p"))).unwrap();
+    let known = read(newer.change(|it| {
+        it.set_plain_text();
+        it.plain_text().unwrap().push_str("p");
+    }))
+    .unwrap();
     assert_eq!(known.to_json().unwrap(), json!({"Paragraph": "p"}));
-    let error = read(newer.change(|it| it.type_())).unwrap_err().to_string();
+    let error = read(newer.change(|it| it.set_type()))
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("unknown variant `Type`"), "{error}");
-    let _ = newer.change(|it| it.quote().push(|inner| inner.type_()));
+    let _ = newer.change(|it| it.set_quote());
+    let _ = newer.change(|it| it.quote().unwrap().push(|inner| inner.set_type()));
     assert_eq!(newer.to_json().unwrap(), json!({"Quote": ["Type"]}));
 }

@@ -107,3 +107,17 @@ fn structs_that_contain_each_other_have_views_on_request() {
     }
     assert_eq!(Folder::default().to_json(), Ok(json!({"links": []})));
 }
+
+/// With another ID, a program would add the template to the documents of older programs again.
+#[test]
+fn template_has_a_fixed_replica_id_whatever_the_order_of_its_sets() {
+    for tags in [[1, 2], [2, 1]] {
+        let mut doc = empty();
+        doc.fill_template(&json!({"tags": tags, "lines": ["a"]}))
+            .unwrap();
+        assert_eq!(
+            doc.lines.id_at(0).unwrap().to_string(),
+            "3840201287~29d51757.1"
+        );
+    }
+}
