@@ -1,129 +1,100 @@
-//! The sync protocol: one handle's side of the exchange with one peer.
-//!
-//! # Invariant
-//!
-//! A *handle* is one `Document` value. It has a unique replica ID, and its state only grows. Any
-//! lower bound on the state of a handle, such as an acknowledgement or a digest, therefore stays
-//! true forever.
-//!
-//! **A delta is computed against a lower bound on the state of one handle, and only that handle
-//! joins it.** Joining the delta thus equals joining the sender's whole state, whenever and however
-//! often the delta arrives. Every state is a join of whole states, so no state has a causal gap.
-//!
-//! # Schedules
-//!
-//! | Schedule | Defence |
-//! |---|---|
-//! | a message is lost | a handle resends until its version is acknowledged |
-//! | a message is duplicated or late | by the invariant; versions only count up |
-//! | a message is reflected | a handle ignores its own ID |
-//! | the receiver restarted, from any file | it ignores the delta, and replies with its digest |
-//! | the sender restarted, from any file | its new ID resets the link |
-//! | a late message of a closed handle resets the link | the open handle replies, which resets it again |
-//! | a change only removes | versions count changes, not dots; digests list the live dots |
-//! | a change comes from a third device | it is a new version like a local change |
-//! | the needed deltas are no longer kept | the sender asks for a digest |
-//!
-//! # Silence means agreement
-//!
-//! A link is *settled* when the peer has acknowledged the current version and has sent a delta to
-//! this handle. Even a version that came from the peer needs its acknowledgement, because the peer
-//! may since have restarted from an older file.
-//!
-//! Suppose that both links between the open handles A and B are settled. They cannot both name
-//! closed handles: each of A and B would have been opened before the other. So let B's link name A.
-//! Then A has acknowledged B's state. A's state was acknowledged by B, or by a predecessor of B. In
-//! the second case, A has not changed since B was opened, and B has joined a delta from A.
+//! The exchange of messages between a document and its peers.
 
+mod compatible;
+
+use alloc::vec::Vec;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-use super::format::Message;
-use super::log::Log;
-use crate::{Causal, CausalReplica, Digest, DotStore, ReplicaId};
+use super::format::{Message, decode};
+use super::{Crdt, Document, DocumentError, Path};
+use crate::Shape;
+pub(super) use compatible::Link;
 
-/// The knowledge of one handle about the handle that a peer last sent from.
-#[derive(Debug, Default)]
-pub(super) struct Link {
-    remote: Option<ReplicaId>,
-    /// The latest local version that the remote state includes.
-    acknowledged: Option<u64>,
-    /// The latest remote version that the local state includes.
-    received: Option<u64>,
-    /// A digest of the remote state, until an acknowledgement replaces it.
-    digest: Option<Digest>,
-    owed: Reply,
-}
-
-/// The reply that the peer waits for. If it is lost, the peer asks again.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Reply {
-    #[default]
-    None,
-    Acknowledgement,
-    Digest,
-}
-
-impl Link {
-    /// Returns the local version up to which the peer needs no deltas.
-    pub(super) fn acknowledged(&self) -> u64 {
-        self.acknowledged.unwrap_or(0)
+impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
+    /// Returns the next message for `peer`, or `None` if the peer has confirmed that both copies
+    /// agree.
+    ///
+    /// `peer` is your own name for the other device, such as its address. Use one name per device,
+    /// and deliver the message to that device only. The channel may lose, duplicate, delay and
+    /// reorder messages, and either device may restart.
+    ///
+    /// **Call this on a timer on both devices,** and also after a change for lower latency. Each
+    /// call retransmits whatever is unconfirmed, so do not call it in a loop until it returns
+    /// `None`, unless the loop also delivers the replies. Skip a tick while the previous message is
+    /// still being written to the channel. Calling it after each [`receive`](Self::receive) is
+    /// safe, but multiplies the traffic while edits continue.
+    ///
+    /// A message has up to about 60 bytes of overhead, plus the changes that the peer has not
+    /// acknowledged. The devices exchange [`Digest`](crate::Digest)s first after a restart, or if
+    /// the peer is far behind. That takes time linear in the size of the document, but sends no
+    /// value that the peer's digest covers.
+    ///
+    /// # Errors
+    /// The errors of [`save`](Self::save).
+    pub fn sync_message(&mut self, peer: &str) -> Result<Option<Vec<u8>>, DocumentError> {
+        let format = self.format();
+        let link = self.links.entry(peer.into()).or_default();
+        let message = link.message(&self.replica, &self.log);
+        let encode = |message| format.encode::<Message<T>>(message);
+        let bytes = message.as_ref().map(encode).transpose()?;
+        link.note_sent();
+        Ok(bytes)
     }
 
-    /// Builds the next message, or returns `None` if the link is settled and no reply is owed.
-    pub(super) fn message<T: DotStore + Serialize>(
-        &self,
-        local: &CausalReplica<T>,
-        log: &Log<T>,
-    ) -> Option<Message<T>> {
-        let is_settled = self.acknowledged == Some(log.version()) && self.received.is_some();
-        if is_settled && self.owed == Reply::None {
-            return None;
+    /// Applies a message from `peer`, and returns the paths of the changed values in ascending
+    /// order.
+    ///
+    /// A path names a value that was written or removed, such as `/cards/a/title`. Removing a
+    /// container reports the values that were in it. A value can be reported and still read the
+    /// same, for example if the new write lost a conflict. A duplicate reports nothing.
+    ///
+    /// The peer is told that its changes have arrived, not that they are saved. If this device
+    /// restarts without saving, the peer sends them again.
+    ///
+    /// # Errors
+    /// - [`DocumentError::Envelope`] or [`DocumentError::Invalid`] if `message` is not an intact
+    ///   sync message for type `T`.
+    /// - [`DocumentError::UnknownField`] or [`DocumentError::Incompatible`] if another version of
+    ///   `T` wrote data that this version cannot hold.
+    /// - [`DocumentError::WrongDocument`] if `message` belongs to another document.
+    /// - [`DocumentError::ReplicaIdReused`] if `message` refers to changes under this handle's ID
+    ///   that this handle did not make.
+    ///
+    /// A refused message counts as lost, and sync can continue.
+    pub fn receive(&mut self, peer: &str, message: &[u8]) -> Result<Vec<Path>, DocumentError> {
+        let message: Message<T> = decode(message)?;
+        self.check_document(message.document)?;
+        let replica = self.replica.id();
+        if message.from == replica {
+            return Ok(Vec::new());
         }
-        Some(Message {
-            document: local.object(),
-            from: local.id(),
-            to: self.remote,
-            version: log.version(),
-            acknowledged: self.received,
-            wants_reply: !is_settled,
-            digest: (self.owed == Reply::Digest).then(|| local.state().digest()),
-            delta: self.delta(local.state(), log),
-        })
+        let is_addressed = message.to == Some(replica);
+        if is_addressed && message.acknowledged > Some(self.log.version()) {
+            return Err(DocumentError::ReplicaIdReused { replica });
+        }
+        let paths = match &message.delta {
+            Some(delta) if is_addressed => self.join(Some(message.from), delta)?,
+            _ => Vec::new(),
+        };
+        let link = self.links.entry(peer.into()).or_default();
+        link.note_received(replica, message);
+        self.drop_acknowledged();
+        Ok(paths)
     }
 
-    /// Records that the result of [`message`](Self::message) was handed to the caller.
-    pub(super) const fn note_sent(&mut self) {
-        self.owed = Reply::None;
+    /// Frees the memory that is kept for `peer`.
+    ///
+    /// The peer need not be told. If it syncs again, the devices compare digests.
+    pub fn forget_peer(&mut self, peer: &str) {
+        self.links.remove(peer);
+        self.drop_acknowledged();
     }
 
-    /// Records a message whose delta, if it is addressed to `local`, has been joined.
-    pub(super) fn note_received<T>(&mut self, local: ReplicaId, message: Message<T>) {
-        if self.remote != Some(message.from) {
-            *self = Self::default();
-            self.remote = Some(message.from);
+    fn drop_acknowledged(&mut self) {
+        let slowest = self.links.values().map(Link::acknowledged).min();
+        if !self.log.is_followed() {
+            self.log.drop_through(slowest.unwrap_or(u64::MAX));
         }
-        let is_addressed = message.to == Some(local);
-        let is_joined = is_addressed && message.delta.is_some();
-        if is_joined {
-            self.received = self.received.max(Some(message.version));
-        }
-        if is_addressed && message.acknowledged > self.acknowledged {
-            self.acknowledged = message.acknowledged;
-            self.digest = None;
-        }
-        if message.digest.is_some() {
-            self.digest = message.digest;
-        }
-        self.owed = self.owed.max(match (is_joined, message.wants_reply) {
-            (false, _) => Reply::Digest,
-            (true, true) => Reply::Acknowledgement,
-            (true, false) => Reply::None,
-        });
-    }
-
-    fn delta<T: DotStore + Serialize>(&self, state: &Causal<T>, log: &Log<T>) -> Option<Causal<T>> {
-        let remote = self.remote?;
-        let logged = self.acknowledged.and_then(|base| log.since(base, remote));
-        logged.or_else(|| Some(state.delta_since(self.digest.as_ref()?)))
     }
 }

@@ -1,0 +1,129 @@
+//! The sync protocol: one handle's side of the exchange with one peer.
+//!
+//! # Invariant
+//!
+//! A *handle* is one `Document` value. It has a unique replica ID, and its state only grows. Any
+//! lower bound on the state of a handle, such as an acknowledgement or a digest, therefore stays
+//! true forever.
+//!
+//! **A delta is computed against a lower bound on the state of one handle, and only that handle
+//! joins it.** Joining the delta thus equals joining the sender's whole state, whenever and however
+//! often the delta arrives. Every state is a join of whole states, so no state has a causal gap.
+//!
+//! # Schedules
+//!
+//! | Schedule | Defence |
+//! |---|---|
+//! | a message is lost | a handle resends until its version is acknowledged |
+//! | a message is duplicated or late | by the invariant; versions only count up |
+//! | a message is reflected | a handle ignores its own ID |
+//! | the receiver restarted, from any file | it ignores the delta, and replies with its digest |
+//! | the sender restarted, from any file | its new ID resets the link |
+//! | a late message of a closed handle resets the link | the open handle replies, which resets it again |
+//! | a change only removes | versions count changes, not dots; digests list the live dots |
+//! | a change comes from a third device | it is a new version like a local change |
+//! | the needed deltas are no longer kept | the sender asks for a digest |
+//!
+//! # Silence means agreement
+//!
+//! A link is *settled* when the peer has acknowledged the current version and has sent a delta to
+//! this handle. Even a version that came from the peer needs its acknowledgement, because the peer
+//! may since have restarted from an older file.
+//!
+//! Suppose that both links between the open handles A and B are settled. They cannot both name
+//! closed handles: each of A and B would have been opened before the other. So let B's link name A.
+//! Then A has acknowledged B's state. A's state was acknowledged by B, or by a predecessor of B. In
+//! the second case, A has not changed since B was opened, and B has joined a delta from A.
+
+use serde::Serialize;
+
+use crate::document::format::Message;
+use crate::document::log::Log;
+use crate::{Causal, CausalReplica, Digest, DotStore, ReplicaId};
+
+/// The knowledge of one handle about the handle that a peer last sent from.
+#[derive(Debug, Default)]
+pub(crate) struct Link {
+    remote: Option<ReplicaId>,
+    /// The latest local version that the remote state includes.
+    acknowledged: Option<u64>,
+    /// The latest remote version that the local state includes.
+    received: Option<u64>,
+    /// A digest of the remote state, until an acknowledgement replaces it.
+    digest: Option<Digest>,
+    owed: Reply,
+}
+
+/// The reply that the peer waits for. If it is lost, the peer asks again.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Reply {
+    #[default]
+    None,
+    Acknowledgement,
+    Digest,
+}
+
+impl Link {
+    /// Returns the local version up to which the peer needs no deltas.
+    pub(super) fn acknowledged(&self) -> u64 {
+        self.acknowledged.unwrap_or(0)
+    }
+
+    /// Builds the next message, or returns `None` if the link is settled and no reply is owed.
+    pub(super) fn message<T: DotStore + Serialize>(
+        &self,
+        local: &CausalReplica<T>,
+        log: &Log<T>,
+    ) -> Option<Message<T>> {
+        let is_settled = self.acknowledged == Some(log.version()) && self.received.is_some();
+        if is_settled && self.owed == Reply::None {
+            return None;
+        }
+        Some(Message {
+            document: local.object(),
+            from: local.id(),
+            to: self.remote,
+            version: log.version(),
+            acknowledged: self.received,
+            wants_reply: !is_settled,
+            digest: (self.owed == Reply::Digest).then(|| local.state().digest()),
+            delta: self.delta(local.state(), log),
+        })
+    }
+
+    /// Records that the result of [`message`](Self::message) was handed to the caller.
+    pub(super) const fn note_sent(&mut self) {
+        self.owed = Reply::None;
+    }
+
+    /// Records a message whose delta, if it is addressed to `local`, has been joined.
+    pub(super) fn note_received<T>(&mut self, local: ReplicaId, message: Message<T>) {
+        if self.remote != Some(message.from) {
+            *self = Self::default();
+            self.remote = Some(message.from);
+        }
+        let is_addressed = message.to == Some(local);
+        let is_joined = is_addressed && message.delta.is_some();
+        if is_joined {
+            self.received = self.received.max(Some(message.version));
+        }
+        if is_addressed && message.acknowledged > self.acknowledged {
+            self.acknowledged = message.acknowledged;
+            self.digest = None;
+        }
+        if message.digest.is_some() {
+            self.digest = message.digest;
+        }
+        self.owed = self.owed.max(match (is_joined, message.wants_reply) {
+            (false, _) => Reply::Digest,
+            (true, true) => Reply::Acknowledgement,
+            (true, false) => Reply::None,
+        });
+    }
+
+    fn delta<T: DotStore + Serialize>(&self, state: &Causal<T>, log: &Log<T>) -> Option<Causal<T>> {
+        let remote = self.remote?;
+        let logged = self.acknowledged.and_then(|base| log.since(base, remote));
+        logged.or_else(|| Some(state.delta_since(self.digest.as_ref()?)))
+    }
+}
