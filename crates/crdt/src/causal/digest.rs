@@ -67,6 +67,19 @@ impl Digest {
     pub const fn context(&self) -> &CausalContext {
         &self.context
     }
+
+    /// Turns some `events` of the summarised state into a delta that equals the whole state for a
+    /// replica with the context `known`. Returns `None` if that replica would lack a live event.
+    #[cfg(feature = "postcard")]
+    pub(crate) fn complete<S>(
+        &self,
+        mut events: super::Causal<S>,
+        known: &CausalContext,
+    ) -> Option<super::Causal<S>> {
+        let omitted = self.live.difference(&events.context);
+        events.context.join(&self.context.difference(&self.live));
+        known.includes(&omitted).then_some(events)
+    }
 }
 
 impl Lattice for Digest {

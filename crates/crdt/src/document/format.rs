@@ -52,7 +52,7 @@ pub(super) struct File<S> {
     pub(super) state: S,
 }
 
-/// A message of the [sync protocol](super::sync).
+/// A message of the compatible [sync protocol](super::sync).
 #[derive(Serialize, Deserialize)]
 #[serde(bound(deserialize = "T: DotStore + Deserialize<'de>"))]
 pub(super) struct Message<T> {
@@ -130,6 +130,14 @@ pub(super) fn decode<V: Enveloped + DeserializeOwned>(bytes: &[u8]) -> Result<V,
         let read = |payload: &[u8]| compact::decode_postcard(payload).map_err(refused);
         return decode_with(bytes, MAX_DOCUMENT_BYTES, read);
     }
+    match compact::decode(unframe::<V>(bytes)?, &mut Tables::new(0)).map_err(refused)? {
+        (value, []) => Ok(value),
+        (_, rest) => Err(EnvelopeError::TrailingBytes { count: rest.len() }.into()),
+    }
+}
+
+/// Returns the payload of `bytes`, which must be exactly one frame of a `V`.
+pub(super) fn unframe<V: Enveloped>(bytes: &[u8]) -> Result<&[u8], DocumentError> {
     check_size(bytes)?;
     let frame = frame::read(bytes).map_err(|_| EnvelopeError::Corrupt)?;
     let (expected, found) = (V::KIND, frame.kind.into());
@@ -140,9 +148,8 @@ pub(super) fn decode<V: Enveloped + DeserializeOwned>(bytes: &[u8]) -> Result<V,
     if found != expected {
         return Err(EnvelopeError::WrongShape { expected, found }.into());
     }
-    let (value, unread) = compact::decode(frame.payload, &mut Tables::new(0)).map_err(refused)?;
-    match unread.len() + frame.rest.len() {
-        0 => Ok(value),
+    match frame.rest.len() {
+        0 => Ok(frame.payload),
         count => Err(EnvelopeError::TrailingBytes { count }.into()),
     }
 }
@@ -156,7 +163,7 @@ fn readable<V: Enveloped + DeserializeOwned>(bytes: Vec<u8>) -> Result<Vec<u8>, 
     Ok(bytes)
 }
 
-const fn check_size(bytes: &[u8]) -> Result<(), EnvelopeError> {
+pub(super) const fn check_size(bytes: &[u8]) -> Result<(), EnvelopeError> {
     let (size, limit) = (bytes.len(), MAX_DOCUMENT_BYTES);
     match size <= limit {
         true => Ok(()),

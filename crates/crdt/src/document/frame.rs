@@ -76,7 +76,7 @@ fn take_checked<'a>(input: &mut &'a [u8], length: usize) -> Result<&'a [u8], Dam
     is_intact.then_some(bytes).ok_or(Damage::Corrupt)
 }
 
-fn checksum(bytes: &[u8]) -> [u8; 4] {
+pub(super) fn checksum(bytes: &[u8]) -> [u8; 4] {
     crc32fast::hash(bytes).to_le_bytes()
 }
 

@@ -1,7 +1,5 @@
 //! The handle that changes, saves and synchronises a document.
 
-use alloc::collections::BTreeMap;
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::mem;
 use core::ops::Deref;
@@ -11,7 +9,7 @@ use serde::de::DeserializeOwned;
 use super::chunks::{Ancestry, load};
 use super::format::{File, Format};
 use super::log::Log;
-use super::sync::Link;
+use super::sync::Links;
 use super::{Crdt, DocumentError, Path, Paths};
 use crate::{Causal, CausalReplica, Difference as _, Edit, ObjectId, ReplicaId, Shape};
 
@@ -62,7 +60,7 @@ use crate::{Causal, CausalReplica, Difference as _, Edit, ObjectId, ReplicaId, S
 pub struct Document<T> {
     pub(crate) replica: CausalReplica<T>,
     pub(crate) log: Log<T>,
-    pub(super) links: BTreeMap<String, Link>,
+    pub(super) links: Links,
     format: Format,
     pub(super) ancestry: Ancestry,
 }
@@ -237,7 +235,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         Self {
             replica,
             log: Log::default(),
-            links: BTreeMap::new(),
+            links: Links::default(),
             format: Format::default(),
             ancestry: Ancestry::default(),
         }

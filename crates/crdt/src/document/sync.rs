@@ -1,15 +1,90 @@
 //! The exchange of messages between a document and its peers.
+//!
+//! Each [`Format`] has its protocol: [`compatible`] and [`compact`]. A compatible handle speaks
+//! only its own. A compact handle speaks the protocol that it last heard from the peer. A change of
+//! protocol resets the link, which both protocols tolerate at any time.
+//!
+//! | Schedule | Defence |
+//! |---|---|
+//! | a compatible handle gets a compact packet | it replies in its own protocol |
+//! | a program without the compact format is settled, and refuses every packet | an invitation |
+//! | an upgraded handle first gets a message for its predecessor | it still opens with a packet |
+//! | two compact handles keep swapping protocols | each ignores a few compatible messages |
+//!
+//! An *invitation* is a compatible message without an addressee and without `wants_reply`, which
+//! the compatible protocol never sends. Every handle replies to it in its own format.
 
+mod compact;
 mod compatible;
+mod packet;
 
+use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec::Vec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::format::{Message, decode};
-use super::{Crdt, Document, DocumentError, Path};
-use crate::Shape;
-pub(super) use compatible::Link;
+use super::{Crdt, Document, DocumentError, Format, Path};
+use crate::{Causal, ReplicaId, Shape};
+use compact::Outcome;
+use packet::{Content, Packet, Route};
+
+/// One in this many consecutive unanswered messages is an invitation.
+const INVITATION_PERIOD: u64 = 16;
+
+/// The most consecutive compatible messages that are ignored from a handle that has sent packets.
+/// There is a limit because an open handle can change its format.
+const MAX_IGNORED: u8 = 3;
+
+/// The links of one handle, by the name of the peer.
+#[derive(Debug, Default)]
+pub(super) struct Links {
+    peers: BTreeMap<String, Link>,
+    /// The last probe. It outlives the links, so that a late echo never matches a new probe.
+    probes: u64,
+}
+
+#[derive(Debug, Default)]
+struct Link {
+    /// While this is set, `compact` is in its initial state.
+    compatible: Option<compatible::Link>,
+    compact: compact::Link,
+    ignored: u8,
+}
+
+impl Links {
+    pub(super) fn is_empty(&self) -> bool {
+        self.peers.is_empty()
+    }
+}
+
+impl Link {
+    fn use_compatible(&mut self) -> &mut compatible::Link {
+        self.compact = compact::Link::default();
+        self.compatible.get_or_insert_default()
+    }
+
+    /// Returns whether a compact handle answers the compatible `message` with a packet.
+    fn stays_compact<T>(&mut self, local: ReplicaId, message: &Message<T>) -> bool {
+        let remote = self.compact.remote.id;
+        let is_unused =
+            self.compatible.is_none() && remote.is_none() && self.compact.unanswered == 0;
+        self.ignored = self.ignored.saturating_add(1);
+        (remote == Some(message.from) && self.ignored <= MAX_IGNORED)
+            || message
+                .to
+                .map_or(!message.wants_reply, |to| is_unused && to != local)
+    }
+
+    /// Makes the link introduce the local handle in `format`.
+    fn prompt(&mut self, format: Format) {
+        match format {
+            Format::Compatible => self.use_compatible().prompt(),
+            Format::Compact => (self.compatible, self.compact.remote.owed.hello) = (None, true),
+        }
+    }
+}
 
 impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// Returns the next message for `peer`, or `None` if the peer has confirmed that both copies
@@ -20,24 +95,74 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// reorder messages, and either device may restart.
     ///
     /// **Call this on a timer on both devices,** and also after a change for lower latency. Each
-    /// call retransmits whatever is unconfirmed, so do not call it in a loop until it returns
-    /// `None`, unless the loop also delivers the replies. Skip a tick while the previous message is
-    /// still being written to the channel. Calling it after each [`receive`](Self::receive) is
-    /// safe, but multiplies the traffic while edits continue.
+    /// call returns a message while anything is unconfirmed, so do not call it in a loop until it
+    /// returns `None`, unless the loop also delivers the replies. Skip a tick while the previous
+    /// message is still being written to the channel. Calling it after each
+    /// [`receive`](Self::receive) is safe, but multiplies the traffic while edits continue.
     ///
-    /// A message has up to about 60 bytes of overhead, plus the changes that the peer has not
-    /// acknowledged. The devices exchange [`Digest`](crate::Digest)s first after a restart, or if
-    /// the peer is far behind. That takes time linear in the size of the document, but sends no
-    /// value that the peer's digest covers.
+    /// | | Both devices use [`Format::Compact`] | Otherwise |
+    /// |---|---|---|
+    /// | overhead of a message | about 12 bytes; 70 while connecting | up to about 60 bytes |
+    /// | a change is sent again | when a reply shows its loss | in each call, until confirmed |
+    /// | equal copies reconnect with | hashes | digests |
+    /// | a server can open a handle per request | yes | no |
+    ///
+    /// Copies that differ exchange [`Digest`](crate::Digest)s after a restart, or if the peer is
+    /// far behind. That takes time linear in the size of the document, but sends no value that the
+    /// peer's digest covers. In the compact format, a large change that is lost or refused waits
+    /// for 4 calls before it is sent again, and for up to 256 if that keeps happening.
+    ///
+    /// A program without the compact format refuses the first messages of a compact handle. The
+    /// handle changes to that program's protocol when it hears from it.
+    ///
+    /// # Over HTTP
+    ///
+    /// In the compact format, a server needs to keep only the file. It must handle the requests for
+    /// one file one at a time, and should reply even if `receive` fails. An edit usually takes one
+    /// request, which includes a digest. An idle client polls by calling
+    /// [`forget_peer`](Self::forget_peer) first.
+    ///
+    /// ```
+    /// use crdt::document::Format;
+    /// use crdt::{Document, Text};
+    ///
+    /// let mut client = Document::<Text>::new()?.with_format(Format::Compact);
+    /// let mut file = client.save()?;
+    /// client.change(|text| text.push_str("Hello"));
+    /// while let Some(request) = client.sync_message("server")? {
+    ///     let mut server = Document::<Text>::open(&file)?;
+    ///     server.receive("client", &request)?;
+    ///     file = server.save()?;
+    ///     if let Some(response) = server.sync_message("client")? {
+    ///         client.receive("server", &response)?;
+    ///     }
+    /// }
+    /// assert_eq!(file, client.save()?);
+    /// # Ok::<(), crdt::document::DocumentError>(())
+    /// ```
     ///
     /// # Errors
     /// The errors of [`save`](Self::save).
     pub fn sync_message(&mut self, peer: &str) -> Result<Option<Vec<u8>>, DocumentError> {
-        let format = self.format();
-        let link = self.links.entry(peer.into()).or_default();
-        let message = link.message(&self.replica, &self.log);
-        let encode = |message| format.encode::<Message<T>>(message);
-        let bytes = message.as_ref().map(encode).transpose()?;
+        let encode = |message| Format::Compatible.encode::<Message<T>>(&message);
+        let (format, local, log) = (self.format(), &self.replica, &self.log);
+        let link = self.links.peers.entry(peer.into()).or_default();
+        if format == Format::Compact && link.compatible.is_none() {
+            let link = &mut link.compact;
+            let bytes = if link.unanswered % INVITATION_PERIOD == INVITATION_PERIOD - 1
+                && !link.remote.is_settled(log.version())
+                && let Some(mut invitation) = compatible::Link::default().message(local, log)
+            {
+                invitation.wants_reply = false;
+                Some(encode(invitation)?)
+            } else {
+                link.send(local, log, &mut self.links.probes)?
+            };
+            link.unanswered += u64::from(bytes.is_some());
+            return Ok(bytes);
+        }
+        let link = link.use_compatible();
+        let bytes = link.message(local, log).map(encode).transpose()?;
         link.note_sent();
         Ok(bytes)
     }
@@ -61,11 +186,39 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// - [`DocumentError::ReplicaIdReused`] if `message` refers to changes under this handle's ID
     ///   that this handle did not make.
     ///
-    /// A refused message counts as lost, and sync can continue.
+    /// A refused message changes no data, and sync can continue. While this device refuses the
+    /// changes of a newer version of `T`, its own changes still reach the peer.
+    ///
+    /// Once two compact handles are connected, their messages do not name the document. Any other
+    /// handle ignores such a message and introduces itself, and the sender reports a mismatch.
     pub fn receive(&mut self, peer: &str, message: &[u8]) -> Result<Vec<Path>, DocumentError> {
-        let message: Message<T> = decode(message)?;
+        if Format::of(message) == Format::Compact || packet::split_short(message).is_some() {
+            return self.receive_packet(peer, message);
+        }
+        let decoded = decode(message);
+        if let Err(DocumentError::UnknownField { .. } | DocumentError::Incompatible { .. }) =
+            decoded
+        {
+            self.receive_compatible(peer, compatible::without_delta(message)?)?;
+        }
+        self.receive_compatible(peer, decoded?)
+    }
+
+    /// Frees the memory that is kept for `peer`.
+    ///
+    /// The peer need not be told. If it syncs again, the devices compare their copies.
+    pub fn forget_peer(&mut self, peer: &str) {
+        self.links.peers.remove(peer);
+        self.drop_acknowledged();
+    }
+
+    fn receive_compatible(
+        &mut self,
+        peer: &str,
+        message: Message<T>,
+    ) -> Result<Vec<Path>, DocumentError> {
         self.check_document(message.document)?;
-        let replica = self.replica.id();
+        let (replica, format) = (self.replica.id(), self.format());
         if message.from == replica {
             return Ok(Vec::new());
         }
@@ -77,22 +230,67 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             Some(delta) if is_addressed => self.join(Some(message.from), delta)?,
             _ => Vec::new(),
         };
-        let link = self.links.entry(peer.into()).or_default();
-        link.note_received(replica, message);
+        let link = self.links.peers.entry(peer.into()).or_default();
+        match format == Format::Compact && link.stays_compact(replica, &message) {
+            true => link.prompt(format),
+            false => link.use_compatible().note_received(replica, message),
+        }
         self.drop_acknowledged();
         Ok(paths)
     }
 
-    /// Frees the memory that is kept for `peer`.
-    ///
-    /// The peer need not be told. If it syncs again, the devices compare digests.
-    pub fn forget_peer(&mut self, peer: &str) {
-        self.links.remove(peer);
+    fn receive_packet(&mut self, peer: &str, bytes: &[u8]) -> Result<Vec<Path>, DocumentError> {
+        let (document, replica, format) = (self.id(), self.replica.id(), self.format());
+        let (to, before) = (Some(replica), self.log.version());
+        let remote = self.links.peers.get(peer).map(|link| &link.compact.remote);
+        let (remote, received) = remote.map_or((None, None), |it| (it.id, it.received));
+        let decoded = Packet::decode::<T>(bytes, remote.map(|from| Route { document, from, to }))?;
+        if let Some((packet, _)) = &decoded {
+            self.check_document(packet.route.document)?;
+            if packet.route.from == replica {
+                return Ok(Vec::new());
+            }
+        }
+        let Some((packet, body)) = decoded.filter(|_| format == Format::Compact) else {
+            let link = self.links.peers.entry(peer.into()).or_default();
+            link.prompt(format);
+            return Ok(Vec::new());
+        };
+        let (header, from) = (&packet.header, Some(packet.route.from));
+        let (is_addressed, probes) = (packet.route.to == to, self.links.probes);
+        if is_addressed && (header.acknowledged > Some(before) || header.echo > probes) {
+            return Err(DocumentError::ReplicaIdReused { replica });
+        }
+        let known = self.replica.state().context();
+        let delta = match &header.content {
+            Content::Pending => body.finish().map(|()| None),
+            Content::Included => body.finish().map(|()| is_addressed.then(Causal::default)),
+            Content::Delta { after } => {
+                let fits = is_addressed && *after <= received.filter(|_| remote == from);
+                body.finish().map(|delta| fits.then_some(delta))
+            }
+            Content::CatchUp(digest) => body.finish().map(|events| digest.complete(events, known)),
+        };
+        let paths = delta.and_then(|delta| delta.map(|delta| self.join(from, &delta)).transpose());
+        let outcome = match paths {
+            Ok(Some(_)) => Outcome::Joined { before },
+            Ok(None) => Outcome::Skipped,
+            Err(_) => Outcome::Refused { bytes: bytes.len() },
+        };
+        let link = self.links.peers.entry(peer.into()).or_default();
+        (link.compatible, link.ignored) = (None, 0);
+        let (link, version) = (&mut link.compact, self.log.version());
+        link.note_received(&packet, outcome, &self.replica, version, probes);
         self.drop_acknowledged();
+        paths.map(Option::unwrap_or_default)
     }
 
     fn drop_acknowledged(&mut self) {
-        let slowest = self.links.values().map(Link::acknowledged).min();
+        let acknowledged = |link: &Link| match &link.compatible {
+            Some(link) => link.acknowledged(),
+            None => link.compact.remote.included.unwrap_or(0),
+        };
+        let slowest = self.links.peers.values().map(acknowledged).min();
         if !self.log.is_followed() {
             self.log.drop_through(slowest.unwrap_or(u64::MAX));
         }

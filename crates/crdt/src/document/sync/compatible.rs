@@ -1,4 +1,4 @@
-//! The sync protocol: one handle's side of the exchange with one peer.
+//! The sync protocol of the compatible format: one handle's side of the exchange with one peer.
 //!
 //! # Invariant
 //!
@@ -23,6 +23,7 @@
 //! | a change only removes | versions count changes, not dots; digests list the live dots |
 //! | a change comes from a third device | it is a new version like a local change |
 //! | the needed deltas are no longer kept | the sender asks for a digest |
+//! | the receiver's type refuses a delta | the rest of the message counts |
 //!
 //! # Silence means agreement
 //!
@@ -37,13 +38,15 @@
 
 use serde::Serialize;
 
-use crate::document::format::Message;
+use crate::document::format::{MAX_DOCUMENT_BYTES, Message};
 use crate::document::log::Log;
-use crate::{Causal, CausalReplica, Digest, DotStore, ReplicaId};
+use crate::document::{DocumentError, error::refused};
+use crate::encoding::{compact::decode_postcard, envelope::decode_with};
+use crate::{Causal, CausalReplica, Digest, DotStore, ReplicaId, Shape};
 
 /// The knowledge of one handle about the handle that a peer last sent from.
 #[derive(Debug, Default)]
-pub(crate) struct Link {
+pub(super) struct Link {
     remote: Option<ReplicaId>,
     /// The latest local version that the remote state includes.
     acknowledged: Option<u64>,
@@ -96,6 +99,11 @@ impl Link {
         self.owed = Reply::None;
     }
 
+    /// Makes the link send a message even if it is settled.
+    pub(super) fn prompt(&mut self) {
+        self.owed = self.owed.max(Reply::Acknowledgement);
+    }
+
     /// Records a message whose delta, if it is addressed to `local`, has been joined.
     pub(super) fn note_received<T>(&mut self, local: ReplicaId, message: Message<T>) {
         if self.remote != Some(message.from) {
@@ -126,4 +134,24 @@ impl Link {
         let logged = self.acknowledged.and_then(|base| log.since(base, remote));
         logged.or_else(|| Some(state.delta_since(self.digest.as_ref()?)))
     }
+}
+
+/// Decodes an intact message as if it had no delta.
+pub(super) fn without_delta<T: Shape>(bytes: &[u8]) -> Result<Message<T>, DocumentError> {
+    decode_with(bytes, MAX_DOCUMENT_BYTES, |payload| {
+        let (fields, _) = decode_postcard(payload).map_err(refused)?;
+        let (document, from, to, version, acknowledged, wants_reply, digest) = fields;
+        let message = Message {
+            document,
+            from,
+            to,
+            version,
+            acknowledged,
+            wants_reply,
+            digest,
+            delta: None,
+        };
+        // Only the checksum counts as unread.
+        Ok((message, size_of::<u32>()))
+    })
 }

@@ -3,11 +3,12 @@
 mod changes;
 mod faults;
 mod formats;
+mod protocol;
 mod schedules;
 mod simulation;
 mod structs;
 
-use crdt::document::Path;
+use crdt::document::{Format, Path};
 use crdt::{AddWinsSet, Document, ObjectId, OrMap};
 
 type Tags = OrMap<String, AddWinsSet<String>>;
@@ -15,8 +16,58 @@ type Doc = Document<Tags>;
 
 const ID: ObjectId = ObjectId(7);
 
+/// Defines the helpers that create documents, for devices with the two given formats.
+macro_rules! devices {
+    ($first:ident, $second:ident) => {
+        const FORMATS: [Format; 2] = [Format::$first, Format::$second];
+        const IS_COMPACT: bool = matches!(FORMATS, [Format::Compact, Format::Compact]);
+
+        /// Returns an empty document in the format of the device `index`.
+        fn device(index: usize) -> Doc {
+            empty().with_format(FORMATS[index % 2])
+        }
+
+        /// Returns two synced documents with the key `base`.
+        fn pair() -> (Doc, Doc) {
+            let (mut a, mut b) = (device(0), device(1));
+            add(&mut a, "base", "x");
+            sync(&mut a, &mut b);
+            (a, b)
+        }
+    };
+}
+
+devices!(Compatible, Compatible);
+
+/// Repeats the tests of sync with other formats.
+macro_rules! repeat {
+    ($name:ident, $first:ident, $second:ident) => {
+        #[path = "document"]
+        #[expect(clippy::duplicate_mod, reason = "the tests use other helpers here")]
+        mod $name {
+            use super::{Doc, Format, ID, ObjectId, Tags, add, deliver, empty, keys, message};
+            use super::{open, poll, printed, remove, save, state, sync, sync_as};
+            devices!($first, $second);
+            mod faults;
+            mod schedules;
+            mod simulation;
+        }
+    };
+}
+
+repeat!(compact, Compact, Compact);
+repeat!(mixed, Compact, Compatible);
+
 fn empty() -> Doc {
     Doc::with_id(ID).expect("the system has randomness")
+}
+
+/// Returns the state of `doc` in a form that does not depend on its format.
+fn state(doc: &Doc) -> Vec<u8> {
+    match doc.format() {
+        Format::Compatible => save(doc),
+        _ => save(&open(&save(doc)).with_format(Format::Compatible)),
+    }
 }
 
 fn save(doc: &Doc) -> Vec<u8> {
@@ -71,7 +122,7 @@ fn sync_as(a: &mut Doc, b: &mut Doc, names: [&str; 2]) -> usize {
         let sent = send(a, b, names) + send(b, a, [names[1], names[0]]);
         if sent == 0 {
             assert_eq!(**a, **b, "quiet, but different");
-            assert_eq!(save(a), save(b), "quiet, but the contexts differ");
+            assert_eq!(state(a), state(b), "quiet, but the contexts differ");
             return total;
         }
         total += sent;
@@ -81,12 +132,4 @@ fn sync_as(a: &mut Doc, b: &mut Doc, names: [&str; 2]) -> usize {
 
 fn sync(a: &mut Doc, b: &mut Doc) -> usize {
     sync_as(a, b, ["peer"; 2])
-}
-
-/// Returns two synced documents with the key `base`.
-fn pair() -> (Doc, Doc) {
-    let (mut a, mut b) = (empty(), empty());
-    add(&mut a, "base", "x");
-    sync(&mut a, &mut b);
-    (a, b)
 }

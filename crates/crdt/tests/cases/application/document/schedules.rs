@@ -10,13 +10,23 @@ fn large_pair() -> (Doc, Doc) {
     (a, b)
 }
 
+/// Returns a message with all unconfirmed changes. A compact handle first needs a sign of loss.
+fn resent(a: &mut Doc, b: &mut Doc) -> Vec<u8> {
+    if IS_COMPACT {
+        assert!(deliver(b, &message(a)).is_empty());
+        deliver(a, &message(b));
+    }
+    message(a)
+}
+
 #[test]
 fn lost_message_leaves_no_gap() {
     let (mut a, mut b) = pair();
     remove(&mut a, "base");
     let _lost = message(&mut a);
     add(&mut a, "next", "x");
-    assert_eq!(deliver(&mut b, &message(&mut a)), ["/base", "/next"]);
+    let both = resent(&mut a, &mut b);
+    assert_eq!(deliver(&mut b, &both), ["/base", "/next"]);
     assert_eq!(keys(&b), ["next"]);
 }
 
@@ -25,7 +35,10 @@ fn lost_acknowledgement_is_repeated() {
     let (mut a, mut b) = pair();
     add(&mut a, "next", "x");
     deliver(&mut b, &message(&mut a));
-    deliver(&mut a, &message(&mut b));
+    match IS_COMPACT {
+        true => (a, b) = (b, a),
+        false => drop(deliver(&mut a, &message(&mut b))),
+    }
     let _lost = message(&mut a);
     assert_eq!(poll(&mut a, "peer"), None);
     assert!(sync(&mut a, &mut b) > 0);
@@ -38,7 +51,7 @@ fn duplicated_and_reordered_messages_report_nothing() {
     let earlier = message(&mut a);
     remove(&mut a, "brief");
     add(&mut a, "next", "x");
-    let later = message(&mut a);
+    let later = resent(&mut a, &mut b);
     assert_eq!(deliver(&mut b, &later), ["/next"]);
     assert!(deliver(&mut b, &earlier).is_empty() && deliver(&mut b, &later).is_empty());
     assert_eq!(keys(&b), ["base", "next"]);
@@ -50,7 +63,7 @@ fn reflected_message_acknowledges_nothing_even_after_a_restart() {
     add(&mut a, "next", "x");
     let own = message(&mut a);
     assert!(deliver(&mut a, &own).is_empty());
-    assert_eq!(message(&mut a), own);
+    assert_eq!(message(&mut a) == own, !IS_COMPACT);
     let mut a = open(&save(&a));
     assert!(deliver(&mut a, &own).is_empty());
     sync(&mut a, &mut b);
@@ -88,6 +101,11 @@ fn late_change_of_a_closed_handle_reaches_its_successor() {
     let (mut a, mut b) = pair();
     let backup = save(&b);
     add(&mut b, "unsaved", "x");
+    if IS_COMPACT {
+        // Only a message that names its sender is joined late, and a hello asks for one.
+        a.forget_peer("peer");
+        deliver(&mut b, &message(&mut a));
+    }
     let late = message(&mut b);
     let mut b = open(&backup);
     sync(&mut a, &mut b);
@@ -114,14 +132,35 @@ fn late_acknowledgement_of_a_closed_handle_does_not_silence_its_successor() {
     let _lost_digest = message(&mut b);
     deliver(&mut a, &late);
     let _lost = message(&mut a);
-    assert_eq!(poll(&mut a, "peer"), None);
+    assert!(IS_COMPACT || poll(&mut a, "peer").is_none());
     sync(&mut a, &mut b);
     assert_eq!(keys(&b), ["base", "next"]);
 }
 
 #[test]
+fn replayed_session_of_a_closed_handle_does_not_silence_the_link() {
+    let (mut a, mut b) = (device(0), device(1));
+    let mut session = Vec::new();
+    for _ in 0..4 {
+        poll(&mut a, "peer").inspect(|bytes| drop(deliver(&mut b, bytes)));
+        session.extend(poll(&mut b, "peer").inspect(|bytes| drop(deliver(&mut a, bytes))));
+    }
+    add(&mut b, "unsaved", "x");
+    session.push(message(&mut b));
+    let mut b = device(1);
+    sync(&mut a, &mut b);
+    a.forget_peer("peer");
+    for bytes in &session {
+        deliver(&mut a, bytes);
+    }
+    let _lost = message(&mut a);
+    sync(&mut a, &mut b);
+    assert_eq!(keys(&b), ["unsaved"]);
+}
+
+#[test]
 fn middle_device_relays_adds_and_removals() {
-    let [mut a, mut b, mut c] = [(); 3].map(|()| empty());
+    let [mut a, mut b, mut c] = [0, 1, 2].map(device);
     let mut relay = |a: &mut Doc, c: &mut Doc| {
         sync_as(a, &mut b, ["a", "b"]);
         sync_as(&mut b, c, ["b", "c"]);

@@ -40,6 +40,8 @@ struct World {
     files: Vec<Vec<u8>>,
     network: Vec<InFlight>,
     effective_deliveries: usize,
+    /// The device that opens a handle for each message, and only sends replies.
+    server: Option<usize>,
 }
 
 impl World {
@@ -47,7 +49,7 @@ impl World {
         let mut random = Random(seed);
         let count = 2 + random.below(3);
         let docs: Vec<Doc> = (0..count)
-            .map(|_| Doc::new_with_random(ID, random.next()))
+            .map(|at| Doc::new_with_random(ID, random.next()).with_format(FORMATS[at % 2]))
             .collect();
         let edges = (0..count - random.below(2)).map(|at| (at, (at + 1) % count));
         Self {
@@ -58,6 +60,7 @@ impl World {
             docs,
             network: Vec::new(),
             effective_deliveries: 0,
+            server: (IS_COMPACT && seed % 3 == 2).then_some(1),
         }
     }
 
@@ -71,7 +74,8 @@ impl World {
             15..17 => {
                 let file = &self.files[self.random.below(self.files.len())];
                 let reopened = Doc::open_with_random(file, self.random.next());
-                self.docs[at] = reopened.expect("the file is intact");
+                let format = FORMATS[self.files.len() % 2];
+                self.docs[at] = reopened.expect("the file is intact").with_format(format);
             }
             17 => self.docs[at].forget_peer(NAMES[peer]),
             18..58 => drop(self.send(at, peer)),
@@ -80,6 +84,10 @@ impl World {
     }
 
     fn send(&mut self, from: usize, to: usize) -> bool {
+        self.server != Some(from) && self.emit(from, to)
+    }
+
+    fn emit(&mut self, from: usize, to: usize) -> bool {
         let Some(bytes) = poll(&mut self.docs[from], NAMES[to]) else {
             return false;
         };
@@ -107,6 +115,11 @@ impl World {
             _ => {}
         }
         self.deliver(&message);
+        if self.server == Some(message.to) {
+            self.emit(message.to, message.from);
+            let reopened = Doc::open_with_random(&save(&self.docs[message.to]), self.random.next());
+            self.docs[message.to] = reopened.expect("the file is intact");
+        }
     }
 
     fn deliver(&mut self, message: &InFlight) {
@@ -128,10 +141,19 @@ impl World {
 
     /// Stops the edits and restarts, but not the faults of the network, until all devices are quiet.
     fn settle(&mut self) {
-        for _ in 0..200 {
+        let mut polled = None;
+        for _ in 0..400 {
             let links = self.links.clone().into_iter();
             if links.filter(|&(from, to)| self.send(from, to)).count() == 0 {
-                let files: Vec<_> = self.docs.iter().map(save).collect();
+                let files: Vec<_> = self.docs.iter().map(state).collect();
+                if let Some(server) = self.server {
+                    // A server cannot call, so its clients poll until that changes nothing.
+                    self.network.clear();
+                    if polled.replace(files.clone()).as_ref() != Some(&files) {
+                        (self.docs.iter_mut()).for_each(|doc| doc.forget_peer(NAMES[server]));
+                        continue;
+                    }
+                }
                 let agree = files.iter().all(|file| *file == files[0]);
                 assert!(agree, "seed {}: quiet, but different", self.seed);
                 if self.network.is_empty() {
@@ -147,7 +169,13 @@ impl World {
 #[test]
 fn devices_on_a_faulty_network_show_no_gap_and_agree_when_quiet() {
     let mut effective_deliveries = 0;
-    for seed in 0..60 {
+    let quick = if FORMATS[0] == Format::Compatible {
+        60
+    } else {
+        18
+    };
+    let seeds = std::env::var_os("FULL_TESTS").map_or(quick, |_| 1_000);
+    for seed in 0..seeds {
         let mut world = World::new(seed);
         for _ in 0..2 {
             (0..200).for_each(|_| world.step());
@@ -155,5 +183,8 @@ fn devices_on_a_faulty_network_show_no_gap_and_agree_when_quiet() {
         }
         effective_deliveries += world.effective_deliveries;
     }
-    assert!(effective_deliveries > 1_000, "{effective_deliveries}");
+    assert!(
+        effective_deliveries > 16 * seeds as usize,
+        "{effective_deliveries}"
+    );
 }

@@ -1,6 +1,6 @@
 //! Documents of derived structs, lists and text.
 
-use crdt::document::{DocumentError, Segment};
+use crdt::document::{DocumentError, Format, Segment};
 use crdt::{Counter, Crdt, Document, List, Register, Shape, Text};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -121,6 +121,94 @@ fn older_program_refuses_data_in_a_new_field_until_it_is_upgraded() -> Outcome {
     let mut upgraded = Document::<Board>::open(&file)?;
     sync(&mut upgraded, &mut new)?;
     assert_eq!((upgraded.cards.len(), &*upgraded), (1, &*new));
+    Ok(())
+}
+
+#[test]
+fn edits_of_an_older_program_arrive_while_it_refuses_a_new_field() -> Outcome {
+    use Format::{Compact, Compatible};
+    use older::BoardEdit as _;
+
+    for formats in [
+        [Compatible; 2],
+        [Compact; 2],
+        [Compatible, Compact],
+        [Compact, Compatible],
+    ] {
+        let mut old = Document::<older::Board>::with_id(ID)?.with_format(formats[0]);
+        let mut new = Document::<Board>::with_id(ID)?.with_format(formats[1]);
+        new.change(|board| board.cards().push(|card| card.votes().add(1)));
+        for title in ["first", "second"] {
+            old.change(|board| board.title().set(title));
+            let (file, mut refusals) = (old.save()?, 0);
+            for _ in 0..6 {
+                match old.receive("b", &new.sync_message("a")?.ok_or("quiet")?) {
+                    Err(DocumentError::UnknownField { field, .. }) if field == "cards" => {
+                        refusals += 1
+                    }
+                    other => assert_eq!(other, Ok(vec![])),
+                }
+                if let Some(message) = old.sync_message("b")? {
+                    new.receive("a", &message)?;
+                }
+            }
+            assert!(refusals > 0 && old.save()? == file);
+            assert_eq!(new.title, old.title, "{formats:?}");
+        }
+        let mut upgraded = Document::<Board>::open(&old.save()?)?;
+        sync(&mut upgraded, &mut new)?;
+        assert_eq!((upgraded.cards.len(), &*upgraded), (1, &*new));
+    }
+    Ok(())
+}
+
+#[test]
+fn large_refused_change_is_resent_ever_more_rarely() -> Outcome {
+    use older::BoardEdit as _;
+
+    for stateless in ["neither", "old", "new"] {
+        let mut old = Document::<older::Board>::with_id(ID)?.with_format(Format::Compact);
+        let mut new = Document::<Board>::with_id(ID)?.with_format(Format::Compact);
+        let text = "x".repeat(30_000);
+        new.change(|board| board.cards().push(|card| card.notes().push_str(&text)));
+        old.change(|board| board.title().set("Launch"));
+        let mut refusals = 0;
+        for _ in 0..200 {
+            let message = new.sync_message("a")?.ok_or("quiet")?;
+            match stateless {
+                "old" => old = Document::open(&old.save()?)?,
+                "new" => new = Document::open(&new.save()?)?,
+                _ => {}
+            }
+            refusals += usize::from(old.receive("b", &message).is_err());
+            new.receive("a", &old.sync_message("b")?.ok_or("quiet")?)?;
+        }
+        assert!((2..9).contains(&refusals), "{stateless}: {refusals}");
+        assert_eq!(new.title, old.title);
+    }
+    Ok(())
+}
+
+#[test]
+fn compact_keystroke_takes_two_short_messages() -> Outcome {
+    let mut a = Document::<List<Card>>::new()?.with_format(Format::Compact);
+    let mut b = Document::<List<Card>>::open(&a.save()?)?;
+    a.change(|cards| cards.push(|card| card.notes().push_str(&"word ".repeat(200))));
+    for limit in [50, 60] {
+        sync(&mut a, &mut b)?;
+        for at in 500..700 {
+            a.change(|cards| cards.update(0, |card| card.notes().insert(at, "x")))??;
+            let delta = a.sync_message("b")?.ok_or("quiet")?;
+            assert_eq!(b.receive("a", &delta)?.len(), 1);
+            let reply = b.sync_message("a")?.ok_or("quiet")?;
+            a.receive("b", &reply)?;
+            assert_eq!((a.sync_message("b")?, b.sync_message("a")?), (None, None));
+            let total = delta.len() + reply.len();
+            assert!(total <= limit, "{total} bytes");
+        }
+        // The card then has the ID of a third handle.
+        a = Document::open(&a.save()?)?;
+    }
     Ok(())
 }
 

@@ -1,0 +1,334 @@
+//! The sync protocol of the compact format: one handle's side of the exchange with one peer.
+//!
+//! # Invariant
+//!
+//! As in the [compatible protocol](super::compatible), **joining a packet equals joining its
+//! sender's whole state,** so no state has a causal gap. There are two kinds of *payload*.
+//!
+//! - A *delta* comes from the log, and only the addressed handle joins it. It starts at a version
+//!   that this handle is known to include, or names the version that must arrive first.
+//! - A *catch-up* has the sender's digest, and the events outside a guess of the receiver's
+//!   context. Any handle joins it if each live dot of the digest is in its own context or among
+//!   those events. Without a guess, the sender sends no events, so the catch-up is just a digest.
+//!
+//! A handle numbers its *probes*, and the peer echoes them. A link is *confirmed* once the remote
+//! handle echoes a probe that was sent after the link began to name that handle. Only a confirmed
+//! link carries deltas. A server that opens a handle per request never confirms a link.
+//!
+//! # Schedules
+//!
+//! | Schedule | Defence |
+//! |---|---|
+//! | a payload is slow | ticks send only probes |
+//! | a payload is lost | the echo of a later probe lacks the acknowledgement; the sender resends |
+//! | a probe overtakes a large payload | the sender pauses before it resends |
+//! | a delta overtakes another | it counts as lost; one delta replaces all that are in flight |
+//! | a packet is duplicated or late | by the invariant; versions and probes only count up |
+//! | a packet is reflected | a handle ignores its own ID, and a route has a direction |
+//! | the receiver restarted or forgot the link | it answers a short packet with a framed one |
+//! | the sender restarted, from any file | its new ID resets the link; equal hashes settle it |
+//! | a late packet of a closed handle resets the link | that handle cannot confirm the link |
+//! | the guess is wrong | the receiver replies with its digest |
+//! | the needed deltas are no longer kept | the sender sends a catch-up |
+//! | a payload is refused again and again | its header counts, and the pauses double |
+//! | each reply comes from a new handle | a first packet that settles the link gets no reply |
+//!
+//! # Silence means agreement
+//!
+//! A link is *settled* when the remote state includes the current version, the local state includes
+//! every version that the remote handle has announced, and either the link is confirmed or the
+//! current version was acknowledged explicitly. A change that came over a confirmed link thus needs
+//! no acknowledgement from its own sender.
+//!
+//! Suppose that both links between the open handles A and B are settled. Each names a handle that
+//! has replied to it, so they cannot both name closed handles. Let B's link name A; then A includes
+//! B. If A's link names B, the converse holds too. Otherwise it has named a predecessor of B since
+//! some time after A replied to B, so it is not confirmed. The predecessor has therefore
+//! acknowledged A's current version, which A already had when it replied. B includes that version.
+
+use alloc::vec::Vec;
+use core::mem;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::packet::{Content, Hash, Header, Packet, Route, hash_of};
+use crate::document::DocumentError;
+use crate::document::log::Log;
+use crate::{
+    Causal, CausalContext, CausalReplica, Digest, DotStore, Lattice as _, ReplicaId, Shape,
+};
+
+/// The bounds of the back-off, in packets. The first is the reordering that costs no large resend.
+const MIN_BACKOFF: usize = 4;
+const MAX_BACKOFF: usize = 256;
+
+/// A pause lasts at most one packet per this many bytes, so a small payload is resent at once.
+const BYTES_PER_PAUSE: usize = 256;
+
+/// The knowledge of one handle about a peer. All but `remote` can outlive the peer's handle.
+#[derive(Debug, Default)]
+pub(super) struct Link {
+    pub(super) remote: Remote,
+    /// The context that the peer probably has.
+    guess: Option<CausalContext>,
+    flight: Option<Flight>,
+    /// The number of packets to send before the next payload.
+    pause: usize,
+    backoff: usize,
+    /// The number of packets sent since one arrived.
+    pub(super) unanswered: u64,
+    /// The hash of the local state at a version.
+    hash: Option<(u64, Hash)>,
+}
+
+/// The knowledge about the handle that the peer last sent from.
+#[derive(Debug, Default)]
+pub(super) struct Remote {
+    pub(super) id: Option<ReplicaId>,
+    /// The last probe before the link named this handle.
+    since: u64,
+    is_confirmed: bool,
+    /// Whether the previous handle never confirmed the link, so this one may be closed already.
+    is_transient: bool,
+    /// The latest local version that the remote state includes.
+    pub(super) included: Option<u64>,
+    /// The latest local version that the handle has acknowledged explicitly.
+    acknowledged: Option<u64>,
+    /// The latest remote version that the local state includes.
+    pub(super) received: Option<u64>,
+    announced: u64,
+    pub(super) owed: Owed,
+}
+
+/// The replies that the peer waits for. If one is lost, the peer asks again.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Owed {
+    /// An acknowledgement, with this echo.
+    echo: Option<u64>,
+    pub(super) hello: bool,
+    digest: bool,
+}
+
+/// The payloads that are neither acknowledged nor known to be lost.
+#[derive(Debug, Default)]
+struct Flight {
+    /// The echo of any probe after `probe` must acknowledge the version `due`.
+    probe: u64,
+    due: u64,
+    /// The version of the last payload.
+    sent: u64,
+    /// The size of the largest payload.
+    bytes: usize,
+    /// The context of the catch-up, if there is one.
+    context: CausalContext,
+}
+
+/// The effect of a packet on the local state.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Outcome {
+    /// The state includes the sender's. It had the version `before`.
+    Joined {
+        before: u64,
+    },
+    Skipped,
+    Refused {
+        bytes: usize,
+    },
+}
+
+impl Link {
+    /// Returns the next packet, or `None` if the link is settled and no reply is owed. `probes` is
+    /// the last probe of the local handle.
+    pub(super) fn send<T: DotStore + Shape + Serialize + DeserializeOwned>(
+        &mut self,
+        local: &CausalReplica<T>,
+        log: &Log<T>,
+        probes: &mut u64,
+    ) -> Result<Option<Vec<u8>>, DocumentError> {
+        let (state, version, remote) = (local.state(), log.version(), &self.remote);
+        let is_settled = remote.is_settled(version);
+        if is_settled && remote.owed == Owed::default() {
+            return Ok(None);
+        }
+        let (content, delta) = self.content(state, log);
+        let is_catch_up = matches!(content, Content::CatchUp(_));
+        let is_known = remote.is_confirmed || (remote.id.is_some() && !remote.is_transient);
+        let is_framed = is_catch_up || remote.owed.hello || !is_known;
+        let is_only_delta = matches!(content, Content::Delta { after: None });
+        let is_probe = is_framed || !remote.is_confirmed || !(is_settled || is_only_delta);
+        let is_bare = is_settled && !is_probe && remote.owed.echo == Some(0);
+        let (document, from, to) = (local.object(), local.id(), remote.id);
+        let packet = Packet {
+            route: Route { document, from, to },
+            header: Header {
+                probe: if is_probe { *probes + 1 } else { 0 },
+                echo: remote.owed.echo.unwrap_or(0),
+                acknowledged: remote.owed.echo.and(remote.received),
+                version: if is_bare { 0 } else { version },
+                content,
+            },
+            hash: is_framed.then(|| self.hash(state, version)).transpose()?,
+        };
+        let bytes = packet.encode(delta.as_ref())?;
+        if delta.is_some() {
+            let flight = self.flight.get_or_insert_with(|| Flight {
+                probe: *probes,
+                due: version,
+                ..Flight::default()
+            });
+            (flight.sent, flight.bytes) = (version, flight.bytes.max(bytes.len()));
+            if is_catch_up {
+                flight.context = state.context().clone();
+                self.guess.get_or_insert_with(|| state.context().clone());
+                self.remote.owed.digest = false;
+            }
+        }
+        (self.remote.owed.echo, self.remote.owed.hello) = (None, false);
+        self.pause = self.pause.saturating_sub(1);
+        *probes += u64::from(is_probe);
+        Ok(Some(bytes))
+    }
+
+    /// Records a packet, after which the state of `local` has `version`.
+    pub(super) fn note_received<T: DotStore>(
+        &mut self,
+        packet: &Packet,
+        outcome: Outcome,
+        local: &CausalReplica<T>,
+        version: u64,
+        probes: u64,
+    ) {
+        let (route, header, state) = (packet.route, &packet.header, local.state());
+        let is_addressed = route.to == Some(local.id());
+        let is_equal = packet.hash.is_some() && packet.hash == self.hash(state, version).ok();
+        let has_sent = mem::take(&mut self.unanswered) > 0;
+        let hellos_crossed = has_sent && self.remote.id.is_none() && route.to.is_none();
+        let is_new = self.remote.id != Some(route.from);
+        if is_new {
+            self.restart(route.from, probes);
+        }
+        let (included, remote) = (self.remote.included, &mut self.remote);
+        remote.owed.hello |= (is_new || !is_addressed) && !hellos_crossed;
+        if header.probe > 0 || matches!(header.content, Content::Delta { .. }) {
+            remote.owed.echo = remote.owed.echo.max(Some(header.probe));
+        }
+        if is_addressed {
+            remote.is_confirmed |= header.echo > remote.since;
+            remote.acknowledged = remote.acknowledged.max(header.acknowledged);
+            remote.included = remote.included.max(header.acknowledged);
+        }
+        remote.announced = remote.announced.max(header.version);
+        if is_equal || matches!(outcome, Outcome::Joined { .. }) {
+            remote.received = remote.received.max(Some(header.version));
+        }
+        if is_equal || remote.included.map(|before| Outcome::Joined { before }) == Some(outcome) {
+            remote.included = Some(version);
+        }
+        match outcome {
+            // A handle per request cannot back off, and answers each catch-up with its payload.
+            Outcome::Refused { bytes } if is_new && remote.is_transient => self.back_off(bytes),
+            _ if remote.included > included => (self.pause, self.backoff) = (0, 0),
+            _ => {}
+        }
+        self.check_flight(if is_addressed { header.echo } else { 0 }, probes);
+        if self.remote.is_confirmed && self.remote.included > included {
+            // Deltas outdate the guess, and too low a guess resends values.
+            self.guess = None;
+        } else if is_equal {
+            self.guess = Some(state.context().clone());
+        }
+        if let Content::CatchUp(digest) = &header.content
+            && Some(header.version) >= self.remote.received
+        {
+            self.note_digest(digest, outcome);
+        }
+        if is_new && self.remote.is_settled(version) {
+            self.remote.owed = Owed::default();
+        }
+    }
+
+    /// Chooses the content of the next packet, and its delta.
+    fn content<T: DotStore + Serialize>(
+        &self,
+        state: &Causal<T>,
+        log: &Log<T>,
+    ) -> (Content, Option<Causal<T>>) {
+        let (remote, version) = (&self.remote, Some(log.version()));
+        let after = self.flight.as_ref().map(|flight| flight.sent);
+        if remote.included == version && !remote.owed.digest {
+            return (Content::Included, None);
+        }
+        let Some(id) = remote.id.filter(|_| self.pause == 0 && after != version) else {
+            return (Content::Pending, None);
+        };
+        let uses_log = remote.is_confirmed && !remote.owed.digest;
+        let base = after.or(remote.included).filter(|_| uses_log);
+        match base.and_then(|base| log.since(base, id)) {
+            Some(delta) => (Content::Delta { after }, Some(delta)),
+            None if after.is_some() => (Content::Pending, None),
+            None => {
+                let guess = self.guess.as_ref().unwrap_or(state.context()).clone();
+                let events = state.delta_since(&Digest::new(CausalContext::default(), guess));
+                (Content::CatchUp(state.digest()), Some(events))
+            }
+        }
+    }
+
+    /// Makes the link name another handle.
+    fn restart(&mut self, id: ReplicaId, since: u64) {
+        if self.remote.is_confirmed {
+            *self = Self::default();
+        }
+        self.remote = Remote {
+            id: Some(id),
+            since,
+            is_transient: self.remote.id.is_some(),
+            ..Remote::default()
+        };
+    }
+
+    /// Ends the flight if all of it has arrived, or if `echo` shows that a payload is missing.
+    fn check_flight(&mut self, echo: u64, probes: u64) {
+        let Some(flight) = &mut self.flight else {
+            return;
+        };
+        if self.remote.included >= Some(flight.sent) {
+            self.guess = self.guess.take().map(|guess| guess.joined(&flight.context));
+            self.flight = None;
+        } else if self.remote.included >= Some(flight.due) {
+            (flight.probe, flight.due) = (probes, flight.sent);
+        } else if let Some(lost) = self.flight.take_if(|flight| echo > flight.probe) {
+            self.back_off(lost.bytes);
+        }
+    }
+
+    fn note_digest(&mut self, digest: &Digest, outcome: Outcome) {
+        let guess = self.guess.replace(digest.context().clone());
+        if guess.is_some_and(|guess| !digest.context().includes(&guess)) {
+            // The last catch-up lacks events, so there is no point in waiting for it.
+            (self.flight, self.pause) = (None, 0);
+        }
+        // A handle that includes no local version gets a catch-up anyway.
+        self.remote.owed.digest = outcome == Outcome::Skipped && self.remote.included.is_some();
+    }
+
+    fn back_off(&mut self, bytes: usize) {
+        self.backoff = (2 * self.backoff).clamp(MIN_BACKOFF, MAX_BACKOFF);
+        self.pause = self.backoff.min(bytes / BYTES_PER_PAUSE);
+    }
+
+    fn hash(&mut self, state: &Causal<impl DotStore>, version: u64) -> Result<Hash, DocumentError> {
+        match self.hash {
+            Some((hashed, hash)) if hashed == version => Ok(hash),
+            _ => Ok(self.hash.insert((version, hash_of(&state.digest())?)).1),
+        }
+    }
+}
+
+impl Remote {
+    pub(super) fn is_settled(&self, version: u64) -> bool {
+        self.included == Some(version)
+            && self.received >= Some(self.announced)
+            && (self.is_confirmed || self.acknowledged == Some(version))
+    }
+}

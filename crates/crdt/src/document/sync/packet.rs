@@ -1,0 +1,176 @@
+//! The messages of the [compact protocol](super::compact). Their bytes are frozen.
+//!
+//! A *framed* packet is a [frame] with a [`Hello`], a [`Header`] and possibly a delta. The parts
+//! share their tables but are encoded one by one, so the header of a refused delta is readable.
+//!
+//! A *short* packet has no `Hello`. Both ends encode the shape and the [`Route`] instead, which
+//! fills the tables, but those bytes are not sent. Checksums are little-endian.
+//!
+//! | Bytes | Content |
+//! |---|---|
+//! | 2 | the low half of the CRC-32 of the rest, with bit 7 set, which no envelope starts with |
+//! | 4 | the CRC-32 of the unsent bytes and the rest |
+//! | any | the header, and possibly a delta |
+//!
+//! A packet is used only if both checksums match. The first tells damage, which is an error, from a
+//! packet for another route, which is normal after a restart.
+
+use alloc::vec::Vec;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::document::error::{refused, unreadable, unwritable};
+use crate::document::format::{Message, check_size, unframe};
+use crate::document::{DocumentError, frame};
+use crate::encoding::compact::{self, Tables};
+use crate::{Causal, Digest, DotStore, EnvelopeError, Enveloped as _, ObjectId, ReplicaId, Shape};
+
+type Result<T> = core::result::Result<T, DocumentError>;
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Route {
+    pub(super) document: ObjectId,
+    pub(super) from: ReplicaId,
+    /// The handle that the sender last heard from.
+    pub(super) to: Option<ReplicaId>,
+}
+
+/// The [hash](hash_of) of a state.
+pub(super) type Hash = [u8; 16];
+
+type Hello = (Route, Hash);
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Header {
+    /// A number that the receiver must echo, or 0.
+    pub(super) probe: u64,
+    /// The greatest probe of `to` that has arrived since the previous packet, or 0.
+    pub(super) echo: u64,
+    /// The sender's state includes the state that `to` had at this version.
+    pub(super) acknowledged: Option<u64>,
+    /// The sender's version. A bare acknowledgement has 0, which is shorter.
+    pub(super) version: u64,
+    pub(super) content: Content,
+}
+
+/// The way in which the receiver gets the state that the sender has at [`Header::version`].
+#[derive(Serialize, Deserialize)]
+pub(super) enum Content {
+    /// Another packet brings the state.
+    Pending,
+    /// `to` already includes the state.
+    Included,
+    /// The delta has all that `to` lacks, provided that `to` has received the version `after`.
+    Delta { after: Option<u64> },
+    /// The state has this digest, and the delta has the events that the receiver probably lacks.
+    CatchUp(Digest),
+}
+
+pub(super) struct Packet {
+    pub(super) route: Route,
+    /// The hash of the sender's state, if the packet is framed.
+    pub(super) hash: Option<Hash>,
+    pub(super) header: Header,
+}
+
+/// The encoded parts of a packet that have not been read yet.
+pub(super) struct Body<'a>(&'a [u8], Tables);
+
+impl Packet {
+    /// Encodes the packet, unless the receiver could not decode it.
+    pub(super) fn encode<T>(&self, delta: Option<&Causal<T>>) -> Result<Vec<u8>>
+    where
+        T: DotStore + Shape + Serialize + DeserializeOwned,
+    {
+        let (mut bytes, mut tables) = match self.hash {
+            Some(hash) => start(&(self.route, hash))?,
+            None => start(&(T::SHAPE, self.route))?,
+        };
+        let unsent = bytes.len();
+        compact::encode(&self.header, &mut tables, &mut bytes).map_err(unwritable)?;
+        if let Some(delta) = delta {
+            let (at, readers) = (bytes.len(), (!T::ALWAYS_DECODES).then(|| tables.clone()));
+            compact::encode(delta, &mut tables, &mut bytes).map_err(unwritable)?;
+            let read = readers.map(|tables| Body(&bytes[at..], tables).finish::<Causal<T>>());
+            read.transpose().map_err(unreadable)?;
+        }
+        let bytes = if self.hash.is_some() {
+            frame::write(Message::<T>::KIND as u8, Message::<T>::SHAPE, &bytes)
+        } else {
+            let rest = [&frame::checksum(&bytes), &bytes[unsent..]].concat();
+            [&tag(&rest), &rest[..]].concat()
+        };
+        check_size(&bytes)?;
+        Ok(bytes)
+    }
+
+    /// Decodes all but the delta. Returns `None` for a short packet that is not for `expected`.
+    pub(super) fn decode<T: Shape>(
+        bytes: &[u8],
+        expected: Option<Route>,
+    ) -> Result<Option<(Self, Body<'_>)>> {
+        check_size(bytes)?;
+        let (route, hash, mut body) = match (split_short(bytes), expected) {
+            (Some(_), None) => return Ok(None),
+            (Some((checksum, rest)), Some(route)) => {
+                let (unsent, tables) = start(&(T::SHAPE, route))?;
+                if frame::checksum(&[&unsent, rest].concat()) != *checksum {
+                    return Ok(None);
+                }
+                (route, None, Body(rest, tables))
+            }
+            (None, _) => {
+                let mut body = Body(unframe::<Message<T>>(bytes)?, Tables::new(usize::MAX));
+                let (route, hash): Hello = body.take()?;
+                (route, Some(hash), body)
+            }
+        };
+        let header = body.take()?;
+        let packet = Self {
+            route,
+            hash,
+            header,
+        };
+        Ok(Some((packet, body)))
+    }
+}
+
+impl Body<'_> {
+    /// Reads the last part.
+    pub(super) fn finish<V: DeserializeOwned>(mut self) -> Result<V> {
+        match (self.take()?, self.0.len()) {
+            (value, 0) => Ok(value),
+            (_, count) => Err(EnvelopeError::TrailingBytes { count }.into()),
+        }
+    }
+
+    fn take<V: DeserializeOwned>(&mut self) -> Result<V> {
+        let (value, rest) = compact::decode(self.0, &mut self.1).map_err(refused)?;
+        self.0 = rest;
+        Ok(value)
+    }
+}
+
+/// Returns the second checksum and the parts of an intact short packet.
+pub(super) fn split_short(bytes: &[u8]) -> Option<(&[u8; 4], &[u8])> {
+    let (first, rest) = bytes.split_first_chunk::<2>()?;
+    let is_intact = !first[0].is_ascii() && *first == tag(rest);
+    rest.split_first_chunk().filter(|_| is_intact)
+}
+
+/// Returns the 128-bit XXH3 hash of the encoded digest.
+pub(super) fn hash_of(digest: &Digest) -> Result<Hash> {
+    Ok(twox_hash::XxHash3_128::oneshot(&start(digest)?.0).to_le_bytes())
+}
+
+fn tag(rest: &[u8]) -> [u8; 2] {
+    let [low, high, ..] = frame::checksum(rest);
+    [low | 0x80, high]
+}
+
+/// Encodes a first part.
+fn start(part: &impl Serialize) -> Result<(Vec<u8>, Tables)> {
+    let (mut bytes, mut tables) = (Vec::new(), Tables::new(usize::MAX));
+    compact::encode(part, &mut tables, &mut bytes).map_err(unwritable)?;
+    Ok((bytes, tables))
+}

@@ -1,0 +1,266 @@
+//! The costs of the compact sync protocol, its bytes, and the choice between the protocols.
+
+use crdt::document::DocumentError;
+
+use super::simulation::Random;
+use super::*;
+
+fn compact() -> Doc {
+    empty().with_format(Format::Compact)
+}
+
+fn is_compatible(message: &[u8]) -> bool {
+    message.starts_with(b"CRDT\x03")
+}
+
+/// Syncs with a server that keeps only `file`, and returns the numbers of requests and bytes.
+fn call(client: &mut Doc, file: &mut Vec<u8>) -> (usize, usize) {
+    let mut bytes = 0;
+    for requests in 0..6 {
+        let Some(request) = poll(client, "peer") else {
+            assert_eq!(save(client), *file);
+            return (requests, bytes);
+        };
+        let mut server = open(file);
+        deliver(&mut server, &request);
+        let response = message(&mut server);
+        *file = save(&server);
+        deliver(client, &response);
+        bytes += request.len() + response.len();
+    }
+    panic!("the client does not go quiet");
+}
+
+/// Ticks both documents until all is quiet, and returns the bytes sent. `act` runs before each
+/// tick, and returns the delay of its messages.
+fn run(docs: &mut [Doc; 2], mut act: impl FnMut(usize, &mut [Doc; 2]) -> usize) -> usize {
+    let (mut network, mut total) = (Vec::new(), 0);
+    for tick in 0..400 {
+        let arrival = tick + act(tick, docs);
+        for from in 0..2 {
+            network.extend(poll(&mut docs[from], "peer").map(|bytes| (arrival, 1 - from, bytes)));
+        }
+        if network.is_empty() {
+            assert_eq!(state(&docs[0]), state(&docs[1]));
+            return total;
+        }
+        for (_, to, bytes) in network.extract_if(.., |(arrival, ..)| *arrival <= tick + 1) {
+            deliver(&mut docs[to], &bytes);
+            total += bytes.len();
+        }
+    }
+    panic!("the documents do not go quiet");
+}
+
+#[test]
+fn stateless_server_gets_each_later_edit_in_one_request() {
+    let (mut client, mut file) = (compact(), save(&compact()));
+    add(&mut client, "large", &"x".repeat(10_000));
+    assert_eq!(call(&mut client, &mut file).0, 2);
+    for round in 0..10 {
+        match round % 2 {
+            0 => add(&mut client, "key", "x"),
+            _ => remove(&mut client, "key"),
+        }
+        assert!(matches!(call(&mut client, &mut file), (1, ..250)));
+        if round > 5 {
+            client.forget_peer("peer");
+            assert!(matches!(call(&mut client, &mut file), (1, ..150)));
+        }
+    }
+}
+
+#[test]
+fn clients_of_a_stateless_server_get_each_others_edits_and_restore_its_file() {
+    let (mut clients, mut file) = ([(); 3].map(|()| compact()), save(&compact()));
+    for round in 0..12 {
+        let client = &mut clients[round % 3];
+        add(client, &round.to_string(), &"x".repeat(1_000));
+        let cost = call(client, &mut file);
+        assert!(matches!(cost, (..=3, ..4_000)), "{cost:?}");
+        assert_eq!(client.len(), round + 1);
+    }
+    file = save(&compact());
+    for client in clients.iter_mut().rev() {
+        remove(client, "0");
+        call(client, &mut file);
+        assert_eq!(client.len(), 11);
+    }
+}
+
+#[test]
+fn first_sync_over_a_slow_channel_sends_the_data_once() {
+    for (jitter, edits) in [(1, 0), (1, 50), (4, 0), (4, 50)] {
+        let (mut docs, mut random) = ([compact(), compact()], Random(1));
+        add(&mut docs[0], "large", &"x".repeat(1_000_000));
+        let total = run(&mut docs, |tick, docs| {
+            if tick < edits {
+                add(&mut docs[tick % 2], "key", "x");
+            }
+            5 + random.below(jitter)
+        });
+        assert!(total < 1_020_000, "{jitter}, {edits}: {total} bytes");
+    }
+}
+
+#[test]
+fn stream_of_changes_is_sent_once_and_survives_reordering() {
+    for (jitter, limit) in [(1, 220_000), (8, 500_000)] {
+        let (mut docs, mut random) = ([compact(), compact()], Random(1));
+        run(&mut docs, |_, _| 1);
+        let total = run(&mut docs, |tick, [a, b]| {
+            if tick < 200 {
+                add(a, &tick.to_string(), &"x".repeat(1_000));
+            }
+            assert!(a.len() - b.len() <= 6 * jitter, "tick {tick}");
+            5 + random.below(jitter)
+        });
+        assert!(total < limit, "{total} bytes");
+    }
+}
+
+#[test]
+fn equal_copies_with_many_writers_reconnect_with_hashes() {
+    let mut all = compact();
+    for _ in 0..std::env::var_os("FULL_TESTS").map_or(300, |_| 10_000) {
+        let mut writer = compact();
+        add(&mut writer, "key", "x");
+        remove(&mut writer, "key");
+        all.merge(&save(&writer)).expect("the file is intact");
+    }
+    let copy = || open(&save(&all));
+    let mut docs = [copy(), copy()];
+    let crossing = run(&mut docs, |_, _| 1);
+    let one_restart = sync(&mut copy(), &mut docs[0]);
+    let totals = [crossing, one_restart, sync(&mut copy(), &mut copy())];
+    assert!(totals.iter().all(|total| *total < 200), "{totals:?}");
+}
+
+/// Syncs two edits between handles with fixed IDs, for at most `count` messages. Returns the
+/// messages, and the handle that receives next.
+fn transcript(formats: [Format; 2], count: usize) -> (Vec<Vec<u8>>, Doc) {
+    let [mut a, mut b] =
+        [0, 1].map(|at| Doc::new_with_random(ID, u64::MAX - at as u64).with_format(formats[at]));
+    add(&mut a, "k", "x");
+    let mut messages = Vec::new();
+    for _ in 0..count {
+        let bytes = poll(&mut a, "peer").unwrap_or_else(|| {
+            add(&mut a, "k", "y");
+            message(&mut a)
+        });
+        deliver(&mut b, &bytes);
+        messages.push(bytes);
+        (a, b) = (b, a);
+    }
+    (messages, b)
+}
+
+#[test]
+fn compact_handle_answers_a_compatible_peer_byte_for_byte() {
+    let [mixed, plain] = [Format::Compact, Format::Compatible]
+        .map(|second| transcript([Format::Compatible, second], 12).0);
+    assert_eq!(mixed, plain);
+}
+
+#[test]
+fn link_follows_the_format_of_the_peer() {
+    for (restarts, delay) in [(true, 1), (true, 20), (false, 1), (false, 20)] {
+        let [mut a, mut b] = [compact(), empty()];
+        for format in [Format::Compatible, Format::Compact].repeat(2) {
+            b = if restarts { open(&save(&b)) } else { b }.with_format(format);
+            add(&mut a, "key", "x");
+            deliver(&mut b, &message(&mut a));
+            let mut docs = [a, b];
+            run(&mut docs, |_, _| delay);
+            [a, b] = docs;
+            add(&mut a, "key", "y");
+            let expected = format == Format::Compatible || !restarts;
+            assert_eq!(is_compatible(&message(&mut a)), expected);
+        }
+    }
+    let [mut a, mut b] = [compact(), compact()];
+    sync(&mut a, &mut b);
+    add(&mut b, "key", "x");
+    run(&mut [a, b.with_format(Format::Compatible)], |_, _| 1);
+}
+
+#[test]
+fn quiet_program_without_the_compact_format_hears_from_an_upgraded_peer() {
+    let (a, mut old) = pair();
+    let mut a = open(&save(&a)).with_format(Format::Compact);
+    add(&mut a, "new", "x");
+    let readable = (0..16)
+        .map(|_| message(&mut a))
+        .find(|bytes| is_compatible(bytes));
+    deliver(&mut old, &readable.expect("an invitation"));
+    deliver(&mut a, &message(&mut old));
+    let reply = message(&mut a);
+    assert!(is_compatible(&reply));
+    assert_eq!(deliver(&mut old, &reply), ["/new"]);
+}
+
+/// These bytes are on the wire. They must never change.
+#[test]
+fn packets_have_frozen_bytes() {
+    let (messages, _) = transcript([Format::Compact; 2], 7);
+    let written: Vec<_> = messages.iter().map(|bytes| formats::hex(bytes)).collect();
+    let frozen = [
+        "4352445404611d000000f5d9f4cebd3916e41effffffffffffffff003d82fa269eddd14703344a852ec62601022000917a72c4",
+        "43524454046127000000f5d9f4ce08761bf01efeffffffffffffff11ffffffffffffffffdbec4e07f4df4bc46a0f0092935ecda62200030000db1900c3",
+        "43524454046132000000f5d9f4ce474940c41effffffffffffffff11feffffffffffffff3d82fa269eddd14703344a852ec626012401325101101500216b5141127815022c68280c",
+        "c23c9362c03d402112",
+        "a7c0f569158d004002216b518112791502",
+        "f03ad8e5a9c6004110",
+        "dfa6bdd6b8a6006002216b51c112791526",
+    ];
+    assert_eq!(written, frozen);
+}
+
+#[test]
+fn damaged_packet_is_refused_and_changes_nothing() {
+    for (index, bytes) in transcript([Format::Compact; 2], 7).0.iter().enumerate() {
+        for mut doc in [transcript([Format::Compact; 2], index).1, compact()] {
+            let before = format!("{doc:?}");
+            for bit in 0..8 * bytes.len() {
+                let mut flipped = bytes.clone();
+                flipped[bit / 8] ^= 1 << (bit % 8);
+                for damaged in [&flipped, &bytes[..bit / 8]] {
+                    let result = doc.receive("peer", damaged);
+                    assert!(matches!(result, Err(DocumentError::Envelope(_))));
+                }
+            }
+            assert_eq!(format!("{doc:?}"), before);
+        }
+    }
+}
+
+#[test]
+fn forged_packet_causes_no_panic_and_leaves_a_file_that_opens() {
+    let checked = |bytes: &[u8]| [bytes, &crc32fast::hash(bytes).to_le_bytes()].concat();
+    let (messages, _) = transcript([Format::Compact; 2], 3);
+    let (mut random, mut accepted) = (Random(1), 0);
+    for round in 0..900 {
+        let original = &messages[round % 3];
+        let mut payload = original[18..original.len() - 4].to_vec();
+        let at = random.below(payload.len());
+        payload[at] = random.next() as u8;
+        if round % 2 == 0 {
+            // The code 1 and eight bytes are the number `u64::MAX`.
+            payload[at] =
+                [original[18 + at] & 0xf0 | 1, original[18 + at] & 0xf | 0x10][random.below(2)];
+            payload.splice(at + 1..at + 1, [0xff; 8]);
+        }
+        let length = (payload.len() as u32).to_le_bytes();
+        let header = [&original[..6], &length, &original[10..14]].concat();
+        let (_, mut doc) = transcript([Format::Compact; 2], round % 3);
+        let before = save(&doc);
+        match doc.receive("peer", &[checked(&header), checked(&payload)].concat()) {
+            Ok(_) => accepted += 1,
+            Err(_) => assert_eq!(save(&doc), before),
+        }
+        add(&mut doc, "next", "x");
+        message(&mut doc);
+        open(&save(&doc));
+    }
+    assert!((90..810).contains(&accepted), "{accepted}");
+}
