@@ -74,7 +74,7 @@
 //! - Opening any saved file is safe, including an old backup. Sync restores every later change
 //!   that reached another device.
 //! - Damaged bytes, and the files and messages of another document or type, are refused with an
-//!   error that changes nothing.
+//!   error that changes no data.
 //!
 //! A document does no I/O and has no timer. You store its bytes, carry its messages and
 //! authenticate its peers.
