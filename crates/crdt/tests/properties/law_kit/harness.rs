@@ -72,9 +72,9 @@ fn textbook_specification_accepts_a_set_with_deltas() {
             replica.join(state).expect("the ID is new");
             let delta = replica.change(|set| {
                 if event.op {
-                    set.add(())
+                    set.add(());
                 } else {
-                    set.remove(&())
+                    set.remove(&());
                 }
             });
             *state = replica.state().clone();

@@ -12,17 +12,17 @@ fn removed_note_stays_removed_whatever_is_done_to_it_concurrently() {
         |book| {
             book.notes()
                 .update(0, |it| it.body().push_str("!"))
-                .unwrap()
+                .unwrap();
         },
         |book| {
             book.notes()
                 .update(0, |it| it.body().remove(..1).unwrap())
-                .unwrap()
+                .unwrap();
         },
         |book| {
             book.notes()
                 .update(0, |it| it.steps().move_item(0, 1).unwrap())
-                .unwrap()
+                .unwrap();
         },
     ];
     for edit in edits {
@@ -97,7 +97,7 @@ fn fields_of_a_variant_merge_and_a_switch_wins_over_them() {
     let start = json!({"block": {"Image": {"url": "a"}}});
     let caption: Change = |book| book.block().image_caption().unwrap().push_str("cat");
     let merged = concurrently(&start, caption, |book| {
-        book.block().image_url().unwrap().set("b")
+        book.block().image_url().unwrap().set("b");
     });
     assert_eq!(
         merged["block"],
@@ -126,6 +126,10 @@ fn losing_variant_appears_if_the_winner_is_removed_unaware_of_it() {
 fn variants_are_stored_by_name_and_an_unknown_one_is_refused() {
     #[derive(Crdt)]
     #[crdt(rename = "Block")]
+    #[expect(
+        clippy::large_enum_variant,
+        reason = "the test needs a recursive variant"
+    )]
     enum Newer<T: Crdt> {
         Type,
         #[crdt(rename = "Paragraph")]
