@@ -203,7 +203,10 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
         let select = |it: Choice| operations[usize::from(it.number()) % operations.len()].clone();
         match operations {
             [] => self.run(&Script::new(script.replicas, []), &select),
-            _ => self.run(script, &select),
+            _ => self.run(script, &select).map_err(|mut violation| {
+                violation.states += &format!("\nwith the operations {operations:?}");
+                violation
+            }),
         }
     }
 
@@ -218,6 +221,14 @@ impl<T: Clone + Debug + PartialEq, Op: Debug> Harness<T, Op> {
                 attempt(&pass(true), script)?;
             }
             attempt(&pass(false), script)
+        })
+        .map_err(|mut violation| {
+            let is_at_start = (violation.script.as_ref()).is_some_and(|it| it.steps.is_empty());
+            if is_at_start && violation.law == "commutativity" {
+                violation.states +=
+                    "\nif `==` compares a replica's own ID, use `Harness::equality`";
+            }
+            violation
         })
     }
 }

@@ -40,7 +40,10 @@ impl<D: Driver> Run<'_, D> {
         };
         match step {
             Step::Change { at, .. } => {
-                let result = self.deltas.get(changes).map(|it| format!(" -> {it:?}"));
+                let result = self
+                    .deltas
+                    .get(changes)
+                    .map(|it| format!(", and can send {it:?}"));
                 let result = result.unwrap_or_default();
                 format!("{} makes {}{result}", replica(at), change(changes))
             }
@@ -52,7 +55,7 @@ impl<D: Driver> Run<'_, D> {
                 )
             }
             Step::Join { from, to } if from != to => {
-                format!("{} joins the state of {}", replica(to), replica(from))
+                format!("{} sends its state to {}", replica(from), replica(to))
             }
             Step::Join { to, .. } => {
                 let action = match (self.driver.reopens(), self.driver.has_hostile_clocks()) {
@@ -101,5 +104,5 @@ pub(super) fn write_replay(script: &Script, f: &mut fmt::Formatter<'_>) -> fmt::
         writeln!(f, "  let [{}] = {values:?};", names.join(", "))?;
     }
     let replicas = script.replica_count();
-    write!(f, "  let script = Script::new({replicas}, [\n{steps}  ]);")
+    writeln!(f, "  let script = Script::new({replicas}, [\n{steps}  ]);")
 }

@@ -30,14 +30,16 @@ fn report_shows_the_shrunk_history_with_the_users_own_operations() {
   join(before, after) = 18446744073709551615
   after = 0
 in this history:
-  replica 2 makes change 2.1 at time 1: 18446744073709551615 -> 18446744073709551615
+  replica 2 makes change 2.1 at time 1: 18446744073709551615, and can send 18446744073709551615
   replica 2 makes change 2.2 at time 2: 1
+with the operations [1, 18446744073709551615]
 to replay it:
   let [replica_2] = [1];
   let script = Script::new(2, [
       Step::change(replica_2, 0, 7),
       Step::change(replica_2, 0, 0),
-  ]);"#;
+  ]);
+"#;
     assert_eq!(format!("{:?}", result.unwrap_err()), report);
     harness
         .check_script_with(&Script::new(5, steps), &[])
@@ -152,4 +154,17 @@ fn invariant_is_checked_after_an_operation_on_a_replica_that_missed_a_delta() {
         report.ends_with("all replicas exchange their states"),
         "{report}"
     );
+}
+
+#[test]
+fn report_on_a_state_with_its_own_id_advises_an_equality() {
+    let harness = Harness::<_, ()>::new(|id| id, |_, _| (), |_, _| ());
+    assert!(
+        harness
+            .check()
+            .unwrap_err()
+            .states
+            .contains("Harness::equality")
+    );
+    harness.equality(|_, _| true).check().unwrap();
 }

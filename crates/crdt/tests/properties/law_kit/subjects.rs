@@ -245,9 +245,9 @@ fn report_names_replicas_by_id_and_shows_each_operation() {
     let report = check_script::<Misspecified>(&Script::new(3, steps)).unwrap_err();
     let report = report.to_string();
     for line in [
-        "replica 1 makes change 1.2 at time 2: Add(0) -> ",
+        "replica 1 makes change 1.2 at time 2: Add(0), and can send ",
         "replica 2 joins the result of change 1.2 at time 2: Add(0)\n",
-        "replica 2 makes change 2.1 at time 3: Remove(0) -> ",
+        "replica 2 makes change 2.1 at time 3: Remove(0), and can send ",
         "let [change_1_2, replica_1, replica_2] = [1, 0, 1];\n",
         "Step::deliver(change_1_2, replica_2),\n",
     ] {
