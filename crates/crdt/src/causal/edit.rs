@@ -172,7 +172,6 @@ impl Events {
         self.touched.push(Touched { range, is_live });
     }
 
-    /// Whether the event was minted in this mutation.
     /// Returns the events for a trial run of the rest of this change on another store.
     #[cfg(feature = "json")]
     pub(crate) fn trial(&self) -> Self {
@@ -183,6 +182,7 @@ impl Events {
         }
     }
 
+    /// Whether the event was minted in this mutation.
     fn is_own(&self, dot: Dot) -> bool {
         dot.replica == self.replica && dot.counter >= self.first
     }

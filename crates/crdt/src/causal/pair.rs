@@ -89,16 +89,9 @@ impl<A: DotStore, B: DotStore> DotStore for (A, B) {
             .0
             .conflict(&other.0)
             .or_else(|| self.1.conflict(&other.1));
-        // By ranges: a few bytes can name a run of very many events.
-        in_part.or_else(|| {
-            let (mine, theirs) = (
-                [live(&self.0), live(&self.1)],
-                [live(&other.0), live(&other.1)],
-            );
-            let across = [(&mine[0], &theirs[1]), (&mine[1], &theirs[0])];
-            let mut shared = across.into_iter().map(|(a, b)| a.intersection(b));
-            shared.find_map(|both| both.dots().next())
-        })
+        in_part
+            .or_else(|| shared(&self.0, &other.1))
+            .or_else(|| shared(&self.1, &other.0))
     }
 
     fn mark_count(&self) -> usize {
@@ -120,8 +113,14 @@ impl<A: DotStore, B: DotStore> DotStore for (A, B) {
     }
 }
 
-fn live(store: &impl DotStore) -> CausalContext {
-    store.dot_ranges().collect()
+/// Returns a dot that is live in both stores.
+fn shared(a: &impl DotStore, b: &impl DotStore) -> Option<Dot> {
+    if a.is_bottom() || b.is_bottom() {
+        return None;
+    }
+    // By ranges: a few bytes can name a run of very many events.
+    let live: CausalContext = a.dot_ranges().collect();
+    live.intersection(&b.dot_ranges().collect()).dots().next()
 }
 
 impl<A: Cell, B: Cell> Cell for (A, B) {

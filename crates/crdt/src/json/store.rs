@@ -83,7 +83,8 @@ impl<S: DotStore> DotStore for Boxed<S> {
     }
 
     fn conflict(&self, other: &Self) -> Option<Dot> {
-        self.get()?.conflict(other.get()?)
+        // A search visits each event once per ancestor, so comparing first is cheaper.
+        self.get().filter(|_| self != other)?.conflict(other.get()?)
     }
 
     fn purge(&mut self, stable: &Stable) -> CausalContext {
