@@ -30,13 +30,15 @@ pub(super) struct Hints<'a> {
 /// The fields of some values that hold texts. An array counts as all of its items.
 #[derive(Default)]
 pub(super) struct Texts {
-    is_text: bool,
+    has_text: bool,
+    has_plain_string: bool,
     fields: BTreeMap<Arc<str>, Self>,
 }
 
 impl Texts {
     pub(super) fn add(&mut self, node: &Node) {
-        self.is_text |= node.head() == Some(&Head::Text);
+        self.has_text |= node.head() == Some(&Head::Text);
+        self.has_plain_string |= matches!(node.head(), Some(Head::String(_)));
         for item in node.items() {
             self.add(item);
         }
@@ -61,8 +63,9 @@ pub(super) fn check(value: &Value, levels: usize) -> Result<(), JsonError> {
 ///
 /// A conflict at `node` is resolved if the head changes or `resolve` is set.
 pub(super) fn assign(node: &mut NodeEdit<'_>, value: &Value, resolve: bool, hints: Hints<'_>) {
+    let only_texts = |texts: &Texts| texts.has_text && !texts.has_plain_string;
     if let Value::String(text) = value
-        && (node.head() == Some(&Head::Text) || hints.texts.is_some_and(|texts| texts.is_text))
+        && (node.head() == Some(&Head::Text) || hints.texts.is_some_and(only_texts))
     {
         return assign_text(node, text, resolve);
     }
@@ -150,17 +153,17 @@ fn assign_items(node: &mut NodeEdit<'_>, values: &[Value], hints: Hints<'_>) {
         // unobserved items that survive their removal, may lie before it.
         let mut next = 0;
         for (value, source) in values.iter().zip(sources) {
-            let held = source.and_then(|s| Some((array.index_of(ids[s.index])?, s.is_moved)));
-            let Some((from, is_moved)) = held else {
+            let held = source.and_then(|s| Some((array.index_of(ids[s.index])?, s)));
+            let Some((from, source)) = held else {
                 let hints = Hints { texts, ..hints };
                 in_range(array.insert(next, |item| assign(item, value, false, hints)));
                 next += 1;
                 continue;
             };
-            if !array.get(from).is_some_and(|v| v.matches(value, LOOKAHEAD)) {
+            if !source.is_equal && !array.get(from).is_some_and(|v| v.matches(value, LOOKAHEAD)) {
                 in_range(array.update(from, |item| assign(item, value, false, hints)));
             }
-            if is_moved {
+            if source.is_moved {
                 next += usize::from(from >= next);
                 in_range(array.move_item(from, next - 1));
             } else {

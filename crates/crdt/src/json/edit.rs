@@ -24,13 +24,16 @@ impl Edit<'_, Json> {
     /// concurrent edits follow it. Every other object, array or text in an array is removed or
     /// inserted, so that no edit reaches another record.
     ///
-    /// - A changed record without a key is therefore replaced. A concurrent edit of it remains as a
+    /// - Records are not the same if they differ in any of these key fields that both have.
+    /// - Items without a key, such as columns of cards, are also the same if they differ only in
+    ///   the keyed records of their arrays, share such a record, and have no other candidate.
+    /// - Any other changed record without a key is replaced. A concurrent edit of it remains as a
     ///   separate item with only that edit, and two concurrent replacements both remain. To merge
     ///   them, name its key with [`set_keyed`](Self::set_keyed), or point to the item.
     /// - An item that `pointer` names is updated, unless it has a key that `value` does not have.
     /// - Items that occur several times are matched in order, and are never moved.
     /// - A number, boolean, plain string or `null` is overwritten by one that takes its place.
-    /// - Inserted items get texts in the fields in which the removed items had texts.
+    /// - Inserted items get texts where the removed items had texts and no plain strings.
     ///
     /// # Errors
     /// [`JsonError`] if the pointer is malformed, leads through a value of another type or past the

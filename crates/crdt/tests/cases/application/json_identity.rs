@@ -304,3 +304,69 @@ fn change_at_the_greatest_depth_is_one_event() {
         );
     }
 }
+
+#[test]
+fn field_that_held_a_plain_string_does_not_become_a_text() {
+    let _ = change(&mut replica(1), &|doc| {
+        doc.set("", &parse("[{},{'v':'a.png'}]"))?;
+        doc.set_text("/0/v", "x")?;
+        doc.set("", &parse("[{'v':'y'},{'v':'b.png'}]"))?;
+        assert!(doc.text("/1/v").is_none());
+        Ok(())
+    });
+}
+
+#[test]
+fn records_that_differ_in_any_key_are_not_the_same() {
+    let (old, b) = ("[{'id':0,'uuid':'a'}]", "{'id':0,'uuid':'b'}");
+    let new = format!("{b},{{'id':1,'uuid':'a'}}");
+    let apart = |new: &str| format!("[{new},{{'paid':true}}]");
+    check(old, &format!("[{new}]"), "/0/paid", &apart(&new));
+    check_write(old, &|doc| doc.set("/0", &parse(b)), "/0/paid", &apart(b));
+    check(old, "[{'id':0}]", "/0/paid", "[{'id':0,'paid':true}]");
+}
+
+#[test]
+fn column_without_a_key_is_identified_by_its_cards() {
+    let board = |cards: &str| parse(&format!("[{{'name':'todo','cards':[{cards}]}}]"));
+    for added in ["", ",{'id':3}"] {
+        let merged = race(
+            &|doc| doc.set("", &board("{'id':1},{'id':2}")),
+            &|doc| doc.set("", &board(&format!("{{'id':1,'n':1}},{{'id':2}}{added}"))),
+            &|doc| doc.set("", &board("{'id':1},{'id':2,'n':2}")),
+        );
+        let cards = format!("{{'id':1,'n':1}},{{'id':2,'n':2}}{added}");
+        assert_eq!(merged.to_value(), board(&cards));
+    }
+    check(
+        "[[{'id':1}],[{'id':2}]]",
+        "[[{'id':2}],[{'id':1,'n':1}]]",
+        "/0/-",
+        "[[{'id':2}],[{'id':1,'n':1},true]]",
+    );
+}
+
+#[test]
+fn moved_or_shared_record_does_not_identify_its_container() {
+    for (old, new) in [
+        (
+            "{'n':1,'in':[{'id':1}]},{'n':2,'in':[]}",
+            "{'n':1,'in':[]},{'n':2,'in':[{'id':1}]}",
+        ),
+        (
+            "{'in':[{'id':1},{'id':2}]}",
+            "{'in':[{'id':1}]},{'in':[{'id':2}]}",
+        ),
+        ("{'in':[{'id':1}]}", "{'in':[{'id':2}]}"),
+        ("{'n':1,'owner':{'id':7}}", "{'n':2,'owner':{'id':7}}"),
+        ("{'n':1,'tags':[{'id':7}]}", "{'n':2,'tags':[{'id':7}]}"),
+    ] {
+        let expected = format!("[{new},{{'paid':true}}]");
+        check(
+            &format!("[{old}]"),
+            &format!("[{new}]"),
+            "/0/paid",
+            &expected,
+        );
+    }
+}
