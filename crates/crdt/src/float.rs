@@ -26,7 +26,8 @@ use crate::laws::{Choices, Sample};
 /// formats get a string, such as `"2.5"`, `"-inf"` or `"NaN"`, because JSON numbers cannot be
 /// infinite or NaN, and because `serde_json` by default parses some numbers to a neighbouring
 /// float. A NaN other than `0x7ff8000000000000` is written as its bits in that notation. The
-/// decoder also accepts plain numbers.
+/// decoder also accepts plain numbers. The CBOR of a `Cbor` or of a derived `Value` holds a finite
+/// float as a number.
 #[doc(alias("f64", "OrderedFloat"))]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Float(pub f64);
@@ -107,6 +108,10 @@ mod wire {
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
             #[cfg(feature = "json")]
             if crate::view::is_view::<S>() && self.0.is_finite() {
+                return serializer.serialize_f64(self.0);
+            }
+            #[cfg(feature = "postcard")]
+            if typeid::of::<S::Ok>() == typeid::of::<ciborium::Value>() && self.0.is_finite() {
                 return serializer.serialize_f64(self.0);
             }
             let bits = self.0.to_bits();

@@ -10,7 +10,7 @@ use serde::ser::Error as _;
 pub use serde::{self, Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::encoding::cbor::tree::{self, Keys, SKIPPED, Tree};
-use crate::encoding::cbor::{Bytes, CHANGED, EXPLAINED, about};
+use crate::encoding::cbor::{Bytes, CHANGED, invalid};
 
 /// The bounds of the serde implementations. Each direction runs the other one as a check.
 pub trait Stored: Serialize + DeserializeOwned + super::ValueField {}
@@ -24,18 +24,12 @@ pub fn serialize<S: Serializer, T: Stored>(value: &T, serializer: S) -> Result<S
             true => Ok(bytes),
             false => Err(CHANGED.into()),
         });
-    match checked.map_err(about::<T>) {
-        Ok(bytes) => serializer.serialize_bytes(&bytes),
-        Err(reason) => {
-            let _ = serializer.serialize_newtype_struct(EXPLAINED, &reason);
-            Err(S::Error::custom(reason))
-        }
-    }
+    serializer.serialize_bytes(&checked.map_err(invalid::<T>).map_err(S::Error::custom)?)
 }
 
 /// Reads a byte string, unless `T` would drop a part of it.
 pub fn deserialize<'de, D: Deserializer<'de>, T: Stored>(deserializer: D) -> Result<T, D::Error> {
-    deserializer.deserialize_newtype_struct(EXPLAINED, Bytes(decode))
+    deserializer.deserialize_byte_buf(Bytes(decode))
 }
 
 fn decode<T: Stored>(bytes: &[u8]) -> Result<T, String> {

@@ -2,11 +2,8 @@
 
 use alloc::string::{String, ToString as _};
 
-use crate::encoding::compact::Fault;
+use crate::encoding::compact::{Fault, printable};
 use crate::{EnvelopeError, InvalidBytes, ObjectId, ReplicaId};
-
-/// The most characters of a message that an error repeats. The message can quote the input.
-const MAX_REASON_CHARS: usize = 500;
 
 /// The reason why an operation on a [`Document`](super::Document) failed. The document is
 /// unchanged.
@@ -61,6 +58,9 @@ pub enum DocumentError {
     },
     /// The file or message is intact, but one of this program's types refuses its contents. For
     /// example, a field has another type, or an enum lacks a variant.
+    ///
+    /// Only compact bytes give this error; compatible bytes give [`EnvelopeError::Invalid`]. A
+    /// derived `Value` or a `Cbor` gives [`EnvelopeError::InvalidValue`] in both formats.
     #[error("the data does not fit the types of this program: {reason}")]
     #[non_exhaustive]
     Incompatible {
@@ -100,14 +100,20 @@ pub enum DocumentError {
 
 /// Explains why the payload of an intact file or message does not decode.
 pub(super) fn refused(fault: Fault) -> DocumentError {
-    match fault {
-        Fault::Format(cause) => EnvelopeError::Invalid { cause }.into(),
-        Fault::TooDeep { limit } => EnvelopeError::TooDeep { limit }.into(),
-        Fault::Custom(message) => unknown_field(&message).unwrap_or_else(|| {
-            let printable = message.chars().filter(|c| !c.is_control());
-            let reason = printable.take(MAX_REASON_CHARS).collect();
-            DocumentError::Incompatible { reason }
-        }),
+    match (fault.to_envelope_error(), fault) {
+        (EnvelopeError::Invalid { .. }, Fault::Custom(message)) => {
+            let reason = printable(&message);
+            unknown_field(&message).unwrap_or(DocumentError::Incompatible { reason })
+        }
+        (error, _) => error.into(),
+    }
+}
+
+/// Explains why a payload in the compatible format does not decode.
+pub(super) fn refused_compatible(fault: Fault) -> DocumentError {
+    match (fault.to_envelope_error(), refused(fault)) {
+        (error, DocumentError::Incompatible { .. }) => error.into(),
+        (_, error) => error,
     }
 }
 
@@ -123,6 +129,7 @@ pub(super) fn unwritable(fault: Fault) -> DocumentError {
 pub(super) fn unreadable(error: DocumentError) -> DocumentError {
     let reason = match error {
         DocumentError::Incompatible { reason } => reason,
+        DocumentError::Envelope(EnvelopeError::InvalidValue { .. }) => return error,
         DocumentError::Envelope(_) => "its serde form needs a self-describing format".into(),
         other => other.to_string(),
     };

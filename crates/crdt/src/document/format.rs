@@ -1,15 +1,16 @@
 //! The contents of files and sync messages. The order and the types of the fields are frozen.
 
 use alloc::vec::Vec;
-use postcard::Error::SerdeSerCustom;
+use postcard::ser_flavors::Size;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::DocumentError::Envelope;
-use super::error::{refused, unreadable, unwritable};
+use super::error::{refused, refused_compatible, unreadable, unwritable};
 use super::{DocumentError, frame};
 use crate::encoding::compact::{self, Tables};
-use crate::encoding::envelope::{DOCUMENT_FILE, DOCUMENT_MESSAGE, decode_with};
+use crate::encoding::envelope::depth::Limit;
+use crate::encoding::envelope::{DOCUMENT_FILE, DOCUMENT_MESSAGE, decode_with, encode_with};
 use crate::{Causal, Digest, DotStore, EnvelopeError, Enveloped, ObjectId, ReplicaId, Shape};
 
 /// The size limit of a saved [`Document`](super::Document) and of a sync message: 256 MiB.
@@ -111,23 +112,38 @@ impl Format {
         if self == Self::Compact {
             return compact();
         }
-        let encoded = crate::encode(value).map_err(DocumentError::from);
-        let result = encoded.and_then(readable::<V>);
+        let limit = Limit::default();
+        let result = match encode_with(value, &limit) {
+            // A decoder would take the next value for the skipped field.
+            Ok(_) if limit.has_skipped.get() => {
+                Err(unwritable(postcard::Error::WontImplement.into()))
+            }
+            encoded => encoded.map_err(Envelope).and_then(readable::<V>),
+        };
         result.map_err(|error| match error {
             Envelope(EnvelopeError::TooLarge { .. } | EnvelopeError::TooDeep { .. }) => error,
-            _ if compact().is_ok() => DocumentError::NeedsCompactFormat,
-            Envelope(EnvelopeError::Unencodable { cause }) if cause != SerdeSerCustom => {
-                unwritable(cause.into())
-            }
-            _ => error,
+            Envelope(_) if compact().is_err() => error,
+            // The error of the compact format has the message of the value's type.
+            _ => compact().err().unwrap_or(DocumentError::NeedsCompactFormat),
         })
+    }
+
+    /// Refuses a state that only the other format can hold.
+    pub(super) fn check_holds(self, state: &impl Serialize) -> Result<(), DocumentError> {
+        let size =
+            || postcard::serialize_with_flavor(&Limit::default().apply(state), Size::default());
+        let compact = || compact::encode(state, &mut Tables::new(0), &mut Vec::new());
+        match self == Self::Compatible && size().is_err() && compact().is_ok() {
+            true => Err(DocumentError::NeedsCompactFormat),
+            false => Ok(()),
+        }
     }
 }
 
 /// Decodes a file or a message in either format.
 pub(super) fn decode<V: Enveloped + DeserializeOwned>(bytes: &[u8]) -> Result<V, DocumentError> {
     if Format::of(bytes) == Format::Compatible {
-        let read = |payload: &[u8]| compact::decode_postcard(payload).map_err(refused);
+        let read = |payload: &[u8]| compact::decode_postcard(payload).map_err(refused_compatible);
         return decode_with(bytes, MAX_DOCUMENT_BYTES, read);
     }
     match compact::decode(unframe::<V>(bytes)?, &mut Tables::new(0)).map_err(refused)? {

@@ -160,9 +160,12 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///
     /// # Errors
     /// - [`DocumentError::Envelope`] if the document is too large or too deeply nested to be opened
-    ///   again, or if one of your `Serialize` implementations fails in [`Format::Compatible`].
+    ///   again, if a derived `Value` would be read as another value, or if serialising one of your
+    ///   values fails in [`Format::Compatible`].
     /// - [`DocumentError::UnsupportedValue`] if one of your values cannot be stored and read back.
-    ///   To find out, a document that contains your own types decodes the bytes once.
+    ///   To find out, this method decodes the bytes once, unless `T` consists only of this crate's
+    ///   CRDTs, scalars and strings. Any derived type, tuple, `Option`, `Vec` or `Float` is enough
+    ///   to cause that decoding.
     /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
     pub fn save(&self) -> Result<Vec<u8>, DocumentError> {
         let (document, state) = (self.id(), self.replica.state());
@@ -218,6 +221,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   `T` wrote data that this version cannot hold.
     /// - [`DocumentError::WrongDocument`] if `file` is a copy of another document.
     /// - [`DocumentError::ReplicaIdReused`] if the copies reveal that two handles had one ID.
+    /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
     pub fn merge(&mut self, file: &[u8]) -> Result<Vec<Path>, DocumentError> {
         let held = (self.id(), self.known_chunks());
         let (File { document, state }, ancestry) = load::<T>(file, Some(held))?;
@@ -258,6 +262,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         other.validate()?;
         let state = self.replica.state();
         let news = other.difference(state);
+        self.format.check_holds(&news)?;
         let mut paths = Paths::in_whole_state();
         let obsolete = news.context().intersection(state.context());
         if !obsolete.is_empty() {

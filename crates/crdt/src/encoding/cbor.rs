@@ -11,6 +11,7 @@ use core::ops::Deref;
 use serde::de::{self, DeserializeOwned, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 
+use super::envelope::depth::Limit;
 use crate::laws::{Choices, Sample};
 use crate::{EnvelopeError, Shape, shape_of};
 use tree::{Keys, Readable, Tree};
@@ -68,8 +69,7 @@ impl<T: Serialize + DeserializeOwned> Cbor<T> {
             let is_whole = tree::encode(&this.value, Keys::All)?.len() == bytes.len();
             is_whole.then_some(this).ok_or_else(|| CHANGED.into())
         });
-        let checked = checked.map_err(about::<T>);
-        checked.map_err(|reason| EnvelopeError::InvalidValue { reason })
+        checked.map_err(invalid::<T>)
     }
 }
 
@@ -143,39 +143,33 @@ impl<T> Serialize for Cbor<T> {
 impl<'de, T: DeserializeOwned> Deserialize<'de> for Cbor<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if !deserializer.is_human_readable() {
-            return deserializer.deserialize_newtype_struct(EXPLAINED, Bytes(Self::decode));
+            return deserializer.deserialize_byte_buf(Bytes(Self::decode));
         }
-        let bytes = tree::encode(&Tree::deserialize(deserializer)?, Keys::All);
+        let tree = Tree::deserialize(Limit::for_tree().apply(deserializer))?;
+        let bytes = tree::encode(&tree, Keys::All);
         Bytes(Self::decode).visit_bytes(&bytes.map_err(de::Error::custom)?)
     }
 }
 
-/// The name of a newtype through which a value tells an envelope why it is refused, because
-/// postcard discards the text of errors. Other formats ignore the name.
-pub(crate) const EXPLAINED: &str = "$crdt::Value";
-
 pub(crate) const CHANGED: &str = "it would be read as another value; look for `Some(None)`, a \
                                   skipped field, or untagged variants that look alike";
 
-pub(crate) fn about<T>(reason: impl fmt::Display) -> String {
-    alloc::format!("`{}`: {reason}", core::any::type_name::<T>())
+pub(crate) fn invalid<T>(cause: impl fmt::Display) -> EnvelopeError {
+    let reason = alloc::format!("`{}`: {cause}", core::any::type_name::<T>());
+    EnvelopeError::InvalidValue { reason }
 }
 
 /// Passes a byte string to a function.
 pub(crate) struct Bytes<F>(pub(crate) F);
 
-impl<'de, T, F: FnOnce(&[u8]) -> Result<T, String>> Visitor<'de> for Bytes<F> {
+impl<T, F: FnOnce(&[u8]) -> Result<T, String>> Visitor<'_> for Bytes<F> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a byte string of CBOR")
     }
 
-    fn visit_newtype_struct<D: Deserializer<'de>>(self, content: D) -> Result<T, D::Error> {
-        content.deserialize_byte_buf(self)
-    }
-
     fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<T, E> {
-        (self.0)(bytes).map_err(|reason| E::custom(about::<T>(reason)))
+        (self.0)(bytes).map_err(|reason| E::custom(invalid::<T>(reason)))
     }
 }

@@ -39,6 +39,8 @@ use alloc::string::{String, ToString as _};
 use core::fmt::Display;
 use core::ops::RangeInclusive;
 
+use crate::EnvelopeError;
+
 pub(crate) use decoder::{decode, decode_postcard};
 pub(crate) use encoder::encode;
 pub(crate) use tables::Tables;
@@ -70,6 +72,9 @@ const FIRST_INDEX: u64 = 5;
 /// The lengths of indexed strings. The maximum fits a UUID, and bounds what an index expands to.
 const SHORT: RangeInclusive<usize> = 2..=40;
 
+/// The most characters of a message that an error repeats. The message can quote the input.
+const MAX_REASON_CHARS: usize = 500;
+
 /// The reason why a value cannot be encoded or decoded.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
@@ -81,6 +86,29 @@ pub(crate) enum Fault {
     /// The message of a `Serialize` or `Deserialize` implementation.
     #[error("{0}")]
     Custom(String),
+}
+
+impl Fault {
+    /// Returns the error of decoding an envelope. Serde passes only text to a format's error, so an
+    /// invalid value is recognised by its message.
+    pub(crate) fn to_envelope_error(&self) -> EnvelopeError {
+        let invalid = |cause| EnvelopeError::Invalid { cause };
+        match self {
+            Self::Format(cause) => invalid(cause.clone()),
+            Self::TooDeep { limit } => EnvelopeError::TooDeep { limit: *limit },
+            Self::Custom(text) => {
+                match text.strip_prefix("invalid value of type ").map(printable) {
+                    Some(reason) => EnvelopeError::InvalidValue { reason },
+                    None => invalid(postcard::Error::SerdeDeCustom),
+                }
+            }
+        }
+    }
+}
+
+pub(crate) fn printable(message: &str) -> String {
+    let printable = message.chars().filter(|c| !c.is_control());
+    printable.take(MAX_REASON_CHARS).collect()
 }
 
 /// The error that serde passes on. Its type identifies the format, and its box keeps results small.

@@ -11,6 +11,7 @@ use core::fmt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::compact::{self, Tables};
 use crate::causal::{Causal, Digest, DotFun, DotSet, Frontier, ReadContext, Report, Stability};
 use crate::legacy::{ReportWithoutObject, StabilityWithoutObject};
 use crate::{
@@ -126,7 +127,7 @@ pub enum EnvelopeError {
         count: usize,
     },
     /// A key, value or element could not be serialised.
-    #[error("the value cannot be encoded: {cause}")]
+    #[error("the value cannot be encoded: {cause}{}", advice(.cause))]
     Unencodable {
         /// The underlying serialisation error.
         #[source]
@@ -140,6 +141,13 @@ pub enum EnvelopeError {
         /// The name of the type, and the cause.
         reason: alloc::string::String,
     },
+}
+
+const fn advice(cause: &postcard::Error) -> &'static str {
+    match cause {
+        postcard::Error::SerializeSeqLengthUnknown => "; use `#[derive(Value)]` or `Cbor<T>`",
+        _ => "",
+    }
 }
 
 /// Serialises `value` into an envelope: a versioned binary format that identifies the value's type.
@@ -168,13 +176,31 @@ pub enum EnvelopeError {
 /// ```
 #[doc(alias = "serialize")]
 pub fn encode<T: Enveloped + Serialize>(value: &T) -> Result<Vec<u8>, EnvelopeError> {
+    encode_with(value, &depth::Limit::default())
+}
+
+/// Encodes as [`encode`] does, under a new `limit` that the caller can inspect afterwards.
+pub(crate) fn encode_with<T: Enveloped + Serialize>(
+    value: &T,
+    limit: &depth::Limit,
+) -> Result<Vec<u8>, EnvelopeError> {
     let mut bytes = Vec::from(MAGIC);
     bytes.push(VERSION);
     bytes.extend(T::KIND.to_le_bytes());
     bytes.extend(T::SHAPE.to_le_bytes());
-    let limit = depth::Limit::default();
     let encoded = postcard::to_extend(&limit.apply(value), bytes);
-    check_depth(&limit)?;
+    if limit.is_exceeded() {
+        let limit = MAX_ENVELOPE_DEPTH;
+        return Err(EnvelopeError::TooDeep { limit });
+    }
+    // Postcard discards the text of an error, and the compact encoder keeps it.
+    if !T::ALWAYS_DECODES
+        && encoded.is_err()
+        && let Err(fault) = compact::encode(value, &mut Tables::new(0), &mut Vec::new())
+        && let error @ EnvelopeError::InvalidValue { .. } = fault.to_envelope_error()
+    {
+        return Err(error);
+    }
     let mut bytes = encoded.map_err(|cause| EnvelopeError::Unencodable { cause })?;
     bytes.extend(checksum(&bytes));
     Ok(bytes)
@@ -260,24 +286,7 @@ fn payload<T: Enveloped>(version: u8, kind: u16, bytes: &[u8]) -> Result<&[u8], 
 
 /// Returns the value and the number of bytes that follow it.
 fn read_payload<T: DeserializeOwned>(payload: &[u8]) -> Result<(T, usize), EnvelopeError> {
-    let limit = depth::Limit::default();
-    let mut deserializer = postcard::Deserializer::from_bytes(payload);
-    let decoded = T::deserialize(limit.apply(&mut deserializer));
-    check_depth(&limit)?;
-    let decoded = decoded.and_then(|value| Ok((value, deserializer.finalize()?.len())));
-    decoded.map_err(|cause| EnvelopeError::Invalid { cause })
-}
-
-fn check_depth(limit: &depth::Limit) -> Result<(), EnvelopeError> {
-    if let Some(reason) = limit.refusal.take() {
-        return Err(EnvelopeError::InvalidValue { reason });
-    }
-    match limit.is_exceeded() {
-        true => Err(EnvelopeError::TooDeep {
-            limit: MAX_ENVELOPE_DEPTH,
-        }),
-        false => Ok(()),
-    }
+    compact::decode_postcard(payload).map_err(|fault| fault.to_envelope_error())
 }
 
 fn checksum(envelope: &[u8]) -> [u8; CHECKSUM] {

@@ -32,7 +32,11 @@ pub(crate) fn write(value: &impl Serialize) -> Result<Tree, String> {
 }
 
 pub(crate) fn read<T: DeserializeOwned>(tree: &Tree) -> Result<T, String> {
-    T::deserialize(Readable(tree)).map_err(|error| error.to_string())
+    let limit = Limit::default();
+    T::deserialize(limit.apply(Readable(tree))).map_err(|error| match limit.is_exceeded() {
+        true => too_deep(),
+        false => error.to_string(),
+    })
 }
 
 /// The keys by which the entries of a map are sorted.

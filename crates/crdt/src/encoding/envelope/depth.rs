@@ -21,13 +21,14 @@ pub const MAX_ENVELOPE_DEPTH: usize = 128;
 #[derive(Default)]
 pub(crate) struct Limit {
     is_exceeded: Cell<bool>,
-    /// The reason why a value that is stored as CBOR was refused.
-    pub(crate) refusal: Cell<Option<alloc::string::String>>,
+    /// Whether `skip_serializing_if` has omitted a field.
+    pub(crate) has_skipped: Cell<bool>,
     is_for_tree: bool,
 }
 
 impl Limit {
     /// Creates a limit under which values write their readable form, and mark skipped fields.
+    /// When decoding, it refuses enums, on which the visitor of a tree panics.
     pub(crate) fn for_tree() -> Self {
         Self {
             is_for_tree: true,

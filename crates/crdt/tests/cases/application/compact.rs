@@ -157,6 +157,7 @@ enum Awkward {
     Skipped {
         #[serde(skip_serializing_if = "Option::is_none")]
         inner: Option<u8>,
+        next: Option<(u8, u8)>,
     },
 }
 
@@ -172,16 +173,23 @@ fn value_that_cannot_be_read_back_is_neither_saved_nor_sent() -> Outcome {
             Awkward::Flattened {
                 inner: Tagged::Done,
             },
-            Awkward::Skipped { inner: None },
+            Awkward::Skipped {
+                inner: None,
+                next: None,
+            },
         ] {
+            let is_unencodable =
+                format == Format::Compatible && matches!(value, Awkward::Flattened { .. });
             let [mut a, mut b] = [1, 2].map(|writer| document::<Register<Awkward>>(writer, format));
             a.change(|register| register.set(value));
             for error in [a.save().unwrap_err(), sync(&mut a, &mut b).unwrap_err()] {
                 let text = error.to_string();
-                assert!(
-                    matches!(error, DocumentError::UnsupportedValue { .. }),
-                    "{text}"
-                );
+                match error {
+                    DocumentError::Envelope(EnvelopeError::Unencodable { .. })
+                        if is_unencodable => {}
+                    DocumentError::UnsupportedValue { .. } if !is_unencodable => {}
+                    other => panic!("{other:?}"),
+                }
                 assert!(text.contains("#[derive(Value)]") && text.contains("Cbor<T>"));
             }
             a.change(|register| register.set(Awkward::Plain));
@@ -254,6 +262,11 @@ fn data_of_a_newer_struct_is_refused_with_its_cause() {
             ),
             (refusal(|note| note.status().set(Status::Done)), "variant"),
         ] {
+            if format == Format::Compatible {
+                let cause = postcard::Error::SerdeDeCustom;
+                assert_eq!(error, EnvelopeError::Invalid { cause }.into());
+                continue;
+            }
             assert!(matches!(error, DocumentError::Incompatible { .. }));
             assert!(error.to_string().contains(cause), "{error}");
         }
@@ -279,9 +292,10 @@ fn use_deepest_json(step: &str) -> Outcome {
     a.change(|json| json.set("", &value))?;
     let mut b = Document::<Json>::open(&a.save()?)?;
     assert_eq!(b.to_value(), value);
+    assert!(b.merge(&a.save()?)?.is_empty());
     a.change(|json| json.set(leaf, &json!(2)))?;
     b.try_change(|json| json.set_text(leaf, "deep"))?;
-    // Merging two copies of a value takes time cubic in its depth: seconds for these arrays.
+    // A merge takes time cubic in the depth of a difference: seconds for these arrays.
     if step == "/k" || std::env::var_os("FULL_TESTS").is_some() {
         a.merge(&b.save()?)?;
     }
@@ -345,7 +359,7 @@ fn bytes_of_deeper_json_are_refused() -> Outcome {
 }
 
 #[test]
-fn compatible_handle_neither_writes_nor_passes_on_deep_json() -> Outcome {
+fn compatible_handle_does_not_write_accept_or_pass_on_deep_json() -> Outcome {
     let mut old = document::<Json>(1, Format::Compatible);
     let mut new = document::<Json>(2, Format::Compact);
     let deep = nested("/k", 21);
@@ -354,10 +368,26 @@ fn compatible_handle_neither_writes_nor_passes_on_deep_json() -> Outcome {
         Err(JsonError::TooDeep { limit: 20 })
     );
     new.change(|json| json.set("", &deep))?;
-    old.merge(&new.save()?)?;
+    let (before, refusal) = (old.save()?, Some(DocumentError::NeedsCompactFormat));
+    assert_eq!(old.merge(&new.save()?).err(), refusal);
+    assert_eq!(sync(&mut new, &mut old).err(), refusal);
+    assert_eq!(old.save()?, before);
+    let mut old = Document::<Json>::open(&new.save()?)?.with_format(Format::Compatible);
     assert_eq!(old.save(), Err(DocumentError::NeedsCompactFormat));
     let sent = sync(&mut old, &mut document::<Json>(3, Format::Compatible));
     assert_eq!(sent, Err(DocumentError::NeedsCompactFormat));
     assert_eq!(old.with_format(Format::Compact).save(), new.save());
     Ok(())
+}
+
+#[test]
+fn document_refuses_a_skipped_field_that_a_plain_envelope_accepts() {
+    // Without its first field, this value has the bytes of `Some(5)` and `None`.
+    let value = Awkward::Skipped {
+        inner: None,
+        next: Some((5, 0)),
+    };
+    let mut a = document::<Register<Awkward>>(1, Format::Compatible);
+    a.change(|register| register.set(value));
+    assert!(a.save().is_err() && crdt::encode(&*a).is_ok());
 }

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::Debug;
 use std::net::IpAddr;
 
+use crdt::document::Format;
 use crdt::encoding::Cbor;
 use crdt::{AddWinsSet, Crdt, Document, EnvelopeError, Float, GSet, Max, MvCell, Register};
 use crdt::{RemoveWinsSet, Shape, Value, decode, encode, laws};
 use serde::de::DeserializeOwned;
+use serde::de::value::{self, EnumAccessDeserializer, SeqDeserializer, StrDeserializer};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;
@@ -389,4 +391,53 @@ fn cbor_refuses_a_type_that_cannot_read_its_own_output() {
         Cbor::new(&Lossy::Unread { text: "a".into() }),
         "another value",
     );
+}
+
+#[test]
+fn cbor_refuses_a_tag_of_a_readable_format() {
+    let tag = || EnumAccessDeserializer::new(StrDeserializer::<value::Error>::new("Open"));
+    let alone = Cbor::<Status>::deserialize(tag());
+    let nested = Cbor::<Vec<Status>>::deserialize(SeqDeserializer::new([tag()].into_iter()));
+    for error in [alone.unwrap_err(), nested.unwrap_err()] {
+        assert!(error.to_string().contains("a map with one key"), "{error}");
+    }
+}
+
+#[test]
+fn recursion_that_consumes_no_input_is_refused() {
+    #[derive(Value)]
+    #[crdt(rename = "Wrapper")]
+    struct Endless(Option<Box<Self>>);
+    assert_refused(read_as::<Endless>(&Wrapper(0_u8)), "128 levels");
+}
+
+#[test]
+fn untagged_float_differs_from_a_string() {
+    #[derive(Value)]
+    #[serde(untagged)]
+    enum Entry {
+        Text(String),
+        Number(Float),
+    }
+    let numbers = [0.1, -0.0, 2.0, 5e-324, f64::MAX].map(|it| Entry::Number(Float(it)));
+    for entry in numbers.into_iter().chain([Entry::Text("0.1".into())]) {
+        assert_eq!(read_as(&entry), Ok(entry));
+    }
+}
+
+#[test]
+fn documents_of_both_formats_give_the_error_of_an_envelope() {
+    for format in [Format::Compatible, Format::Compact] {
+        let save = |text: &str| {
+            let mut document = Document::<Register<Wrapper<Loose>>>::new()?.with_format(format);
+            document.change(|register| register.set(Wrapper(Loose::Text(text.into()))));
+            document.save()
+        };
+        let error = |text: &str| {
+            read_as::<Wrapper<Status>>(&Wrapper(Loose::Text(text.into()))).unwrap_err()
+        };
+        assert_eq!(save("::1"), Err(error("::1").into()));
+        let opened = Document::<Register<Wrapper<Status>>>::open(&save("Blocked").unwrap());
+        assert_eq!(opened.unwrap_err(), error("Blocked").into());
+    }
 }

@@ -6,7 +6,6 @@ use serde::de::{
 };
 
 use super::Limited;
-use crate::encoding::cbor::{Bytes, EXPLAINED};
 
 type Names = &'static [&'static str];
 
@@ -30,9 +29,8 @@ macro_rules! requests {
 impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<'_, D> {
     type Error = D::Error;
 
-    // Postcard rejects the first three requests, and `Json` does not recurse through them.
     requests! { leaf:
-        deserialize_any() deserialize_ignored_any() deserialize_identifier()
+        deserialize_ignored_any() deserialize_identifier()
         deserialize_bool() deserialize_char() deserialize_f32() deserialize_f64()
         deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
         deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
@@ -40,7 +38,8 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<'_, D> {
         deserialize_unit() deserialize_unit_struct(name: &'static str)
     }
     requests! { same:
-        deserialize_option()
+        deserialize_any() deserialize_option()
+        deserialize_newtype_struct(name: &'static str)
         deserialize_enum(name: &'static str, variants: Names)
         deserialize_tuple(length: usize)
         deserialize_tuple_struct(name: &'static str, length: usize)
@@ -48,27 +47,20 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Limited<'_, D> {
     }
     requests! { deeper: deserialize_seq() deserialize_map() }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(
-        self,
-        name: &'static str,
-        visitor: V,
-    ) -> Result<V::Value, D::Error> {
-        if name != EXPLAINED {
-            return (self.inner).deserialize_newtype_struct(name, self.depth.wrap(visitor));
-        }
-        self.inner.deserialize_byte_buf(Bytes(|bytes: &[u8]| {
-            let visited = visitor.visit_bytes::<serde::de::value::Error>(bytes);
-            let visited = visited.map_err(|error| alloc::format!("{error}"));
-            visited.inspect_err(|reason| self.depth.limit.refusal.set(Some(reason.clone())))
-        }))
-    }
-
     fn is_human_readable(&self) -> bool {
         self.inner.is_human_readable()
     }
 }
 
-/// Has only the methods that formats call for a container.
+/// Defines the `Visitor` methods for values without contents.
+macro_rules! leaves {
+    ($($method:ident($($value:ident: $type:ty)?))*) => {$(
+        fn $method<E: Error>(self, $($value: $type)?) -> Result<V::Value, E> {
+            self.inner.$method($($value)?)
+        }
+    )*};
+}
+
 impl<'de, V: Visitor<'de>> Visitor<'de> for Limited<'_, V> {
     type Value = V::Value;
 
@@ -76,13 +68,11 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Limited<'_, V> {
         self.inner.expecting(f)
     }
 
-    fn visit_none<E: Error>(self) -> Result<V::Value, E> {
-        self.inner.visit_none()
-    }
-
-    /// Serde's buffer passes an absent option as a unit.
-    fn visit_unit<E: Error>(self) -> Result<V::Value, E> {
-        self.inner.visit_unit()
+    // The other scalars reach these methods through serde's defaults.
+    leaves! {
+        visit_none() visit_unit() visit_bool(v: bool) visit_f64(v: f64)
+        visit_i64(v: i64) visit_i128(v: i128) visit_u64(v: u64) visit_u128(v: u128)
+        visit_str(v: &str) visit_bytes(v: &[u8])
     }
 
     fn visit_some<D: Deserializer<'de>>(self, content: D) -> Result<V::Value, D::Error> {
@@ -103,6 +93,11 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Limited<'_, V> {
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, variant: A) -> Result<V::Value, A::Error> {
+        if self.depth.limit.is_for_tree {
+            return Err(Error::custom(
+                "write a variant as a string or a map with one key, not as a tag",
+            ));
+        }
         self.inner.visit_enum(self.depth.wrap(variant))
     }
 }

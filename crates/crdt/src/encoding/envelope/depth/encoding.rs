@@ -4,7 +4,7 @@ use core::fmt::Display;
 use serde::ser::{self, Error as _, Serialize, Serializer};
 
 use super::Limited;
-use crate::encoding::cbor::{EXPLAINED, tree};
+use crate::encoding::cbor::tree;
 
 type Name = &'static str;
 
@@ -74,10 +74,6 @@ impl<'a, S: Serializer> Serializer for Limited<'a, S> {
         name: Name,
         value: &T,
     ) -> Result<S::Ok, S::Error> {
-        if name == EXPLAINED {
-            let reason = tree::Tree::serialized(value).ok();
-            (self.depth.limit.refusal).set(reason.and_then(|it| it.into_text().ok()));
-        }
         let value = self.depth.wrap(value);
         self.inner.serialize_newtype_struct(name, &value)
     }
@@ -118,6 +114,7 @@ macro_rules! contents {
             })+
 
             $($(fn skip_field(&mut self, $key: Name) -> Result<(), S::Error> {
+                self.depth.limit.has_skipped.set(true);
                 let mark = ciborium::tag::Required::<(), { tree::SKIPPED }>(());
                 match self.depth.limit.is_for_tree {
                     true => self.inner.serialize_field($key, &mark),
