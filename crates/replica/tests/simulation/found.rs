@@ -252,3 +252,18 @@ fn oracle_knows_the_keys_of_a_failed_commit_that_the_log_has_dropped() {
     let report = schedule.run();
     assert!(report.violations.is_empty(), "{report}");
 }
+
+#[test]
+fn no_machine_is_destroyed_while_a_node_without_a_disk_waits_for_it() {
+    let node = NodeId(1);
+    let mut config = Config::new(node, 3);
+    (config.audit_interval_ms, config.restart_patience_ms) = (1_000, u64::MAX);
+    let mut schedule = Schedule::new(System::Majority, 974, config);
+    (schedule.layouts, schedule.shipped) = (true, true);
+    schedule.steps = vec![
+        (303, Step::StandIn { node, ms: 1_325 }),
+        (7_485, Step::Destroy(NodeId(2))),
+    ];
+    let report = schedule.run();
+    assert!(report.violations.is_empty(), "{report}");
+}

@@ -109,7 +109,16 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         let is_known = layout.member(node).is_some() || layout.removed().any(|n| n == node);
         let mut others = self.simulation.node_ids().filter(|other| *other != node);
         let has_heir = others.any(|other| self.simulation.is_current(other));
-        is_known && has_heir && self.tolerates(None, Some((node, Loss::Machine)))
+        // Only a restart ends an endless wait for a dead peer, and without a disk it loses the data.
+        let config = self.simulation.config();
+        let is_rejoining = |other| {
+            let mut partitions = layout.assignments().map(|(partition, _)| partition);
+            partitions.any(|it| self.simulation.state_of(other, it) == Some(State::Returning))
+        };
+        let strands_a_node = !config.durable
+            && config.restart_patience_ms == u64::MAX
+            && self.simulation.node_ids().any(is_rejoining);
+        is_known && has_heir && !strands_a_node && self.tolerates(None, Some((node, Loss::Machine)))
     }
 
     /// Returns whether the cluster tolerates that `node` loses its data.
