@@ -3,6 +3,7 @@
 pub(crate) mod depth;
 mod shape;
 
+use alloc::string::String;
 use alloc::vec::Vec;
 pub use depth::MAX_ENVELOPE_DEPTH;
 pub use shape::{Shape, shape_of};
@@ -139,7 +140,7 @@ pub enum EnvelopeError {
     #[non_exhaustive]
     InvalidValue {
         /// The name of the type, and the cause.
-        reason: alloc::string::String,
+        reason: String,
     },
 }
 

@@ -251,7 +251,7 @@ fn data_of_a_newer_struct_is_refused_with_its_cause() {
         };
         match refusal(|note| note.added().push_str("x")) {
             DocumentError::UnknownField { name, field, .. } => {
-                assert_eq!([name, field], ["Note", "added"])
+                assert_eq!([name, field], ["Note", "added"]);
             }
             other => panic!("{other:?}"),
         }
