@@ -10,6 +10,8 @@
 //! | a program without the compact format is settled, and refuses every packet | an invitation |
 //! | an upgraded handle first gets a message for its predecessor | it still opens with a packet |
 //! | two compact handles keep swapping protocols | each ignores a few compatible messages |
+//! | both have fallen back, and a change needs the compact format | every second try is a packet |
+//! | prompt replies never settle a refused change | the refuser skips every second reply |
 //!
 //! An *invitation* is a compatible message without an addressee and without `wants_reply`, which
 //! the compatible protocol never sends. Every handle replies to it in its own format.
@@ -21,6 +23,7 @@ mod packet;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::mem;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -51,15 +54,44 @@ struct Link {
     compatible: Option<compatible::Link>,
     compact: compact::Link,
     ignored: u8,
+    /// Whether a packet replaced the last message that needed the compact format.
+    has_offered: bool,
+    /// Whether the next message replies to a peer whose changes are refused.
+    follows_refusal: bool,
+    /// The local version at the last call for a message, unless that call was skipped.
+    last_call: Option<u64>,
 }
 
 impl Links {
     pub(super) fn is_empty(&self) -> bool {
         self.peers.is_empty()
     }
+
+    /// Returns the link to `peer`, which is created if necessary, and the last probe.
+    fn open(&mut self, peer: &str) -> (&mut Link, &mut u64) {
+        let entry = self.peers.entry(peer.into());
+        (
+            entry.or_insert_with(|| Link::new(self.probes)),
+            &mut self.probes,
+        )
+    }
 }
 
 impl Link {
+    fn new(probes: u64) -> Self {
+        Self {
+            compact: compact::Link::new(probes),
+            ..Self::default()
+        }
+    }
+
+    /// Returns whether a call sends nothing. That never happens twice in a row, or after a change.
+    fn skips_call(&mut self, version: u64) -> bool {
+        let skips = mem::take(&mut self.follows_refusal) && self.last_call == Some(version);
+        self.last_call = (!skips).then_some(version);
+        skips
+    }
+
     fn use_compatible(&mut self) -> &mut compatible::Link {
         self.compact = compact::Link::default();
         self.compatible.get_or_insert_default()
@@ -100,6 +132,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// message is still being written to the channel. Calling it after each
     /// [`receive`](Self::receive) is safe, but multiplies the traffic while edits continue.
     ///
+    /// While `receive` refuses the peer's changes, `None` does not mean that the copies agree. This
+    /// device then leaves some messages unanswered, so that the exchange stops until the next tick.
+    ///
     /// | | Both devices use [`Format::Compact`] | Otherwise |
     /// |---|---|---|
     /// | overhead of a message | about 12 bytes; 70 while connecting | up to about 60 bytes |
@@ -110,10 +145,13 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// Copies that differ exchange [`Digest`](crate::Digest)s after a restart, or if the peer is
     /// far behind. That takes time linear in the size of the document, but sends no value that the
     /// peer's digest covers. In the compact format, a large change that is lost or refused waits
-    /// for 4 calls before it is sent again, and for up to 256 if that keeps happening.
+    /// for 4 calls before it is sent again, and for up to 256 if that keeps happening. Later
+    /// changes wait with it, however small they are.
     ///
     /// A program without the compact format refuses the first messages of a compact handle. The
-    /// handle changes to that program's protocol when it hears from it.
+    /// handle changes to that program's protocol when it hears from it. If a change then needs the
+    /// compact format, the calls alternate between offering that format and failing with
+    /// [`DocumentError::NeedsCompactFormat`], until the peer accepts the offer.
     ///
     /// # Over HTTP
     ///
@@ -122,6 +160,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// request, which includes a digest. An idle client polls by calling
     /// [`forget_peer`](Self::forget_peer) first.
     ///
+    /// A server never confirms a change that it refuses, so the client always has another request.
+    /// Send the server's error along with the response, and limit the requests per tick.
+    ///
     /// ```
     /// use crdt::document::Format;
     /// use crdt::{Document, Text};
@@ -129,13 +170,15 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// let mut client = Document::<Text>::new()?.with_format(Format::Compact);
     /// let mut file = client.save()?;
     /// client.change(|text| text.push_str("Hello"));
-    /// while let Some(request) = client.sync_message("server")? {
+    /// for _ in 0..8 {
+    ///     let Some(request) = client.sync_message("server")? else { break };
     ///     let mut server = Document::<Text>::open(&file)?;
-    ///     server.receive("client", &request)?;
+    ///     let status = server.receive("client", &request);
     ///     file = server.save()?;
     ///     if let Some(response) = server.sync_message("client")? {
     ///         client.receive("server", &response)?;
     ///     }
+    ///     status?;
     /// }
     /// assert_eq!(file, client.save()?);
     /// # Ok::<(), crdt::document::DocumentError>(())
@@ -146,7 +189,10 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     pub fn sync_message(&mut self, peer: &str) -> Result<Option<Vec<u8>>, DocumentError> {
         let encode = |message| Format::Compatible.encode::<Message<T>>(&message);
         let (format, local, log) = (self.format(), &self.replica, &self.log);
-        let link = self.links.peers.entry(peer.into()).or_default();
+        let (link, probes) = self.links.open(peer);
+        if link.skips_call(log.version()) {
+            return Ok(None);
+        }
         if format == Format::Compact && link.compatible.is_none() {
             let link = &mut link.compact;
             let bytes = if link.unanswered % INVITATION_PERIOD == INVITATION_PERIOD - 1
@@ -156,15 +202,20 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
                 invitation.wants_reply = false;
                 Some(encode(invitation)?)
             } else {
-                link.send(local, log, &mut self.links.probes)?
+                link.send(local, log, probes)?
             };
             link.unanswered += u64::from(bytes.is_some());
             return Ok(bytes);
         }
-        let link = link.use_compatible();
-        let bytes = link.message(local, log).map(encode).transpose()?;
-        link.note_sent();
-        Ok(bytes)
+        let message = link.use_compatible().message(local, log);
+        let bytes = message.map(encode).transpose();
+        if format == Format::Compact && bytes == Err(DocumentError::NeedsCompactFormat) {
+            link.has_offered = !link.has_offered;
+            if link.has_offered {
+                return compact::Link::default().send(local, log, probes);
+            }
+        }
+        bytes.inspect(|_| link.use_compatible().note_sent())
     }
 
     /// Applies a message from `peer`, and returns the paths of the changed values in ascending
@@ -187,7 +238,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   that this handle did not make.
     ///
     /// A refused message changes no data, and sync can continue. While this device refuses the
-    /// changes of a newer version of `T`, its own changes still reach the peer.
+    /// changes of a newer version of `T`, its own changes still reach the peer. A program built
+    /// on version 0.1.1 of this crate, however, delivers nothing while it refuses a field.
     ///
     /// Once two compact handles are connected, their messages do not name the document. Any other
     /// handle ignores such a message and introduces itself, and the sender reports a mismatch.
@@ -199,9 +251,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         if let Err(DocumentError::UnknownField { .. } | DocumentError::Incompatible { .. }) =
             decoded
         {
-            self.receive_compatible(peer, compatible::without_delta(message)?)?;
+            self.receive_compatible(peer, compatible::without_delta(message)?, true)?;
         }
-        self.receive_compatible(peer, decoded?)
+        self.receive_compatible(peer, decoded?, false)
     }
 
     /// Frees the memory that is kept for `peer`.
@@ -216,6 +268,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         &mut self,
         peer: &str,
         message: Message<T>,
+        is_refused: bool,
     ) -> Result<Vec<Path>, DocumentError> {
         self.check_document(message.document)?;
         let (replica, format) = (self.replica.id(), self.format());
@@ -230,11 +283,14 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             Some(delta) if is_addressed => self.join(Some(message.from), delta)?,
             _ => Vec::new(),
         };
-        let link = self.links.peers.entry(peer.into()).or_default();
+        let (link, _) = self.links.open(peer);
         match format == Format::Compact && link.stays_compact(replica, &message) {
             true => link.prompt(format),
-            false => link.use_compatible().note_received(replica, message),
+            false => link
+                .use_compatible()
+                .note_received(replica, message, is_refused),
         }
+        link.follows_refusal = is_refused;
         self.drop_acknowledged();
         Ok(paths)
     }
@@ -252,7 +308,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             }
         }
         let Some((packet, body)) = decoded.filter(|_| format == Format::Compact) else {
-            let link = self.links.peers.entry(peer.into()).or_default();
+            let (link, _) = self.links.open(peer);
             link.prompt(format);
             return Ok(Vec::new());
         };
@@ -277,10 +333,11 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             Ok(None) => Outcome::Skipped,
             Err(_) => Outcome::Refused { bytes: bytes.len() },
         };
-        let link = self.links.peers.entry(peer.into()).or_default();
+        let (link, _) = self.links.open(peer);
         (link.compatible, link.ignored) = (None, 0);
-        let (link, version) = (&mut link.compact, self.log.version());
-        link.note_received(&packet, outcome, &self.replica, version, probes);
+        let (compact, version) = (&mut link.compact, self.log.version());
+        compact.note_received(&packet, outcome, &self.replica, version, probes);
+        link.follows_refusal = compact.is_refusing;
         self.drop_acknowledged();
         paths.map(Option::unwrap_or_default)
     }

@@ -32,6 +32,7 @@
 //! | the needed deltas are no longer kept | the sender sends a catch-up |
 //! | a payload is refused again and again | its header counts, and the pauses double |
 //! | each reply comes from a new handle | a first packet that settles the link gets no reply |
+//! | such a reply is late or duplicated | its echo is not the highest, so only its payload counts |
 //!
 //! # Silence means agreement
 //!
@@ -75,6 +76,12 @@ pub(super) struct Link {
     /// The number of packets to send before the next payload.
     pause: usize,
     backoff: usize,
+    /// If the pause only avoids the peer's payload, a change after this version ends it.
+    paused_at: Option<u64>,
+    /// Whether a payload was refused, and the local state has lacked remote changes ever since.
+    pub(super) is_refusing: bool,
+    /// The highest echo, or else the last probe before the link existed.
+    echo: u64,
     /// The number of packets sent since one arrived.
     pub(super) unanswered: u64,
     /// The hash of the local state at a version.
@@ -137,6 +144,14 @@ pub(super) enum Outcome {
 }
 
 impl Link {
+    /// Creates a link for a handle whose last probe is `probes`.
+    pub(super) fn new(probes: u64) -> Self {
+        Self {
+            echo: probes,
+            ..Self::default()
+        }
+    }
+
     /// Returns the next packet, or `None` if the link is settled and no reply is owed. `probes` is
     /// the last probe of the local handle.
     pub(super) fn send<T: DotStore + Shape + Serialize + DeserializeOwned>(
@@ -149,6 +164,9 @@ impl Link {
         let is_settled = remote.is_settled(version);
         if is_settled && remote.owed == Owed::default() {
             return Ok(None);
+        }
+        if self.paused_at.take_if(|at| *at < version).is_some() {
+            self.pause = 0;
         }
         let (content, delta) = self.content(state, log);
         let is_catch_up = matches!(content, Content::CatchUp(_));
@@ -200,13 +218,19 @@ impl Link {
     ) {
         let (route, header, state) = (packet.route, &packet.header, local.state());
         let is_addressed = route.to == Some(local.id());
+        let is_new = self.remote.id != Some(route.from);
+        let echo = if is_addressed { header.echo } else { 0 };
+        if is_new && header.echo > 0 && self.echo > 0 && echo <= self.echo {
+            // The reply is stale. If its sender is open, it sends a newer echo or none.
+            return;
+        }
         let is_equal = packet.hash.is_some() && packet.hash == self.hash(state, version).ok();
         let has_sent = mem::take(&mut self.unanswered) > 0;
         let hellos_crossed = has_sent && self.remote.id.is_none() && route.to.is_none();
-        let is_new = self.remote.id != Some(route.from);
         if is_new {
             self.restart(route.from, probes);
         }
+        self.echo = self.echo.max(echo);
         let (included, remote) = (self.remote.included, &mut self.remote);
         remote.owed.hello |= (is_new || !is_addressed) && !hellos_crossed;
         if header.probe > 0 || matches!(header.content, Content::Delta { .. }) {
@@ -224,15 +248,21 @@ impl Link {
         if is_equal || remote.included.map(|before| Outcome::Joined { before }) == Some(outcome) {
             remote.included = Some(version);
         }
+        self.is_refusing |= matches!(outcome, Outcome::Refused { .. });
+        self.is_refusing &= remote.received < Some(remote.announced);
         match outcome {
             // A handle per request cannot back off, and answers each catch-up with its payload.
-            Outcome::Refused { bytes } if is_new && remote.is_transient => self.back_off(bytes),
+            Outcome::Refused { bytes } if is_new && remote.is_transient => {
+                self.paused_at = remote.included;
+                self.back_off(bytes);
+            }
             _ if remote.included > included => (self.pause, self.backoff) = (0, 0),
             _ => {}
         }
-        self.check_flight(if is_addressed { header.echo } else { 0 }, probes);
-        if self.remote.is_confirmed && self.remote.included > included {
-            // Deltas outdate the guess, and too low a guess resends values.
+        self.check_flight(echo, probes);
+        if self.remote.is_confirmed && self.remote.included > included && !self.remote.owed.digest {
+            // Deltas outdate the guess, and too low a guess resends values. An owed catch-up needs
+            // it all the same, because the peer cannot join a bare digest.
             self.guess = None;
         } else if is_equal {
             self.guess = Some(state.context().clone());
@@ -269,7 +299,7 @@ impl Link {
             None => {
                 let guess = self.guess.as_ref().unwrap_or(state.context()).clone();
                 let events = state.delta_since(&Digest::new(CausalContext::default(), guess));
-                (Content::CatchUp(state.digest()), Some(events))
+                (Content::CatchUp(state.digest().into()), Some(events))
             }
         }
     }
@@ -277,7 +307,7 @@ impl Link {
     /// Makes the link name another handle.
     fn restart(&mut self, id: ReplicaId, since: u64) {
         if self.remote.is_confirmed {
-            *self = Self::default();
+            *self = Self::new(self.echo);
         }
         self.remote = Remote {
             id: Some(id),

@@ -23,7 +23,7 @@
 //! | a change only removes | versions count changes, not dots; digests list the live dots |
 //! | a change comes from a third device | it is a new version like a local change |
 //! | the needed deltas are no longer kept | the sender asks for a digest |
-//! | the receiver's type refuses a delta | the rest of the message counts |
+//! | the receiver's type refuses a delta | the rest of the message counts, but is owed no reply |
 //!
 //! # Silence means agreement
 //!
@@ -104,8 +104,13 @@ impl Link {
         self.owed = self.owed.max(Reply::Acknowledgement);
     }
 
-    /// Records a message whose delta, if it is addressed to `local`, has been joined.
-    pub(super) fn note_received<T>(&mut self, local: ReplicaId, message: Message<T>) {
+    /// Records a message whose delta, if it is addressed to `local`, has been joined or refused.
+    pub(super) fn note_received<T>(
+        &mut self,
+        local: ReplicaId,
+        message: Message<T>,
+        is_refused: bool,
+    ) {
         if self.remote != Some(message.from) {
             *self = Self::default();
             self.remote = Some(message.from);
@@ -123,6 +128,8 @@ impl Link {
             self.digest = message.digest;
         }
         self.owed = self.owed.max(match (is_joined, message.wants_reply) {
+            // A reply would only draw the same delta again.
+            _ if is_refused && is_addressed => Reply::None,
             (false, _) => Reply::Digest,
             (true, true) => Reply::Acknowledgement,
             (true, false) => Reply::None,

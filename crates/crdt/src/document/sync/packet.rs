@@ -15,6 +15,7 @@
 //! A packet is used only if both checksums match. The first tells damage, which is an error, from a
 //! packet for another route, which is normal after a restart.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -63,7 +64,7 @@ pub(super) enum Content {
     /// The delta has all that `to` lacks, provided that `to` has received the version `after`.
     Delta { after: Option<u64> },
     /// The state has this digest, and the delta has the events that the receiver probably lacks.
-    CatchUp(Digest),
+    CatchUp(Box<Digest>),
 }
 
 pub(super) struct Packet {

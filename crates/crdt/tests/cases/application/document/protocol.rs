@@ -13,6 +13,14 @@ fn is_compatible(message: &[u8]) -> bool {
     message.starts_with(b"CRDT\x03")
 }
 
+/// Returns the response of a server that keeps only `file`.
+fn serve(file: &mut Vec<u8>, request: &[u8]) -> Vec<u8> {
+    let mut server = open(file);
+    deliver(&mut server, request);
+    *file = save(&server);
+    message(&mut server)
+}
+
 /// Syncs with a server that keeps only `file`, and returns the numbers of requests and bytes.
 fn call(client: &mut Doc, file: &mut Vec<u8>) -> (usize, usize) {
     let mut bytes = 0;
@@ -21,10 +29,7 @@ fn call(client: &mut Doc, file: &mut Vec<u8>) -> (usize, usize) {
             assert_eq!(save(client), *file);
             return (requests, bytes);
         };
-        let mut server = open(file);
-        deliver(&mut server, &request);
-        let response = message(&mut server);
-        *file = save(&server);
+        let response = serve(file, &request);
         deliver(client, &response);
         bytes += request.len() + response.len();
     }
@@ -37,8 +42,8 @@ fn run(docs: &mut [Doc; 2], mut act: impl FnMut(usize, &mut [Doc; 2]) -> usize) 
     let (mut network, mut total) = (Vec::new(), 0);
     for tick in 0..400 {
         let arrival = tick + act(tick, docs);
-        for from in 0..2 {
-            network.extend(poll(&mut docs[from], "peer").map(|bytes| (arrival, 1 - from, bytes)));
+        for (from, doc) in docs.iter_mut().enumerate() {
+            network.extend(poll(doc, "peer").map(|bytes| (arrival, 1 - from, bytes)));
         }
         if network.is_empty() {
             assert_eq!(state(&docs[0]), state(&docs[1]));
@@ -86,6 +91,102 @@ fn clients_of_a_stateless_server_get_each_others_edits_and_restore_its_file() {
         call(client, &mut file);
         assert_eq!(client.len(), 11);
     }
+}
+
+#[test]
+fn stale_digest_of_a_stateless_server_repeats_no_upload() {
+    for event in ["none", "forget", "restart"] {
+        let (mut client, mut file) = (compact(), save(&compact()));
+        add(&mut client, "large", &"x".repeat(100_000));
+        (0..9).for_each(|_| drop(message(&mut client)));
+        let stale = serve(&mut file, &message(&mut client));
+        call(&mut client, &mut file);
+        match event {
+            "forget" => client.forget_peer("peer"),
+            "restart" => client = open(&save(&client)),
+            _ => {}
+        }
+        call(&mut client, &mut file);
+        deliver(&mut client, &stale);
+        add(&mut client, "key", "x");
+        let cost = call(&mut client, &mut file);
+        assert!(matches!(cost, (..=3, ..1_000)), "{event}: {cost:?}");
+    }
+}
+
+#[test]
+fn duplicate_acknowledgement_does_not_end_a_poll() {
+    for is_answered in [true, false] {
+        let (mut client, mut other, mut file) = (compact(), compact(), save(&compact()));
+        let acknowledgement = serve(&mut file, &message(&mut client));
+        deliver(&mut client, &acknowledgement);
+        add(&mut other, "news", "x");
+        call(&mut other, &mut file);
+        client.forget_peer("peer");
+        let response = serve(&mut file, &message(&mut client));
+        if is_answered {
+            deliver(&mut client, &response);
+        }
+        deliver(&mut client, &acknowledgement);
+        call(&mut client, &mut file);
+        assert_eq!(keys(&client), ["news"]);
+    }
+}
+
+#[test]
+fn forgotten_link_costs_one_digest_each_way_while_both_devices_type() {
+    let mut all = compact();
+    for _ in 0..40 {
+        let mut writer = compact();
+        add(&mut writer, "key", "x");
+        remove(&mut writer, "key");
+        all.merge(&save(&writer)).expect("the file is intact");
+    }
+    let mut docs = [open(&save(&all)), open(&save(&all))];
+    run(&mut docs, |_, _| 1);
+    let (mut network, mut digests) = (Vec::new(), 0);
+    for tick in 0..100 {
+        if tick == 1 {
+            docs[0].forget_peer("peer");
+        }
+        for (from, doc) in docs.iter_mut().enumerate() {
+            if tick % [9, 1][from] == 0 {
+                add(doc, &format!("{from}{tick}"), "x");
+            }
+            network.extend(poll(doc, "peer").map(|bytes| (tick + 2, 1 - from, bytes)));
+        }
+        for (_, to, bytes) in network.extract_if(.., |(arrival, ..)| *arrival <= tick) {
+            deliver(&mut docs[to], &bytes);
+            digests += usize::from(bytes.len() > 340 && bytes.starts_with(b"CRDT"));
+        }
+    }
+    assert_eq!(digests, 2);
+    run(&mut docs, |_, _| 1);
+}
+
+#[test]
+fn deep_json_ends_the_fallback_of_two_compact_handles() -> Result<(), Box<dyn std::error::Error>> {
+    for format in [Format::Compact, Format::Compatible] {
+        let mut a = Document::<crdt::Json>::with_id(ID)?.with_format(Format::Compact);
+        let mut b = Document::<crdt::Json>::with_id(ID)?;
+        a.receive("b", &b.sync_message("a")?.ok_or("quiet")?)?;
+        b = Document::<crdt::Json>::open(&b.save()?)?.with_format(format);
+        let _lost = b.sync_message("a")?;
+        structs::sync(&mut a, &mut b)?;
+        let deep = (0..30).fold(
+            serde_json::json!(1),
+            |inner, _| serde_json::json!({ "k": inner }),
+        );
+        a.change(|json| json.set("", &deep))?;
+        b.change(|json| json.set("", &serde_json::json!({ "b": 1 })))?;
+        a.receive("b", &b.sync_message("a")?.ok_or("quiet")?)?;
+        let result = structs::sync(&mut a, &mut b);
+        match format {
+            Format::Compact => assert_eq!((result.err(), a.save()?), (None, b.save()?)),
+            _ => assert_eq!(result, Err(DocumentError::NeedsCompactFormat)),
+        }
+    }
+    Ok(())
 }
 
 #[test]

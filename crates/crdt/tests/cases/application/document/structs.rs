@@ -28,7 +28,10 @@ mod older {
 }
 
 /// Exchanges enough messages for a sync without loss, and returns the paths that changed in `b`.
-fn sync<A, B>(a: &mut Document<A>, b: &mut Document<B>) -> Result<Vec<String>, DocumentError>
+pub(super) fn sync<A, B>(
+    a: &mut Document<A>,
+    b: &mut Document<B>,
+) -> Result<Vec<String>, DocumentError>
 where
     A: Crdt + Shape + Serialize + DeserializeOwned,
     B: Crdt + Shape + Serialize + DeserializeOwned,
@@ -144,7 +147,7 @@ fn edits_of_an_older_program_arrive_while_it_refuses_a_new_field() -> Outcome {
             for _ in 0..6 {
                 match old.receive("b", &new.sync_message("a")?.ok_or("quiet")?) {
                     Err(DocumentError::UnknownField { field, .. }) if field == "cards" => {
-                        refusals += 1
+                        refusals += 1;
                     }
                     other => assert_eq!(other, Ok(vec![])),
                 }
@@ -181,11 +184,81 @@ fn large_refused_change_is_resent_ever_more_rarely() -> Outcome {
                 _ => {}
             }
             refusals += usize::from(old.receive("b", &message).is_err());
-            new.receive("a", &old.sync_message("b")?.ok_or("quiet")?)?;
+            let reply = (0..2).find_map(|_| old.sync_message("b").transpose());
+            new.receive("a", &reply.ok_or("quiet")??)?;
         }
         assert!((2..9).contains(&refusals), "{stateless}: {refusals}");
         assert_eq!(new.title, old.title);
     }
+    Ok(())
+}
+
+/// Ticks `a`, and lets both documents send after each `receive`. Returns the number of messages.
+fn bounce<A, B>(a: &mut Document<A>, b: &mut Document<B>, names: [&str; 2], sent: usize) -> usize
+where
+    A: Crdt + Shape + Serialize + DeserializeOwned,
+    B: Crdt + Shape + Serialize + DeserializeOwned,
+{
+    assert!(sent < 12, "the exchange does not die down");
+    let message = a.sync_message(names[1]).expect("the message is small");
+    message.map_or(sent, |message| {
+        let result = b.receive(names[0], &message);
+        assert!(matches!(
+            result,
+            Ok(_) | Err(DocumentError::UnknownField { .. })
+        ));
+        bounce(b, a, [names[1], names[0]], sent + 1)
+    })
+}
+
+#[test]
+fn replies_to_a_refused_change_die_down_between_ticks() -> Outcome {
+    use older::BoardEdit as _;
+
+    for case in 0..8 {
+        let formats = [1, 2].map(|bit| [Format::Compatible, Format::Compact][case / bit % 2]);
+        let mut old = Document::<older::Board>::with_id(ID)?.with_format(formats[0]);
+        let mut new = Document::<Board>::with_id(ID)?.with_format(formats[1]);
+        let is_settled = case < 4;
+        if is_settled {
+            sync(&mut old, &mut new)?;
+        }
+        let text = "x".repeat(3_000);
+        new.change(|board| board.cards().push(|card| card.notes().push_str(&text)));
+        for tick in 0..12 {
+            let sent = bounce(&mut new, &mut old, ["b", "a"], 0);
+            assert!(sent == 1 || !is_settled || formats == [Format::Compact; 2]);
+            if tick % 3 == 2 {
+                old.change(|board| board.title().set(tick.to_string()));
+            }
+            bounce(&mut old, &mut new, ["a", "b"], 0);
+            assert_eq!(new.title, old.title, "case {case}, tick {tick}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn edits_of_a_refusing_client_reach_a_stateless_server_at_once() -> Outcome {
+    use older::BoardEdit as _;
+
+    let mut client = Document::<older::Board>::with_id(ID)?.with_format(Format::Compact);
+    let mut server = Document::<Board>::with_id(ID)?.with_format(Format::Compact);
+    let (text, mut refusals) = ("x".repeat(30_000), 0);
+    server.change(|board| board.cards().push(|card| card.notes().push_str(&text)));
+    for tick in 1..40 {
+        if tick % 9 == 0 {
+            client.change(|board| board.title().set(tick.to_string()));
+        }
+        if let Some(request) = client.sync_message("b")? {
+            server = Document::open(&server.save()?)?;
+            server.receive("a", &request)?;
+            let response = server.sync_message("a")?.ok_or("quiet")?;
+            refusals += usize::from(client.receive("b", &response).is_err());
+        }
+        assert_eq!(server.title, client.title, "tick {tick}");
+    }
+    assert!((1..8).contains(&refusals), "{refusals}");
     Ok(())
 }
 
