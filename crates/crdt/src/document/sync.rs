@@ -27,8 +27,10 @@ use core::mem;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::DocumentError::{Envelope, UnknownField};
 use super::format::{Message, decode};
 use super::{Crdt, Document, DocumentError, Format, Path};
+use crate::EnvelopeError::{Invalid, InvalidValue};
 use crate::{Causal, ReplicaId, Shape};
 use compact::Outcome;
 use packet::{Content, Packet, Route};
@@ -233,6 +235,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///   sync message for type `T`.
     /// - [`DocumentError::UnknownField`] or [`DocumentError::Incompatible`] if another version of
     ///   `T` wrote data that this version cannot hold.
+    /// - [`DocumentError::NeedsCompactFormat`] if the handle's format cannot hold the contents.
     /// - [`DocumentError::WrongDocument`] if `message` belongs to another document.
     /// - [`DocumentError::ReplicaIdReused`] if `message` refers to changes under this handle's ID
     ///   that this handle did not make.
@@ -248,10 +251,11 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             return self.receive_packet(peer, message);
         }
         let decoded = decode(message);
-        if let Err(DocumentError::UnknownField { .. } | DocumentError::Incompatible { .. }) =
-            decoded
+        if let Err(UnknownField { .. } | Envelope(Invalid { .. } | InvalidValue { .. })) = decoded
+            && let Ok(rest) = compatible::without_delta(message)
         {
-            self.receive_compatible(peer, compatible::without_delta(message)?, true)?;
+            // The refusal of the delta is the error to report.
+            let _ = self.receive_compatible(peer, rest, true);
         }
         self.receive_compatible(peer, decoded?, false)
     }

@@ -152,3 +152,37 @@ fn variants_are_stored_by_name_and_an_unknown_one_is_refused() {
     let _ = newer.change(|it| it.quote().unwrap().push(|inner| inner.set_type()));
     assert_eq!(newer.to_json().unwrap(), json!({"Quote": ["Type"]}));
 }
+
+#[test]
+fn program_that_lacks_a_variant_still_delivers_its_own_edits() {
+    #[derive(crdt::Value)]
+    #[crdt(rename = "Status")]
+    enum OldStatus {
+        Open,
+    }
+    #[derive(Crdt)]
+    #[crdt(rename = "Book")]
+    struct OldBook {
+        status: Register<OldStatus>,
+        votes: Counter,
+    }
+    for format in [Format::Compatible, Format::Compact] {
+        let [mut new] =
+            copies(&json!({"status": {"Done": {"hours": 1}}})).map(|it| it.with_format(format));
+        let mut old = Document::<OldBook>::with_id(new.id())
+            .unwrap()
+            .with_format(format);
+        old.change(|book| book.votes().add(1));
+        let mut errors = Vec::new();
+        for _ in 0..6 {
+            if let Some(message) = new.sync_message("old").unwrap() {
+                errors.extend(old.receive("new", &message).err());
+            }
+            if let Some(message) = old.sync_message("new").unwrap() {
+                new.receive("old", &message).unwrap();
+            }
+        }
+        assert!(errors[0].to_string().contains("Done"), "{errors:?}");
+        assert_eq!(new.votes.value(), 1);
+    }
+}
