@@ -276,12 +276,19 @@ impl Router {
             | Step::Delete {
                 condition: Condition::Present,
                 ..
-            } => Some(self.on_record(record_step(step))),
+            } => {
+                // Another client may have replaced the counter since it was read.
+                self.round.records.extend(RecordStep::IF_COUNTER);
+                Some(self.on_record(record_step(step)))
+            }
             _ => {
                 // The step runs on a copy of the record as a string. Of two racing conditional
                 // writes, the second then finds the string that the first has written.
                 let copy = Step::put_if(Condition::Absent, value, self.expiry?);
                 self.round.strings.push(copy);
+                if matches!(step, Step::Delete { .. }) {
+                    self.round.records.extend(RecordStep::IF_COUNTER);
+                }
                 Some(self.replace_record(step))
             }
         }
@@ -302,6 +309,15 @@ impl Round {
     /// Returns the number of operations that this round covers.
     pub(super) const fn op_count(&self) -> usize {
         self.slots.len()
+    }
+
+    /// Returns the results of the steps if they only describe the `record` that the round was routed
+    /// by. A second read could contradict the results that the router has taken from the first.
+    pub(super) fn known_results(&self, record: RecordSummary) -> Option<Vec<RecordResult>> {
+        let is_known = self.starts_as_record
+            && self.strings.is_empty()
+            && self.records.iter().all(|it| *it == RecordStep::Describe);
+        is_known.then(|| vec![Ok(RecordReply::Summary(record)); self.records.len()])
     }
 
     /// Returns whether an increment found its string gone, so that the round changed no string.

@@ -271,7 +271,12 @@ impl KeyRun {
         let round = Router::new(self.rules, has_string, &record).route(&self.ops);
         self.asker.has_read = true;
         let is_immediate = round.strings.is_empty() && round.op_count() == self.ops.len();
-        let (strings, records) = entry.write(is_immediate, self.execute(&round)).await?;
+        // The surveys of operations for records can overlap the connection's earlier writes.
+        let is_current = self.asker.is_upgraded && !self.ops.iter().all(Op::is_for_record);
+        let (strings, records) = match round.known_results(record).filter(|_| is_current) {
+            Some(records) => (Vec::new(), records),
+            None => entry.write(is_immediate, self.execute(&round)).await?,
+        };
         if round.must_repeat(&strings) {
             self.rules.may_repeat = false;
             return Ok(Vec::new());

@@ -106,6 +106,19 @@ fn changes_to_a_record_keep_its_deadline_and_an_emptied_record_loses_it() {
     );
 }
 
+/// The hash could expire between two reads, so that the key would be absent and then a hash.
+#[test]
+fn string_commands_on_a_hash_take_all_their_results_from_one_read() {
+    let mut c = Connection::new();
+    c.script("HSET k f v => 1");
+    let [without_get, with_get] = ["GETSET k v", "GETDEL k"].map(|line| {
+        c.forget_requests();
+        c.script(&format!("{line} => -WRONGTYPE"));
+        c.request_count()
+    });
+    assert_eq!(with_get, without_get);
+}
+
 #[test]
 fn refused_write_through_a_lagging_clock_keeps_the_record_that_followed_the_string() {
     let mut c = Connection::new();

@@ -28,7 +28,7 @@ pub enum RecordStep {
         /// The condition on the previous deadline.
         condition: DeadlineCondition,
     },
-    /// Reads the counter: `Counter`.
+    /// Reads the counter: `Counter`. If two of these in a row fail, so does a write right after them.
     CounterGet,
     /// Adds to the counter, which starts at zero: `Integer`, the new value.
     CounterAdd(i64),
@@ -162,6 +162,10 @@ pub enum RecordError {
 }
 
 impl RecordStep {
+    /// Makes the next step fail if it would change a set or a hash. Version 0.1.1 could not decode
+    /// a new step, and executes these as two reads.
+    pub(crate) const IF_COUNTER: [Self; 2] = [Self::CounterGet, Self::CounterGet];
+
     /// Returns what the coordinator must know about the key before it executes this step.
     ///
     /// An increment of a field reads first. Otherwise it could add to a value that an acknowledged

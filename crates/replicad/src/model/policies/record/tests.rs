@@ -449,3 +449,17 @@ proptest! {
         a.exchange(b);
     }
 }
+
+#[test]
+fn delete_that_is_meant_for_a_counter_leaves_a_set() {
+    let delete = [&Step::IF_COUNTER[..], &[Step::Delete]].concat();
+    let mut key = Key::new(1);
+    key.expect([(Step::CounterAdd(1), Integer(1))]);
+    assert_eq!(key.steps(delete.clone()).pop(), Some(Ok(Flag(true))));
+    key.expect([(Step::SetAdd(vec!["a".into()]), Count(1))]);
+    assert!(key.steps(delete).iter().all(Result::is_err));
+    assert_eq!(
+        key.steps(vec![Step::CounterGet, Step::Delete]).pop(),
+        Some(Ok(Flag(true)))
+    );
+}

@@ -7,7 +7,7 @@ use replica::{Command, Execution, Mode};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-use super::cell::{State, Values};
+use super::cell::{State, Values, kinds};
 use super::read::{Budget, read};
 use super::run::run;
 use super::{RecordResult, RecordStep};
@@ -79,10 +79,21 @@ impl RecordWrite {
         if let Some(write) = self.typed() {
             return self.execute_typed(&write, state, unix_ms);
         }
-        let mut changed = false;
-        execution.reply = self.reply(|step, budget| match step.mode() {
-            Mode::Read => read(state, step, unix_ms, budget),
-            _ => run(state, step, unix_ms, &mut changed),
+        let (mut changed, mut counter_reads) = (false, 0);
+        execution.reply = self.reply(|step, budget| {
+            let needs_counter = counter_reads >= RecordStep::IF_COUNTER.len();
+            counter_reads = if *step == RecordStep::CounterGet {
+                counter_reads + 1
+            } else {
+                0
+            };
+            if step.mode() == Mode::Read {
+                return read(state, step, unix_ms, budget);
+            }
+            if needs_counter {
+                RecordStep::CounterGet.check_kind(kinds(&state.as_of(unix_ms).store))?;
+            }
+            run(state, step, unix_ms, &mut changed)
         });
         changed
     }
