@@ -71,11 +71,15 @@ pub(super) fn candidates(script: &Script) -> impl Iterator<Item = Script> + use<
             all.push(shorter.resolved());
         }
     }
-    if script.replicas > 2 {
+    for removed in (1..script.replicas).rev() {
+        // The replica before it takes over its steps.
+        let moved = |at: u8| at - u8::from(at >= removed);
+        let steps = script.steps.iter().map(|step| step.map_replicas(moved));
+        let counts = (script.replicas - 1).max(2)..=script.replicas;
         all.extend(
-            (1..script.replicas)
-                .rev()
-                .map(|at| without_replica(script, at)),
+            counts
+                .map(|count| Script::new(count, steps.clone()))
+                .filter(|it| it != script),
         );
     }
     for (index, step) in script.steps.iter().enumerate() {
@@ -108,11 +112,4 @@ fn without_steps(script: &Script, removed: Range<usize>) -> Script {
         }
     });
     Script::new(script.replicas, steps)
-}
-
-/// Removes a replica from a resolved script. The replica before it takes over its steps.
-fn without_replica(script: &Script, removed: u8) -> Script {
-    let moved = |at: u8| at - u8::from(at >= removed);
-    let steps = script.steps.iter().map(|step| step.map_replicas(moved));
-    Script::new(script.replicas - 1, steps)
 }

@@ -30,14 +30,14 @@ fn report_shows_the_shrunk_history_with_the_users_own_operations() {
   join(before, after) = 18446744073709551615
   after = 0
 in this history:
-  replica 2 makes change 2.1 at time 1: 18446744073709551615, and can send 18446744073709551615
-  replica 2 makes change 2.2 at time 2: 1
+  replica 1 makes change 1.1 at time 1: 18446744073709551615, and can send 18446744073709551615
+  replica 1 makes change 1.2 at time 2: 1
 with the operations [1, 18446744073709551615]
 to replay it:
-  let [replica_2] = [1];
+  let [replica_1] = [0];
   let script = Script::new(2, [
-      Step::change(replica_2, 0, 7),
-      Step::change(replica_2, 0, 0),
+      Step::change(replica_1, 0, 7),
+      Step::change(replica_1, 0, 0),
   ]);
 "#;
     assert_eq!(format!("{:?}", result.unwrap_err()), report);
