@@ -35,7 +35,7 @@
 //!     Harness::new(
 //!         |_replica| (0, 0),
 //!         |register, other| *register = *other.max(register),
-//!         |register, event| *register = (event.time.0, event.op),
+//!         |register, event| *register = (event.time().0, event.op),
 //!     )
 //! }
 //!

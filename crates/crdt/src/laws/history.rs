@@ -58,8 +58,7 @@ pub struct Event<O> {
     /// A type that generates one dot per change generates exactly this dot. For other types it is
     /// just a unique ID.
     pub dot: Dot,
-    /// The reading of the replica's clock, at least 1. Concurrent changes often have equal times.
-    pub time: Timestamp,
+    pub(crate) time: Timestamp,
     pub(crate) index: usize,
     pub(crate) seen: EventSet,
 }
@@ -68,6 +67,12 @@ impl<O> Event<O> {
     /// Returns the replica that made the change.
     pub const fn replica(&self) -> ReplicaId {
         self.dot.replica
+    }
+
+    /// Returns the reading of the replica's clock, which is at least 1. Concurrent changes often
+    /// have equal times.
+    pub const fn time(&self) -> Timestamp {
+        self.time
     }
 }
 

@@ -69,7 +69,7 @@ pub(super) fn equal_increments_collapse(is_faulty: bool) -> Harness<Increments, 
         |increments, other| increments.extend(other),
         move |increments, event| {
             let replica = (!is_faulty).then_some(event.replica());
-            increments.insert((event.time, replica, event.op));
+            increments.insert((event.time(), replica, event.op));
         },
     )
     .specification::<i64>(

@@ -23,7 +23,7 @@ fn surviving_puts(history: &History<'_, Op>) -> BTreeSet<Put> {
             return None;
         };
         let is_removed = history.is_undone(event, |later| *later == Op::Remove { key });
-        (!is_removed).then_some((key, event.time, value))
+        (!is_removed).then_some((key, event.time(), value))
     });
     puts.collect()
 }
@@ -88,8 +88,8 @@ pub(super) fn removed_value_still_wins(is_faulty: bool) -> Harness<LwwMap, Op> {
         },
         |map, event| match event.op {
             Op::Put { key, value } => {
-                map.present.add(event.dot, (key, event.time, value));
-                map.stored.insert((key, event.time, value));
+                map.present.add(event.dot, (key, event.time(), value));
+                map.stored.insert((key, event.time(), value));
             }
             Op::Remove { key } => _ = map.present.remove(|put| put.0 == key),
         },

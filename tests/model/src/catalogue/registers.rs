@@ -33,7 +33,7 @@ impl Register {
     }
 
     fn write(&mut self, event: &Event<Value>) {
-        *self = Self::written(event.time.0, event);
+        *self = Self::written(event.time().0, event);
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -70,12 +70,12 @@ pub(super) fn tie_ignores_expiry(is_faulty: bool) -> Harness<(u64, Expiring), Ex
     Harness::new(
         |_| (0, Expiring::default()),
         move |cell, other| *cell = std::cmp::max_by_key(*cell, *other, rank),
-        |cell, event| *cell = (event.time.0, event.op),
+        |cell, event| *cell = (event.time().0, event.op),
     )
     .specification(
         |(time, cell)| (*time, cell.expiry),
         |history| {
-            let writes = history.events().map(|it| (it.time.0, it.op.expiry));
+            let writes = history.events().map(|it| (it.time().0, it.op.expiry));
             writes.max().unwrap_or_default()
         },
     )
@@ -86,7 +86,7 @@ pub(super) fn tie_ignores_expiry(is_faulty: bool) -> Harness<(u64, Expiring), Ex
 /// Report: <https://github.com/pathosDev/actor-ts/issues/950>
 pub(super) fn two_writes_share_a_timestamp(is_faulty: bool) -> Harness<Register, Value> {
     let write = move |register: &mut Register, event: &Event<Value>| {
-        let mut written = Register::written(event.time.0, event);
+        let mut written = Register::written(event.time().0, event);
         let needs_later_time = match is_faulty {
             true => written.loses_to(register),
             false => !register.loses_to(&written),
@@ -110,8 +110,8 @@ pub(super) fn clock_steps_back(is_faulty: bool) -> Harness<(u64, u64, Value), Va
         move |register, event| {
             let (previous, sequence, _) = *register;
             let time = match is_faulty {
-                true => event.time.0,
-                false => event.time.0.max(previous),
+                true => event.time().0,
+                false => event.time().0.max(previous),
             };
             if event.replica().0 == 1 {
                 *register = (time, sequence + 1, event.op);

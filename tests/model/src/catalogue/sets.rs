@@ -177,7 +177,7 @@ pub(super) fn merge_duplicates_element(is_faulty: bool) -> Harness<TimedSet, u8>
         },
         |set, event| {
             if set.iter().all(|&(element, _)| element != event.op) {
-                set.insert((event.op, event.time));
+                set.insert((event.op, event.time()));
             }
         },
     )
