@@ -279,7 +279,11 @@ impl Router {
             } => {
                 // Another client may have replaced the counter since it was read.
                 self.round.records.extend(RecordStep::IF_COUNTER);
-                Some(self.on_record(record_step(step)))
+                let slot = self.on_record(record_step(step));
+                if self.home == Home::Absent {
+                    (self.home, self.is_certain) = (Home::Record, false);
+                }
+                Some(slot)
             }
             _ => {
                 // The step runs on a copy of the record as a string. Of two racing conditional
