@@ -35,7 +35,9 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         for peer in &peers {
             self.simulation.hint(*peer, node, true);
         }
-        !peers.is_empty() && self.run_until(limit_ms, is_done)
+        let has_misled_all =
+            peers.len() + 1 >= self.simulation.config().replication_factor as usize;
+        has_misled_all && self.run_until(limit_ms, is_done)
     }
 
     fn stand_in_at_rest(&mut self, node: NodeId, ms: u64) {
