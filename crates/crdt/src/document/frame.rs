@@ -52,6 +52,12 @@ pub(super) fn kind_of(bytes: &[u8]) -> Option<u8> {
     bytes.strip_prefix(START)?.first().copied()
 }
 
+/// Returns the size of the frame at the start of `bytes`, if its header is intact.
+pub(super) fn size_of(mut bytes: &[u8]) -> Option<usize> {
+    let length = take_checked(&mut bytes, HEADER).ok()?[6..].first_chunk()?;
+    (u32::from_le_bytes(*length) as usize).checked_add(HEADER + 8)
+}
+
 /// Reads the frame at the start of the input.
 pub(super) fn read(mut rest: &[u8]) -> Result<Frame<'_>, Damage> {
     if !rest.starts_with(START) && !START.starts_with(rest) {

@@ -18,6 +18,7 @@ use crate::{CausalContext, Crdt, Edit, Register};
 /// The derive adds two kinds of method on [`Edit`]. `set_image()` switches to the variant `Image`,
 /// with empty fields, unless that is the current one. `image_url()` edits the field `url`, and
 /// returns `None` in another variant. A name such as `type` or `clear` gets a trailing underscore.
+/// If two methods would get one name, change a variant's name and keep it with `#[crdt(rename)]`.
 /// The derive implements no standard trait for the enum itself.
 ///
 /// | Concurrent operations | Outcome |

@@ -176,8 +176,10 @@ fn is_torn(tail: &[u8]) -> bool {
     let has_hole =
         tail.first() == Some(&0) || tail.split(|byte| *byte != 0).any(|it| it.len() >= SECTOR);
     let is_last = !(tail.windows(frame::START.len()).skip(1)).any(|it| it == frame::START);
+    let is_one_frame = frame::size_of(tail).is_none_or(|size| size >= written);
     frame::read(tail).is_err()
-        && (frame::read(&tail[..written]) == Err(Damage::Torn) || has_hole && is_last)
+        && (frame::read(&tail[..written]) == Err(Damage::Torn)
+            || has_hole && is_last && is_one_frame)
 }
 
 /// Decodes a saved file or concatenated chunks, for a new handle or for merging into the handle

@@ -203,6 +203,10 @@ fn unwritten_sector_is_tolerated_only_in_the_last_chunk() {
         assert_eq!(title(&chunks), Err(EnvelopeError::Corrupt.into()));
         assert_eq!(title(&chunks[..2]).unwrap(), "a");
     }
+    let mut across = tab.chunks.clone();
+    across[1][1_000..].fill(0);
+    across[2][..8].fill(0);
+    assert_eq!(title(&across), Err(EnvelopeError::Corrupt.into()));
     tab.chunks[1][100] ^= 1;
     assert_eq!(title(&tab.chunks[..2]), Err(EnvelopeError::Corrupt.into()));
 }
