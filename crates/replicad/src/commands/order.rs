@@ -30,7 +30,7 @@ use tokio::sync::Notify;
 
 use super::plan::detached;
 use super::table::{Removal, Spec, Start};
-use super::types::{DataType, TYPES};
+use super::types::{DataType, TYPE_COUNT};
 use super::{Session, Started};
 use crate::backend::BoxFuture;
 use crate::backpressure::share::Share;
@@ -59,7 +59,7 @@ pub(super) struct Kind {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sort {
-    /// Plain requests, with the position of their type in [`TYPES`] unless they accept several.
+    /// Plain requests, with the position of their type in `TYPES` unless they accept several.
     Plain(Option<usize>),
     /// Steps, with their keyspace if they are a single request.
     Steps(Option<Space>),
@@ -70,7 +70,7 @@ enum Sort {
 struct Touched {
     reads: usize,
     /// Plain writes by data type.
-    writes: [usize; TYPES.len()],
+    writes: [usize; TYPE_COUNT],
     /// Writing steps by [`lane`].
     steps: [usize; 3],
     /// The writes among those that go through the [`WriteQueue`].

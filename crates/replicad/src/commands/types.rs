@@ -5,8 +5,11 @@ use super::{counters, hashes, sets, strings};
 use crate::model::policies::RecordStep;
 use crate::model::store::{Kinds, Space};
 
+/// The number of data types. `TYPES.len()` in a type causes a cycle in optimised test builds.
+pub(super) const TYPE_COUNT: usize = 4;
+
 /// All data types. If concurrent writes leave several under one key, the first hides the others.
-pub(super) const TYPES: &[&DataType] =
+pub(super) const TYPES: &[&DataType; TYPE_COUNT] =
     &[&strings::TYPE, &counters::TYPE, &sets::TYPE, &hashes::TYPE];
 
 /// What commands need to know about a type that is not their own.
