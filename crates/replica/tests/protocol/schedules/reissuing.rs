@@ -112,9 +112,8 @@ fn put_succeeds_although_the_coordinator_of_a_higher_ballot_has_failed() {
     assert_eq!(bench.stored(C), Some("v".into()));
 }
 
-#[test]
-fn put_that_a_forgotten_ballot_has_taken_fails_instead_of_returning() {
-    let mut bench = cluster(3);
+/// Starts a put at A that a ballot of B takes. C forgets that ballot and has yet to receive the put.
+fn put_in_doubt(bench: &mut Registers) -> u64 {
     let put = bench.start_write(A, RegisterWrite::put("v"), Level::Quorum);
     bench.deliver(|f| f.goes(A, B));
     let late = bench.take(|f| f.goes(A, C));
@@ -123,7 +122,37 @@ fn put_that_a_forgotten_ballot_has_taken_fails_instead_of_returning() {
     bench.talk(&[B, C]);
     bench.hint(A, B, false);
     bench.bag = late;
+    put
+}
+
+#[test]
+fn put_that_a_forgotten_ballot_has_taken_fails_instead_of_returning() {
+    let mut bench = cluster(3);
+    let put = put_in_doubt(&mut bench);
     bench.run(|f| f.among(&[A, C]));
+    assert_eq!(bench.failure(put), &RequestError::Preempted);
+    assert_eq!(bench.stored(C), None);
+}
+
+#[test]
+fn put_fails_although_its_restarted_look_up_finds_an_event_of_its_node() {
+    let mut bench = cluster(3);
+    let put = put_in_doubt(&mut bench);
+    // The look-up rewrites the tombstone as an event of A.
+    bench.run(|f| f.among(&[A, C]) && f.kind() != "write back");
+    let back = bench.take(|f| f.goes(A, C) && f.kind() == "write back");
+    assert_eq!(back.len(), 1);
+    // C promises its own higher ballot, whose messages are lost.
+    bench.hint(C, A, false);
+    bench.start_write(C, take(), Level::Quorum);
+    bench.hint(C, A, true);
+    bench.bag = back;
+    bench.run(|f| f.among(&[A, C]));
+    assert_eq!(bench.node(A).counters().ballots_refused, 1);
+    assert_eq!(bench.reply(put), None);
+    bench.pass(A, 1_000);
+    bench.run(|f| f.among(&[A, C]));
+    assert_eq!(bench.node(A).counters().atomic_rounds, 1);
     assert_eq!(bench.failure(put), &RequestError::Preempted);
     assert_eq!(bench.stored(C), None);
 }

@@ -204,6 +204,11 @@ fn conditional_delete_of_a_counter_removes_the_total_of_a_concurrent_writer() {
 }
 
 #[test]
+fn lost_delete_is_not_acknowledged_after_its_node_has_rewritten_the_key() {
+    assert_eq!(mixed::run::<Server>(81_413..81_414).violations, []);
+}
+
+#[test]
 fn two_runs_of_a_seed_are_equal() {
     assert_eq!(mixed::run::<Server>(0..3), mixed::run::<Server>(0..3));
 }

@@ -278,9 +278,12 @@ impl<P: Policy> Coordinator<P> {
                 break;
             };
             if let (Some(write), Executed::Cell(cell)) = (&job.doubted, &result) {
-                match P::verdict(Some(cell), write.dot) {
-                    Verdict::Holds(_) => reply_written(cx, key, write, time, write.needed),
-                    Verdict::Lost(_) => cx.reply(job.request, Err(RequestError::Preempted)),
+                // A later event of this node proves nothing: an earlier round may have rewritten
+                // the value to which the write had lost.
+                if P::verdict(Some(cell), write.dot) == Verdict::Holds(write.dot) {
+                    reply_written(cx, key, write, time, write.needed);
+                } else {
+                    cx.reply(job.request, Err(RequestError::Preempted));
                 }
                 continue;
             }
