@@ -1,11 +1,6 @@
 use crdt::{Counter, Crdt, Lattice};
 
 #[derive(Crdt)]
-enum Status {
-    Open,
-}
-
-#[derive(Crdt)]
 struct Tuple(Counter, Counter);
 
 #[derive(Lattice)]
