@@ -21,7 +21,8 @@ pub enum Rule {
     /// Concurrent writes to a string take effect in one order, which explains the replies of the
     /// conditional ones. At `Linearizable`, the order explains the other replies too.
     OneOrder,
-    /// Concurrent commands on a counter, set or hash leave what some interleaving of them leaves.
+    /// Concurrent commands on a counter, set or hash leave what some interleaving of them leaves,
+    /// except that a deadline change can survive a concurrent delete.
     Merge,
 }
 
@@ -87,6 +88,7 @@ fn merged_events(round: &Round, may_lose: impl Fn(Kind) -> bool) -> Vec<Event> {
         }
         let steps = whole.steps.iter().filter_map(effect);
         events.extend(steps.enumerate().map(|(at, step)| Event {
+            due_ms: whole.due_ms.max(postponed_ms(round, call, &step)),
             steps: vec![step],
             follows: at > 0,
             is_optional: whole.is_optional || call.has(|it| it.creates().is_some_and(&may_lose)),
@@ -94,6 +96,21 @@ fn merged_events(round: &Round, may_lose: impl Fn(Kind) -> bool) -> Vec<Event> {
         }));
     }
     events
+}
+
+/// Returns until when a step of `call` can be postponed, or 0. A delete removes only what it has
+/// seen, so a concurrent deadline change also applies to the later writes that survive the delete.
+fn postponed_ms(round: &Round, call: &Call, (command, _): &(Command, Expected)) -> u64 {
+    let sets_deadline = |it: Command| it.changes_deadline() || it.creates() == Some(Kind::String);
+    let supersedes = |other: &Call| other.span.0 > call.span.1 && other.has(sets_deadline);
+    let has_changed = call.replies().any(|it| it == (*command, &Reply::Number(1)));
+    if !command.changes_deadline() || !has_changed || round.calls.iter().any(supersedes) {
+        return 0;
+    }
+    let concurrent = round.calls.iter().filter(|other| other.overlaps(call));
+    let deletes = concurrent.filter(|other| other.has(|it| it == Command::Del));
+    let ends = deletes.filter_map(Event::of).map(|delete| delete.due_ms);
+    ends.max().unwrap_or(0)
 }
 
 /// Returns the change that a command has made beside concurrent ones, according to its reply.

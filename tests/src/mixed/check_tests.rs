@@ -184,6 +184,22 @@ fn deadline_change_keeps_the_hash_that_replaces_a_string() {
 }
 
 #[test]
+fn deadline_survives_only_a_delete_that_may_have_missed_it() {
+    let check = |delete, deadline| {
+        let lines: [Line<'_>; 4] = [
+            (delete, &[(Del, Number(1))]),
+            ((10, 20), &[(Expire(60_000), Number(1))]),
+            ((40, 50), &[(HSet(1, NEW), Number(0))]),
+            ((200, 210), &[(Deadline, Number(deadline))]),
+        ];
+        broken_rule(&round(Pattern::Race, hash(OLD), &lines, hash(NEW)))
+    };
+    assert_eq!(check((0, 100), 60_015), None);
+    assert_eq!(check((0, 100), 60_090), Some(Rule::Merge));
+    assert_eq!(check((30, 100), 60_015), Some(Rule::Merge));
+}
+
+#[test]
 fn key_has_one_type_after_concurrent_writes_of_two() {
     let mut round = race(
         Value::Absent,

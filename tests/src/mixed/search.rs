@@ -9,8 +9,10 @@ use super::model::{Command, Reply, Span, State};
 #[derive(Debug, Clone)]
 pub(super) struct Event {
     pub(super) steps: Vec<(Command, Expected)>,
-    /// When the commands may have taken effect. An event precedes those that start after its end.
+    /// When the commands may have been executed.
     pub(super) span: Span,
+    /// The event precedes those that start after this time.
+    pub(super) due_ms: u64,
     /// Whether the event must follow the one before it in the list.
     pub(super) follows: bool,
     /// Whether the event may never have happened.
@@ -41,6 +43,7 @@ impl Event {
         Some(Self {
             steps: call.commands.iter().copied().zip(expected).collect(),
             span: (call.span.0, end),
+            due_ms: end,
             follows: false,
             is_optional: call.is_unknown(),
         })
@@ -103,7 +106,7 @@ pub(super) fn has_order(before: &State, events: &[Event]) -> bool {
     let mut seen = BTreeSet::new();
     while let Some((done, state)) = open.pop() {
         let pending = || events.iter().enumerate().filter(|(at, _)| !done[*at]);
-        let Some(first_end) = pending().map(|(_, event)| event.span.1).min() else {
+        let Some(first_end) = pending().map(|(_, event)| event.due_ms).min() else {
             return true;
         };
         for (at, event) in pending() {
