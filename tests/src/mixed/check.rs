@@ -101,10 +101,16 @@ fn merged_events(round: &Round, may_lose: impl Fn(Kind) -> bool) -> Vec<Event> {
 /// Returns until when a step of `call` can be postponed, or 0. A delete removes only what it has
 /// seen, so a concurrent deadline change also applies to the later writes that survive the delete.
 fn postponed_ms(round: &Round, call: &Call, (command, _): &(Command, Expected)) -> u64 {
-    let sets_deadline = |it: Command| it.changes_deadline() || it.creates() == Some(Kind::String);
+    let sets_deadline = |it: Command| {
+        it.changes_deadline() || it == Command::Del || it.creates() == Some(Kind::String)
+    };
     let supersedes = |other: &Call| other.span.0 > call.span.1 && other.has(sets_deadline);
     let has_changed = call.replies().any(|it| it == (*command, &Reply::Number(1)));
-    if !command.changes_deadline() || !has_changed || round.calls.iter().any(supersedes) {
+    let is_hash = round
+        .after()
+        .is_some_and(|it| it.kind() == Some(Kind::Hash));
+    if !is_hash || !command.changes_deadline() || !has_changed || round.calls.iter().any(supersedes)
+    {
         return 0;
     }
     let concurrent = round.calls.iter().filter(|other| other.overlaps(call));

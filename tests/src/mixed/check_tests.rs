@@ -200,6 +200,19 @@ fn deadline_survives_only_a_delete_that_may_have_missed_it() {
 }
 
 #[test]
+fn concurrent_delete_does_not_excuse_a_deadline_that_survives_a_later_one() {
+    let lines: [Line<'_>; 5] = [
+        ((0, 100), &[(Del, Number(1))]),
+        ((10, 20), &[(Expire(60_000), Number(1))]),
+        ((25, 35), &[(Del, Number(1))]),
+        ((40, 50), &[(HSet(1, NEW), Number(1))]),
+        ((200, 210), &[(Deadline, Number(60_015))]),
+    ];
+    let round = round(Pattern::Race, hash(OLD), &lines, hash(NEW));
+    assert_eq!(broken_rule(&round), Some(Rule::Merge));
+}
+
+#[test]
 fn key_has_one_type_after_concurrent_writes_of_two() {
     let mut round = race(
         Value::Absent,
