@@ -86,6 +86,13 @@ impl Order {
         Some((self.spans.size_before(at, Unit::Char) + inside, is_visible))
     }
 
+    /// Returns a key that sorts all nodes, visible or not, until the order changes.
+    #[cfg(feature = "json")]
+    pub(super) fn sort_key(&self, node: Dot) -> Option<impl Ord> {
+        let (at, offset) = self.spans.find(node)?;
+        Some((self.spans.path(at), offset))
+    }
+
     pub(super) fn heap_bytes(&self) -> usize {
         size_of::<Self>() + self.spans.heap_bytes() + self.missing.len() * size_of::<Dot>()
     }

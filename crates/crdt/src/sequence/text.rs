@@ -213,6 +213,23 @@ impl Text {
         Some(position + usize::from(is_after && is_visible))
     }
 
+    /// Compares the places of two cursors in the order that includes deleted characters. A cursor
+    /// after one character precedes the cursor before the next.
+    ///
+    /// Returns `None` if a cursor does not [resolve](Self::resolve).
+    #[cfg(feature = "json")]
+    #[expect(dead_code, reason = "for the marks of rich text")]
+    pub(super) fn compare_cursors(&self, a: Cursor, b: Cursor) -> Option<core::cmp::Ordering> {
+        let place = |cursor: Cursor| {
+            let is_after = cursor.bias == Bias::Left;
+            Some(match cursor.character {
+                Some(node) => (false, Some((self.order().sort_key(node)?, is_after))),
+                None => (!is_after, None),
+            })
+        };
+        Some(place(a)?.cmp(&place(b)?))
+    }
+
     fn order(&self) -> &Order {
         self.order.get_or_make(|| build(&self.runs))
     }

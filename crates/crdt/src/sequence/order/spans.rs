@@ -208,6 +208,19 @@ impl Spans {
         size
     }
 
+    /// Returns the indices that lead from the root to the span `at`.
+    #[cfg(feature = "json")]
+    pub(super) fn path(&self, at: At) -> smallvec::SmallVec<[usize; 8]> {
+        let (mut path, mut page) = (smallvec::SmallVec::from_slice(&[at.index]), at.leaf);
+        while let Some(parent) = self.pages[page].parent {
+            let children = self.pages[parent].children.iter();
+            path.push(children.take_while(|child| **child != page).count());
+            page = parent;
+        }
+        path.reverse();
+        path
+    }
+
     /// Returns the span that contains `node`, and the offset of the node in it.
     pub(super) fn find(&self, node: Dot) -> Option<(At, u16)> {
         let search = |leaf: usize, from: usize, count: usize| {
