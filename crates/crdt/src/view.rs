@@ -94,7 +94,7 @@ pub trait View: Crdt {
         let json = to_json(plain)?;
         let mut trial = edit.parts().2.trial();
         let [store, delta] = &mut [Self::default(), Self::default()];
-        write(&mut Edit::new(store, delta, &mut trial), &json)?;
+        write(&mut Edit::nested(store, delta, &mut trial), &json)?;
         write(edit, &json)
     }
 

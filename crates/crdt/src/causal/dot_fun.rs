@@ -125,8 +125,10 @@ impl<V: Clone + Ord + Debug + Hash> Edit<'_, DotFun<V>> {
     pub fn add(&mut self, value: V) {
         let (store, delta, events) = self.parts();
         let dot = events.mint();
-        store.insert(dot, value.clone());
-        delta.insert(dot, value);
+        if events.needs_delta() {
+            delta.insert(dot, value.clone());
+        }
+        store.insert(dot, value);
     }
 
     /// Removes the events that this change has observed. Concurrent events survive.

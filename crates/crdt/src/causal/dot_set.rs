@@ -73,7 +73,9 @@ impl Edit<'_, DotSet> {
         let (store, delta, events) = self.parts();
         let dot = events.mint();
         store.insert(dot);
-        delta.insert(dot);
+        if events.needs_delta() {
+            delta.insert(dot);
+        }
     }
 
     /// Removes the events that this change has observed. Concurrent events survive.

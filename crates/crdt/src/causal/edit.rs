@@ -44,6 +44,7 @@ pub struct Events {
     /// What the caller had read; `None` for all that is here.
     seen: Option<CausalContext>,
     touched: SmallVec<[Touched; 4]>,
+    pub(super) needs_delta: bool,
     /// The format of the document that is changed, which limits what the change may write.
     #[cfg(feature = "postcard")]
     pub(crate) format: crate::document::Format,
@@ -57,6 +58,7 @@ pub(crate) struct Touched {
 }
 
 impl Events {
+    #[inline]
     pub(crate) fn new(replica: ReplicaId, last: u64, seen: Option<CausalContext>) -> Self {
         Self {
             replica,
@@ -64,6 +66,7 @@ impl Events {
             last,
             seen,
             touched: SmallVec::new(),
+            needs_delta: true,
             #[cfg(feature = "postcard")]
             format: crate::document::Format::default(),
         }
@@ -74,6 +77,7 @@ impl Events {
     /// # Panics
     /// If the replica has already generated `u64::MAX` dots, which is unreachable in practice.
     #[doc(alias = "generate dot")]
+    #[inline]
     pub fn mint(&mut self) -> Dot {
         self.last = self
             .last
@@ -150,7 +154,18 @@ impl Events {
         self.seen.is_none()
     }
 
+    /// Returns `false` if a mutator may leave its events out of the delta.
+    ///
+    /// Invariant: a delta that is sent, saved or observed has every event of its change, and the
+    /// store never depends on this answer. Only a `Document` in the compact format that has no
+    /// peer, observer or incremental save discards its deltas. A reader that comes later starts
+    /// from the state. The answer can turn to `true` during a change; see [`Edit::new`].
+    pub(crate) const fn needs_delta(&self) -> bool {
+        self.needs_delta
+    }
+
     /// Generates `count` consecutive dots, at least one, and returns the first.
+    #[inline]
     pub(crate) fn mint_run(&mut self, count: u64) -> Dot {
         let first = self.next_dot();
         self.last = self
@@ -167,6 +182,7 @@ impl Events {
     }
 
     /// Calls [`supersede`](Self::supersede) for a whole range.
+    #[inline]
     pub(crate) fn supersede_run(&mut self, range: DotRange) {
         let is_live = false;
         self.touched.push(Touched { range, is_live });
@@ -226,13 +242,12 @@ impl Events {
     }
 
     /// Adds what was touched to the context of the delta, and what was minted to that of the whole.
+    #[inline]
     pub(crate) fn note_in(&self, delta: &mut CausalContext, whole: &mut CausalContext) {
-        for touched in &self.touched {
-            delta.insert_range(touched.range);
-            if touched.is_live {
-                whole.insert_range(touched.range);
-            }
+        if self.needs_delta {
+            delta.extend(self.touched.iter().map(|touched| touched.range));
         }
+        whole.insert_range(self.minted());
     }
 }
 
@@ -267,6 +282,13 @@ impl<'a, S: DotStore> Edit<'a, S> {
     /// `store` is the nested store, and `delta` is the corresponding part of the enclosing delta.
     /// `events` comes from the enclosing change.
     pub const fn new(store: &'a mut S, delta: &'a mut S, events: &'a mut Events) -> Self {
+        // The caller may read what the nested store's mutators write to `delta`.
+        events.needs_delta = true;
+        Self::nested(store, delta, events)
+    }
+
+    /// Creates an `Edit` like [`new`](Self::new), for a caller that does not depend on `delta`.
+    pub(crate) const fn nested(store: &'a mut S, delta: &'a mut S, events: &'a mut Events) -> Self {
         Self {
             store,
             delta,
@@ -283,7 +305,8 @@ impl<'a, S: DotStore> Edit<'a, S> {
     /// Returns the store, the delta built so far, and the [`Events`] of this change.
     ///
     /// For each key or element that the change modifies, the delta contains only the events that
-    /// this change generated.
+    /// this change generated. In a `Document` with the compact format, it can lack the events of
+    /// this crate's mutators, unless you called them through [`Edit::new`].
     pub const fn parts(&mut self) -> (&mut S, &mut S, &mut Events) {
         (self.store, self.delta, self.events)
     }

@@ -149,13 +149,13 @@ impl<A: DotStore, B: DotStore> Edit<'_, (A, B)> {
     /// Returns an [`Edit`] for changing the first field of the pair.
     pub const fn first(&mut self) -> Edit<'_, A> {
         let (store, delta, events) = self.parts();
-        Edit::new(&mut store.0, &mut delta.0, events)
+        Edit::nested(&mut store.0, &mut delta.0, events)
     }
 
     /// Returns an [`Edit`] for changing the second field of the pair.
     pub const fn second(&mut self) -> Edit<'_, B> {
         let (store, delta, events) = self.parts();
-        Edit::new(&mut store.1, &mut delta.1, events)
+        Edit::nested(&mut store.1, &mut delta.1, events)
     }
 }
 

@@ -114,6 +114,7 @@ impl Ranges {
     }
 
     /// Adds a range; true if anything in it was new. Constant time at the end of the set.
+    #[inline]
     pub(crate) fn insert(&mut self, new: Range) -> bool {
         // Nearly always the next event of a replica, or one seen before: only the last range is touched.
         if let Some(last) = self.0.last_mut()
@@ -124,6 +125,10 @@ impl Ranges {
             last.last = last.last.max(new.last);
             return grew;
         }
+        self.insert_apart(new)
+    }
+
+    fn insert_apart(&mut self, new: Range) -> bool {
         // The first range that overlaps or touches `new`, and the first one behind it.
         let from = match self.0.last() {
             Some(last) if last.last.saturating_add(1) < new.first => self.0.len(),

@@ -57,8 +57,8 @@ impl Edit<'_, RemoveWins> {
 
     fn clear(&mut self) {
         let (store, delta, events) = self.parts();
-        Edit::new(&mut store.adds, &mut delta.adds, events).clear();
-        Edit::new(&mut store.removes, &mut delta.removes, events).clear();
+        Edit::nested(&mut store.adds, &mut delta.adds, events).clear();
+        Edit::nested(&mut store.removes, &mut delta.removes, events).clear();
     }
 }
 

@@ -207,6 +207,26 @@ impl<S: DotStore> CausalReplica<S> {
         delta
     }
 
+    /// Applies a local change to a document, and records it in the empty `delta` if that
+    /// `is_needed`. Returns the result of the closure, and whether it touched any event.
+    #[cfg(feature = "postcard")]
+    #[inline]
+    pub(crate) fn change_into<R>(
+        &mut self,
+        delta: &mut Causal<S>,
+        is_needed: bool,
+        format: crate::document::Format,
+        change: impl FnOnce(&mut Edit<'_, S>) -> R,
+    ) -> (R, bool) {
+        self.apply(None, delta, |edit| {
+            let events = edit.parts().2;
+            events.format = format;
+            // In the compatible format, `Edit::parts` promises the whole delta.
+            events.needs_delta = is_needed || format == crate::document::Format::Compatible;
+            (change(edit), edit.modification_count() > 0)
+        })
+    }
+
     /// Applies a local change, and returns the result of the closure with the delta.
     #[cfg(feature = "postcard")]
     pub(crate) fn change_returning<R>(
@@ -215,10 +235,7 @@ impl<S: DotStore> CausalReplica<S> {
         change: impl FnOnce(&mut Edit<'_, S>) -> R,
     ) -> (R, Causal<S>) {
         let mut delta = Causal::default();
-        let result = self.apply(None, &mut delta, |edit| {
-            edit.parts().2.format = format;
-            change(edit)
-        });
+        let (result, _) = self.change_into(&mut delta, true, format, change);
         (result, delta)
     }
 
@@ -269,6 +286,7 @@ impl<S: DotStore> CausalReplica<S> {
 
     /// Applies a change and records it in `delta`, which must be empty. A delta is large, so
     /// returning it with the result would copy it.
+    #[inline]
     fn apply<R>(
         &mut self,
         seen: Option<CausalContext>,
@@ -282,12 +300,14 @@ impl<S: DotStore> CausalReplica<S> {
             delta: &mut delta.context,
             is_whole: false,
         };
-        let result = change(&mut Edit::new(
+        let result = change(&mut Edit::nested(
             &mut under_way.state.store,
             &mut delta.store,
             &mut under_way.events,
         ));
-        under_way.events.check_minted(&delta.store);
+        if !delta.store.is_bottom() {
+            under_way.events.check_minted(&delta.store);
+        }
         under_way.is_whole = true;
         result
     }
@@ -493,17 +513,22 @@ struct Change<'a, S: DotStore> {
 }
 
 impl<S: DotStore> Drop for Change<'_, S> {
+    #[inline]
     fn drop(&mut self) {
         *self.minted = self.events.last();
         self.events.note_in(self.delta, &mut self.state.context);
         if !self.is_whole {
-            // The digests and indices of a store may not have followed: a copy has its own. Nor does it have events that
-            // nobody has minted (I1).
-            let live: CausalContext = self.state.store.dot_ranges().collect();
-            let strange = live.difference(&self.state.context);
-            self.state.store = self.state.store.unknown_to(&strange);
+            repair(self.state);
         }
     }
+}
+
+/// Replaces the store after a panic with a copy, which has its own digests and indices, and no
+/// event that was never generated (I1).
+#[cold]
+fn repair<S: DotStore>(state: &mut Causal<S>) {
+    let live: CausalContext = state.store.dot_ranges().collect();
+    state.store = state.store.unknown_to(&live.difference(&state.context));
 }
 
 impl<S> Deref for CausalReplica<S> {

@@ -146,7 +146,7 @@ impl Edit<'_, Counter> {
 
     const fn totals(&mut self) -> Edit<'_, DotFun<Total>> {
         let (store, delta, events) = self.parts();
-        Edit::new(&mut store.totals, &mut delta.totals, events)
+        Edit::nested(&mut store.totals, &mut delta.totals, events)
     }
 }
 

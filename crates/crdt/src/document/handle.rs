@@ -179,12 +179,16 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// edits that it has completed stay, and are saved and synced like any others. To discard them
     /// instead, use [`try_change`](Self::try_change).
     pub fn change<R>(&mut self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
-        // A panic loses the delta. The log that is then left makes every peer compare digests.
-        let after_panic = self.log.skipped();
-        let log = mem::replace(&mut self.log, after_panic);
-        let (result, delta) = self.replica.change_returning(self.format, change);
-        self.log = log;
-        self.record(None, delta);
+        let (mut delta, is_logged) = (Causal::default(), self.is_logged());
+        let guard = SkipOnPanic(&mut self.log);
+        let (result, is_changed) =
+            (self.replica).change_into(&mut delta, is_logged, self.format, change);
+        mem::forget(guard);
+        match (is_changed, is_logged) {
+            (true, true) => self.log.push(None, delta),
+            (true, false) => self.log.skip(),
+            (false, _) => {}
+        }
         result
     }
 
@@ -283,10 +287,24 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         if delta.context().is_empty() {
             return;
         }
-        match self.links.is_empty() && !self.log.is_followed() {
-            true => self.log = self.log.skipped(),
-            false => self.log.push(origin, delta),
+        match self.is_logged() {
+            true => self.log.push(origin, delta),
+            false => self.log.skip(),
         }
+    }
+
+    /// Returns `true` if a peer, an observer or an incremental save needs the deltas.
+    fn is_logged(&self) -> bool {
+        !self.links.is_empty() || self.log.is_followed()
+    }
+}
+
+/// A panic loses the delta. The log that is then left makes every peer compare digests.
+struct SkipOnPanic<'a, T: Crdt + Serialize>(&'a mut Log<T>);
+
+impl<T: Crdt + Serialize> Drop for SkipOnPanic<'_, T> {
+    fn drop(&mut self) {
+        self.0.skip();
     }
 }
 

@@ -56,13 +56,13 @@ impl<T: DotStore + Serialize> Log<T> {
         Some(needed.fold(Causal::default(), |all, entry| all.joined(&entry.delta)))
     }
 
-    /// Returns the log that follows this one after a change whose delta is not kept.
-    pub(super) fn skipped(&self) -> Self {
-        Self {
-            version: self.version + 1,
-            is_followed: self.is_followed().into(),
-            ..Self::default()
+    /// Starts a version whose delta is not kept, which makes the earlier deltas useless.
+    #[inline]
+    pub(super) fn skip(&mut self) {
+        if !self.entries.is_empty() {
+            self.drop_through(self.version);
         }
+        self.version += 1;
     }
 
     pub(super) fn push(&mut self, origin: Option<ReplicaId>, delta: Causal<T>) {
@@ -72,8 +72,7 @@ impl<T: DotStore + Serialize> Log<T> {
             compact::encode(&delta, &mut Tables::new(0), &mut bytes).map(|()| bytes.len())
         });
         let Some(bytes) = size.ok().filter(|bytes| *bytes <= MAX_BYTES) else {
-            *self = self.skipped();
-            return;
+            return self.skip();
         };
         self.version += 1;
         self.bytes += bytes;

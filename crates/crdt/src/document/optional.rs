@@ -90,7 +90,7 @@ impl<T: Crdt> Edit<'_, Optional<T>> {
 
     const fn generations(&mut self) -> Edit<'_, Generations<T>> {
         let (store, delta, events) = self.parts();
-        Edit::new(&mut store.store, &mut delta.store, events)
+        Edit::nested(&mut store.store, &mut delta.store, events)
     }
 }
 

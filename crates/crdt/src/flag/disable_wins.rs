@@ -76,7 +76,7 @@ impl Edit<'_, DisableWinsFlag> {
 
     const fn inner(&mut self) -> Edit<'_, RemoveWins> {
         let (flag, delta, events) = self.parts();
-        Edit::new(&mut flag.marks, &mut delta.marks, events)
+        Edit::nested(&mut flag.marks, &mut delta.marks, events)
     }
 }
 

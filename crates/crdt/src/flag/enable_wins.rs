@@ -74,7 +74,7 @@ impl Edit<'_, EnableWinsFlag> {
 
     const fn inner(&mut self) -> Edit<'_, DotSet> {
         let (flag, delta, events) = self.parts();
-        Edit::new(&mut flag.enables, &mut delta.enables, events)
+        Edit::nested(&mut flag.enables, &mut delta.enables, events)
     }
 }
 

@@ -288,7 +288,7 @@ impl Edit<'_, Json> {
 
     fn at(&mut self, hops: &[Hop], change: &mut dyn FnMut(&mut NodeEdit<'_>)) {
         let (store, delta, events) = self.parts();
-        let mut root = Edit::new(&mut store.root, &mut delta.root, events);
+        let mut root = Edit::nested(&mut store.root, &mut delta.root, events);
         descend(&mut root, hops, change);
     }
 }

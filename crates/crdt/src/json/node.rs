@@ -172,12 +172,12 @@ pub(super) type NodeEdit<'a> = Edit<'a, Node>;
 
 pub(super) const fn register<'a>(node: &'a mut NodeEdit<'_>) -> Edit<'a, Register<Head>> {
     let (store, delta, events) = node.parts();
-    Edit::new(&mut store.parts.0, &mut delta.parts.0, events)
+    Edit::nested(&mut store.parts.0, &mut delta.parts.0, events)
 }
 
 pub(super) const fn containers<'a>(node: &'a mut NodeEdit<'_>) -> Edit<'a, Containers> {
     let (store, delta, events) = node.parts();
-    Edit::new(&mut store.parts.1, &mut delta.parts.1, events)
+    Edit::nested(&mut store.parts.1, &mut delta.parts.1, events)
 }
 
 pub(super) fn edit_object(node: &mut NodeEdit<'_>, change: impl FnOnce(&mut Edit<'_, Object>)) {

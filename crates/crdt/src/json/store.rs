@@ -29,7 +29,7 @@ impl<S: DotStore> Boxed<S> {
 
     pub(super) fn edit(edit: &mut Edit<'_, Self>, change: impl FnOnce(&mut Edit<'_, S>)) {
         let (store, delta, events) = edit.parts();
-        store.modify(|store| delta.modify(|delta| change(&mut Edit::new(store, delta, events))));
+        store.modify(|store| delta.modify(|delta| change(&mut Edit::nested(store, delta, events))));
     }
 
     fn modify<R>(&mut self, change: impl FnOnce(&mut S) -> R) -> R {

@@ -197,7 +197,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
             Err(_) => S::default(),
         };
         let before = (live_digest(value), live_digest(&news));
-        let result = change(&mut Edit::new(value, &mut news, events));
+        let result = change(&mut Edit::nested(value, &mut news, events));
         let (after, is_bottom) = ((live_digest(value), live_digest(&news)), value.is_bottom());
         map.note_digest(before.0, after.0);
         delta.note_digest(before.1, after.1);

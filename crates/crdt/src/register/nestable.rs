@@ -160,7 +160,7 @@ impl<T: Clone + Ord + Debug + Hash> Edit<'_, Register<T>> {
 
     const fn writes(&mut self) -> Edit<'_, DotFun<(Timestamp, T)>> {
         let (store, delta, events) = self.parts();
-        Edit::new(&mut store.writes, &mut delta.writes, events)
+        Edit::nested(&mut store.writes, &mut delta.writes, events)
     }
 }
 

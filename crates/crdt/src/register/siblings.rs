@@ -165,7 +165,7 @@ impl<V: Clone + Ord + Debug + Hash> Edit<'_, Siblings<V>> {
 
     const fn inner(&mut self) -> Edit<'_, DotFun<V>> {
         let (siblings, delta, events) = self.parts();
-        Edit::new(&mut siblings.values, &mut delta.values, events)
+        Edit::nested(&mut siblings.values, &mut delta.values, events)
     }
 }
 

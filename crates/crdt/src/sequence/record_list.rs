@@ -97,7 +97,7 @@ impl<T: Crdt> Edit<'_, RecordList<T>> {
 
     pub(super) const fn list(&mut self) -> Edit<'_, List<T>> {
         let (store, delta, events) = self.parts();
-        Edit::new(&mut store.list, &mut delta.list, events)
+        Edit::nested(&mut store.list, &mut delta.list, events)
     }
 }
 

@@ -169,7 +169,7 @@ impl<E: Ord + Clone + Debug + Hash> Edit<'_, RemoveWinsSet<E>> {
 
     const fn inner(&mut self) -> Edit<'_, DotMap<E, RemoveWins>> {
         let (set, delta, events) = self.parts();
-        Edit::new(&mut set.elements, &mut delta.elements, events)
+        Edit::nested(&mut set.elements, &mut delta.elements, events)
     }
 }
 

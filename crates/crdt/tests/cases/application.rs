@@ -13,4 +13,5 @@ mod persistent;
 mod register;
 mod text;
 mod text_set;
+mod unread_deltas;
 mod value;

@@ -98,7 +98,7 @@ impl<T: Crdt> Edit<'_, List<T>> {
     fn items(&mut self) -> Edit<'_, Items<T>> {
         let (list, delta, events) = self.parts();
         delta.index.forget();
-        Edit::new(&mut list.store.1, &mut delta.store.1, events)
+        Edit::nested(&mut list.store.1, &mut delta.store.1, events)
     }
 
     fn insert_at<R>(&mut self, index: usize, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
@@ -143,8 +143,10 @@ impl<T: Crdt> Edit<'_, List<T>> {
             content: Content::Item(item),
         };
         runs.insert_copy(&run);
-        delta.store.0.insert(run);
-        delta.index.forget();
+        if events.needs_delta() {
+            delta.store.0.insert(run);
+            delta.index.forget();
+        }
         if !is_ordered || is_claimed {
             list.index.forget();
         }

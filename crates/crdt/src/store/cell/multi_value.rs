@@ -85,7 +85,7 @@ impl<V: Clone + Ord + Debug + Hash> Edit<'_, MvCell<V>> {
 
     const fn inner(&mut self) -> Edit<'_, DotFun<V>> {
         let (cell, delta, events) = self.parts();
-        Edit::new(&mut cell.siblings, &mut delta.siblings, events)
+        Edit::nested(&mut cell.siblings, &mut delta.siblings, events)
     }
 }
 
