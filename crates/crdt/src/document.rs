@@ -89,6 +89,8 @@
 mod chunks;
 #[cfg(feature = "postcard")]
 mod error;
+#[cfg(feature = "json")]
+pub(crate) mod follower;
 #[cfg(feature = "postcard")]
 mod format;
 #[cfg(feature = "postcard")]

@@ -4,8 +4,9 @@ use alloc::vec::Vec;
 use serde::Serialize;
 
 use super::{Patch, Patches, View, ViewError};
+use crate::Document;
+use crate::document::follower::Follower;
 use crate::sequence::Unit;
-use crate::{Causal, Difference as _, Document, Lattice as _, ReplicaId};
 
 /// Reports the changes to a [`Document`] as [`Patch`]es, so that an editor can keep its own copy.
 ///
@@ -41,22 +42,14 @@ use crate::{Causal, Difference as _, Document, Lattice as _, ReplicaId};
 #[derive(Debug)]
 pub struct Observer<T> {
     unit: Unit,
-    /// The state that the handle `handle` had at `version`.
-    seen: Causal<T>,
-    handle: ReplicaId,
-    version: u64,
+    seen: Follower<T>,
 }
 
 impl<T: View + Serialize> Observer<T> {
     /// Starts to observe `document` in its current state. Positions in texts are counted in `unit`.
     pub fn new(document: &Document<T>, unit: Unit) -> Self {
-        document.log.follow();
-        Self {
-            unit,
-            seen: document.replica.state().clone(),
-            handle: document.replica.id(),
-            version: document.log.version(),
-        }
+        let seen = Follower::new(document);
+        Self { unit, seen }
     }
 
     /// Returns the patches that turn the view of the previous call into the current view.
@@ -66,33 +59,17 @@ impl<T: View + Serialize> Observer<T> {
     /// # Errors
     /// The error of [`View::to_json`] for a changed value. The next call covers these changes again.
     pub fn patches(&mut self, document: &Document<T>) -> Result<Vec<Patch>, ViewError> {
-        let (delta, mut patches) = (self.missing(document), Patches::new(self.unit));
+        let (delta, mut patches) = (self.seen.missing(document), Patches::new(self.unit));
         match &delta {
-            Some(delta) => T::diff(document, &self.seen, delta.context(), &mut patches)?,
+            Some(delta) => T::diff(document, &self.seen.state, delta.context(), &mut patches)?,
             None => patches.set(&**document)?,
         }
-        self.advance(document, delta);
+        self.seen.advance(document, delta);
         Ok(patches.found)
     }
 
     /// Drops the patches of all changes since the previous call.
     pub fn skip(&mut self, document: &Document<T>) {
-        self.advance(document, self.missing(document));
-    }
-
-    fn missing(&self, document: &Document<T>) -> Option<Causal<T>> {
-        (document.replica.id() == self.handle).then(|| {
-            let logged = document.log.since(self.version, self.handle);
-            logged.unwrap_or_else(|| document.replica.state().difference(&self.seen))
-        })
-    }
-
-    fn advance(&mut self, document: &Document<T>, delta: Option<Causal<T>>) {
-        match delta {
-            Some(delta) => drop(self.seen.join(&delta)),
-            None => self.seen = document.replica.state().clone(),
-        }
-        document.log.follow();
-        (self.handle, self.version) = (document.replica.id(), document.log.version());
+        self.seen.advance(document, self.seen.missing(document));
     }
 }

@@ -1,0 +1,42 @@
+//! A copy of a document's state that lags behind it.
+
+use serde::Serialize;
+
+use crate::{Causal, Crdt, Difference as _, Document, Lattice as _, ReplicaId};
+
+/// The state that the handle `handle` had at `version`.
+#[derive(Debug)]
+pub(crate) struct Follower<T> {
+    pub(crate) state: Causal<T>,
+    handle: ReplicaId,
+    version: u64,
+}
+
+impl<T: Crdt + Serialize> Follower<T> {
+    pub(crate) fn new(document: &Document<T>) -> Self {
+        document.log.follow();
+        Self {
+            state: document.replica.state().clone(),
+            handle: document.replica.id(),
+            version: document.log.version(),
+        }
+    }
+
+    /// Returns the changes that this copy lacks, or `None` if `document` is another handle.
+    pub(crate) fn missing(&self, document: &Document<T>) -> Option<Causal<T>> {
+        (document.replica.id() == self.handle).then(|| {
+            let logged = document.log.since(self.version, self.handle);
+            logged.unwrap_or_else(|| document.replica.state().difference(&self.state))
+        })
+    }
+
+    /// Catches up with `document`, given the result of [`missing`](Self::missing).
+    pub(crate) fn advance(&mut self, document: &Document<T>, missing: Option<Causal<T>>) {
+        match missing {
+            Some(delta) => drop(self.state.join(&delta)),
+            None => *self = Self::new(document),
+        }
+        document.log.follow();
+        self.version = document.log.version();
+    }
+}
