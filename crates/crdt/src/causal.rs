@@ -31,7 +31,7 @@ mod pair;
 mod parse;
 pub(crate) mod ranges;
 mod read_context;
-mod remove_wins;
+pub(crate) mod remove_wins;
 mod replica;
 mod stable;
 pub(crate) mod value_index;

@@ -42,6 +42,8 @@ macro_rules! fold {
 mod impls;
 pub mod product;
 pub mod store;
+#[cfg(feature = "json")]
+pub mod undo;
 #[cfg(feature = "postcard")]
 pub mod value;
 mod value_impls;

@@ -8,6 +8,7 @@ mod node;
 mod pairing;
 pub(crate) mod pointer;
 mod store;
+mod undo;
 mod view;
 mod wire;
 

@@ -184,6 +184,8 @@ pub mod sequence;
 pub mod set;
 pub mod store;
 #[cfg(feature = "json")]
+pub mod undo;
+#[cfg(feature = "json")]
 pub mod view;
 
 /// The example of the README, compiled with the other examples.

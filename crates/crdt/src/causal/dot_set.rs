@@ -39,7 +39,7 @@ use crate::{Cell, Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 /// Source: Almeida, Shoker, Baquero, *Delta State Replicated Data Types*, 2018, section 7.1.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct DotSet {
-    dots: DotFun<()>,
+    pub(crate) dots: DotFun<()>,
 }
 
 impl DotSet {

@@ -199,7 +199,7 @@ impl Events {
     }
 
     /// Whether the event was minted in this mutation.
-    fn is_own(&self, dot: Dot) -> bool {
+    pub(crate) fn is_own(&self, dot: Dot) -> bool {
         dot.replica == self.replica && dot.counter >= self.first
     }
 

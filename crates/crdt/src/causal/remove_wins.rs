@@ -14,8 +14,8 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub(crate) struct RemoveWins {
-    adds: DotSet,
-    removes: DotSet,
+    pub(crate) adds: DotSet,
+    pub(crate) removes: DotSet,
 }
 
 impl RemoveWins {

@@ -1,5 +1,8 @@
 //! A counter that can be removed from its container, with one running total per writer.
 
+#[cfg(feature = "json")]
+mod undo;
+
 use core::fmt;
 
 use crate::laws::{Choices, Generate, Sample as _};
@@ -122,6 +125,20 @@ impl Edit<'_, Counter> {
         if amount == 0 {
             return;
         }
+        let sum = self.take_own_total();
+        let total = Total::new(sum.saturating_add(amount.into()));
+        self.totals().add(total);
+    }
+
+    /// Discards the totals that this change has observed.
+    ///
+    /// A writer that increments concurrently keeps its whole total.
+    pub fn reset(&mut self) {
+        self.totals().clear();
+    }
+
+    /// Removes the total of this writer, and returns it.
+    fn take_own_total(&mut self) -> i128 {
         let (counter, delta, events) = self.parts();
         let (writer, mut sum) = (events.next_dot().replica, 0);
         // The new total includes the writer's own, even if the read context does not include it.
@@ -133,15 +150,7 @@ impl Edit<'_, Counter> {
             dot.replica != writer
         });
         delta.totals.clear();
-        let total = Total::new(sum.saturating_add(amount.into()));
-        self.totals().add(total);
-    }
-
-    /// Discards the totals that this change has observed.
-    ///
-    /// A writer that increments concurrently keeps its whole total.
-    pub fn reset(&mut self) {
-        self.totals().clear();
+        sum
     }
 
     const fn totals(&mut self) -> Edit<'_, DotFun<Total>> {

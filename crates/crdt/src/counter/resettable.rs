@@ -1,6 +1,8 @@
 //! A counter that can be reset exactly, and nested.
 
 mod run;
+#[cfg(feature = "json")]
+mod undo;
 
 use alloc::vec::Vec;
 use core::fmt;

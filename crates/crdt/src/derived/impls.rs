@@ -320,7 +320,7 @@ macro_rules! __impl_shape {
     ($($ignored:tt)*) => {};
 }
 
-/// Implements `View`.
+/// Implements `View` and `Undo`.
 #[cfg(feature = "json")]
 #[doc(hidden)]
 #[macro_export]
@@ -369,6 +369,25 @@ macro_rules! __impl_view {
                     patches: &mut $crate::view::Patches,
                 ) -> __view::Viewed {
                     __view::diff([old, self], "", dots, patches)
+                }
+            }
+
+            #[automatically_derived]
+            impl<$($generics)*> $crate::undo::Undo for $Self
+            where
+                $($bounds)*
+                Self: 'static,
+                $(for<'__a> $store: $crate::undo::Undo,)*
+                $(for<'__a> $key: ::core::marker::Send + ::core::marker::Sync,)*
+            {
+                fn inverse(
+                    &self,
+                    _old: &Self,
+                    _dots: &$crate::CausalContext,
+                ) -> $crate::undo::Inverse<Self> {
+                    ::core::iter::FromIterator::from_iter([$(
+                        $crate::derived::undo::inverse::<Self, $Field>(&$field, [_old, self], _dots)
+                    ),*])
                 }
             }
         };

@@ -82,7 +82,7 @@ pub enum DocumentError {
     },
     /// The call or the contents need [`Format::Compact`](super::Format::Compact).
     #[error(
-        "chunks and deeply nested JSON need the compact format; opt in with \
+        "chunks, undo and deeply nested JSON need the compact format; opt in with \
          `with_format(Format::Compact)`"
     )]
     NeedsCompactFormat,

@@ -129,7 +129,7 @@ impl Format {
     }
 
     /// Refuses a state that only the other format can hold.
-    pub(super) fn check_holds(self, state: &impl Serialize) -> Result<(), DocumentError> {
+    pub(crate) fn check_holds(self, state: &impl Serialize) -> Result<(), DocumentError> {
         let size =
             || postcard::serialize_with_flavor(&Limit::default().apply(state), Size::default());
         let compact = || compact::encode(state, &mut Tables::new(0), &mut Vec::new());

@@ -36,7 +36,7 @@ use crate::{CausalContext, Crdt, DotFun, DotMap, Edit};
     serde(transparent, bound(deserialize = "T: Crdt + serde::Deserialize<'de>"))
 )]
 pub struct Optional<T> {
-    store: Generations<T>,
+    pub(crate) store: Generations<T>,
 }
 
 /// The value of each generation, after markers that say whether it was created (`true`) or removed.
@@ -57,7 +57,7 @@ impl<T> Optional<T> {
         Some((*generation, value))
     }
 
-    fn last_generation(&self) -> u64 {
+    pub(crate) fn last_generation(&self) -> u64 {
         self.store.keys().next_back().copied().unwrap_or(0)
     }
 }
@@ -88,7 +88,7 @@ impl<T: Crdt> Edit<'_, Optional<T>> {
         generation
     }
 
-    const fn generations(&mut self) -> Edit<'_, Generations<T>> {
+    pub(crate) const fn generations(&mut self) -> Edit<'_, Generations<T>> {
         let (store, delta, events) = self.parts();
         Edit::nested(&mut store.store, &mut delta.store, events)
     }

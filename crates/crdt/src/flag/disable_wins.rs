@@ -52,7 +52,7 @@ use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Stabl
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
 pub struct DisableWinsFlag {
-    marks: RemoveWins,
+    pub(crate) marks: RemoveWins,
 }
 
 impl DisableWinsFlag {

@@ -46,7 +46,7 @@ use crate::{Cell, Dot, DotSet, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
 pub struct EnableWinsFlag {
-    enables: DotSet,
+    pub(crate) enables: DotSet,
 }
 
 impl EnableWinsFlag {

@@ -1,5 +1,6 @@
-//! The laws of a type as a `Document`: saving, syncing and patches.
+//! The laws of a type as a `Document`: saving, syncing, patches and undo.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 use core::fmt::Display;
@@ -11,10 +12,11 @@ use serde_json::Value;
 use super::generate::change;
 use super::run::{Checked, Driver, Run};
 use super::shrink::{attempt, shrinking};
-use super::{Choice, Event, Generate, Generated, History, LawViolation, Script};
+use super::{Choice, Choices, Event, Generate, Generated, History, LawViolation, Script};
 use super::{check_equal, check_script};
 use crate::document::{Format, SavePoint};
 use crate::sequence::Unit;
+use crate::undo::{self, Undo};
 use crate::view::{Observer, View};
 use crate::{Causal, Document, Lattice as _, ObjectId, ReplicaId, Shape};
 
@@ -22,6 +24,7 @@ const SAVING: &str = "saved bytes reopen";
 const CHUNKS: &str = "chunks add up to the whole";
 const SYNC: &str = "sync delivers the sender's state";
 const PATCHES: &str = "patches turn the old view into the new view";
+const UNDO: &str = "undo and redo revisit the earlier views";
 
 /// The most round trips that a sync without losses may take.
 const ROUND_TRIPS: usize = 8;
@@ -34,6 +37,8 @@ const ROUND_TRIPS: usize = 8;
 /// - The chunks of [`Document::changes_since`] add up to that state.
 /// - Sync messages deliver the sender's state.
 /// - An [`Observer`]'s patches turn the old view into the new view.
+/// - Without remote changes, [undo and redo](crate::undo) revisit the earlier views. With remote
+///   changes, they obey the other laws.
 ///
 /// ```
 /// use crdt::{RecordList, Text};
@@ -46,7 +51,7 @@ const ROUND_TRIPS: usize = 8;
 /// A violated law, with a script from which no single step can be removed.
 pub fn check_document<T>() -> Result<(), LawViolation>
 where
-    T: Generate + View + Shape + Serialize + DeserializeOwned,
+    T: Generate + View + Undo + Shape + Serialize + DeserializeOwned,
 {
     (0..32).try_for_each(|seed| check_document_script::<T>(&Script::from_seed(seed)))
 }
@@ -57,7 +62,7 @@ where
 /// A violated law, with a script from which no single step can be removed.
 pub fn check_document_script<T>(script: &Script) -> Result<(), LawViolation>
 where
-    T: Generate + View + Shape + Serialize + DeserializeOwned,
+    T: Generate + View + Undo + Shape + Serialize + DeserializeOwned,
 {
     shrinking(script, |script| {
         check_script::<Generated<T>>(script)?;
@@ -77,9 +82,13 @@ struct Device<T> {
     view: Option<Value>,
     /// The latest of the replica IDs that this device has used. No other device uses them.
     last_id: u64,
+    /// `None` in the format that has no undo.
+    history: Option<undo::History<T>>,
+    /// The view at each number of undoable steps, since the last remote change.
+    views: BTreeMap<usize, Value>,
 }
 
-impl<T: Generate + View + Shape + Serialize + DeserializeOwned> Driver for Devices<T> {
+impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Driver for Devices<T> {
     type Replica = Device<T>;
     type State = Causal<T>;
     type Op = Choice;
@@ -98,6 +107,8 @@ impl<T: Generate + View + Shape + Serialize + DeserializeOwned> Driver for Devic
         let document = Document::<T>::new_with_random(ObjectId(1), id).with_format(format);
         Device {
             observer: Observer::new(&document, unit),
+            history: undo::History::new(&document).ok(),
+            views: BTreeMap::new(),
             document,
             file: Vec::new(),
             saved: SavePoint::default(),
@@ -115,12 +126,22 @@ impl<T: Generate + View + Shape + Serialize + DeserializeOwned> Driver for Devic
     }
 
     fn apply(&self, device: &mut Device<T>, event: &Event<Choice>) -> Checked<Causal<T>> {
-        device.document.change(|edit| change(edit, event.op));
+        match device.history.take() {
+            Some(mut history) => {
+                device.change_and_undo(&mut history, event.op)?;
+                device.history = Some(history);
+            }
+            None => device.document.change(|edit| change(edit, event.op)),
+        }
         device.check()?;
         Ok(Self::state(device).clone())
     }
 
     fn receive(&self, device: &mut Device<T>, sent: &Causal<T>) -> Checked {
+        if device.document.format().check_holds(sent).is_err() {
+            self.reopen(device)?;
+        }
+        device.views.clear();
         let expected = Self::state(device).clone().joined(sent);
         let sender = Document::<T>::new_with_random(ObjectId(1), device.next_id());
         let mut sender = sender.with_format(device.document.format());
@@ -145,6 +166,8 @@ impl<T: Generate + View + Shape + Serialize + DeserializeOwned> Driver for Devic
         let opened = required(CHUNKS, Document::<T>::open_with_random(&device.file, id))?;
         device.document = opened.with_format(Format::Compact);
         device.saved = required(CHUNKS, device.document.resume_saving(&device.file))?;
+        device.history = Some(required(UNDO, undo::History::new(&device.document))?);
+        device.views.clear();
         device.check()
     }
 
@@ -161,10 +184,39 @@ impl<T: Generate + View + Shape + Serialize + DeserializeOwned> Driver for Devic
     }
 }
 
-impl<T: View + Shape + Serialize + DeserializeOwned> Device<T> {
+impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Device<T> {
     const fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
+    }
+
+    /// Records a change, and then undoes and redoes a few steps.
+    fn change_and_undo(&mut self, history: &mut undo::History<T>, op: Choice) -> Checked {
+        let mut choices = Choices::new(!u64::from(op.number()));
+        self.check_revisited(history)?;
+        match choices.pick(4) {
+            0 => history.amend(&mut self.document, |edit| change(edit, op)),
+            _ => history.change(&mut self.document, |edit| change(edit, op)),
+        }
+        self.views.retain(|steps, _| *steps < history.undo_len());
+        self.check_revisited(history)?;
+        let undos = [0, 1, 2, 6][choices.pick(4)];
+        for step in 0..2 * undos - [0, 0, 1][choices.pick(3)] {
+            match step < undos {
+                true => history.undo(&mut self.document),
+                false => history.redo(&mut self.document),
+            };
+            self.check_revisited(history)?;
+            self.check_patches()?;
+        }
+        Ok(())
+    }
+
+    fn check_revisited(&mut self, history: &undo::History<T>) -> Checked {
+        let view = required(UNDO, self.document.to_json())?;
+        let earlier = self.views.entry(history.undo_len());
+        let earlier = earlier.or_insert_with(|| view.clone());
+        check_equal(UNDO, &[], ("view", &view), ("earlier view", earlier))
     }
 
     /// Brings the file and the view up to date, and compares them with the document.

@@ -65,7 +65,7 @@ use crate::{Cell, Crdt, Dot, DotFun, DotStore, Edit, Float, InvalidBytes, Knows,
     serde(transparent)
 )]
 pub struct Register<T> {
-    writes: DotFun<(Timestamp, T)>,
+    pub(crate) writes: DotFun<(Timestamp, T)>,
 }
 
 /// An argument for writing to a [`Register<T>`]: a `T`, a `&str` for a `String`, or an `f64` for a

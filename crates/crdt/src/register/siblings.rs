@@ -61,7 +61,7 @@ use crate::{
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
 pub struct Siblings<V> {
-    values: DotFun<V>,
+    pub(crate) values: DotFun<V>,
 }
 
 /// The error returned when a put would leave more siblings than the limit allows.

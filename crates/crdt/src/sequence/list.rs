@@ -4,6 +4,8 @@ mod edit;
 mod index;
 pub(crate) mod iter;
 #[cfg(feature = "json")]
+mod undo;
+#[cfg(feature = "json")]
 mod view;
 
 use alloc::vec::Vec;
@@ -48,7 +50,7 @@ pub(super) type Items<T> = DotMap<Dot, (DotSet, T)>;
 ///
 /// **Cost.** Access by index or ID, an edit and the join of its delta take O(log n) time for n
 /// positions. The index of positions is rebuilt in the same cases as that of a
-/// [`Text`](super::Text).
+/// [`Text`](super::Text), and also after the undo of a move and after that item's next move.
 ///
 /// **Metadata of deletions.** A removed item's value is not stored. Each removal and each move
 /// leaves one position behind, of at most about 200 bytes in memory and 5 bytes encoded.
@@ -251,8 +253,7 @@ impl<T: Crdt> DotStore for List<T> {
     }
 
     fn mark_count(&self) -> usize {
-        let unused = self.store.0.insertions() - self.index().placed();
-        self.store.mark_count() + unused
+        self.store.mark_count() + self.store.0.insertions() - self.index().placed()
     }
 
     fn heap_bytes(&self) -> usize {

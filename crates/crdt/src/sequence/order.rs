@@ -163,7 +163,8 @@ impl Order {
     /// in `runs`. New positions of list items are hidden.
     pub(super) fn follow(&mut self, runs: &Runs, new: &Runs, obsolete: &CausalContext) -> bool {
         let mut waiting: SmallVec<[&Run; 4]> = new.iter().take(MAX_FOLLOWED_RUNS + 1).collect();
-        if waiting.len() > MAX_FOLLOWED_RUNS
+        if runs.has_restored
+            || waiting.len() > MAX_FOLLOWED_RUNS
             || !(obsolete.is_empty() || keeps_nodes(runs, new, obsolete))
         {
             return false;

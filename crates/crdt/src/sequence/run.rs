@@ -1,5 +1,6 @@
 //! Consecutive events of one writer that declare consecutive nodes.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 
 use crate::{Dot, DotRange, ReplicaId};
@@ -93,8 +94,13 @@ impl Anchor {
 pub(super) enum Content {
     /// Inserted characters, one per event.
     Text(String),
+    /// Characters that an undo gives to the nodes from this one on, one per event.
+    Restored(Box<(Dot, String)>),
     /// A position of the list item with this ID. The run has one event.
     Item(Dot),
+    /// A node, and the list item to which an undo gives it again. The run has one event. It
+    /// declares the node as a tombstone does, and the index of the list shows the node.
+    Reused(Box<(Dot, Dot)>),
     /// Tombstones for the nodes from this one on, in ascending order.
     Deleted(Dot),
     /// Tombstones for the nodes from this one on, in descending order. The direction is part of
@@ -121,6 +127,8 @@ impl Run {
     pub(super) const fn node(&self) -> Dot {
         match self.content {
             Content::Text(_) | Content::Item(_) => self.dot,
+            Content::Restored(ref restored) => restored.0,
+            Content::Reused(ref reused) => reused.0,
             Content::Deleted(node) | Content::Backspaced(node) => node,
         }
     }
@@ -131,28 +139,42 @@ impl Run {
     }
 
     pub(super) const fn is_tombstone(&self) -> bool {
-        matches!(self.content, Content::Deleted(_) | Content::Backspaced(_))
+        matches!(
+            self.content,
+            Content::Deleted(_) | Content::Backspaced(_) | Content::Reused(_)
+        )
+    }
+
+    /// Returns `true` for the kinds of run that only an undo makes, and only a compact document holds.
+    pub(super) const fn is_undo(&self) -> bool {
+        matches!(self.content, Content::Restored(_) | Content::Reused(_))
     }
 
     /// Returns the list item of which this run is a position.
     pub(super) const fn item(&self) -> Option<Dot> {
         match self.content {
             Content::Item(item) => Some(item),
+            Content::Reused(ref reused) => Some(reused.1),
             _ => None,
         }
     }
 
     /// Returns the offsets of the events that are in `dots`, which must overlap the run.
     pub(super) fn clip(&self, dots: DotRange) -> (u16, u16) {
-        let own = self.dots();
-        let (first, last) = (own.first.max(dots.first), own.last.min(dots.last));
-        ((first - own.first) as u16, (last - own.first) as u16 + 1)
+        clip(self.dots(), dots)
+    }
+
+    /// Returns the offsets of the nodes that are in `nodes`, which must overlap those of the run.
+    pub(super) fn clip_nodes(&self, nodes: DotRange) -> (u16, u16) {
+        clip(self.nodes(), nodes)
     }
 
     /// Returns the characters of the events at the offsets `from..to`.
     pub(super) fn text(&self, (from, to): (u16, u16)) -> &str {
-        let Content::Text(text) = &self.content else {
-            return "";
+        let text = match &self.content {
+            Content::Text(text) => text,
+            Content::Restored(restored) => &restored.1,
+            _ => return "",
         };
         if text.len() == usize::from(self.len) {
             return &text[from.into()..to.into()];
@@ -176,7 +198,10 @@ impl Run {
             anchor: self.anchor.along(self.node(), node),
             content: match self.content {
                 Content::Text(_) => Content::Text(self.text((from, to)).into()),
-                Content::Item(item) => Content::Item(item),
+                Content::Restored(_) => {
+                    Content::Restored((node, self.text((from, to)).into()).into())
+                }
+                Content::Item(_) | Content::Reused(_) => self.content.clone(),
                 Content::Deleted(_) => Content::Deleted(node),
                 Content::Backspaced(_) => Content::Backspaced(node),
             },
@@ -216,6 +241,9 @@ impl Run {
         let (forwards, backwards) = (continues(self, next), continues(next, self));
         match (&mut self.content, &next.content) {
             (Content::Text(text), Content::Text(more)) if forwards => text.push_str(more),
+            (Content::Restored(own), Content::Restored(more)) if forwards => {
+                own.1.push_str(&more.1)
+            }
             (Content::Deleted(_), Content::Deleted(_)) if forwards => {}
             (Content::Backspaced(node), Content::Backspaced(lower)) if backwards => {
                 (*node, self.anchor) = (*lower, next.anchor);
@@ -225,6 +253,11 @@ impl Run {
         self.len += next.len;
         true
     }
+}
+
+fn clip(own: DotRange, other: DotRange) -> (u16, u16) {
+    let (first, last) = (own.first.max(other.first), own.last.min(other.last));
+    ((first - own.first) as u16, (last - own.first) as u16 + 1)
 }
 
 /// Splits `text` after `count` characters, or at its end if it is shorter.

@@ -1,7 +1,10 @@
 //! The live events of a sequence, sorted by dot.
 
+mod restored;
+
 use core::fmt;
 use core::hash::{Hash, Hasher};
+use either::Either;
 use smallvec::{SmallVec, smallvec};
 
 use super::run::{Anchor, Content, Run, first, key, last, max_len, offset_in, plus, range};
@@ -27,6 +30,10 @@ pub(super) struct Runs {
     chunks: SmallVec<[Chunk; 1]>,
     /// The number of events that are not tombstones.
     insertions: usize,
+    /// The number of those events whose node an earlier one shows too.
+    repeated: usize,
+    /// Whether the store has ever had restored characters.
+    pub(super) has_restored: bool,
     digest: u128,
 }
 
@@ -37,7 +44,7 @@ impl Runs {
 
     /// Returns the number of events that are not tombstones.
     pub(super) const fn insertions(&self) -> usize {
-        self.insertions
+        self.insertions - self.repeated
     }
 
     /// Returns the run that contains the event `dot`.
@@ -62,7 +69,10 @@ impl Runs {
 
     /// Iterates over the characters that the events `dots` inserted.
     pub(super) fn text(&self, dots: DotRange) -> impl Iterator<Item = &str> {
-        self.within(dots).map(move |run| run.text(run.clip(dots)))
+        match self.has_restored {
+            true => Either::Left(self.restored_text(dots)),
+            false => Either::Right(self.within(dots).map(move |run| run.text(run.clip(dots)))),
+        }
     }
 
     /// Returns the part of this store that is in `events`, however many other events that has.
@@ -87,6 +97,9 @@ impl Runs {
 
     /// Replaces the live insertions `dots` with tombstones, here and in `delta`.
     pub(super) fn delete(&mut self, delta: &mut Self, events: &mut Events, dots: DotRange) {
+        if self.has_restored {
+            return self.delete_restored(delta, events, dots);
+        }
         events.supersede_run(dots);
         delta.remove(dots);
         let mut node = first(dots);
@@ -109,6 +122,21 @@ impl Runs {
             self.insert_copy(&tombstones);
             delta.insert(tombstones);
             node = plus(node, len);
+        }
+    }
+
+    /// Replaces the live event `dot`, which reuses a node, with a tombstone, here and in `delta`.
+    pub(super) fn delete_reuse(&mut self, delta: &mut Self, events: &mut Events, dot: Dot) {
+        let run = self.get(dot).expect("deleted events are live");
+        let tombstone = Run {
+            dot: events.mint(),
+            content: Content::Deleted(run.node()),
+            ..*run
+        };
+        events.supersede(dot);
+        for runs in [self, delta] {
+            runs.remove(dot.into());
+            runs.insert_copy(&tombstone);
         }
     }
 
@@ -144,6 +172,7 @@ impl Runs {
         new.iter().for_each(|run| self.insert_copy(run));
         observe(self, new, &obsolete);
         obsolete.ranges().for_each(|dots| self.remove(dots));
+        self.recount();
         true
     }
 
@@ -172,6 +201,7 @@ impl Runs {
         for dots in events.ranges() {
             (self.within(dots)).for_each(|run| part.insert(run.slice(run.clip(dots))));
         }
+        part.recount();
         part
     }
 
@@ -202,6 +232,7 @@ impl Runs {
     /// Counts the new events `run` and appends them to the preceding run if they continue it.
     /// Otherwise returns the place at which the caller must insert them.
     fn extend_run(&mut self, run: &Run) -> Option<Place> {
+        self.has_restored |= matches!(run.content, Content::Restored(_));
         if !run.is_tombstone() {
             self.insertions += usize::from(run.len);
         }
@@ -373,6 +404,7 @@ impl DotStore for Runs {
     fn heap_bytes(&self) -> usize {
         let text = self.iter().map(|run| match &run.content {
             Content::Text(text) => text.capacity(),
+            Content::Restored(restored) => size_of_val(&**restored) + restored.1.capacity(),
             _ => 0,
         });
         let chunks = self.chunks.iter().map(spilled_bytes);

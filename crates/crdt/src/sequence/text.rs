@@ -1,6 +1,8 @@
 //! Collaborative plain text.
 
 #[cfg(feature = "json")]
+mod undo;
+#[cfg(feature = "json")]
 mod view;
 
 use alloc::string::String;

@@ -46,6 +46,10 @@ const TEXT: u128 = 0;
 const DELETED: u128 = 1;
 const BACKSPACED: u128 = 2;
 const ITEM: u128 = 3;
+/// A text has no items, so it uses their number.
+const RESTORED: u128 = ITEM;
+/// A list has no characters, so it uses their number. The targets are the node and the item.
+const REUSED: u128 = TEXT;
 
 const CHAINED: u128 = 0;
 const ROOT: u128 = 1;
@@ -72,7 +76,7 @@ impl Serialize for Text {
     /// Serialises the events as a compact byte string, and the characters as one string. The string
     /// is ordered by writer and time of insertion, not in reading order.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let runs = encode(&self.runs, has_tables::<S::Error>());
+        let runs = encode_for::<S::Error>(&self.runs)?;
         let text = self.runs.iter().map(|run| run.text((0, run.len))).collect();
         TextWire { runs, text }.serialize(serializer)
     }
@@ -89,7 +93,7 @@ impl<'de> Deserialize<'de> for Text {
 impl<T: Serialize> Serialize for List<T> {
     /// Serialises the positions as a compact byte string, and the items in order of their IDs.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let positions = encode(&self.store.0, has_tables::<S::Error>());
+        let positions = encode_for::<S::Error>(&self.store.0)?;
         let items = &self.store.1;
         ListWire { positions, items }.serialize(serializer)
     }
@@ -143,6 +147,16 @@ impl<'de> Deserialize<'de> for Packed {
     }
 }
 
+/// Encodes for the serialiser with the error type `E`.
+fn encode_for<E: serde::ser::Error>(runs: &Runs) -> Result<Packed, E> {
+    match has_tables::<E>() {
+        false if runs.iter().any(Run::is_undo) => Err(E::custom(
+            "only a compact document can hold the text and positions that an undo has restored",
+        )),
+        is_compact => Ok(encode(runs, is_compact)),
+    }
+}
+
 fn encode(runs: &Runs, is_compact: bool) -> Packed {
     let mut writer = Writer {
         firsts: is_compact.then(Vec::new),
@@ -156,8 +170,13 @@ fn encode(runs: &Runs, is_compact: bool) -> Packed {
         }
         let (content, target) = match run.content {
             Content::Text(_) => (TEXT, None),
+            Content::Restored(_) => (RESTORED, Some((node, previous))),
             Content::Deleted(_) => (DELETED, Some((node, previous))),
             Content::Backspaced(_) => (BACKSPACED, Some((node, previous))),
+            Content::Reused(ref reused) => {
+                writer.dot(TARGETS, node, previous);
+                (REUSED, Some((reused.1, node)))
+            }
             Content::Item(item) => (ITEM, Some((item, run.dot))),
         };
         if let Some((target, base)) = target {
@@ -201,6 +220,7 @@ fn decode(packed: &Packed, text: Option<&str>) -> Result<Runs, InvalidBytes> {
         (end, previous) = (plus(run.dot, run.len), run.node());
         runs.insert(run);
     }
+    runs.recount();
     if reader.text.is_some_and(|rest| !rest.is_empty()) {
         return Err(InvalidBytes::Sequence(
             "there are more characters than events",
@@ -316,7 +336,11 @@ impl<'a> Reader<'a> {
             (DELETED, _) => Content::Deleted(self.dot(TARGETS, previous)?),
             (BACKSPACED, _) => Content::Backspaced(self.dot(TARGETS, previous)?),
             (ITEM, None) if len == 1 => Content::Item(self.dot(TARGETS, dot)?),
-            (TEXT, Some(text)) => {
+            (REUSED, None) if len == 1 && self.firsts.is_some() => {
+                let node = self.dot(TARGETS, previous)?;
+                Content::Reused((node, self.dot(TARGETS, node)?).into())
+            }
+            (kind, Some(text)) if kind == TEXT || self.firsts.is_some() => {
                 let (head, rest) = split_chars(text, len);
                 if rest.is_empty() && head.chars().count() < len.into() {
                     return Err(InvalidBytes::Sequence(
@@ -324,7 +348,10 @@ impl<'a> Reader<'a> {
                     ));
                 }
                 self.text = Some(rest);
-                Content::Text(head.into())
+                match kind {
+                    TEXT => Content::Text(head.into()),
+                    _ => Content::Restored((self.dot(TARGETS, previous)?, head.into()).into()),
+                }
             }
             _ => {
                 return Err(InvalidBytes::Sequence(

@@ -1,5 +1,8 @@
 //! A set in which a concurrent add wins over a remove.
 
+#[cfg(feature = "json")]
+mod undo;
+
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::fmt::{self, Debug};

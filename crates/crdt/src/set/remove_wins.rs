@@ -68,7 +68,7 @@ use crate::{
     ))
 )]
 pub struct RemoveWinsSet<E> {
-    elements: DotMap<E, RemoveWins>,
+    pub(crate) elements: DotMap<E, RemoveWins>,
 }
 
 impl<E: Ord> RemoveWinsSet<E> {

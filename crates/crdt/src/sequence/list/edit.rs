@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use super::index::first_owner;
 use super::{Items, List};
 use crate::sequence::PositionError;
 use crate::sequence::position::check;
@@ -82,20 +83,36 @@ impl<T: Crdt> Edit<'_, List<T>> {
         self.place_up_to(target.max(from + 1));
         let new = self.parts().2.next_dot();
         self.add_position(target, Some(id));
-        let (list, delta, events) = self.parts();
-        let (runs, index) = list.indexed();
-        for node in index.positions.of(id).collect::<Vec<Dot>>() {
-            index.order.set_visible(runs, node, false);
-            if node != new && events.has_seen(node) {
-                runs.delete(&mut delta.store.0, events, node.into());
-                index.positions.0.remove(&(id, node));
-            }
+        match self.delete_positions(id, Some(new)) {
+            true => self.parts().0.refresh(id),
+            false => self.parts().0.index.forget(),
         }
-        list.refresh(id);
         Ok(())
     }
 
-    fn items(&mut self) -> Edit<'_, Items<T>> {
+    /// Hides an item, and deletes its observed positions other than `kept`. Returns `false` if the
+    /// caller must discard the index.
+    pub(super) fn delete_positions(&mut self, id: Dot, kept: Option<Dot>) -> bool {
+        let (list, delta, events) = self.parts();
+        let (runs, index) = list.indexed();
+        let mut is_indexed = true;
+        for node in index.positions.of(id).collect::<Vec<Dot>>() {
+            index.order.set_visible(runs, node, false);
+            if Some(node) != kept && events.has_seen(node) && first_owner(runs, node).is_some() {
+                runs.delete(&mut delta.store.0, events, node.into());
+                index.positions.pairs.remove(&(id, node));
+            }
+            for dot in index.positions.reusing(node) {
+                is_indexed = false;
+                if events.has_seen(dot) {
+                    runs.delete_reuse(&mut delta.store.0, events, dot);
+                }
+            }
+        }
+        is_indexed
+    }
+
+    pub(super) fn items(&mut self) -> Edit<'_, Items<T>> {
         let (list, delta, events) = self.parts();
         delta.index.forget();
         Edit::nested(&mut list.store.1, &mut delta.store.1, events)
@@ -135,7 +152,7 @@ impl<T: Crdt> Edit<'_, List<T>> {
             index.unplaced.remove(unplaced);
         }
         let (anchor, is_ordered) = index.order.insert(runs, at, dot, [1; 3]);
-        index.positions.0.insert((item, dot));
+        index.positions.pairs.insert((item, dot));
         let run = Run {
             dot,
             len: 1,

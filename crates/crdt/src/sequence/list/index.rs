@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use crate::sequence::Unit;
 use crate::sequence::order::Order;
-use crate::sequence::run::{Anchor, Run};
+use crate::sequence::run::Anchor;
 use crate::sequence::runs::Runs;
 use crate::{CausalContext, Dot};
 
@@ -19,30 +19,72 @@ pub(super) struct Index {
     pub(super) unplaced: Vec<Dot>,
 }
 
-/// The live positions as `(item, node)` pairs.
+/// The live positions.
 #[derive(Debug, Clone)]
-pub(super) struct Positions(pub(super) BTreeSet<(Dot, Dot)>);
+pub(super) struct Positions {
+    /// `(item, node)` pairs. Each node has one [owner](Self::owner).
+    pub(super) pairs: BTreeSet<(Dot, Dot)>,
+    /// `(node, event)` pairs for the nodes that an undo has given to their items again.
+    reused: BTreeSet<(Dot, Dot)>,
+}
 
 impl Positions {
+    fn build(runs: &Runs) -> Self {
+        let reused = runs.iter().filter(|run| run.is_undo());
+        let mut positions = Self {
+            pairs: BTreeSet::new(),
+            reused: reused.map(|run| (run.node(), run.dot)).collect(),
+        };
+        let pairs = runs.iter().filter_map(|run| match run.is_undo() {
+            true => Some((positions.owner(runs, run.node())?, run.node())),
+            false => Some((run.item()?, run.dot)),
+        });
+        positions.pairs = pairs.collect();
+        positions
+    }
+
     pub(super) fn of(&self, item: Dot) -> impl Iterator<Item = Dot> {
-        let from = self.0.range((item, Anchor::ROOT.parent())..);
-        from.map_while(move |(owner, node)| (*owner == item).then_some(*node))
+        paired_with(&self.pairs, item)
+    }
+
+    /// Iterates over the events that reuse `node`.
+    pub(super) fn reusing(&self, node: Dot) -> impl Iterator<Item = Dot> {
+        paired_with(&self.reused, node)
     }
 
     /// Returns the position that counts: the original one while it is live, otherwise the greatest.
+    /// A reused position loses to all others, so that a move wins over a concurrent undo.
     ///
     /// A move deletes the original position. A position beside it was therefore only generated
     /// for an item whose original position had not arrived yet.
     pub(super) fn current(&self, item: Dot) -> Option<Dot> {
-        self.of(item).max_by_key(|node| (*node == item, *node))
+        (self.of(item)).max_by_key(|node| (!self.is_reused(*node), *node == item, *node))
     }
+
+    fn is_reused(&self, node: Dot) -> bool {
+        self.reusing(node).next().is_some()
+    }
+
+    /// Returns the item of `node`. Only a faulty peer gives one node to several items.
+    fn owner(&self, runs: &Runs, node: Dot) -> Option<Dot> {
+        first_owner(runs, node).or_else(|| runs.get(self.reusing(node).next()?)?.item())
+    }
+}
+
+/// Returns the item for which `node` was generated, if that event is live.
+pub(super) fn first_owner(runs: &Runs, node: Dot) -> Option<Dot> {
+    runs.get(node).filter(|run| !run.is_undo())?.item()
+}
+
+fn paired_with(pairs: &BTreeSet<(Dot, Dot)>, key: Dot) -> impl Iterator<Item = Dot> {
+    let from = pairs.range((key, Anchor::ROOT.parent())..);
+    from.map_while(move |(first, second)| (*first == key).then_some(*second))
 }
 
 impl Index {
     /// `items` are the IDs of the present items, in ascending order.
     pub(super) fn build(runs: &Runs, items: &mut dyn Iterator<Item = Dot>) -> Self {
-        let pairs = runs.iter().filter_map(|run| Some((run.item()?, run.dot)));
-        let positions = Positions(pairs.collect());
+        let positions = Positions::build(runs);
         let (mut current, mut unplaced) = (Vec::new(), Vec::new());
         for item in items {
             match positions.current(item) {
@@ -51,8 +93,12 @@ impl Index {
             }
         }
         current.sort_unstable();
+        let mut order = Order::build(runs, &|run| current.binary_search(&run.dot).is_ok());
+        for (node, _) in &positions.reused {
+            order.set_visible(runs, *node, current.binary_search(node).is_ok());
+        }
         Self {
-            order: Order::build(runs, &|run| current.binary_search(&run.dot).is_ok()),
+            order,
             positions,
             unplaced,
         }
@@ -65,7 +111,7 @@ impl Index {
 
     pub(super) fn id_at(&self, runs: &Runs, index: usize) -> Option<Dot> {
         match index.checked_sub(self.placed()) {
-            None => runs.get(self.order.node_at(index))?.item(),
+            None => self.positions.owner(runs, self.order.node_at(index)),
             Some(index) => self.unplaced.get(index).copied(),
         }
     }
@@ -79,8 +125,11 @@ impl Index {
     }
 
     pub(super) fn ids(&self, runs: &Runs) -> impl Iterator<Item = Dot> {
-        let placed = self.order.visible().flat_map(|nodes| runs.within(nodes));
-        (placed.filter_map(Run::item)).chain(self.unplaced.iter().copied())
+        let nodes = self.order.visible().flat_map(|nodes| {
+            (nodes.first..=nodes.last).map(move |counter| Dot::new(nodes.replica, counter))
+        });
+        (nodes.filter_map(|node| self.positions.owner(runs, node)))
+            .chain(self.unplaced.iter().copied())
     }
 
     /// Makes `item` appear at its current position, or disappear.
@@ -112,11 +161,14 @@ impl Index {
         let changes = (new.iter().map(|run| (run, true))).chain(removed.map(|run| (run, false)));
         for (run, is_live) in changes {
             let Some(item) = run.item() else { continue };
+            if run.is_undo() || self.positions.is_reused(run.dot) {
+                return false;
+            }
             self.set_present(runs, item, false);
             hidden.push(item);
             match is_live {
-                true => self.positions.0.insert((item, run.dot)),
-                false => self.positions.0.remove(&(item, run.dot)),
+                true => self.positions.pairs.insert((item, run.dot)),
+                false => self.positions.pairs.remove(&(item, run.dot)),
             };
         }
         true
@@ -124,7 +176,8 @@ impl Index {
 
     pub(super) fn heap_bytes(&self) -> usize {
         // The nodes of a `BTreeSet` are about two thirds full.
-        let dots = self.positions.0.len() * 3 + self.unplaced.capacity();
+        let pairs = self.positions.pairs.len() + self.positions.reused.len();
+        let dots = pairs * 3 + self.unplaced.capacity();
         self.order.heap_bytes() + dots * size_of::<Dot>()
     }
 }

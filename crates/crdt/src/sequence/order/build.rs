@@ -47,7 +47,7 @@ fn pieces(runs: &Runs, is_current: &dyn Fn(&Run) -> bool) -> Vec<Piece> {
     let mut cuts: Vec<Dot> = Vec::with_capacity(3 * declared.len());
     cuts.extend(declared.iter().map(|(node, _)| *node));
     let insertions = runs.iter().filter(|run| !run.is_tombstone());
-    cuts.extend(insertions.map(|run| plus(run.dot, run.len)));
+    cuts.extend(insertions.map(|run| plus(run.node(), run.len)));
     // A chained anchor cuts where its run starts anyway.
     let branches = (declared.iter()).filter(|(node, run)| run.anchor != Anchor::chained(*node));
     cuts.extend(branches.map(|(_, run)| match run.anchor.side() {
@@ -75,6 +75,10 @@ fn pieces(runs: &Runs, is_current: &dyn Fn(&Run) -> bool) -> Vec<Piece> {
         let len =
             (cuts.get(i + 1).map_or(end, |next| end.min(*next)).counter - node.counter) as u16;
         let size = insertion.and_then(|run| {
+            if runs.has_restored {
+                let text = runs.text(crate::sequence::run::range(node, len));
+                return Some(measure(&alloc::string::String::from_iter(text)));
+            }
             let from = offset_in(run.dot, run.len, node)?;
             Some(match run.content {
                 Content::Text(_) => measure(run.text((from, from + len))),

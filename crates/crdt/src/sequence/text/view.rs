@@ -72,7 +72,7 @@ impl View for Text {
 }
 
 impl Text {
-    fn visible_of(&self, nodes: &CausalContext) -> CausalContext {
+    pub(super) fn visible_of(&self, nodes: &CausalContext) -> CausalContext {
         let pieces = self.order().pieces(nodes);
         pieces
             .filter_map(|(piece, is_visible)| is_visible.then_some(piece))

@@ -46,7 +46,7 @@ use crate::{Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(transparent))]
 pub struct MvCell<V> {
-    siblings: DotFun<V>,
+    pub(crate) siblings: DotFun<V>,
 }
 
 impl<V> MvCell<V> {

@@ -5,6 +5,7 @@ mod cost;
 mod laws;
 mod patches;
 mod records;
+mod undo;
 mod views;
 
 use crdt::document::Format;

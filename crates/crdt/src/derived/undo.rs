@@ -1,0 +1,30 @@
+//! Reverts the changes to derived structs and enums.
+
+use super::{Enum, Field, project};
+use crate::undo::{Inverse, Undo};
+use crate::{CausalContext, DotStore, Edit, OneOf};
+
+/// Returns the inverse of the change to one field.
+pub fn inverse<S: DotStore + 'static, F: Undo>(
+    field: &Field<S, F>,
+    [old, new]: [&S; 2],
+    dots: &CausalContext,
+) -> Inverse<S> {
+    (field.of(new).inverse(field.of(old), dots)).in_field(field.get_mut)
+}
+
+impl<E: Enum<Fields: Undo> + 'static> Undo for OneOf<E> {
+    fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        let tag = self.store.0.inverse(&old.store.0, dots);
+        let fields = self.store.1.inverse(&old.store.1, dots);
+        if tag.is_empty() {
+            return fields.in_field(|it: &mut Self| &mut it.store.1);
+        }
+        Inverse::new(|edit: &mut Edit<'_, Self>| {
+            // After another replica's switch, the fields of the old variant stay cleared.
+            if tag.takes_effect(&mut project(edit, |it| &mut it.store.0)) {
+                fields.apply(&mut project(edit, |it| &mut it.store.1));
+            }
+        })
+    }
+}

@@ -1,0 +1,57 @@
+//! Reverts the changes to a JSON document.
+
+use super::Json;
+use super::assign::discard;
+use super::node::{Head, Node, NodeEdit, edit_array, edit_object, edit_text, register};
+use crate::undo::containers::inverse_of;
+use crate::undo::{Inverse, Undo};
+use crate::{CausalContext, List, Text};
+
+impl Undo for Json {
+    fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        (self.root.inverse(&old.root, dots)).in_field(|json: &mut Self| &mut json.root)
+    }
+}
+
+impl Undo for Node {
+    fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        let both = [old, self];
+        let head = self.parts.0.inverse(&old.parts.0, dots);
+        let contents = Inverse::from_iter([
+            inverse_of(both.map(Self::object), dots)
+                .nested(|inverse, node| edit_object(node, |it| inverse.apply(it))),
+            inverse_of(both.map(Self::array), dots)
+                .nested(|inverse, node| edit_array(node, |it| inverse.apply(it))),
+            inverse_of(both.map(Self::text), dots)
+                .nested(|inverse, node| edit_text(node, |it| inverse.apply(it))),
+        ]);
+        if head.is_empty() && contents.is_empty() {
+            return Inverse::default();
+        }
+        let heads = both.map(|node| node.head().cloned());
+        let had = [Head::Array, Head::Text].map(|kind| old.heads().contains(&&kind));
+        Inverse::new(move |node: &mut NodeEdit<'_>| {
+            // Another replica may have replaced the container with a value of another type.
+            let is_current = heads.iter().flatten().any(|it| node.heads().contains(&it));
+            if head.takes_effect(&mut register(node))
+                || is_current
+                || heads[1].is_none() && node.head().is_none()
+            {
+                contents.apply(node);
+                discard_tombstones(node, had);
+            }
+        })
+    }
+}
+
+/// Discards an empty array or text that the place did not have, because it would imply a head.
+fn discard_tombstones(node: &mut NodeEdit<'_>, [had_array, had_text]: [bool; 2]) {
+    let [has_array, has_text] =
+        [Head::Array, Head::Text].map(|kind| node.parts.0.values().any(|head| *head == kind));
+    if node.array().is_some_and(List::is_empty) {
+        edit_array(node, |array| discard(array, !had_array && !has_array));
+    }
+    if node.text().is_some_and(Text::is_empty) {
+        edit_text(node, |text| discard(text, !had_text && !has_text));
+    }
+}

@@ -1,0 +1,58 @@
+//! Reverts insertions and deletions of characters.
+
+use super::Text;
+use crate::sequence::run::{Run, first};
+use crate::undo::{Inverse, Undo};
+use crate::{CausalContext, Edit, Lattice as _};
+
+impl Undo for Text {
+    fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        let [before, after] = [old, self].map(|text| text.runs.touched(dots));
+        let nodes: CausalContext = before.iter().chain(after.iter()).map(Run::nodes).collect();
+        if nodes.is_empty() {
+            return Inverse::default();
+        }
+        let [was_visible, is_visible] = [old, self].map(|text| text.visible_of(&nodes));
+        let shown = is_visible.difference(&was_visible);
+        let hidden = was_visible.difference(&is_visible);
+        // Removing the text from its container leaves no tombstones.
+        let dropped = nodes.difference(&self.declared_of(&nodes));
+        Inverse::new(move |text: &mut Edit<'_, Self>| {
+            // A character returns only if its node is as the change left it.
+            let absent = dropped.difference(&text.declared_of(&dropped));
+            let deleted = text.declared_of(&hidden.difference(&dropped));
+            let deleted = deleted.difference(&text.visible_of(&deleted));
+            let restored = deleted.joined(&absent.intersection(&hidden));
+            text.remove_nodes(&shown);
+            let events = text.parts().2;
+            let mut runs = before.redeclare(&restored, true, events);
+            runs.extend(before.redeclare(&absent.difference(&hidden), false, events));
+            text.add_runs(runs);
+        })
+    }
+}
+
+impl Text {
+    fn declared_of(&self, nodes: &CausalContext) -> CausalContext {
+        self.order().pieces(nodes).map(|(piece, _)| piece).collect()
+    }
+}
+
+impl Edit<'_, Text> {
+    fn remove_nodes(&mut self, nodes: &CausalContext) {
+        for (piece, _) in alloc::vec::Vec::from_iter(self.order().pieces(nodes)) {
+            if let Some((position, true)) = self.order().position_of(first(piece)) {
+                self.remove_at(position, (piece.last - piece.first + 1) as usize);
+            }
+        }
+    }
+
+    fn add_runs(&mut self, runs: alloc::vec::Vec<Run>) {
+        let (store, delta, _) = self.parts();
+        for text in [store, delta].into_iter().filter(|_| !runs.is_empty()) {
+            runs.iter().for_each(|run| text.runs.insert_copy(run));
+            text.runs.recount();
+            text.order.forget();
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Long random walks through a history, from states with conflicts.
+
+use crdt::laws::{Choices, Generate};
+use crdt::undo::Undo;
+use crdt::view::View;
+use crdt::{AddWinsSet, DisableWinsFlag, DotFun, EnableWinsFlag, Json, MvCell, RemoveWinsSet};
+use crdt::{ResettableCounter, Shape, Siblings};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::*;
+
+/// In a map, the view also shows whether a value has any event left.
+#[derive(Crdt)]
+struct Parts {
+    bags: OrMap<bool, (DotFun<bool>, (MvCell<bool>, Siblings<bool>))>,
+    counts: OrMap<bool, (Counter, ResettableCounter)>,
+    flags: OrMap<bool, (EnableWinsFlag, DisableWinsFlag)>,
+    lists: OrMap<bool, RecordList<List<Text>>>,
+    options: OrMap<bool, Optional<Text>>,
+    sets: OrMap<bool, (AddWinsSet<bool>, RemoveWinsSet<bool>)>,
+}
+
+/// Walks with changes from `generate`, which also gets the seed.
+fn walk<T>(generate: fn(&mut Edit<'_, T>, &mut Choices, u64))
+where
+    T: View + Undo + Shape + Serialize + DeserializeOwned,
+{
+    for seed in 0..std::env::var_os("FULL_TESTS").map_or(48, |_| 3000) {
+        let choices = &mut Choices::new(seed);
+        let [mut doc, mut other] = [2, 1 + seed / 6 % 2 * 2]
+            .map(|id| Document::<T>::new_with_random(ObjectId(1), id).with_format(Format::Compact));
+        for _ in 0..choices.pick(4) {
+            other.merge(&doc.save().unwrap()).unwrap();
+            for doc in [&mut doc, &mut other] {
+                doc.change(|edit| (0..4).for_each(|_| generate(edit, choices, seed)));
+            }
+            doc.merge(&other.save().unwrap()).unwrap();
+        }
+        let mut history = History::new(&doc).unwrap();
+        let mut views = vec![doc.to_json()];
+        for _ in 0..16 {
+            let (action, operations) = (choices.pick(4), 1 + choices.pick(3));
+            for _ in 0..=choices.pick(5) {
+                let change = |edit: &mut Edit<'_, T>| {
+                    (0..operations).for_each(|_| generate(edit, choices, seed));
+                };
+                match action {
+                    0 => history.change(&mut doc, change),
+                    1 => history.amend(&mut doc, change),
+                    2 => _ = history.undo(&mut doc),
+                    _ => _ = history.redo(&mut doc),
+                }
+                if action < 2 && history.redo_len() == 0 {
+                    views.truncate(history.undo_len());
+                    views.push(doc.to_json());
+                }
+                assert_eq!(doc.to_json(), views[history.undo_len()], "seed {seed}");
+            }
+        }
+        other.merge(&doc.save().unwrap()).unwrap();
+        assert_eq!(other.to_json(), doc.to_json(), "seed {seed}");
+    }
+}
+
+#[test]
+fn records_and_enums_retrace_their_views() {
+    walk::<Book>(|book, choices, seed| match seed % 6 {
+        0 => Generate::generate(&mut book.block(), choices),
+        1 => Generate::generate(&mut book.by_number(), choices),
+        2 => Generate::generate(&mut book.lines(), choices),
+        3 => Generate::generate(&mut book.notes(), choices),
+        4 => Generate::generate(&mut book.texts(), choices),
+        _ => Generate::generate(book, choices),
+    });
+}
+
+#[test]
+fn values_of_maps_retrace_their_views() {
+    walk::<Parts>(|parts, choices, seed| match seed % 6 {
+        0 => Generate::generate(&mut parts.bags(), choices),
+        1 => Generate::generate(&mut parts.counts(), choices),
+        2 => Generate::generate(&mut parts.flags(), choices),
+        3 => Generate::generate(&mut parts.lists(), choices),
+        4 => Generate::generate(&mut parts.options(), choices),
+        _ => Generate::generate(&mut parts.sets(), choices),
+    });
+}
+
+#[test]
+fn json_retraces_its_views() {
+    walk::<Json>(|json, choices, _| Json::generate(json, choices));
+}
+
+#[test]
+fn deepest_json_is_restored_on_the_stack_of_a_test_thread() {
+    let wrappers: [fn(Value) -> Value; 2] = [|it| json!([it]), |it| json!({"k": it})];
+    for wrap in wrappers {
+        let deep = (0..128).fold(json!(1), |inner, _| wrap(inner));
+        let mut doc = Document::<Json>::new()
+            .unwrap()
+            .with_format(Format::Compact);
+        let mut history = History::new(&doc).unwrap();
+        history.change(&mut doc, |it| it.set("", &deep)).unwrap();
+        history.undo(&mut doc);
+        assert_eq!(doc.to_value(), Value::Null);
+        history.redo(&mut doc);
+        assert_eq!(doc.to_value(), deep);
+    }
+}
