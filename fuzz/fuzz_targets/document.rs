@@ -7,7 +7,7 @@ use crdt::laws::{Choices, Generate as _, Script, check_document_script};
 use crdt::sequence::Unit;
 use crdt::view::Observer;
 use crdt::{Crdt, Document, Json, List, ObjectId, OneOf, OrMap, RecordList, RecordMap};
-use crdt::{Register, Text, Value};
+use crdt::{Register, RichText, Text, Value};
 
 /// The bytes of a frame before its payload.
 const HEADER: usize = 18;
@@ -21,7 +21,7 @@ enum Status {
 
 #[derive(Crdt)]
 enum Block {
-    Paragraph(Text),
+    Paragraph(RichText),
     Task { status: Register<Status> },
 }
 
@@ -31,6 +31,7 @@ struct Book {
     data: Json,
     lists: OrMap<bool, List<Text>>,
     records: RecordMap<bool, Text>,
+    rich: OrMap<bool, RichText>,
 }
 
 libfuzzer_sys::fuzz_target!(|input: (u16, Vec<(u16, u8)>, Script)| {

@@ -220,7 +220,7 @@ pub use self::document::Document;
 pub use self::document::OneOf;
 #[cfg(feature = "json")]
 #[doc(inline)]
-pub use self::json::Json;
+pub use self::{json::Json, sequence::RichText};
 #[cfg(feature = "derive")]
 pub use crdt_derive::{Crdt, Lattice, Value};
 

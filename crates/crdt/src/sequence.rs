@@ -1,4 +1,4 @@
-//! Ordered collections: [`Text`], [`List`] and [`RecordList`].
+//! Ordered collections: [`Text`], `RichText`, [`List`] and [`RecordList`].
 //!
 //! These types order their elements with Fugue (Weidner and Kleppmann, *The Art of the Fugue:
 //! Minimizing Interleaving in Collaborative Text Editing*, 2023). Every position is a node of a
@@ -30,6 +30,8 @@ pub(crate) mod list;
 mod order;
 mod position;
 mod record_list;
+#[cfg(feature = "json")]
+mod rich_text;
 mod run;
 mod runs;
 mod text;
@@ -40,4 +42,8 @@ pub use cursor::{Bias, Cursor};
 pub use list::List;
 pub use position::{PositionError, Unit};
 pub use record_list::RecordList;
+#[cfg(feature = "json")]
+pub(crate) use rich_text::EMBED;
+#[cfg(feature = "json")]
+pub use rich_text::{Expand, RichText, RichTextError};
 pub use text::Text;

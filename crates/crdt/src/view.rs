@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `Register`, `Optional` | the value, or `null` |
 //! | `Text` | a string |
+//! | `RichText` | a Quill delta, `{"ops": [..]}` |
 //! | counters, flags | a number, a boolean |
 //! | lists, sets, `MvCell`, pairs | an array |
 //! | maps, derived structs | an object; a key that is no string appears as JSON text |
@@ -39,6 +40,7 @@ mod containers;
 mod error;
 mod leaves;
 mod observer;
+pub(crate) mod ops;
 mod patch;
 
 pub use error::ViewError;

@@ -349,6 +349,7 @@ macro_rules! kinds {
             (OPTION, "Option"),
             (JSON, "Json"),
             (ONE_OF, "OneOf"),
+            (RICH_TEXT, "RichText"),
             (STRUCT, "a derived struct"),
             (DOCUMENT_CHUNK, "a chunk of a document"),
             (DOCUMENT_FILE, "a saved document"),
@@ -420,6 +421,7 @@ const PAIR_OF_STORES: u16 = 0x4b;
 pub(crate) const JSON: u16 = 0x51;
 pub(crate) const STRUCT: u16 = 0x52;
 pub(crate) const ONE_OF: u16 = 0x56;
+pub(crate) const RICH_TEXT: u16 = 0x57;
 pub(crate) const DOCUMENT_CHUNK: u16 = 0x5f;
 pub(crate) const DOCUMENT_FILE: u16 = 0x60;
 pub(crate) const DOCUMENT_MESSAGE: u16 = 0x61;

@@ -15,7 +15,7 @@ pub enum Unit {
 }
 
 impl Unit {
-    pub(super) const fn width(self, character: char) -> usize {
+    pub(crate) const fn width(self, character: char) -> usize {
         match self {
             Self::Char => 1,
             Self::Utf8 => character.len_utf8(),

@@ -220,7 +220,6 @@ impl Text {
     ///
     /// Returns `None` if a cursor does not [resolve](Self::resolve).
     #[cfg(feature = "json")]
-    #[expect(dead_code, reason = "for the marks of rich text")]
     pub(super) fn compare_cursors(&self, a: Cursor, b: Cursor) -> Option<core::cmp::Ordering> {
         let place = |cursor: Cursor| {
             let is_after = cursor.bias == Bias::Left;

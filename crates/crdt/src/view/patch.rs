@@ -3,9 +3,9 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use super::{View, ViewError};
+use super::{View, ViewError, ops};
 use crate::Dot;
 use crate::document::{Path, Segment};
 use crate::json::pointer::escape;
@@ -34,13 +34,36 @@ pub enum Action {
     Set(Value),
     /// Removes the value from its map.
     Remove,
-    /// Replaces a part of a text.
+    /// Replaces a part of a text. In a rich text, the new characters have no formats until a
+    /// [`Format`](Self::Format) follows.
     #[non_exhaustive]
     Splice {
         /// The removed characters, in the observer's [`Unit`].
         range: Range<usize>,
         /// The inserted text.
         text: String,
+    },
+    /// Changes the formats of a part of a [`RichText`](crate::RichText). A plain-text buffer can
+    /// ignore this action.
+    ///
+    /// For a Quill editor, observe in [`Unit::Utf16`] and apply the patches of one call together:
+    ///
+    /// ```js
+    /// function toDelta({ range: { start, end }, text, attributes, embed }) {
+    ///   const delta = new Delta().retain(start), content = text ?? embed;
+    ///   if (content == null) return delta.retain(end - start, attributes);
+    ///   return delta.insert(content, attributes).delete(end - start);
+    /// }
+    /// quill.updateContents(actions.map(toDelta).reduce((a, b) => a.compose(b), new Delta()));
+    /// ```
+    #[non_exhaustive]
+    Format {
+        /// The characters, in the observer's [`Unit`].
+        range: Range<usize>,
+        /// The formats that change. The value `null` removes a format.
+        attributes: Map<String, Value>,
+        /// The embed that the range becomes. The range is then one U+FFFC without formats.
+        embed: Option<Value>,
     },
     /// Inserts an item into a list.
     #[non_exhaustive]
@@ -102,6 +125,28 @@ impl Patch {
                 held.get(start?..end?)?;
                 held.replace_range(start?..end?, text);
             }
+            (Action::Splice { range, text }, Some(delta)) => {
+                ops::edit(delta, range, self.unit, |ops, at| {
+                    ops.splice(at, [ops::insert(text.as_str().into())]);
+                })?;
+            }
+            (
+                Action::Format {
+                    range,
+                    attributes,
+                    embed,
+                },
+                Some(delta),
+            ) => {
+                ops::edit(delta, range, self.unit, |ops, at| {
+                    for op in &mut ops[at] {
+                        ops::format(op, attributes);
+                        if let Some(embed) = embed {
+                            op["insert"] = embed.clone();
+                        }
+                    }
+                })?;
+            }
             (Action::InsertItem { index, value, .. }, Some(Value::Array(items)))
                 if *index <= items.len() =>
             {
@@ -130,11 +175,11 @@ pub struct Patches {
     pub(crate) unit: Unit,
     path: Path,
     pointer: String,
-    pub(super) found: Vec<Patch>,
+    pub(crate) found: Vec<Patch>,
 }
 
 impl Patches {
-    pub(super) fn new(unit: Unit) -> Self {
+    pub(crate) fn new(unit: Unit) -> Self {
         Self {
             unit,
             path: Path::default(),

@@ -11,6 +11,7 @@ mod json_identity;
 mod list;
 mod persistent;
 mod register;
+mod rich_text;
 mod text;
 mod text_set;
 mod unread_deltas;

@@ -1,0 +1,161 @@
+//! Collaborative text with formats and embeds.
+
+mod edit;
+mod mark;
+mod quill;
+mod spans;
+mod steps;
+mod undo;
+mod view;
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use core::fmt;
+use core::ops::Deref;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Map, Value};
+
+pub use self::mark::Expand;
+use self::mark::Mark;
+use self::spans::Spans;
+use super::{PositionError, Text};
+use crate::causal::forward::forward_cell;
+use crate::encoding::envelope::RICH_TEXT;
+use crate::view::ViewError;
+use crate::{Crdt, DotFun, DotStore as _, Enveloped, InvalidBytes, Shape, shape_of};
+
+/// The character that stands for an embed.
+pub(crate) const EMBED: &str = "\u{fffc}";
+
+/// Text with formats, such as bold, links and headings, and with embeds, such as images.
+///
+/// The type dereferences to [`Text`] for reading and for cursors. Its [view](crate::view) is a
+/// [Quill delta](https://quilljs.com/docs/delta), `{"ops": [..]}`. It can be
+/// [filled](crate::view::View::fill) from such a delta, a bare array of operations, or a string.
+///
+/// A format has a key and a JSON value. As in Quill, the line feed at the end of a line has the
+/// formats of that line, and an embed takes one position. The plain text has U+FFFC there.
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | edits of the characters | as for [`Text`] |
+/// | formats with different keys, or with equal values | all apply |
+/// | two values for one key, or a value and its removal | one wins where the ranges overlap |
+/// | a format, and typing in or after its range | the format's [`Expand`] decides |
+///
+/// **Order and join.** The state is a `Text` and a set of *marks*, joined by the rules of
+/// [`DotStore`](crate::DotStore). A mark has two cursors, a format and a logical time. For each
+/// character and key, the covering mark with the greatest time and author wins.
+///
+/// **Invariants.** A new mark has a greater time than all marks at its replica, and replaces the
+/// marks of its key that it covers. A mark has no effect until its characters have arrived.
+///
+/// **Cost.** With m marks and n runs of text, an edit or a patch adds O(m log n) time to that of
+/// `Text`, and sorts the marks in the changed range. Neither reads the unchanged characters. A
+/// whole Quill delta counts as one edit. A join visits each mark. Typing adds a mark only where the
+/// format changes. Embeds and line formats are deleted with their characters; other marks stay
+/// until a new mark covers them.
+///
+/// ```
+/// use crdt::view::View;
+/// use crdt::{Document, RichText};
+/// use serde_json::json;
+///
+/// let mut a = Document::<RichText>::new()?;
+/// a.change(|text| text.push_str("buy tea"));
+/// let mut b = Document::<RichText>::open(&a.save()?)?;
+/// a.change(|text| text.format(4..7, "bold", true))?;
+/// b.change(|text| text.push_str("pots"));
+/// a.merge(&b.save()?)?;
+/// let ops = json!([{"insert": "buy "}, {"insert": "teapots", "attributes": {"bold": true}}]);
+/// assert_eq!(a.to_json()?["ops"], ops);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// **When not to use it.** Blocks do not nest, and the value of an embed does not merge. For such
+/// content, use a [`RecordList`](crate::RecordList) of blocks with a `RichText` in each.
+///
+/// Source: Litt, Lim, Kleppmann and van Hardenberg, *Peritext: A CRDT for Collaborative Rich Text
+/// Editing*, 2022.
+#[doc(alias("marks", "Peritext", "Quill"))]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize)]
+#[serde(transparent)]
+pub struct RichText {
+    /// The marks are boxed because an insertion into a `DotFun` moves the later events.
+    parts: (Text, DotFun<Box<Mark>>),
+}
+
+/// The error returned when the caller passes an invalid edit. The [`RichText`] is unchanged.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RichTextError {
+    /// A position is beyond the end of the text or inside a character, or a range is reversed.
+    #[error(transparent)]
+    Position(#[from] PositionError),
+    /// A Quill delta is malformed, or a value has more than
+    /// [`MAX_ENVELOPE_DEPTH`](crate::MAX_ENVELOPE_DEPTH) levels.
+    #[error(transparent)]
+    Value(#[from] ViewError),
+}
+
+impl RichText {
+    /// Returns the formats of the character at `position`, or `None` if there is no such character.
+    ///
+    /// Each call visits all marks. To render the text, use its [view](crate::view::View::to_json).
+    pub fn attributes_at(&self, position: usize) -> Option<Map<String, Value>> {
+        (position < self.len()).then(|| {
+            let spans = Spans::new(&self.placed(), position..position + 1);
+            spans.at(position).attributes()
+        })
+    }
+
+    const fn text(&self) -> &Text {
+        &self.parts.0
+    }
+
+    const fn marks(&self) -> &DotFun<Box<Mark>> {
+        &self.parts.1
+    }
+}
+
+forward_cell!([] RichText, parts, |this| !this.is_empty());
+
+impl Crdt for RichText {}
+
+impl Enveloped for RichText {
+    const KIND: u16 = RICH_TEXT;
+}
+
+impl Shape for RichText {
+    const SHAPE: u32 = shape_of("crdt", &[RICH_TEXT as u32]);
+    const ALWAYS_DECODES: bool = true;
+}
+
+impl<'de> Deserialize<'de> for RichText {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let parts = <(Text, DotFun<Box<Mark>>)>::deserialize(deserializer)?;
+        for (dot, mark) in parts.1.iter() {
+            mark.validate().map_err(D::Error::custom)?;
+            if parts.0.is_live(dot) {
+                return Err(D::Error::custom(InvalidBytes::DotTwice));
+            }
+        }
+        Ok(Self { parts })
+    }
+}
+
+impl Deref for RichText {
+    type Target = Text;
+
+    fn deref(&self) -> &Text {
+        self.text()
+    }
+}
+
+impl fmt::Display for RichText {
+    /// Writes the characters without their formats.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.text().fmt(f)
+    }
+}

@@ -1,0 +1,116 @@
+//! A format between two cursors.
+
+use alloc::string::String;
+use core::ops::Range;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::EMBED;
+use crate::encoding::Cbor;
+use crate::sequence::{Bias, Cursor, Text};
+use crate::view::ViewError;
+use crate::{InvalidBytes, ReplicaId};
+
+/// The inserted text to which a format of a [`RichText`](super::RichText) extends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Expand {
+    /// Text inside the range or directly after it, as for bold.
+    After,
+    /// Only text inside the range, as for a link or a comment.
+    Inside,
+    /// No text, as for a heading on a line feed. Each character stores its own copy of the format.
+    Never,
+}
+
+impl Expand {
+    /// Returns the default for `key`, which suits Quill's formats.
+    ///
+    /// | Keys | Default |
+    /// |---|---|
+    /// | `link` | `Inside` |
+    /// | `align`, `blockquote`, `code-block`, `direction`, `header`, `indent`, `list` | `Never` |
+    /// | `table`, and `alt`, `height` and `width` of an embed | `Never` |
+    /// | all others | `After` |
+    pub fn for_key(key: &str) -> Self {
+        match key {
+            "link" => Self::Inside,
+            "align" | "blockquote" | "code-block" | "direction" | "header" | "indent" | "list"
+            | "table" | "alt" | "height" | "width" => Self::Never,
+            _ => Self::After,
+        }
+    }
+}
+
+/// A format, its removal, or an embed.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct Style {
+    /// `None` for an embed.
+    pub(super) key: Option<String>,
+    /// `null` for a removal.
+    pub(super) value: Cbor<Value>,
+    pub(super) expand: Expand,
+}
+
+impl Style {
+    pub(super) fn new(key: Option<&str>, value: &Value, expand: Expand) -> Result<Self, ViewError> {
+        let value = Cbor::new(value).map_err(ViewError::new)?;
+        let key = key.map(String::from);
+        Ok(Self { key, value, expand })
+    }
+
+    pub(super) fn key(&self) -> Option<&str> {
+        self.key.as_deref()
+    }
+
+    pub(super) fn removal(&self) -> Self {
+        Self::new(self.key(), &Value::Null, self.expand).expect("null has no levels")
+    }
+
+    /// Returns the biases of a mark's start and end.
+    pub(super) fn biases(&self) -> (Bias, Bias) {
+        match self.expand {
+            Expand::After => (Bias::Right, Bias::Right),
+            // The parts of the link that remain on both sides must not grow.
+            Expand::Inside if self.value.is_null() => (Bias::Left, Bias::Right),
+            Expand::Inside | Expand::Never => (Bias::Right, Bias::Left),
+        }
+    }
+}
+
+/// The greater of two marks wins. The dot takes no part, because undo reissues a mark.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct Mark {
+    pub(super) time: u64,
+    pub(super) author: ReplicaId,
+    pub(super) start: Cursor,
+    pub(super) end: Cursor,
+    pub(super) style: Style,
+}
+
+impl Mark {
+    /// Returns the characters that the mark covers, if there are any.
+    pub(super) fn range(&self, text: &Text) -> Option<Range<usize>> {
+        let range = text.resolve(self.start)?..text.resolve(self.end)?;
+        // An embed from a faulty peer must not hide a character that the plain text shows.
+        let fits = self.style.key.is_some() || text.slice(range.clone()).ok()? == EMBED;
+        (fits && !range.is_empty()).then_some(range)
+    }
+
+    pub(super) fn validate(&self) -> Result<(), InvalidBytes> {
+        let Self {
+            start, end, style, ..
+        } = self;
+        let is_on_one = start.character.is_some()
+            && (start.character, start.bias, end.bias) == (end.character, Bias::Right, Bias::Left);
+        let never_expands = style.expand == Expand::Never;
+        let cause = if never_expands && !is_on_one {
+            "a mark that never expands must cover one character"
+        } else if style.key.is_none() && !(never_expands && style.value.is_object()) {
+            "an embed must be an object that never expands"
+        } else {
+            return Ok(());
+        };
+        Err(InvalidBytes::Sequence(cause))
+    }
+}

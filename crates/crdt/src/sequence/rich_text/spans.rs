@@ -1,0 +1,116 @@
+//! Finds the winning marks for a part of the text.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Range;
+use serde_json::{Map, Value};
+
+use super::RichText;
+use super::mark::{Mark, Style};
+use crate::Dot;
+
+/// A mark with the positions that it covers.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Placed<'a> {
+    pub(super) dot: Dot,
+    pub(super) start: usize,
+    pub(super) end: usize,
+    pub(super) mark: &'a Mark,
+}
+
+impl RichText {
+    /// Returns the marks that cover a character, in ascending order.
+    pub(super) fn placed(&self) -> Vec<Placed<'_>> {
+        let placed = self.marks().iter().filter_map(|(dot, mark)| {
+            let Range { start, end } = mark.range(self)?;
+            Some(Placed {
+                dot,
+                start,
+                end,
+                mark,
+            })
+        });
+        placed.collect()
+    }
+}
+
+/// The winning style for each key of a character, without removals.
+#[derive(Clone, Default)]
+pub(super) struct Styles<'a>(pub(super) BTreeMap<Option<&'a str>, &'a Style>);
+
+impl<'a> Styles<'a> {
+    pub(super) const PLAIN: &'static Styles<'static> = &Styles(BTreeMap::new());
+
+    pub(super) fn value(&self, key: Option<&str>) -> &Value {
+        self.0.get(&key).map_or(&Value::Null, |style| &style.value)
+    }
+
+    pub(super) fn embed(&self) -> Option<&'a Value> {
+        self.0.get(&None).map(|style| &*style.value)
+    }
+
+    pub(super) fn attributes(&self) -> Map<String, Value> {
+        self.changes_from(Self::PLAIN)
+    }
+
+    /// Returns the attributes that differ from `old`, with `null` for the removed ones.
+    pub(super) fn changes_from(&self, old: &Self) -> Map<String, Value> {
+        let keys = self.0.keys().chain(old.0.keys());
+        keys.filter(|key| self.value(**key) != old.value(**key))
+            .filter_map(|&key| Some((key?.into(), self.value(key).clone())))
+            .collect()
+    }
+}
+
+/// Consecutive non-empty ranges, in each of which all characters have the same styles.
+pub(super) struct Spans<'a>(Vec<(Range<usize>, Styles<'a>)>);
+
+impl<'a> Spans<'a> {
+    /// Divides `window`, which may extend beyond the end of the text.
+    pub(super) fn new(placed: &[Placed<'a>], window: Range<usize>) -> Self {
+        let mut edges = Vec::new();
+        for it in placed {
+            let (start, end) = (it.start.max(window.start), it.end.min(window.end));
+            if start < end {
+                edges.extend([(start, it), (end, it)]);
+            }
+        }
+        edges.sort_unstable_by_key(|(position, _)| *position);
+        let mut open = BTreeMap::<_, BTreeSet<_>>::new();
+        let (mut spans, mut styles, mut start) = (Vec::new(), Styles::default(), window.start);
+        for (position, &Placed { dot, mark, .. }) in edges {
+            if start < position {
+                spans.push((start..position, styles.clone()));
+                start = position;
+            }
+            let rivals = open.entry(mark.style.key()).or_default();
+            if !rivals.remove(&(mark, dot)) {
+                rivals.insert((mark, dot));
+            }
+            match rivals.last().map(|(winner, _)| &winner.style) {
+                Some(style) if !style.value.is_null() => styles.0.insert(style.key(), style),
+                _ => styles.0.remove(&mark.style.key()),
+            };
+        }
+        spans.extend((start < window.end).then_some((start..window.end, styles)));
+        Self(spans)
+    }
+
+    /// Iterates over the parts of the spans that are in `range`.
+    pub(super) fn within(
+        &self,
+        range: Range<usize>,
+    ) -> impl Iterator<Item = (Range<usize>, &Styles<'a>)> {
+        let first = self.0.partition_point(|(span, _)| span.end <= range.start);
+        self.0[first..].iter().map_while(move |(span, styles)| {
+            let part = span.start.max(range.start)..span.end.min(range.end);
+            (!part.is_empty()).then_some((part, styles))
+        })
+    }
+
+    pub(super) fn at(&self, position: usize) -> &Styles<'a> {
+        let span = self.within(position..position + 1).next();
+        span.map_or(Styles::PLAIN, |(_, styles)| styles)
+    }
+}

@@ -1,0 +1,44 @@
+//! The laws of documents, under each framework.
+
+use crdt::OrMap;
+use crdt::laws::{Script, check_document, check_document_script};
+use proptest::test_runner::Config;
+use quickcheck::{Gen, QuickCheck};
+
+use super::*;
+
+/// A removal from this map keeps concurrent edits, so marks lose the characters of their cursors.
+type Texts = OrMap<bool, RichText>;
+
+#[test]
+fn rich_text_obeys_the_laws_alone() {
+    let property: fn(Script) -> _ = |script| check_document_script::<RichText>(&script);
+    QuickCheck::new()
+        .rng(Gen::new(60))
+        .tests(4)
+        .quickcheck(property);
+    if std::env::var_os("FULL_TESTS").is_some() {
+        check_document::<RichText>().unwrap();
+    }
+}
+
+proptest::proptest! {
+    #![proptest_config(Config::with_cases(cases(4, 256) as u32))]
+
+    #[test]
+    fn rich_text_in_a_map_obeys_the_laws_under_proptest(script: Script) {
+        check_document_script::<Texts>(&script)?;
+    }
+}
+
+#[test]
+fn rich_text_in_a_map_obeys_the_laws_under_quickcheck() {
+    let property: fn(Script) -> _ = |script| check_document_script::<Texts>(&script);
+    QuickCheck::new()
+        .rng(Gen::new(60))
+        .tests(cases(4, 256))
+        .quickcheck(property);
+    if std::env::var_os("FULL_TESTS").is_some() {
+        check_document::<Texts>().unwrap();
+    }
+}
