@@ -83,7 +83,7 @@ pub enum DocumentError {
     /// The call or the contents need [`Format::Compact`](super::Format::Compact).
     #[error(
         "chunks, undo and deeply nested JSON need the compact format; opt in with \
-         `with_format(Format::Compact)`"
+         `with_format(Format::Compact)`, both here and on the peers of this document"
     )]
     NeedsCompactFormat,
     /// A chunk follows another one that is not there, so the chunks would give a wrong state.

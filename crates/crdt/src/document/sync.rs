@@ -1,20 +1,25 @@
 //! The exchange of messages between a document and its peers.
 //!
 //! Each [`Format`] has its protocol: [`compatible`] and [`compact`]. A compatible handle speaks
-//! only its own. A compact handle speaks the protocol that it last heard from the peer. A change of
-//! protocol resets the link, which both protocols tolerate at any time.
+//! only its own. A compact handle can *fall back* to the compatible protocol, and then
+//! [marks](compatible::mark) its messages. A change of protocol resets the link, which both
+//! protocols tolerate at any time.
+//!
+//! # Invariant
+//!
+//! **Every message shows its sender's format, and a link falls back only while the last message
+//! came from a compatible handle.** One message each way thus brings two compact handles into the
+//! compact protocol, whatever has happened before.
 //!
 //! | Schedule | Defence |
 //! |---|---|
 //! | a compatible handle gets a compact packet | it replies in its own protocol |
 //! | a program without the compact format is settled, and refuses every packet | an invitation |
-//! | an upgraded handle first gets a message for its predecessor | it still opens with a packet |
-//! | two compact handles keep swapping protocols | each ignores a few compatible messages |
-//! | both have fallen back, and a change needs the compact format | every second try is a packet |
-//! | prompt replies never settle a refused change | the refuser skips every second reply |
+//! | the peer is upgraded, or a message from before then is late | it answers a mark with a packet |
+//! | a change needs the compact format | calls alternate between sending no change and failing |
+//! | prompt replies never settle a refused compatible message | every second reply is skipped |
 //!
-//! An *invitation* is a compatible message without an addressee and without `wants_reply`, which
-//! the compatible protocol never sends. Every handle replies to it in its own format.
+//! An *invitation* is the first message of the compatible protocol, sent in place of a packet.
 
 mod compact;
 mod compatible;
@@ -31,16 +36,12 @@ use super::DocumentError::{Envelope, UnknownField};
 use super::format::{Message, decode};
 use super::{Crdt, Document, DocumentError, Format, Path};
 use crate::EnvelopeError::{Invalid, InvalidValue};
-use crate::{Causal, ReplicaId, Shape};
+use crate::{Causal, Shape};
 use compact::Outcome;
 use packet::{Content, Packet, Route};
 
 /// One in this many consecutive unanswered messages is an invitation.
 const INVITATION_PERIOD: u64 = 16;
-
-/// The most consecutive compatible messages that are ignored from a handle that has sent packets.
-/// There is a limit because an open handle can change its format.
-const MAX_IGNORED: u8 = 3;
 
 /// The links of one handle, by the name of the peer.
 #[derive(Debug, Default)]
@@ -55,10 +56,9 @@ struct Link {
     /// While this is set, `compact` is in its initial state.
     compatible: Option<compatible::Link>,
     compact: compact::Link,
-    ignored: u8,
-    /// Whether a packet replaced the last message that needed the compact format.
-    has_offered: bool,
-    /// Whether the next message replies to a peer whose changes are refused.
+    /// Whether the last message that needed the compact format was sent without its changes.
+    has_withheld: bool,
+    /// Whether the next message replies to a compatible message whose changes are refused.
     follows_refusal: bool,
     /// The local version at the last call for a message, unless that call was skipped.
     last_call: Option<u64>,
@@ -97,18 +97,6 @@ impl Link {
     fn use_compatible(&mut self) -> &mut compatible::Link {
         self.compact = compact::Link::default();
         self.compatible.get_or_insert_default()
-    }
-
-    /// Returns whether a compact handle answers the compatible `message` with a packet.
-    fn stays_compact<T>(&mut self, local: ReplicaId, message: &Message<T>) -> bool {
-        let remote = self.compact.remote.id;
-        let is_unused =
-            self.compatible.is_none() && remote.is_none() && self.compact.unanswered == 0;
-        self.ignored = self.ignored.saturating_add(1);
-        (remote == Some(message.from) && self.ignored <= MAX_IGNORED)
-            || message
-                .to
-                .map_or(!message.wants_reply, |to| is_unused && to != local)
     }
 
     /// Makes the link introduce the local handle in `format`.
@@ -152,8 +140,9 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     ///
     /// A program without the compact format refuses the first messages of a compact handle. The
     /// handle changes to that program's protocol when it hears from it. If a change then needs the
-    /// compact format, the calls alternate between offering that format and failing with
-    /// [`DocumentError::NeedsCompactFormat`], until the peer accepts the offer.
+    /// compact format, every second call fails with [`DocumentError::NeedsCompactFormat`], and the
+    /// peer gets no further change until it uses that format. Keep calling, because the other calls
+    /// let the peer's own changes arrive.
     ///
     /// # Over HTTP
     ///
@@ -189,8 +178,14 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// # Errors
     /// The errors of [`save`](Self::save).
     pub fn sync_message(&mut self, peer: &str) -> Result<Option<Vec<u8>>, DocumentError> {
-        let encode = |message| Format::Compatible.encode::<Message<T>>(&message);
         let (format, local, log) = (self.format(), &self.replica, &self.log);
+        let encode = |message: &Message<T>| {
+            let bytes = Format::Compatible.encode::<Message<T>>(message);
+            match format {
+                Format::Compatible => bytes,
+                Format::Compact => compatible::mark(bytes?),
+            }
+        };
         let (link, probes) = self.links.open(peer);
         if link.skips_call(log.version()) {
             return Ok(None);
@@ -199,25 +194,27 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             let link = &mut link.compact;
             let bytes = if link.unanswered % INVITATION_PERIOD == INVITATION_PERIOD - 1
                 && !link.remote.is_settled(log.version())
-                && let Some(mut invitation) = compatible::Link::default().message(local, log)
+                && let Some(invitation) = compatible::Link::default().message(local, log)
             {
-                invitation.wants_reply = false;
-                Some(encode(invitation)?)
+                Some(encode(&invitation)?)
             } else {
                 link.send(local, log, probes)?
             };
             link.unanswered += u64::from(bytes.is_some());
             return Ok(bytes);
         }
-        let message = link.use_compatible().message(local, log);
-        let bytes = message.map(encode).transpose();
-        if format == Format::Compact && bytes == Err(DocumentError::NeedsCompactFormat) {
-            link.has_offered = !link.has_offered;
-            if link.has_offered {
-                return compact::Link::default().send(local, log, probes);
-            }
+        let Some(mut message) = link.use_compatible().message(local, log) else {
+            return Ok(None);
+        };
+        let mut bytes = encode(&message);
+        link.has_withheld = !link.has_withheld && bytes == Err(DocumentError::NeedsCompactFormat);
+        if link.has_withheld {
+            link.use_compatible().withhold(&mut message);
+            bytes = encode(&message);
         }
-        bytes.inspect(|_| link.use_compatible().note_sent())
+        bytes
+            .inspect(|_| link.use_compatible().note_sent())
+            .map(Some)
     }
 
     /// Applies a message from `peer`, and returns the paths of the changed values in ascending
@@ -250,14 +247,14 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         if Format::of(message) == Format::Compact || packet::split_short(message).is_some() {
             return self.receive_packet(peer, message);
         }
-        let decoded = decode(message);
+        let (decoded, is_marked) = (decode(message), compatible::is_marked(message));
         if let Err(UnknownField { .. } | Envelope(Invalid { .. } | InvalidValue { .. })) = decoded
             && let Ok(rest) = compatible::without_delta(message)
         {
             // The refusal of the delta is the error to report.
-            let _ = self.receive_compatible(peer, rest, true);
+            let _ = self.receive_compatible(peer, rest, is_marked, true);
         }
-        self.receive_compatible(peer, decoded?, false)
+        self.receive_compatible(peer, decoded?, is_marked, false)
     }
 
     /// Frees the memory that is kept for `peer`.
@@ -272,6 +269,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         &mut self,
         peer: &str,
         message: Message<T>,
+        is_marked: bool,
         is_refused: bool,
     ) -> Result<Vec<Path>, DocumentError> {
         self.check_document(message.document)?;
@@ -288,7 +286,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             _ => Vec::new(),
         };
         let (link, _) = self.links.open(peer);
-        match format == Format::Compact && link.stays_compact(replica, &message) {
+        match format == Format::Compact && is_marked {
             true => link.prompt(format),
             false => link
                 .use_compatible()
@@ -338,7 +336,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             Err(_) => Outcome::Refused { bytes: bytes.len() },
         };
         let (link, _) = self.links.open(peer);
-        (link.compatible, link.ignored) = (None, 0);
+        link.compatible = None;
         let (compact, version) = (&mut link.compact, self.log.version());
         compact.note_received(&packet, outcome, &self.replica, version, probes);
         link.follows_refusal = compact.is_refusing;

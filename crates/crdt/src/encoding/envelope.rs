@@ -39,7 +39,10 @@ const WITHOUT_CHECKSUM: u8 = 2;
 const HEADER: usize = MAGIC.len() + 1 + 2;
 
 /// The size of the checksum in bytes.
-const CHECKSUM: usize = 4;
+pub(crate) const CHECKSUM: usize = 4;
+
+/// The offset of the payload, which follows the header and the shape.
+pub(crate) const PAYLOAD: usize = HEADER + size_of::<u32>();
 
 /// A type that can be stored in an *envelope*, the versioned binary format of [`encode`] and
 /// [`decode`].
@@ -290,7 +293,7 @@ fn read_payload<T: DeserializeOwned>(payload: &[u8]) -> Result<(T, usize), Envel
     compact::decode_postcard(payload).map_err(|fault| fault.to_envelope_error())
 }
 
-fn checksum(envelope: &[u8]) -> [u8; CHECKSUM] {
+pub(crate) fn checksum(envelope: &[u8]) -> [u8; CHECKSUM] {
     let after_version = envelope.get(MAGIC.len() + 1..).unwrap_or_default();
     crc32fast::hash(after_version).to_le_bytes()
 }

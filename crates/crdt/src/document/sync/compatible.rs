@@ -36,13 +36,15 @@
 //! Then A has acknowledged B's state. A's state was acknowledged by B, or by a predecessor of B. In
 //! the second case, A has not changed since B was opened, and B has joined a delta from A.
 
+use alloc::vec::Vec;
 use serde::Serialize;
 
-use crate::document::format::{MAX_DOCUMENT_BYTES, Message};
+use crate::document::format::{MAX_DOCUMENT_BYTES, Message, check_size};
 use crate::document::log::Log;
 use crate::document::{DocumentError, error::refused};
-use crate::encoding::{compact::decode_postcard, envelope::decode_with};
-use crate::{Causal, CausalReplica, Digest, DotStore, ReplicaId, Shape};
+use crate::encoding::compact::decode_postcard;
+use crate::encoding::envelope::{CHECKSUM, PAYLOAD, checksum, decode_with};
+use crate::{Causal, CausalReplica, Digest, DotStore, ObjectId, ReplicaId, Shape};
 
 /// The knowledge of one handle about the handle that a peer last sent from.
 #[derive(Debug, Default)]
@@ -94,6 +96,13 @@ impl Link {
         })
     }
 
+    /// Takes the changes out of `message`. The rest lets the peer deliver its own changes.
+    pub(super) fn withhold<T: DotStore>(&self, message: &mut Message<T>) {
+        // An empty delta for a version that the peer has does not draw a digest.
+        message.version = self.acknowledged();
+        message.delta = self.acknowledged.map(|_| Causal::default());
+    }
+
     /// Records that the result of [`message`](Self::message) was handed to the caller.
     pub(super) const fn note_sent(&mut self) {
         self.owed = Reply::None;
@@ -143,6 +152,28 @@ impl Link {
     }
 }
 
+/// Marks an encoded message as that of a compact handle, by padding the varint of its version with
+/// a zero byte. Postcard never writes such padding, and reads the same number.
+pub(super) fn mark(mut bytes: Vec<u8>) -> Result<Vec<u8>, DocumentError> {
+    let end = end_of_version(&bytes)?;
+    bytes[end - 1] |= 0x80;
+    bytes.insert(end, 0);
+    bytes.truncate(bytes.len() - CHECKSUM);
+    bytes.extend(checksum(&bytes));
+    check_size(&bytes)?;
+    Ok(bytes)
+}
+
+pub(super) fn is_marked(bytes: &[u8]) -> bool {
+    end_of_version(bytes).is_ok_and(|end| matches!(bytes[..end], [.., 0x80..=0xff, 0]))
+}
+
+fn end_of_version(bytes: &[u8]) -> Result<usize, DocumentError> {
+    let payload = bytes.get(PAYLOAD..).unwrap_or_default();
+    let fields = decode_postcard::<(ObjectId, ReplicaId, Option<ReplicaId>, u64)>(payload);
+    Ok(bytes.len() - fields.map_err(refused)?.1)
+}
+
 /// Decodes an intact message as if it had no delta.
 pub(super) fn without_delta<T: Shape>(bytes: &[u8]) -> Result<Message<T>, DocumentError> {
     decode_with(bytes, MAX_DOCUMENT_BYTES, |payload| {
@@ -159,6 +190,6 @@ pub(super) fn without_delta<T: Shape>(bytes: &[u8]) -> Result<Message<T>, Docume
             delta: None,
         };
         // Only the checksum counts as unread.
-        Ok((message, size_of::<u32>()))
+        Ok((message, CHECKSUM))
     })
 }

@@ -1,6 +1,7 @@
 //! Tests of `Document`.
 
 mod changes;
+mod fallback;
 mod faults;
 mod formats;
 mod protocol;

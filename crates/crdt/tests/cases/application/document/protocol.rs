@@ -9,7 +9,7 @@ fn compact() -> Doc {
     empty().with_format(Format::Compact)
 }
 
-fn is_compatible(message: &[u8]) -> bool {
+pub(super) fn is_compatible(message: &[u8]) -> bool {
     message.starts_with(b"CRDT\x03")
 }
 
@@ -257,9 +257,14 @@ fn transcript(formats: [Format; 2], count: usize) -> (Vec<Vec<u8>>, Doc) {
 }
 
 #[test]
-fn compact_handle_answers_a_compatible_peer_byte_for_byte() {
-    let [mixed, plain] = [Format::Compact, Format::Compatible]
+fn compact_handle_answers_a_compatible_peer_byte_for_byte_but_for_a_padded_version() {
+    let [mixed, mut plain] = [Format::Compact, Format::Compatible]
         .map(|second| transcript([Format::Compatible, second], 12).0);
+    for answer in plain.iter_mut().skip(1).step_by(2) {
+        answer.splice(33..34, [answer[33] | 0x80, 0]);
+        answer.truncate(answer.len() - 4);
+        answer.extend(crc32fast::hash(&answer[5..]).to_le_bytes());
+    }
     assert_eq!(mixed, plain);
 }
 
@@ -275,7 +280,7 @@ fn link_follows_the_format_of_the_peer() {
             run(&mut docs, |_, _| delay);
             [a, b] = docs;
             add(&mut a, "key", "y");
-            let expected = format == Format::Compatible || !restarts;
+            let expected = format == Format::Compatible;
             assert_eq!(is_compatible(&message(&mut a)), expected);
         }
     }
