@@ -86,6 +86,14 @@ pub enum DocumentError {
          `with_format(Format::Compact)`, both here and on the peers of this document"
     )]
     NeedsCompactFormat,
+    /// The peer does not accept this device's changes. The peer's own changes still arrive.
+    /// [`sync_message`](super::Document::sync_message) explains when sending resumes.
+    #[error("the peer refuses the changes of this device, and reports: {reason}")]
+    #[non_exhaustive]
+    RefusedByPeer {
+        /// The first 500 characters of the peer's explanation, without control characters.
+        reason: String,
+    },
     /// A chunk follows another one that is not there, so the chunks would give a wrong state.
     #[error(
         "a chunk of the document is missing; pass all of its stored chunks together, or use \

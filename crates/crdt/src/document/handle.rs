@@ -46,8 +46,8 @@ use crate::{Causal, CausalReplica, Difference as _, Edit, ObjectId, ReplicaId, S
 /// per change. Among a million handles that write, two share an ID with a probability of 3 in 10^8.
 ///
 /// For all peers together, a handle keeps at most 1,024 unacknowledged deltas with an encoded size
-/// of at most 1 MiB. For each peer, it keeps its name, a few integers and at most one
-/// [`Digest`](crate::Digest).
+/// of at most 1 MiB. For each peer, it keeps its name, a few integers, up to 128 recent IDs and
+/// keys, the reasons of refusals, and at most one [`Digest`](crate::Digest).
 ///
 /// **Trust.** Checksums detect accidental damage. A peer can change or remove any data, so
 /// authenticate the channel.

@@ -15,7 +15,7 @@
 //! |---|---|
 //! | a compatible handle gets a compact packet | it replies in its own protocol |
 //! | a program without the compact format is settled, and refuses every packet | an invitation |
-//! | the peer is upgraded, or a message from before then is late | it answers a mark with a packet |
+//! | the peer is upgraded, or one of its old messages is late | it answers a mark with a packet |
 //! | a change needs the compact format | calls alternate between sending no change and failing |
 //! | prompt replies never settle a refused compatible message | every second reply is skipped |
 //!
@@ -122,8 +122,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// message is still being written to the channel. Calling it after each
     /// [`receive`](Self::receive) is safe, but multiplies the traffic while edits continue.
     ///
-    /// While `receive` refuses the peer's changes, `None` does not mean that the copies agree. This
-    /// device then leaves some messages unanswered, so that the exchange stops until the next tick.
+    /// While `receive` refuses the peer's changes, `None` does not mean that the copies agree.
     ///
     /// | | Both devices use [`Format::Compact`] | Otherwise |
     /// |---|---|---|
@@ -144,15 +143,19 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// peer gets no further change until it uses that format. Keep calling, because the other calls
     /// let the peer's own changes arrive.
     ///
+    /// # Refused changes
+    ///
+    /// If a compact peer refuses a change, this handle stops sending changes to it, and keeps
+    /// receiving. Calls then return [`DocumentError::RefusedByPeer`] in place of `None`.
+    /// Keep calling: the handle tries again after a change that did not come from that peer, and
+    /// when either device restarts or calls [`forget_peer`](Self::forget_peer).
+    ///
     /// # Over HTTP
     ///
     /// In the compact format, a server needs to keep only the file. It must handle the requests for
-    /// one file one at a time, and should reply even if `receive` fails. An edit usually takes one
+    /// one file one at a time, and must reply even if `receive` fails. An edit usually takes one
     /// request, which includes a digest. An idle client polls by calling
     /// [`forget_peer`](Self::forget_peer) first.
-    ///
-    /// A server never confirms a change that it refuses, so the client always has another request.
-    /// Send the server's error along with the response, and limit the requests per tick.
     ///
     /// ```
     /// use crdt::document::Format;
@@ -161,8 +164,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// let mut client = Document::<Text>::new()?.with_format(Format::Compact);
     /// let mut file = client.save()?;
     /// client.change(|text| text.push_str("Hello"));
-    /// for _ in 0..8 {
-    ///     let Some(request) = client.sync_message("server")? else { break };
+    /// while let Some(request) = client.sync_message("server")? {
     ///     let mut server = Document::<Text>::open(&file)?;
     ///     let status = server.receive("client", &request);
     ///     file = server.save()?;
@@ -176,7 +178,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
     /// ```
     ///
     /// # Errors
-    /// The errors of [`save`](Self::save).
+    /// The errors of [`save`](Self::save), and [`DocumentError::RefusedByPeer`].
     pub fn sync_message(&mut self, peer: &str) -> Result<Option<Vec<u8>>, DocumentError> {
         let (format, local, log) = (self.format(), &self.replica, &self.log);
         let encode = |message: &Message<T>| {
@@ -193,7 +195,7 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         if format == Format::Compact && link.compatible.is_none() {
             let link = &mut link.compact;
             let bytes = if link.unanswered % INVITATION_PERIOD == INVITATION_PERIOD - 1
-                && !link.remote.is_settled(log.version())
+                && !link.is_quiet(log.version())
                 && let Some(invitation) = compatible::Link::default().message(local, log)
             {
                 Some(encode(&invitation)?)
@@ -301,15 +303,17 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let (document, replica, format) = (self.id(), self.replica.id(), self.format());
         let (to, before) = (Some(replica), self.log.version());
         let remote = self.links.peers.get(peer).map(|link| &link.compact.remote);
+        let chain = remote.and_then(|remote| remote.received_chain.as_ref());
         let (remote, received) = remote.map_or((None, None), |it| (it.id, it.received));
-        let decoded = Packet::decode::<T>(bytes, remote.map(|from| Route { document, from, to }))?;
+        let route = remote.map(|from| Route { document, from, to });
+        let decoded = Packet::decode::<T>(bytes, route, chain)?;
         if let Some((packet, _)) = &decoded {
             self.check_document(packet.route.document)?;
             if packet.route.from == replica {
                 return Ok(Vec::new());
             }
         }
-        let Some((packet, body)) = decoded.filter(|_| format == Format::Compact) else {
+        let Some((packet, mut body)) = decoded.filter(|_| format == Format::Compact) else {
             let (link, _) = self.links.open(peer);
             link.prompt(format);
             return Ok(Vec::new());
@@ -330,16 +334,19 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
             Content::CatchUp(digest) => body.finish().map(|events| digest.complete(events, known)),
         };
         let paths = delta.and_then(|delta| delta.map(|delta| self.join(from, &delta)).transpose());
-        let outcome = match paths {
+        let outcome = match &paths {
             Ok(Some(_)) => Outcome::Joined { before },
             Ok(None) => Outcome::Skipped,
-            Err(_) => Outcome::Refused { bytes: bytes.len() },
+            Err(error) => Outcome::Refused(error),
         };
         let (link, _) = self.links.open(peer);
-        link.compatible = None;
+        (link.compatible, link.follows_refusal) = (None, false);
         let (compact, version) = (&mut link.compact, self.log.version());
         compact.note_received(&packet, outcome, &self.replica, version, probes);
-        link.follows_refusal = compact.is_refusing;
+        let is_latest = paths.is_ok() && Some(header.version) >= received;
+        if is_latest && let Some(chain) = packet.chain(bytes, body.1) {
+            compact.remote.received_chain = Some(chain);
+        }
         self.drop_acknowledged();
         paths.map(Option::unwrap_or_default)
     }

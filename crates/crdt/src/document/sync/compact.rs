@@ -28,11 +28,23 @@
 //! | the receiver restarted or forgot the link | it answers a short packet with a framed one |
 //! | the sender restarted, from any file | its new ID resets the link; equal hashes settle it |
 //! | a late packet of a closed handle resets the link | that handle cannot confirm the link |
+//! | the chains differ | the delta counts as lost, and the resent one starts a new chain |
 //! | the guess is wrong | the receiver replies with its digest |
 //! | the needed deltas are no longer kept | the sender sends a catch-up |
-//! | a payload is refused again and again | its header counts, and the pauses double |
+//! | a payload is refused | its header counts, and the sender gets a refusal |
+//! | a refusal is lost | the next packet repeats it; a new handle refuses the resent payload |
+//! | a refusal is late | it counts only for a payload in flight, and until a packet lacks it |
+//! | the refused user keeps typing | the pauses between the attempts double |
 //! | each reply comes from a new handle | a first packet that settles the link gets no reply |
 //! | such a reply is late or duplicated | its echo is not the highest, so only its payload counts |
+//!
+//! # Refusals
+//!
+//! **A refusal stops only the payloads of one direction, and only while every packet repeats it.**
+//! The refuser stops asking for the missing versions. The sender *withholds* its payloads until it
+//! has a change that did not come from the refuser, and reports an error in place of silence. A
+//! refuser that drops its refusal, forgets the link or restarts is not settled, so it keeps sending
+//! packets until the sender resumes.
 //!
 //! # Silence means agreement
 //!
@@ -47,23 +59,26 @@
 //! some time after A replied to B, so it is not confirmed. The predecessor has therefore
 //! acknowledged A's current version, which A already had when it replied. B includes that version.
 
+use alloc::string::ToString as _;
 use alloc::vec::Vec;
 use core::mem;
+use core::ops::Range;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::packet::{Content, Hash, Header, Packet, Route, hash_of};
-use crate::document::DocumentError;
+use super::packet::{Chain, Content, Hash, Header, Packet, Refusal, Route, hash_of};
+use crate::document::DocumentError::{self, RefusedByPeer};
 use crate::document::log::Log;
+use crate::encoding::compact::printable;
 use crate::{
     Causal, CausalContext, CausalReplica, Digest, DotStore, Lattice as _, ReplicaId, Shape,
 };
 
-/// The bounds of the back-off, in packets. The first is the reordering that costs no large resend.
+/// The bounds of the back-off, in calls. The first is the reordering that costs no large resend.
 const MIN_BACKOFF: usize = 4;
 const MAX_BACKOFF: usize = 256;
 
-/// A pause lasts at most one packet per this many bytes, so a small payload is resent at once.
+/// A pause lasts at most one call per this many bytes, so a small payload is resent at once.
 const BYTES_PER_PAUSE: usize = 256;
 
 /// The knowledge of one handle about a peer. All but `remote` can outlive the peer's handle.
@@ -73,13 +88,9 @@ pub(super) struct Link {
     /// The context that the peer probably has.
     guess: Option<CausalContext>,
     flight: Option<Flight>,
-    /// The number of packets to send before the next payload.
+    /// The number of calls before the next payload.
     pause: usize,
     backoff: usize,
-    /// If the pause only avoids the peer's payload, a change after this version ends it.
-    paused_at: Option<u64>,
-    /// Whether a payload was refused, and the local state has lacked remote changes ever since.
-    pub(super) is_refusing: bool,
     /// The highest echo, or else the last probe before the link existed.
     echo: u64,
     /// The number of packets sent since one arrived.
@@ -104,6 +115,15 @@ pub(super) struct Remote {
     /// The latest remote version that the local state includes.
     pub(super) received: Option<u64>,
     announced: u64,
+    /// All local versions after `start`, up to `end`, came from this handle.
+    authored: Range<u64>,
+    /// The refusal of this handle's changes.
+    refusing: Option<Refusal>,
+    /// This handle's refusal of the local changes.
+    refused: Option<Refusal>,
+    /// The chain of the last delta, if the handle has acknowledged that delta.
+    sent_chain: Option<Chain>,
+    pub(super) received_chain: Option<Chain>,
     pub(super) owed: Owed,
 }
 
@@ -128,19 +148,19 @@ struct Flight {
     bytes: usize,
     /// The context of the catch-up, if there is one.
     context: CausalContext,
+    /// The chain of the first payload.
+    chain: Option<Chain>,
 }
 
 /// The effect of a packet on the local state.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Outcome {
+pub(super) enum Outcome<'a> {
     /// The state includes the sender's. It had the version `before`.
     Joined {
         before: u64,
     },
     Skipped,
-    Refused {
-        bytes: usize,
-    },
+    Refused(&'a DocumentError),
 }
 
 impl Link {
@@ -152,7 +172,16 @@ impl Link {
         }
     }
 
-    /// Returns the next packet, or `None` if the link is settled and no reply is owed. `probes` is
+    /// Returns whether each direction is settled or refused.
+    pub(super) fn is_quiet(&self, version: u64) -> bool {
+        let remote = &self.remote;
+        let is_delivered = remote.included == Some(version)
+            && (remote.is_confirmed || remote.acknowledged == Some(version));
+        (is_delivered || self.withheld(version).is_some())
+            && (remote.received >= Some(remote.announced) || remote.refusing.is_some())
+    }
+
+    /// Returns the next packet, or `None` if the link is quiet and no reply is owed. `probes` is
     /// the last probe of the local handle.
     pub(super) fn send<T: DotStore + Shape + Serialize + DeserializeOwned>(
         &mut self,
@@ -160,22 +189,23 @@ impl Link {
         log: &Log<T>,
         probes: &mut u64,
     ) -> Result<Option<Vec<u8>>, DocumentError> {
-        let (state, version, remote) = (local.state(), log.version(), &self.remote);
-        let is_settled = remote.is_settled(version);
-        if is_settled && remote.owed == Owed::default() {
-            return Ok(None);
-        }
-        if self.paused_at.take_if(|at| *at < version).is_some() {
-            self.pause = 0;
+        let (state, version) = (local.state(), log.version());
+        let is_quiet = self.is_quiet(version);
+        if is_quiet && self.remote.owed == Owed::default() {
+            let reason = self.withheld(version).map(|it| it.reason.clone());
+            self.pause = self.pause.saturating_sub(1);
+            return reason.map_or(Ok(None), |reason| Err(RefusedByPeer { reason }));
         }
         let (content, delta) = self.content(state, log);
+        let remote = &mut self.remote;
         let is_catch_up = matches!(content, Content::CatchUp(_));
         let is_known = remote.is_confirmed || (remote.id.is_some() && !remote.is_transient);
         let is_framed = is_catch_up || remote.owed.hello || !is_known;
         let is_only_delta = matches!(content, Content::Delta { after: None });
-        let is_probe = is_framed || !remote.is_confirmed || !(is_settled || is_only_delta);
-        let is_bare = is_settled && !is_probe && remote.owed.echo == Some(0);
+        let is_probe = is_framed || !remote.is_confirmed || !(is_quiet || is_only_delta);
+        let is_bare = is_quiet && !is_probe && remote.owed.echo == Some(0);
         let (document, from, to) = (local.object(), local.id(), remote.id);
+        let chain = remote.sent_chain.take_if(|_| is_only_delta && !is_framed);
         let packet = Packet {
             route: Route { document, from, to },
             header: Header {
@@ -184,14 +214,17 @@ impl Link {
                 acknowledged: remote.owed.echo.and(remote.received),
                 version: if is_bare { 0 } else { version },
                 content,
+                is_chained: chain.is_some(),
+                refusal: remote.refusing.clone(),
             },
             hash: is_framed.then(|| self.hash(state, version)).transpose()?,
         };
-        let bytes = packet.encode(delta.as_ref())?;
+        let (bytes, tables) = packet.encode(delta.as_ref(), chain)?;
         if delta.is_some() {
             let flight = self.flight.get_or_insert_with(|| Flight {
                 probe: *probes,
                 due: version,
+                chain: packet.chain(&bytes, tables),
                 ..Flight::default()
             });
             (flight.sent, flight.bytes) = (version, flight.bytes.max(bytes.len()));
@@ -211,7 +244,7 @@ impl Link {
     pub(super) fn note_received<T: DotStore>(
         &mut self,
         packet: &Packet,
-        outcome: Outcome,
+        outcome: Outcome<'_>,
         local: &CausalReplica<T>,
         version: u64,
         probes: u64,
@@ -248,18 +281,14 @@ impl Link {
         if is_equal || remote.included.map(|before| Outcome::Joined { before }) == Some(outcome) {
             remote.included = Some(version);
         }
-        self.is_refusing |= matches!(outcome, Outcome::Refused { .. });
-        self.is_refusing &= remote.received < Some(remote.announced);
-        match outcome {
-            // A handle per request cannot back off, and answers each catch-up with its payload.
-            Outcome::Refused { bytes } if is_new && remote.is_transient => {
-                self.paused_at = remote.included;
-                self.back_off(bytes);
-            }
-            _ if remote.included > included => (self.pause, self.backoff) = (0, 0),
-            _ => {}
+        remote.note_outcome(header.version, outcome, version);
+        if remote.included > included {
+            (self.pause, self.backoff) = (0, 0);
         }
+        self.note_refusal(header.refusal.as_ref().filter(|_| is_addressed));
         self.check_flight(echo, probes);
+        // A handle that introduces itself may have forgotten the chain.
+        self.remote.sent_chain.take_if(|_| packet.hash.is_some());
         if self.remote.is_confirmed && self.remote.included > included && !self.remote.owed.digest {
             // Deltas outdate the guess, and too low a guess resends values. An owed catch-up needs
             // it all the same, because the peer cannot join a bare digest.
@@ -272,9 +301,17 @@ impl Link {
         {
             self.note_digest(digest, outcome);
         }
-        if is_new && self.remote.is_settled(version) {
+        if is_new && self.is_quiet(version) {
             self.remote.owed = Owed::default();
         }
+    }
+
+    /// Returns the refusal that stops the payloads of `version`, if there is one.
+    fn withheld(&self, version: u64) -> Option<&Refusal> {
+        let Range { start, end } = self.remote.authored;
+        let changed = if end == version { start } else { version };
+        let refusal = self.remote.refused.as_ref();
+        refusal.filter(|refusal| changed <= refusal.version || self.pause > 0)
     }
 
     /// Chooses the content of the next packet, and its delta.
@@ -288,7 +325,8 @@ impl Link {
         if remote.included == version && !remote.owed.digest {
             return (Content::Included, None);
         }
-        let Some(id) = remote.id.filter(|_| self.pause == 0 && after != version) else {
+        let may_send = self.pause == 0 && self.withheld(log.version()).is_none();
+        let Some(id) = remote.id.filter(|_| may_send && after != version) else {
             return (Content::Pending, None);
         };
         let uses_log = remote.is_confirmed && !remote.owed.digest;
@@ -317,6 +355,21 @@ impl Link {
         };
     }
 
+    fn note_refusal(&mut self, refusal: Option<&Refusal>) {
+        let Some(refusal) = refusal.filter(|it| Some(it.version) > self.remote.included) else {
+            self.remote.refused = None;
+            return;
+        };
+        if let Some(flight) = self
+            .flight
+            .take_if(|it| (it.due..=it.sent).contains(&refusal.version))
+        {
+            let reason = printable(&refusal.reason);
+            self.remote.refused = Some(Refusal { reason, ..*refusal });
+            self.back_off(flight.bytes);
+        }
+    }
+
     /// Ends the flight if all of it has arrived, or if `echo` shows that a payload is missing.
     fn check_flight(&mut self, echo: u64, probes: u64) {
         let Some(flight) = &mut self.flight else {
@@ -324,6 +377,7 @@ impl Link {
         };
         if self.remote.included >= Some(flight.sent) {
             self.guess = self.guess.take().map(|guess| guess.joined(&flight.context));
+            self.remote.sent_chain = flight.chain.take();
             self.flight = None;
         } else if self.remote.included >= Some(flight.due) {
             (flight.probe, flight.due) = (probes, flight.sent);
@@ -332,12 +386,14 @@ impl Link {
         }
     }
 
-    fn note_digest(&mut self, digest: &Digest, outcome: Outcome) {
+    fn note_digest(&mut self, digest: &Digest, outcome: Outcome<'_>) {
         let guess = self.guess.replace(digest.context().clone());
         if guess.is_some_and(|guess| !digest.context().includes(&guess)) {
             // The last catch-up lacks events, so there is no point in waiting for it.
             (self.flight, self.pause) = (None, 0);
         }
+        // The peer needs a digest, which only a payload has.
+        self.remote.refused.take_if(|_| outcome == Outcome::Skipped);
         // A handle that includes no local version gets a catch-up anyway.
         self.remote.owed.digest = outcome == Outcome::Skipped && self.remote.included.is_some();
     }
@@ -356,9 +412,22 @@ impl Link {
 }
 
 impl Remote {
-    pub(super) fn is_settled(&self, version: u64) -> bool {
-        self.included == Some(version)
-            && self.received >= Some(self.announced)
-            && (self.is_confirmed || self.acknowledged == Some(version))
+    /// Records the effect of the handle's `version`, after which the local version is `after`.
+    fn note_outcome(&mut self, version: u64, outcome: Outcome<'_>, after: u64) {
+        let refused = self.refusing.as_ref().map(|refusal| refusal.version);
+        match outcome {
+            Outcome::Joined { before } if before == self.authored.end => self.authored.end = after,
+            Outcome::Joined { before } => self.authored = before..after,
+            Outcome::Refused(error) if Some(version) > refused => {
+                self.refusing = Some(Refusal {
+                    version,
+                    code: 0,
+                    reason: printable(&error.to_string()),
+                });
+            }
+            _ => {}
+        }
+        self.refusing
+            .take_if(|it| Some(it.version) <= self.received);
     }
 }

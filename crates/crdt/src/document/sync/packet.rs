@@ -9,13 +9,19 @@
 //! | Bytes | Content |
 //! |---|---|
 //! | 2 | the low half of the CRC-32 of the rest, with bit 7 set, which no envelope starts with |
-//! | 4 | the CRC-32 of the unsent bytes and the rest |
+//! | 4 | the CRC-32 of the unsent bytes, the rest, and the previous checksum or four zeros |
 //! | any | the header, and possibly a delta |
 //!
 //! A packet is used only if both checksums match. The first tells damage, which is an error, from a
 //! packet for another route, which is normal after a restart.
+//!
+//! A *chained* delta uses the tables that the previous delta has left, so it does not repeat IDs
+//! and keys. Its second checksum also covers that of the previous packet, so a handle with other
+//! tables takes it for a packet for another route. Only short packets with no delta in flight
+//! before them form the [`Chain`], so that loss and reordering do not break it.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::vec::Vec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -27,6 +33,9 @@ use crate::encoding::compact::{self, Tables};
 use crate::{Causal, Digest, DotStore, EnvelopeError, Enveloped as _, ObjectId, ReplicaId, Shape};
 
 type Result<T> = core::result::Result<T, DocumentError>;
+
+/// The most IDs, and the most keys, that a short packet passes on to the next one.
+const TABLE_CAPACITY: usize = 32;
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Route {
@@ -52,6 +61,18 @@ pub(super) struct Header {
     /// The sender's version. A bare acknowledgement has 0, which is shorter.
     pub(super) version: u64,
     pub(super) content: Content,
+    pub(super) is_chained: bool,
+    pub(super) refusal: Option<Refusal>,
+}
+
+/// The statement that a handle has dropped a payload of `to`, and would drop it again.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Refusal {
+    /// The version of the latest refused payload.
+    pub(super) version: u64,
+    /// The kind of cause, which has no effect on the protocol. 0 means an error of `receive`.
+    pub(super) code: u32,
+    pub(super) reason: String,
 }
 
 /// The way in which the receiver gets the state that the sender has at [`Header::version`].
@@ -74,21 +95,38 @@ pub(super) struct Packet {
     pub(super) header: Header,
 }
 
+/// The second checksum of a short packet, and the tables at its end.
+#[derive(Debug, Clone)]
+pub(super) struct Chain([u8; 4], Tables);
+
 /// The encoded parts of a packet that have not been read yet.
-pub(super) struct Body<'a>(&'a [u8], Tables);
+pub(super) struct Body<'a>(&'a [u8], pub(super) Tables);
 
 impl Packet {
-    /// Encodes the packet, unless the receiver could not decode it.
-    pub(super) fn encode<T>(&self, delta: Option<&Causal<T>>) -> Result<Vec<u8>>
+    /// Returns the chain that ends with this packet, if the packet can be in one.
+    pub(super) fn chain(&self, bytes: &[u8], tables: Tables) -> Option<Chain> {
+        match self.header.content {
+            Content::Delta { after: None, .. } => Some(Chain(*split_short(bytes)?.0, tables)),
+            _ => None,
+        }
+    }
+
+    /// Encodes the packet, unless the receiver could not decode it. A chained delta needs `chain`.
+    pub(super) fn encode<T>(
+        &self,
+        delta: Option<&Causal<T>>,
+        chain: Option<Chain>,
+    ) -> Result<(Vec<u8>, Tables)>
     where
         T: DotStore + Shape + Serialize + DeserializeOwned,
     {
         let (mut bytes, mut tables) = match self.hash {
-            Some(hash) => start(&(self.route, hash))?,
-            None => start(&(T::SHAPE, self.route))?,
+            Some(hash) => start(&(self.route, hash), usize::MAX)?,
+            None => start(&(T::SHAPE, self.route), TABLE_CAPACITY)?,
         };
         let unsent = bytes.len();
         compact::encode(&self.header, &mut tables, &mut bytes).map_err(unwritable)?;
+        let Chain(previous, mut tables) = chain.unwrap_or(Chain([0; 4], tables));
         if let Some(delta) = delta {
             let (at, readers) = (bytes.len(), (!T::ALWAYS_DECODES).then(|| tables.clone()));
             compact::encode(delta, &mut tables, &mut bytes).map_err(unwritable)?;
@@ -98,35 +136,43 @@ impl Packet {
         let bytes = if self.hash.is_some() {
             frame::write(Message::<T>::KIND as u8, Message::<T>::SHAPE, &bytes)
         } else {
-            let rest = [&frame::checksum(&bytes), &bytes[unsent..]].concat();
+            let checksum = frame::checksum(&[&bytes, &previous[..]].concat());
+            let rest = [&checksum, &bytes[unsent..]].concat();
             [&tag(&rest), &rest[..]].concat()
         };
         check_size(&bytes)?;
-        Ok(bytes)
+        Ok((bytes, tables))
     }
 
     /// Decodes all but the delta. Returns `None` for a short packet that is not for `expected`.
-    pub(super) fn decode<T: Shape>(
-        bytes: &[u8],
+    pub(super) fn decode<'a, T: Shape>(
+        bytes: &'a [u8],
         expected: Option<Route>,
-    ) -> Result<Option<(Self, Body<'_>)>> {
+        chain: Option<&Chain>,
+    ) -> Result<Option<(Self, Body<'a>)>> {
         check_size(bytes)?;
-        let (route, hash, mut body) = match (split_short(bytes), expected) {
+        let (route, hash, header, body) = match (split_short(bytes), expected) {
             (Some(_), None) => return Ok(None),
             (Some((checksum, rest)), Some(route)) => {
-                let (unsent, tables) = start(&(T::SHAPE, route))?;
-                if frame::checksum(&[&unsent, rest].concat()) != *checksum {
+                let (unsent, tables) = start(&(T::SHAPE, route), TABLE_CAPACITY)?;
+                let mut body = Body(rest, tables);
+                let header: Header = body.take()?;
+                let Chain(previous, tables) = match (header.is_chained, chain) {
+                    (true, Some(chain)) => chain.clone(),
+                    (true, None) => return Ok(None),
+                    (false, _) => Chain([0; 4], body.1),
+                };
+                if frame::checksum(&[&unsent, rest, &previous].concat()) != *checksum {
                     return Ok(None);
                 }
-                (route, None, Body(rest, tables))
+                (route, None, header, Body(body.0, tables))
             }
             (None, _) => {
                 let mut body = Body(unframe::<Message<T>>(bytes)?, Tables::new(usize::MAX));
                 let (route, hash): Hello = body.take()?;
-                (route, Some(hash), body)
+                (route, Some(hash), body.take()?, body)
             }
         };
-        let header = body.take()?;
         let packet = Self {
             route,
             hash,
@@ -138,7 +184,7 @@ impl Packet {
 
 impl Body<'_> {
     /// Reads the last part.
-    pub(super) fn finish<V: DeserializeOwned>(mut self) -> Result<V> {
+    pub(super) fn finish<V: DeserializeOwned>(&mut self) -> Result<V> {
         match (self.take()?, self.0.len()) {
             (value, 0) => Ok(value),
             (_, count) => Err(EnvelopeError::TrailingBytes { count }.into()),
@@ -161,7 +207,7 @@ pub(super) fn split_short(bytes: &[u8]) -> Option<(&[u8; 4], &[u8])> {
 
 /// Returns the 128-bit XXH3 hash of the encoded digest.
 pub(super) fn hash_of(digest: &Digest) -> Result<Hash> {
-    Ok(twox_hash::XxHash3_128::oneshot(&start(digest)?.0).to_le_bytes())
+    Ok(twox_hash::XxHash3_128::oneshot(&start(digest, 0)?.0).to_le_bytes())
 }
 
 fn tag(rest: &[u8]) -> [u8; 2] {
@@ -170,8 +216,8 @@ fn tag(rest: &[u8]) -> [u8; 2] {
 }
 
 /// Encodes a first part.
-fn start(part: &impl Serialize) -> Result<(Vec<u8>, Tables)> {
-    let (mut bytes, mut tables) = (Vec::new(), Tables::new(usize::MAX));
+fn start(part: &impl Serialize, capacity: usize) -> Result<(Vec<u8>, Tables)> {
+    let (mut bytes, mut tables) = (Vec::new(), Tables::new(capacity));
     compact::encode(part, &mut tables, &mut bytes).map_err(unwritable)?;
     Ok((bytes, tables))
 }

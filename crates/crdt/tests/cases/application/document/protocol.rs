@@ -311,13 +311,13 @@ fn packets_have_frozen_bytes() {
     let (messages, _) = transcript([Format::Compact; 2], 7);
     let written: Vec<_> = messages.iter().map(|bytes| formats::hex(bytes)).collect();
     let frozen = [
-        "4352445404611d000000f5d9f4cebd3916e41effffffffffffffff003d82fa269eddd14703344a852ec62601022000917a72c4",
-        "43524454046127000000f5d9f4ce08761bf01efeffffffffffffff11ffffffffffffffffdbec4e07f4df4bc46a0f0092935ecda62200030000db1900c3",
-        "43524454046132000000f5d9f4ce474940c41effffffffffffffff11feffffffffffffff3d82fa269eddd14703344a852ec626012401325101101500216b5141127815022c68280c",
-        "c23c9362c03d402112",
-        "a7c0f569158d004002216b518112791502",
-        "f03ad8e5a9c6004110",
-        "dfa6bdd6b8a6006002216b51c112791526",
+        "4352445404611e000000f5d9f4ce5e3e996a1effffffffffffffff003d82fa269eddd14703344a852ec6260102200000253ece55",
+        "43524454046128000000f5d9f4cea4643b291efeffffffffffffff11ffffffffffffffffdbec4e07f4df4bc46a0f0092935ecda6220003000000c8e4c0c3",
+        "43524454046133000000f5d9f4ced949ea081effffffffffffffff11feffffffffffffff3d82fa269eddd14703344a852ec62601240132510110150000216b514112781502f1046e42",
+        "d77aab4bec3a40211200",
+        "9d57d0c3ece300400200216b518112791502",
+        "fcfca8640fd500411000",
+        "89a5ad338bfc00600201216b518112791526",
     ];
     assert_eq!(written, frozen);
 }

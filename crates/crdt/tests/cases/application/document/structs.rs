@@ -1,5 +1,7 @@
 //! Documents of derived structs, lists and text.
 
+mod refusals;
+
 use crdt::document::{DocumentError, Format, Segment};
 use crdt::{Counter, Crdt, Document, List, Register, Shape, Text};
 use serde::Serialize;
@@ -18,6 +20,7 @@ struct Card {
 struct Board {
     title: Register<String>,
     cards: List<Card>,
+    labels: crdt::AddWinsSet<String>,
 }
 
 mod older {
@@ -46,6 +49,14 @@ where
         }
     }
     Ok(changed)
+}
+
+/// Returns the next message of a document whose new fields the peer may have refused.
+fn unless_refused(message: Result<Option<Vec<u8>>, DocumentError>) -> Option<Vec<u8>> {
+    match message {
+        Err(DocumentError::RefusedByPeer { reason, .. }) if reason.contains("no field") => None,
+        other => other.expect("the message is small"),
+    }
 }
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
@@ -145,7 +156,9 @@ fn edits_of_an_older_program_arrive_while_it_refuses_a_new_field() -> Outcome {
             old.change(|board| board.title().set(title));
             let (file, mut refusals) = (old.save()?, 0);
             for _ in 0..6 {
-                match old.receive("b", &new.sync_message("a")?.ok_or("quiet")?) {
+                let message = new.sync_message("a");
+                assert_ne!(message, Ok(None));
+                match unless_refused(message).map_or(Ok(vec![]), |it| old.receive("b", &it)) {
                     Err(DocumentError::UnknownField { field, .. }) if field == "cards" => {
                         refusals += 1;
                     }
@@ -155,7 +168,8 @@ fn edits_of_an_older_program_arrive_while_it_refuses_a_new_field() -> Outcome {
                     new.receive("a", &message)?;
                 }
             }
-            assert!(refusals > 0 && old.save()? == file);
+            assert_eq!(refusals > 0, title == "first" || formats != [Compact; 2]);
+            assert_eq!(old.save()?, file);
             assert_eq!(new.title, old.title, "{formats:?}");
         }
         let mut upgraded = Document::<Board>::open(&old.save()?)?;
@@ -166,7 +180,7 @@ fn edits_of_an_older_program_arrive_while_it_refuses_a_new_field() -> Outcome {
 }
 
 #[test]
-fn large_refused_change_is_resent_ever_more_rarely() -> Outcome {
+fn large_refused_change_is_not_resent_on_ticks() -> Outcome {
     use older::BoardEdit as _;
 
     for stateless in ["neither", "old", "new"] {
@@ -177,17 +191,22 @@ fn large_refused_change_is_resent_ever_more_rarely() -> Outcome {
         old.change(|board| board.title().set("Launch"));
         let mut refusals = 0;
         for _ in 0..200 {
-            let message = new.sync_message("a")?.ok_or("quiet")?;
+            let Some(message) = unless_refused(new.sync_message("a")) else {
+                break;
+            };
             match stateless {
                 "old" => old = Document::open(&old.save()?)?,
                 "new" => new = Document::open(&new.save()?)?,
                 _ => {}
             }
             refusals += usize::from(old.receive("b", &message).is_err());
-            let reply = (0..2).find_map(|_| old.sync_message("b").transpose());
-            new.receive("a", &reply.ok_or("quiet")??)?;
+            let Some(reply) = old.sync_message("b")? else {
+                break;
+            };
+            new.receive("a", &reply)?;
         }
-        assert!((2..9).contains(&refusals), "{stateless}: {refusals}");
+        // A stateless server answers both the digest and the edit of its client with the change.
+        assert_eq!(refusals, 1 + usize::from(stateless == "new"), "{stateless}");
         assert_eq!(new.title, old.title);
     }
     Ok(())
@@ -200,7 +219,7 @@ where
     B: Crdt + Shape + Serialize + DeserializeOwned,
 {
     assert!(sent < 12, "the exchange does not die down");
-    let message = a.sync_message(names[1]).expect("the message is small");
+    let message = unless_refused(a.sync_message(names[1]));
     message.map_or(sent, |message| {
         let result = b.receive(names[0], &message);
         assert!(matches!(
@@ -267,7 +286,7 @@ fn compact_keystroke_takes_two_short_messages() -> Outcome {
     let mut a = Document::<List<Card>>::new()?.with_format(Format::Compact);
     let mut b = Document::<List<Card>>::open(&a.save()?)?;
     a.change(|cards| cards.push(|card| card.notes().push_str(&"word ".repeat(200))));
-    for limit in [50, 60] {
+    for first_limit in [50, 60] {
         sync(&mut a, &mut b)?;
         for at in 500..700 {
             a.change(|cards| cards.update(0, |card| card.notes().insert(at, "x")))??;
@@ -277,10 +296,32 @@ fn compact_keystroke_takes_two_short_messages() -> Outcome {
             a.receive("b", &reply)?;
             assert_eq!((a.sync_message("b")?, b.sync_message("a")?), (None, None));
             let total = delta.len() + reply.len();
+            let limit = if at == 500 { first_limit } else { 50 };
             assert!(total <= limit, "{total} bytes");
         }
         // The card then has the ID of a third handle.
         a = Document::open(&a.save()?)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn chained_deltas_survive_full_tables_duplicates_and_loss() -> Outcome {
+    let mut a = Document::<Board>::new()?.with_format(Format::Compact);
+    let mut b = Document::<Board>::open(&a.save()?)?;
+    sync(&mut a, &mut b)?;
+    let (mut random, mut sent) = (Random(1), Vec::new());
+    for step in 0..300 {
+        a.change(|board| board.title().set(format!("title {}", random.below(60))));
+        sent.push(a.sync_message("b")?.ok_or("quiet")?);
+        if step < 150 || random.below(8) > 0 {
+            assert_eq!(printed(&b.receive("a", &sent[step])?), ["/title"]);
+        }
+        if step >= 150 && random.below(8) == 0 {
+            assert_eq!(b.receive("a", &sent[step - 1 - random.below(3)])?, []);
+        }
+        sync(&mut a, &mut b)?;
+        assert_eq!(a.save()?, b.save()?);
     }
     Ok(())
 }

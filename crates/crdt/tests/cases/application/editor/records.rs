@@ -45,6 +45,11 @@ fn removed_entry_stays_removed_and_starts_empty_if_it_is_created_again() {
     let typing: Change = |book| book.by_number().update(7, |it| it.push_str("!"));
     let removed = concurrently(&start, |book| book.by_number().remove(&7), typing);
     assert_eq!(removed["by_number"], json!({}));
+    let backspace: Change = |book| book.by_number().update(7, |it| it.remove(..1)).unwrap();
+    assert_eq!(
+        concurrently(&start, |book| book.by_number().remove(&7), backspace),
+        removed
+    );
     let recreate: Change = |book| {
         book.by_number().clear();
         book.by_number().update(7, |_| ());
@@ -53,6 +58,12 @@ fn removed_entry_stays_removed_and_starts_empty_if_it_is_created_again() {
         concurrently(&start, recreate, typing)["by_number"],
         json!({"7": ""})
     );
+}
+
+#[test]
+fn empty_note_exists_on_every_copy() {
+    let merged = concurrently(&json!({}), |book| book.notes().push(|_| ()), |_| ());
+    assert_eq!(merged["notes"].as_array().map(Vec::len), Some(1));
 }
 
 #[test]
@@ -175,8 +186,9 @@ fn program_that_lacks_a_variant_still_delivers_its_own_edits() {
         old.change(|book| book.votes().add(1));
         let mut errors = Vec::new();
         for _ in 0..6 {
-            if let Some(message) = new.sync_message("old").unwrap() {
-                errors.extend(old.receive("new", &message).err());
+            match new.sync_message("old") {
+                Ok(message) => errors.extend(old.receive("new", &message.unwrap()).err()),
+                Err(error) => assert!(error.to_string().contains("Done"), "{error}"),
             }
             if let Some(message) = old.sync_message("new").unwrap() {
                 new.receive("old", &message).unwrap();
