@@ -92,8 +92,8 @@ impl Run<'_> {
         let trace = self.trace;
         if self.wants(&[REPLAY, HEAP]) {
             let row = (self.row(REPLAY, Unit::Milliseconds))
-                .target(Target::TimesLess(3.0, "loro"))
-                .target(Target::AtMostTimes(2.0, "diamond-types"));
+                .target(Target::TimesLess(10.0, "loro"))
+                .target(Target::TimesLess(1.0, "diamond-types"));
             let mut outcomes = self.time(row, |_, library| replay(library, trace))?;
             self.heap(&mut outcomes);
         }
@@ -103,12 +103,10 @@ impl Run<'_> {
         let row = self.row(ENCODE, Unit::Milliseconds);
         let outcomes = self.time(row, |_, library| exchange(library, trace))?;
         if self.wants(&[JOIN]) {
-            let row = below(
-                self.row(JOIN, Unit::Milliseconds),
-                ["loro", "yrs", "automerge"],
-            );
+            let row = (self.row(JOIN, Unit::Milliseconds)).target(Target::TimesLessThanBest(2.0));
             self.time(row, |index, library| {
                 let mut replica = (library.new)(1);
+                replica.connect(1)?;
                 replica.receive(&outcomes[index].deltas)?;
                 black_box(replica.text());
                 Ok(Outcome::of(replica))
@@ -133,10 +131,7 @@ impl Run<'_> {
 
     /// Drops the last replica of each outcome, and reports the bytes that this frees.
     fn heap(&mut self, outcomes: &mut [Outcome]) {
-        let mut row = below(
-            self.row(HEAP, Unit::Bytes),
-            ["diamond-types", "loro", "yrs"],
-        );
+        let mut row = (self.row(HEAP, Unit::Bytes)).target(Target::TimesLessThanBest(2.0));
         for (library, outcome) in self.libraries.iter().zip(outcomes) {
             let mut replica = outcome.replicas.pop().expect("each agent has a replica");
             replica.compact();
@@ -149,9 +144,9 @@ impl Run<'_> {
     /// Measures the encoded sizes, and the time to load the finished document.
     fn stored(&mut self, outcomes: Vec<Outcome>) -> Fallible<()> {
         let [delta, plain, deflated, load] = STORED;
-        let smallest = Target::AtMostTimesBest(1.25);
+        let smallest = Target::AtMostTimesBest(1.2);
         let mut delta = self.row(delta, Unit::Bytes);
-        let mut plain = self.row(plain, Unit::Bytes).target(smallest);
+        let mut plain = self.row(plain, Unit::Bytes);
         let mut deflated = self.row(deflated, Unit::Bytes).target(smallest);
         let mut files = Vec::new();
         for (library, mut outcome) in self.libraries.iter().zip(outcomes) {
@@ -167,8 +162,9 @@ impl Run<'_> {
             self.add(&row);
         }
         if self.wants(&[load]) {
-            let row = self.row(load, Unit::Milliseconds);
-            let row = below(row, ["diamond-types", "yrs", "automerge"]);
+            let row = (self.row(load, Unit::Milliseconds))
+                .target(Target::TimesLess(2.0, "diamond-types"))
+                .target(Target::TimesLess(2.0, "yrs"));
             self.time(row, |index, library| {
                 let replica = (library.load)(&files[index])?;
                 black_box(replica.text());
@@ -267,6 +263,9 @@ fn replay(library: &Library, trace: &Trace) -> Fallible<Outcome> {
 /// on just before that edit. At the end, every replica receives the rest.
 fn exchange(library: &Library, trace: &Trace) -> Fallible<Outcome> {
     let mut replicas: Vec<_> = (0..trace.agents).map(library.new).collect();
+    for (agent, replica) in replicas.iter_mut().enumerate() {
+        replica.connect(agent)?;
+    }
     let mut deltas: Vec<Vec<u8>> = Vec::with_capacity(trace.edits.len());
     let deliver = |replica: &mut dyn Editor, missing: &[usize], deltas: &[Vec<u8>]| {
         if missing.is_empty() {

@@ -2,7 +2,8 @@
 
 use automerge::transaction::Transactable;
 use automerge::{ActorId, AutoCommit, Change, ObjId, ObjType, ReadDoc, TextEncoding};
-use crdt::{CausalReplica, ObjectId, ReplicaId};
+use crdt::document::Format;
+use crdt::{Document, ObjectId};
 use diamond_types::list::ListCRDT;
 use diamond_types::list::encoding::{ENCODE_FULL, ENCODE_PATCH, EncodeOptions};
 use loro::{ExportMode, LoroDoc, LoroText};
@@ -15,6 +16,11 @@ use crate::row::Side;
 
 /// One replica of a text.
 pub trait Editor {
+    /// Prepares the empty replica of `agent` to exchange edits with the other agent.
+    fn connect(&mut self, _agent: usize) -> Fallible<()> {
+        Ok(())
+    }
+
     /// Applies a patch as one change.
     fn edit(&mut self, patch: &Patch) -> Fallible<()>;
 
@@ -60,12 +66,10 @@ impl Library {
 pub static LIBRARIES: [Library; 5] = [
     Library {
         name: "crdt",
-        method: "keeps no history; `replay` builds a delta per edit; joins deltas one by one",
-        new: |agent| Box::new(Ours::new(OBJECT, ReplicaId(agent as u64 + 1))),
-        load: |bytes| {
-            let state = crdt::decode(bytes, bytes.len())?;
-            Ok(Box::new(Ours::restore(OBJECT, ReplicaId(99), state)?))
-        },
+        method: "a compact `Document`; keeps no history; `replay` builds no delta; receives sync \
+                 messages one by one, and does not reply to them",
+        new: |agent| Box::new(document(agent)),
+        load: |bytes| Ok(Box::new(Ours::open_with_random(bytes, RANDOM[2])?)),
     },
     Library {
         name: "diamond-types",
@@ -111,33 +115,61 @@ pub static LIBRARIES: [Library; 5] = [
     },
 ];
 
-const OBJECT: ObjectId = ObjectId(1);
+const OBJECT: ObjectId = ObjectId(0xd1b5_4a32_d192_ed03);
+
+/// The IDs of the two agents and of a reader. They are as long as random ones, but fixed, so that
+/// a new replica accepts the messages of an earlier repetition.
+const RANDOM: [u64; 3] = [
+    0x9e37_79b9_7f4a_7c15,
+    0xbf58_476d_1ce4_e5b9,
+    0x94d0_49bb_1331_11eb,
+];
+
+const PEER: &str = "peer";
+
+/// The start of an envelope of version 3.
+const COMPATIBLE: &[u8] = b"CRDT\x03";
 
 /// The name of the text within a peer's document.
 const NAME: &str = "text";
 
-type Ours = CausalReplica<crdt::Text>;
+type Ours = Document<crdt::Text>;
 
-fn splice(replica: &mut Ours, patch: &Patch) -> Fallible<crdt::Causal<crdt::Text>> {
-    let mut result = Ok(());
-    let delta = replica.change(|text| result = text.splice(patch.range.clone(), &patch.text));
-    result?;
-    Ok(delta)
+fn document(agent: usize) -> Ours {
+    Ours::new_with_random(OBJECT, RANDOM[agent]).with_format(Format::Compact)
 }
 
 impl Editor for Ours {
-    fn edit(&mut self, patch: &Patch) -> Fallible<()> {
-        std::hint::black_box(&splice(self, patch)?);
+    /// Shakes hands with a twin of the other agent's replica, which does the same on its side.
+    fn connect(&mut self, agent: usize) -> Fallible<()> {
+        let mut pair = [document(0), document(1)];
+        for from in [0, 1].repeat(4) {
+            if let Some(message) = pair[from].sync_message(PEER)? {
+                pair[1 - from].receive(PEER, &message)?;
+            }
+        }
+        std::mem::swap(self, &mut pair[agent]);
         Ok(())
     }
 
+    fn edit(&mut self, patch: &Patch) -> Fallible<()> {
+        Ok(self.change(|text| text.splice(patch.range.clone(), &patch.text))?)
+    }
+
     fn edit_and_encode(&mut self, patch: &Patch) -> Fallible<Vec<u8>> {
-        Ok(crdt::encode(&splice(self, patch)?)?)
+        self.edit(patch)?;
+        loop {
+            let message = self.sync_message(PEER)?.ok_or("an edit gave no message")?;
+            // A handle that gets no replies also greets its peer in the compatible format.
+            if !message.starts_with(COMPATIBLE) {
+                return Ok(message);
+            }
+        }
     }
 
     fn receive(&mut self, deltas: &[Vec<u8>]) -> Fallible<()> {
-        for bytes in deltas {
-            self.join(&crdt::decode(bytes, bytes.len())?)?;
+        for message in deltas {
+            Document::receive(self, PEER, message)?;
         }
         Ok(())
     }
@@ -147,7 +179,11 @@ impl Editor for Ours {
     }
 
     fn save(&mut self) -> Fallible<Vec<u8>> {
-        Ok(crdt::encode(self.state())?)
+        Ok(Document::save(self)?)
+    }
+
+    fn compact(&mut self) {
+        self.forget_peer(PEER);
     }
 }
 

@@ -22,8 +22,8 @@ const SOURCE: &str = "https://github.com/josephg/editing-traces";
 /// The limit on the decompressed size of a file.
 const MAX_BYTES: u64 = 256 << 20;
 
-/// The limit on the agents of a trace. Each agent gets a replica.
-const MAX_AGENTS: usize = 16;
+/// The limit on the agents of a trace. A sync message is addressed to one other replica.
+const MAX_AGENTS: usize = 2;
 
 /// A recording of typing, with one edit for each patch of the file.
 pub struct Trace {
