@@ -23,6 +23,10 @@
 //     - The trees are ordered by the anchor and then the dot of their first node.
 // S5. A local insertion adds a leaf on a side of a node that has no child on that side. It
 //     therefore lands at the requested position, whichever rule of S4 placed its neighbours.
+// S6. Events are *regular* if they form no cycle and agree on each node's anchor and character, as
+//     those of correct replicas always do. A large regular text is *packed*: its order has the only
+//     copy of the anchors and characters, and a table has the dots. It is unpacked before its order
+//     is discarded. Equality, hashes, digests and bytes do not depend on the form.
 
 mod cursor;
 pub(crate) mod diff;

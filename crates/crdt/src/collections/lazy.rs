@@ -64,6 +64,12 @@ impl<T: Clone> Lazy<T> {
         self.owned.get_or_insert_with(|| Box::new(make()))
     }
 
+    /// Removes and returns the value, if it was made and `accepts` returns `true` for it.
+    pub(crate) fn take_if(&mut self, accepts: impl FnOnce(&T) -> bool) -> Option<Box<T>> {
+        self.get_mut()?;
+        self.owned.take_if(|value| accepts(value))
+    }
+
     /// Moves what was made by one who could only read.
     #[cold]
     fn take_over(&mut self) {

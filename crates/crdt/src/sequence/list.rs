@@ -14,6 +14,7 @@ use core::hash::{Hash, Hasher};
 
 use self::index::Index;
 use super::PositionError;
+use super::run::Run;
 use super::runs::Runs;
 use crate::collections::lazy::Lazy;
 use crate::document::{Paths, Segment};
@@ -174,7 +175,7 @@ impl<T> List<T> {
     fn refresh(&mut self, id: Dot) {
         let is_present = self.by_id(id).is_some();
         if let Some(index) = self.index.get_mut() {
-            index.set_present(&self.store.0, id, is_present);
+            index.set_present(id, is_present);
         }
     }
 }
@@ -253,7 +254,8 @@ impl<T: Crdt> DotStore for List<T> {
     }
 
     fn mark_count(&self) -> usize {
-        self.store.mark_count() + self.store.0.insertions() - self.index().placed()
+        let positions = self.store.0.iter().filter_map(Run::item).count();
+        self.store.mark_count() + positions - self.index().placed()
     }
 
     fn heap_bytes(&self) -> usize {

@@ -1,86 +1,113 @@
-//! The Fugue order of the nodes that a set of events declares.
+//! The Fugue order of the nodes that a set of events declares, with their characters.
 
+pub(super) mod blocks;
 mod build;
 #[cfg(feature = "json")]
 mod changes;
+mod leaves;
+pub(super) mod span;
 mod spans;
 
 use alloc::collections::BTreeSet;
+use core::iter;
 use smallvec::SmallVec;
 
-use self::spans::{At, Span, Spans};
-use super::position::{Size, Unit, measure};
-use super::run::{Anchor, Run, Side, first, last, offset_in, plus, range};
+use self::blocks::{Blocks, Id};
+use self::span::{HAS_OUTER, HAS_RIGHT, Span, has_child};
+use self::spans::{At, Spans};
+use super::position::{ITEM_SIZE, Size, Unit, measure};
+use super::run::{Anchor, BLOCK, Head, Run, Side, first, max_len, plus, range};
 use super::runs::Runs;
-use crate::collections::small_map::SmallMap;
-use crate::{CausalContext, Dot, DotRange, ReplicaId};
+use crate::memory_use::spilled_bytes;
+use crate::{CausalContext, Dot, DotRange};
 
-/// A join that brings more runs than this discards the order. Placing one run can scan many spans.
-const MAX_FOLLOWED_RUNS: usize = 256;
+/// A join gives up after it has visited this many spans for each span and each new run, because
+/// building the order again is then faster.
+const STEPS_PER_RUN: usize = 16;
 
 /// How often a join tries to place a run whose parent is in a later run of the same delta.
 const PASSES: usize = 4;
 
-/// An index over [`Runs`]. A method that returns `false` could not keep it equal to the result of
-/// [`build`](Self::build), and the caller must discard it (S3).
-///
-/// Methods take the runs to measure the parts of a span that they split.
+/// The nodes in reading order. A method that returns `false` could not keep the order equal to the
+/// result of [`build`](Self::build), and the caller must discard it (S3). Until then, it still has
+/// all anchors and characters that it had before the call.
 #[derive(Debug, Clone)]
 pub(super) struct Order {
+    pub(super) blocks: Blocks,
     spans: Spans,
     /// The parents that no event declares.
     missing: BTreeSet<Dot>,
-    /// The greatest counter of each replica's nodes.
-    highest: SmallMap<ReplicaId, u64, 1>,
+    /// For each block, the offset after its last node.
+    ends: SmallVec<[u16; 8]>,
+    /// Whether the events had no cycle, and agreed on each anchor and character, when the order was
+    /// built. Updates keep a regular order regular.
+    pub(super) is_regular: bool,
+}
+
+/// Consecutive nodes of one span. A chain is valid until the order changes.
+#[derive(Clone, Copy)]
+pub(super) struct Chain {
+    pub(super) node: Dot,
+    pub(super) len: u16,
+    pub(super) is_visible: bool,
+    at: At,
+    offset: u16,
 }
 
 impl Order {
-    /// Orders all nodes. A position of a list item is visible if `is_current` accepts its run.
-    pub(super) fn build(runs: &Runs, is_current: &dyn Fn(&Run) -> bool) -> Self {
-        let (spans, missing) = build::traverse(runs, is_current);
-        let mut order = Self {
-            spans: Spans::new(&spans),
+    /// Creates a regular order from its spans and their characters.
+    pub(super) fn new(blocks: Blocks, spans: &[Span], text: &str, missing: BTreeSet<Dot>) -> Self {
+        let mut ends = SmallVec::from_elem(0, blocks.len());
+        spans.iter().for_each(|span| note_end(&mut ends, span));
+        Self {
+            blocks,
+            spans: Spans::new(spans, text),
             missing,
-            highest: SmallMap::default(),
-        };
-        for span in &spans {
-            order.note_highest(span);
+            ends,
+            is_regular: true,
         }
-        order
     }
 
     pub(super) fn len(&self, unit: Unit) -> usize {
         self.spans.size()[unit as usize]
     }
 
+    /// Returns an upper bound of the number of spans.
+    pub(super) const fn capacity(&self) -> usize {
+        self.spans.capacity()
+    }
+
+    pub(super) fn spans(&self) -> impl Iterator<Item = &Span> {
+        self.spans.iter()
+    }
+
     /// Iterates over the visible nodes in order.
     pub(super) fn visible(&self) -> impl Iterator<Item = DotRange> {
-        let visible = self.spans.iter().filter(|span| span.is_visible());
-        visible.map(|span| range(span.node, span.len))
+        let visible = self.spans().filter(|span| span.is_visible());
+        visible.map(|span| range(self.blocks.dot(span.node), span.len))
+    }
+
+    /// Iterates over non-empty pieces of the text.
+    pub(super) fn chunks(&self) -> impl Iterator<Item = &str> {
+        self.spans.chunks()
     }
 
     /// Returns the visible node at `position`, which must be less than the length.
     pub(super) fn node_at(&self, position: usize) -> Dot {
-        let (at, offset) = self.spans.seek(position, Unit::Char);
-        plus(self.spans.get(at).node, offset)
+        self.chain(self.spans.seek(position, Unit::Char), 1).node
     }
 
-    /// Returns the span that contains `position`, the offset of the position in it, and the
-    /// position of the span in the unit `to`. The position must be less than the length.
-    pub(super) fn span_at(
-        &self,
-        position: usize,
-        from: Unit,
-        to: Unit,
-    ) -> (DotRange, usize, usize) {
+    /// Returns the characters of the span that contains `position`, the offset of the position in
+    /// it, and the position of the span in the unit `to`. The position must be less than the length.
+    pub(super) fn span_at(&self, position: usize, from: Unit, to: Unit) -> (&str, u16, usize) {
         let (at, offset) = self.spans.seek(position, from);
-        let (span, start) = (self.spans.get(at), self.spans.size_before(at, to));
-        (range(span.node, span.len), offset.into(), start)
+        let text = self.spans.text(at, 0, self.spans.get(at).len);
+        (text, offset, self.spans.size_before(at, to))
     }
 
     /// Returns the number of visible nodes before `node`, and whether `node` is visible.
     pub(super) fn position_of(&self, node: Dot) -> Option<(usize, bool)> {
-        let (at, offset) = self.spans.find(node)?;
+        let (at, offset) = self.find(node)?;
         let is_visible = self.spans.get(at).is_visible();
         let inside = if is_visible { offset.into() } else { 0 };
         Some((self.spans.size_before(at, Unit::Char) + inside, is_visible))
@@ -89,304 +116,276 @@ impl Order {
     /// Returns a key that sorts all nodes, visible or not, until the order changes.
     #[cfg(feature = "json")]
     pub(super) fn sort_key(&self, node: Dot) -> Option<impl Ord> {
-        let (at, offset) = self.spans.find(node)?;
+        let (at, offset) = self.find(node)?;
         Some((self.spans.path(at), offset))
     }
 
-    pub(super) fn heap_bytes(&self) -> usize {
-        size_of::<Self>() + self.spans.heap_bytes() + self.missing.len() * size_of::<Dot>()
+    /// Returns a chain of at most `most` nodes from `node` on. If `node` is not declared, the error
+    /// is a number of dots from it on, at most `most`, that are not declared either.
+    pub(super) fn locate(&self, node: Dot, most: u16) -> Result<Chain, u16> {
+        let most = most.min(max_len(node));
+        let id = self
+            .blocks
+            .find(node)
+            .filter(|id| self.may_have(*id))
+            .ok_or(most)?;
+        let found = self
+            .spans
+            .find(id)
+            .ok_or_else(|| self.spans.gap(id, most))?;
+        Ok(self.chain(found, most))
     }
 
-    /// Inserts a visible chain from `node` on at `position` (S5). Returns its anchor, and `false`
-    /// if the caller must discard the order.
+    /// Iterates over those of `nodes` that are declared.
+    pub(super) fn chains(&self, mut nodes: DotRange) -> impl Iterator<Item = Chain> {
+        let located = iter::from_fn(move || {
+            let most = (nodes.last.checked_sub(nodes.first)? + 1).min(BLOCK);
+            let located = self.locate(first(nodes), most as u16);
+            nodes.first += u64::from(located.map_or_else(|gap| gap, |chain| chain.len));
+            Some(located)
+        });
+        located.flatten()
+    }
+
+    /// Returns the anchor of the first node of `chain`.
+    pub(super) fn anchor(&self, chain: Chain) -> Anchor {
+        let span = self.spans.get(chain.at);
+        match chain.offset {
+            0 => Anchor::new(self.blocks.dot(span.parent), span.side),
+            _ => Anchor::chained(chain.node),
+        }
+    }
+
+    /// Iterates over the characters of `nodes`.
+    pub(super) fn text(&self, nodes: DotRange) -> impl Iterator<Item = &str> {
+        self.chains(nodes).map(|chain| self.text_of(chain))
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        let indices = spilled_bytes(&self.ends) + self.missing.len() * size_of::<Dot>();
+        size_of::<Self>() + self.blocks.heap_bytes() + self.spans.heap_bytes() + indices
+    }
+
+    /// Returns at most `most` visible nodes from `position` on, which must be less than the length.
+    pub(super) fn chain_at(&mut self, position: usize, most: usize) -> Chain {
+        let found = self.spans.move_to(position);
+        self.blocks.note_use(self.spans.get(found.0).node);
+        self.chain(found, most.min(BLOCK as usize) as u16)
+    }
+
+    /// Inserts visible nodes of one block from `node` on at `position` (S5). Returns their anchor,
+    /// and `false` if the caller must discard the order.
     pub(super) fn insert(
         &mut self,
-        runs: &Runs,
         position: usize,
         node: Dot,
         size: Size<u16>,
+        text: &str,
     ) -> (Anchor, bool) {
-        let len = size[Unit::Char as usize];
-        let is_new = self.is_new(node, len);
-        let (parent, side) = match position.checked_sub(1) {
+        let previous = position.checked_sub(1).map(|it| self.spans.move_to(it));
+        let (at, side) = match previous {
             None if self.spans.is_empty() => return (Anchor::ROOT, false),
             None => (Spans::start(), Side::Left),
-            Some(previous) => {
-                let (at, offset) = self.spans.seek(previous, Unit::Char);
-                self.split(runs, at, offset + 1);
-                match self.spans.get(at).closes {
-                    0 => (
-                        self.spans.next(at).expect("a right child follows"),
-                        Side::Left,
-                    ),
-                    _ => (at, Side::Right),
+            Some((at, offset)) => {
+                self.spans.split(at, offset + 1);
+                match self.spans.get(at).has(HAS_RIGHT) {
+                    true => (self.spans.step(at, Side::Right), Side::Left),
+                    false => (at, Side::Right),
                 }
             }
         };
-        let span = self.spans.get(parent);
-        let anchor = match side {
-            Side::Left => Anchor::new(span.node, side),
-            Side::Right => Anchor::new(plus(span.node, span.len - 1), side),
-        };
+        let len = size[Unit::Char as usize];
+        let new = self.child_of(at, side, node, len, size);
+        let is_new = (!self.may_have(new.node) || self.locate(node, len).err() == Some(len))
+            && !self.is_missed(node, len);
         if is_new {
-            self.add_child(parent, side, leaf(node, len, size));
+            self.add_child(at, new, text, &mut 0);
         }
-        (anchor, is_new)
+        (Anchor::new(self.blocks.dot(new.parent), side), is_new)
     }
 
-    /// Hides the visible nodes at `position` that are in one span, as many as `count` returns when
-    /// given all of them. Returns the hidden nodes, or `None` if `count` returns 0.
-    pub(super) fn hide_at(
-        &mut self,
-        runs: &Runs,
-        position: usize,
-        count: impl FnOnce(Dot, u16) -> u16,
-    ) -> Option<(Dot, u16)> {
-        let (at, offset) = self.spans.seek(position, Unit::Char);
-        let span = self.spans.get(at);
-        let node = plus(span.node, offset);
-        let len = count(node, span.len - offset);
-        (len > 0).then(|| {
-            self.set_size(runs, at, offset, len, [0; 3]);
-            (node, len)
-        })
+    pub(super) fn hide(&mut self, chain: Chain) {
+        self.set_content(chain, [0; 3], "");
     }
 
     /// Shows or hides a position of a list item.
-    pub(super) fn set_visible(&mut self, runs: &Runs, node: Dot, is_visible: bool) {
-        if let Some((at, offset)) = self.spans.find(node) {
-            self.set_size(runs, at, offset, 1, [is_visible.into(); 3]);
+    pub(super) fn set_visible(&mut self, node: Dot, is_visible: bool) {
+        if let Ok(chain) = self.locate(node, 1)
+            && chain.is_visible != is_visible
+        {
+            self.set_content(chain, if is_visible { ITEM_SIZE } else { [0; 3] }, "");
         }
     }
 
-    /// Applies a join that adds the runs `new` and removes the events `obsolete`, all of which are
-    /// in `runs`. New positions of list items are hidden.
-    pub(super) fn follow(&mut self, runs: &Runs, new: &Runs, obsolete: &CausalContext) -> bool {
-        let mut waiting: SmallVec<[&Run; 4]> = new.iter().take(MAX_FOLLOWED_RUNS + 1).collect();
-        if runs.has_restored
-            || waiting.len() > MAX_FOLLOWED_RUNS
-            || !(obsolete.is_empty() || keeps_nodes(runs, new, obsolete))
-        {
-            return false;
-        }
+    /// Applies a join that adds the runs `new` and removes the events `obsolete`. New positions of
+    /// list items are hidden. The caller hides the nodes that lose their content.
+    pub(super) fn follow(&mut self, new: &Runs, obsolete: &[Head]) -> bool {
+        let mut waiting: SmallVec<[&Run; 4]> = new.iter().collect();
         // A writer's parents precede their children in this order.
         waiting.sort_unstable_by_key(|run| run.node());
-        for _ in 0..PASSES {
-            if !waiting.is_empty() {
-                waiting.retain(|run| !self.declare(runs, run));
+        if !obsolete.is_empty() {
+            let mut declared = CausalContext::default();
+            declared.extend(waiting.iter().map(|run| run.nodes()));
+            if !obsolete
+                .iter()
+                .all(|head| declared.contains_range(head.nodes()))
+            {
+                return false;
             }
         }
-        waiting.is_empty() && obsolete.ranges().all(|nodes| self.hide(runs, nodes))
+        let (mut steps, limit) = (
+            0,
+            (self.spans.capacity() + waiting.len()).saturating_mul(STEPS_PER_RUN),
+        );
+        for _ in 0..PASSES {
+            if !waiting.is_empty() {
+                waiting.retain(|run| steps > limit || !self.declare(run, &mut steps));
+            }
+        }
+        waiting.is_empty()
     }
 
-    /// Adds the nodes of `run` that are new, and checks the anchors of the others.
-    fn declare(&mut self, runs: &Runs, run: &Run) -> bool {
-        if !run.is_tombstone() {
-            let size = measure(run.text((0, run.len)));
-            return self.place(runs, run.anchor, leaf(run.dot, run.len, size));
+    fn find(&self, node: Dot) -> Option<(At, u16)> {
+        self.spans.find(self.blocks.find(node)?)
+    }
+
+    /// Returns `false` if no dot from `id` to the end of its block is a node.
+    fn may_have(&self, id: Id) -> bool {
+        self.ends
+            .get(id.block())
+            .is_some_and(|end| id.offset < *end)
+    }
+
+    /// Returns `true` if one of the `len` dots from `node` on is an undeclared parent.
+    fn is_missed(&self, node: Dot, len: u16) -> bool {
+        !self.missing.is_empty() && self.missing.range(node..plus(node, len)).next().is_some()
+    }
+
+    fn chain(&self, (at, offset): (At, u16), most: u16) -> Chain {
+        let span = self.spans.get(at);
+        Chain {
+            node: self.blocks.dot(span.node.plus(offset)),
+            len: most.min(span.len - offset),
+            is_visible: span.is_visible(),
+            at,
+            offset,
         }
+    }
+
+    pub(super) fn text_of(&self, chain: Chain) -> &str {
+        self.spans
+            .text(chain.at, chain.offset, chain.offset + chain.len)
+    }
+
+    /// Adds the nodes and characters of `run` that are new, and checks that the others agree.
+    fn declare(&mut self, run: &Run, steps: &mut usize) -> bool {
         let mut done = 0;
         while done < run.len {
             let node = plus(run.node(), done);
             let anchor = run.anchor.along(run.node(), node);
-            if let Some(len) = inserted_at(runs, node, anchor) {
-                done += len;
-            } else if let Some((at, offset)) = self.spans.find(node) {
-                let is_confirmed = match offset {
-                    0 => self.has_child(anchor, node),
-                    _ => anchor == Anchor::chained(node),
-                };
-                if !is_confirmed {
-                    return false;
+            let located = self.locate(node, run.len - done);
+            let len = located.map_or_else(|gap| gap, |chain| chain.len);
+            let text = run.text((done, done + len));
+            match located {
+                Ok(chain) if !self.agrees(chain, anchor, text) => return false,
+                Ok(chain) if chain.is_visible || text.is_empty() => {}
+                Ok(chain) => self.set_content(chain, measure(text), text),
+                Err(_) => {
+                    let parent = self.find(anchor.parent());
+                    let Some((at, offset)) = parent.filter(|_| !self.is_missed(node, len)) else {
+                        return false;
+                    };
+                    let is_right = anchor.side() == Side::Right;
+                    let second = self.spans.split(at, offset + u16::from(is_right));
+                    let at = if is_right { at } else { second };
+                    let new = self.child_of(at, anchor.side(), node, len, measure(text));
+                    self.add_child(at, new, text, steps);
                 }
-                done += self.spans.get(at).len - offset;
-            } else {
-                let len = self.spans.gap(node, run.len - done);
-                if !self.place(runs, anchor, leaf(node, len, [0; 3])) {
-                    return false;
-                }
-                done += len;
             }
+            done += len;
+            *steps += 1;
         }
         true
     }
 
-    /// Returns `true` if `node`, which starts a span, is at `anchor`.
-    fn has_child(&self, anchor: Anchor, node: Dot) -> bool {
-        let Some((mut at, offset)) = self.spans.find(anchor.parent()) else {
-            return false;
-        };
-        let (parent, side) = (self.spans.get(at), anchor.side());
-        let mut depth = match side {
-            Side::Left if offset == 0 => -i64::from(parent.opens),
-            Side::Right if offset + 1 == parent.len => -(parent.closes as i64),
-            _ => return false,
-        };
-        while depth >= 0 {
-            let is_child;
-            (at, is_child) = self.step(at, side, &mut depth);
-            if node == { self.spans.get(at).node } {
-                return is_child;
-            }
-        }
-        false
+    /// Returns `true` if `chain` is at `anchor`, and reads `text` unless one of the two is empty.
+    fn agrees(&self, chain: Chain, anchor: Anchor, text: &str) -> bool {
+        self.anchor(chain) == anchor
+            && (text.is_empty() || !chain.is_visible || self.text_of(chain) == text)
     }
 
-    /// Steps to the next span on `side` of a parent, and tells whether its first node is a child of
-    /// that parent. `depth` counts the subtrees entered, and is negative beyond the parent's.
-    fn step(&self, at: At, side: Side, depth: &mut i64) -> (At, bool) {
-        let next = match side {
-            Side::Left => self.spans.previous(at),
-            Side::Right => self.spans.next(at),
+    /// Returns a span for a child of the first (left side) or last (right side) node of `at`.
+    #[inline]
+    fn child_of(&mut self, at: At, side: Side, node: Dot, len: u16, size: Size<u16>) -> Span {
+        let parent = match side {
+            Side::Left => self.spans.get(at).node,
+            Side::Right => self.spans.get(at).last(),
         };
-        let at = next.expect("the parentheses are balanced");
-        let (span, before) = (self.spans.get(at), *depth);
-        match side {
-            Side::Left => *depth -= span.excess(),
-            Side::Right => *depth += span.excess(),
+        let (node, flags) = (self.blocks.intern(node), 0);
+        Span {
+            node,
+            len,
+            size,
+            parent,
+            side,
+            flags,
         }
-        (
-            at,
-            span.is_child(if side == Side::Left { *depth } else { before }),
-        )
     }
 
-    /// Adds `span` if its nodes are new and its parent is present.
-    fn place(&mut self, runs: &Runs, anchor: Anchor, span: Span) -> bool {
-        let parent = self.spans.find(anchor.parent());
-        let Some((at, offset)) = parent.filter(|_| self.is_new(span.node, span.len)) else {
-            return false;
+    /// Adds `new` among the children of the span `parent`.
+    #[inline]
+    fn add_child(&mut self, parent: At, mut new: Span, text: &str, steps: &mut usize) {
+        self.ends.resize(self.blocks.len(), 0);
+        note_end(&mut self.ends, &new);
+        let inner = match self.spans.set_flag(parent, has_child(new.side)) {
+            true => self.skip_siblings(parent, &mut new, steps),
+            false => parent,
         };
-        let parent = match anchor.side() {
-            Side::Left => self.split(runs, at, offset),
-            Side::Right => {
-                self.split(runs, at, offset + 1);
-                at
-            }
+        let at = if new.side == Side::Left {
+            inner
+        } else {
+            inner.after()
         };
-        self.add_child(parent, anchor.side(), span);
-        true
-    }
-
-    /// Adds `new` among the children of the first (left side) or last (right side) node of the span
-    /// `parent`.
-    ///
-    /// The search moves away from the parent and skips the subtrees of the siblings that belong
-    /// nearer to it. If `new` becomes the outermost child, it takes over the parentheses that the
-    /// parent and further ancestors have on that side.
-    fn add_child(&mut self, parent: At, side: Side, mut new: Span) {
-        self.note_highest(&new);
-        let beyond = |at: At| if side == Side::Left { at } else { at.after() };
-        let (mut at, mut skipped) = (parent, parent);
-        let mut depth = match side {
-            Side::Left => -i64::from(self.spans.get(parent).opens),
-            Side::Right => -(self.spans.get(parent).closes as i64),
-        };
-        while depth >= 0 {
-            if depth == 0 {
-                skipped = at;
-            }
-            let is_child;
-            (at, is_child) = self.step(at, side, &mut depth);
-            let (sibling, node) = (self.spans.get(at).node, new.node);
-            if is_child && (sibling < node) == (side == Side::Left) {
-                self.spans.insert(beyond(skipped), new);
-                return self.spans.split_if_full(parent);
-            }
-        }
-        let (outermost, taken) = (self.spans.get_mut(at), depth.unsigned_abs());
-        match side {
-            Side::Left => {
-                outermost.opens -= taken as u32;
-                new.opens += taken as u32;
-            }
-            Side::Right => {
-                outermost.closes -= taken;
-                new.closes += taken;
-            }
-        }
-        self.spans.insert(beyond(at), new);
+        self.spans.insert(at, new, text);
         self.spans.split_if_full(parent);
     }
 
-    fn hide(&mut self, runs: &Runs, nodes: DotRange) -> bool {
-        let mut node = first(nodes);
-        while node <= last(nodes) {
-            let Some((at, offset)) = self.spans.find(node) else {
-                return false;
-            };
-            let rest = self.spans.get(at).len - offset;
-            let len = (nodes.last - node.counter + 1).min(rest.into()) as u16;
-            self.set_size(runs, at, offset, len, [0; 3]);
-            node = plus(node, len);
+    /// Moves away from `parent` over the subtrees of the siblings that belong nearer to it than
+    /// `new`. Links `new` to its siblings, and returns the last span that was skipped.
+    fn skip_siblings(&mut self, parent: At, new: &mut Span, steps: &mut usize) -> At {
+        let (side, node) = (new.side, self.blocks.dot(new.node));
+        let (mut at, mut skipped) = (parent, parent);
+        loop {
+            (at, *steps) = (self.spans.step(at, side), *steps + 1);
+            let sibling = *self.spans.get(at);
+            if sibling.parent != new.parent {
+                continue;
+            }
+            if (self.blocks.dot(sibling.node) < node) == (side == Side::Left) {
+                new.flags |= HAS_OUTER;
+                return skipped;
+            }
+            let has_outer = self.spans.set_flag(at, HAS_OUTER);
+            let mut open_links = isize::from(sibling.has(has_child(side)));
+            while open_links > 0 {
+                (at, *steps) = (self.spans.step(at, side), *steps + 1);
+                open_links += self.spans.get(at).excess(side);
+            }
+            if !has_outer {
+                return at;
+            }
+            skipped = at;
         }
-        true
     }
 
-    fn set_size(&mut self, runs: &Runs, at: At, offset: u16, len: u16, size: Size<u16>) {
-        let at = self.split(runs, at, offset);
-        self.split(runs, at, len);
-        self.spans.set_size(at, size);
-    }
-
-    /// Makes a span start after the first `len` nodes of the span `at`, and returns its address.
-    fn split(&mut self, runs: &Runs, at: At, len: u16) -> At {
-        let span = self.spans.get(at);
-        if len == 0 || len == span.len {
-            return if len == 0 { at } else { at.after() };
-        }
-        let size = match span.size[Unit::Utf8 as usize] {
-            0 => [0; 3],
-            bytes if bytes == span.len => [len; 3],
-            _ => (runs.text(range(span.node, len)).map(measure)).fold([0; 3], |sum, size| {
-                core::array::from_fn(|unit| sum[unit] + size[unit])
-            }),
-        };
-        self.spans.split(at, len, size)
-    }
-
-    /// Returns `true` if none of the `len` dots from `node` on is a node or the parent of one.
-    fn is_new(&self, node: Dot, len: u16) -> bool {
-        let highest = self.highest.get(node.replica);
-        let is_absent = highest.is_none_or(|highest| *highest < node.counter)
-            || (self.spans.find(node).is_none() && self.spans.gap(node, len) == len);
-        is_absent
-            && (self.missing.is_empty()
-                || self.missing.range(node..plus(node, len)).next().is_none())
-    }
-
-    fn note_highest(&mut self, span: &Span) {
-        let nodes = range(span.node, span.len);
-        match self.highest.get_mut(nodes.replica) {
-            Some(highest) => *highest = nodes.last.max(*highest),
-            None => self.highest.insert(nodes.replica, nodes.last),
-        }
+    fn set_content(&mut self, chain: Chain, size: Size<u16>, text: &str) {
+        let at = self.spans.split(chain.at, chain.offset);
+        self.spans.split(at, chain.len);
+        self.spans.set_content(at, size, text);
     }
 }
 
-/// Returns the span of a chain that has no other descendants.
-const fn leaf(node: Dot, len: u16, size: Size<u16>) -> Span {
-    Span {
-        node,
-        len,
-        size,
-        opens: 1,
-        closes: len as u64,
-    }
-}
-
-/// If an insertion declares `node` at `anchor`, returns the length of its chain from `node` on.
-fn inserted_at(runs: &Runs, node: Dot, anchor: Anchor) -> Option<u16> {
-    let run = runs.get(node).filter(|run| !run.is_tombstone())?;
-    let offset = offset_in(run.dot, run.len, node)?;
-    (run.anchor.along(run.dot, node) == anchor).then_some(run.len - offset)
-}
-
-/// Returns `true` if each obsolete event is an insertion whose node a new tombstone declares.
-fn keeps_nodes(runs: &Runs, new: &Runs, obsolete: &CausalContext) -> bool {
-    let tombstones = new.iter().filter(|run| run.is_tombstone());
-    let mut deleted = CausalContext::default();
-    deleted.extend(tombstones.map(Run::nodes));
-    let mut removed = obsolete.ranges().flat_map(|dots| runs.within(dots));
-    deleted.includes(obsolete) && !removed.any(Run::is_tombstone)
+fn note_end(ends: &mut [u16], span: &Span) {
+    let end = &mut ends[span.node.block()];
+    *end = (span.node.offset + span.len).max(*end);
 }

@@ -68,8 +68,11 @@ pub enum PositionError {
     },
 }
 
-/// A length in each [`Unit`], indexed by the unit. A list item has length 1 in all of them.
+/// A length in each [`Unit`], indexed by the unit.
 pub(super) type Size<N = usize> = [N; 3];
+
+/// A list item counts as a character without bytes.
+pub(super) const ITEM_SIZE: Size<u16> = [1, 0, 0];
 
 /// Returns the size of `text`, which must be no longer than a run.
 pub(super) fn measure(text: &str) -> Size<u16> {

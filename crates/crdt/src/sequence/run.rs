@@ -108,6 +108,89 @@ pub(super) enum Content {
     Backspaced(Dot),
 }
 
+/// The variant of a [`Content`], in which items count as characters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Inserted,
+    Deleted,
+    Backspaced,
+    Restored,
+}
+
+impl Kind {
+    pub(super) const fn has_text(self) -> bool {
+        matches!(self, Self::Inserted | Self::Restored)
+    }
+
+    /// Converts the offsets of events to those of their nodes, or back, in a run of length `len`.
+    pub(super) const fn mirror(self, len: u16, (from, to): (u16, u16)) -> (u16, u16) {
+        match self {
+            Self::Backspaced => (len - to, len - from),
+            _ => (from, to),
+        }
+    }
+}
+
+/// A [`Run`] without its anchor and its characters or item.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Head {
+    pub(super) dot: Dot,
+    pub(super) len: u16,
+    /// The least node.
+    pub(super) node: Dot,
+    pub(super) kind: Kind,
+}
+
+impl Head {
+    pub(super) const fn insertion(dot: Dot, len: u16) -> Self {
+        Self {
+            dot,
+            len,
+            node: dot,
+            kind: Kind::Inserted,
+        }
+    }
+
+    pub(super) const fn dots(&self) -> DotRange {
+        range(self.dot, self.len)
+    }
+
+    pub(super) const fn nodes(&self) -> DotRange {
+        range(self.node, self.len)
+    }
+
+    /// Returns the events at the offsets `from..to`.
+    pub(super) const fn slice(&self, (from, to): (u16, u16)) -> Self {
+        Self {
+            dot: plus(self.dot, from),
+            len: to - from,
+            node: plus(self.node, self.kind.mirror(self.len, (from, to)).0),
+            kind: self.kind,
+        }
+    }
+
+    /// Returns the events of the nodes at the given offsets.
+    #[cfg(feature = "serde")]
+    pub(super) const fn slice_nodes(&self, offsets: (u16, u16)) -> Self {
+        self.slice(self.kind.mirror(self.len, offsets))
+    }
+
+    /// Completes the run of a text.
+    pub(super) fn to_run(self, anchor: Anchor, text: impl FnOnce() -> String) -> Run {
+        Run {
+            dot: self.dot,
+            len: self.len,
+            anchor,
+            content: match self.kind {
+                Kind::Inserted => Content::Text(text()),
+                Kind::Deleted => Content::Deleted(self.node),
+                Kind::Backspaced => Content::Backspaced(self.node),
+                Kind::Restored => Content::Restored((self.node, text()).into()),
+            },
+        }
+    }
+}
+
 /// `len` events from `dot` on. They declare a chain: the least node is at `anchor`, and each other
 /// node is a right child of the preceding one.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -119,6 +202,20 @@ pub(super) struct Run {
 }
 
 impl Run {
+    pub(super) const fn head(&self) -> Head {
+        Head {
+            dot: self.dot,
+            len: self.len,
+            node: self.node(),
+            kind: match self.content {
+                Content::Text(_) | Content::Item(_) => Kind::Inserted,
+                Content::Deleted(_) => Kind::Deleted,
+                Content::Backspaced(_) => Kind::Backspaced,
+                Content::Restored(_) | Content::Reused(_) => Kind::Restored,
+            },
+        }
+    }
+
     pub(super) const fn dots(&self) -> DotRange {
         range(self.dot, self.len)
     }
@@ -164,11 +261,6 @@ impl Run {
         clip(self.dots(), dots)
     }
 
-    /// Returns the offsets of the nodes that are in `nodes`, which must overlap those of the run.
-    pub(super) fn clip_nodes(&self, nodes: DotRange) -> (u16, u16) {
-        clip(self.nodes(), nodes)
-    }
-
     /// Returns the characters of the events at the offsets `from..to`.
     pub(super) fn text(&self, (from, to): (u16, u16)) -> &str {
         let text = match &self.content {
@@ -188,24 +280,12 @@ impl Run {
 
     /// Returns the events at the offsets `from..to`.
     pub(super) fn slice(&self, (from, to): (u16, u16)) -> Self {
-        let node = match self.content {
-            Content::Backspaced(node) => plus(node, self.len - to),
-            _ => plus(self.node(), from),
-        };
-        Self {
-            dot: plus(self.dot, from),
-            len: to - from,
-            anchor: self.anchor.along(self.node(), node),
-            content: match self.content {
-                Content::Text(_) => Content::Text(self.text((from, to)).into()),
-                Content::Restored(_) => {
-                    Content::Restored((node, self.text((from, to)).into()).into())
-                }
-                Content::Item(_) | Content::Reused(_) => self.content.clone(),
-                Content::Deleted(_) => Content::Deleted(node),
-                Content::Backspaced(_) => Content::Backspaced(node),
-            },
+        if self.item().is_some() {
+            return self.clone();
         }
+        let head = self.head().slice((from, to));
+        let anchor = self.anchor.along(self.node(), head.node);
+        head.to_run(anchor, || self.text((from, to)).into())
     }
 
     /// Keeps the first `len` events.
@@ -242,7 +322,7 @@ impl Run {
         match (&mut self.content, &next.content) {
             (Content::Text(text), Content::Text(more)) if forwards => text.push_str(more),
             (Content::Restored(own), Content::Restored(more)) if forwards => {
-                own.1.push_str(&more.1)
+                own.1.push_str(&more.1);
             }
             (Content::Deleted(_), Content::Deleted(_)) if forwards => {}
             (Content::Backspaced(node), Content::Backspaced(lower)) if backwards => {
@@ -255,7 +335,8 @@ impl Run {
     }
 }
 
-fn clip(own: DotRange, other: DotRange) -> (u16, u16) {
+/// Returns the offsets in `own` of the dots that are also in `other`. The two must overlap.
+pub(super) fn clip(own: DotRange, other: DotRange) -> (u16, u16) {
     let (first, last) = (own.first.max(other.first), own.last.min(other.last));
     ((first - own.first) as u16, (last - own.first) as u16 + 1)
 }

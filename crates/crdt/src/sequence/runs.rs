@@ -1,10 +1,10 @@
 //! The live events of a sequence, sorted by dot.
 
+#[cfg(feature = "json")]
 mod restored;
 
 use core::fmt;
 use core::hash::{Hash, Hasher};
-use either::Either;
 use smallvec::{SmallVec, smallvec};
 
 use super::run::{Anchor, Content, Run, first, key, last, max_len, offset_in, plus, range};
@@ -28,12 +28,6 @@ type Place = (usize, usize);
 pub(super) struct Runs {
     /// No chunk is empty.
     chunks: SmallVec<[Chunk; 1]>,
-    /// The number of events that are not tombstones.
-    insertions: usize,
-    /// The number of those events whose node an earlier one shows too.
-    repeated: usize,
-    /// Whether the store has ever had restored characters.
-    pub(super) has_restored: bool,
     digest: u128,
 }
 
@@ -42,9 +36,9 @@ impl Runs {
         self.chunks.iter().flatten()
     }
 
-    /// Returns the number of events that are not tombstones.
-    pub(super) const fn insertions(&self) -> usize {
-        self.insertions - self.repeated
+    /// Returns `true` if the runs have outgrown one chunk.
+    pub(super) fn is_large(&self) -> bool {
+        self.chunks.len() > 1
     }
 
     /// Returns the run that contains the event `dot`.
@@ -65,14 +59,6 @@ impl Runs {
         (head.iter().chain(tail.iter().flatten()))
             .skip_while(move |run| last(run.dots()) < first(dots))
             .take_while(move |run| run.dot <= last(dots))
-    }
-
-    /// Iterates over the characters that the events `dots` inserted.
-    pub(super) fn text(&self, dots: DotRange) -> impl Iterator<Item = &str> {
-        match self.has_restored {
-            true => Either::Left(self.restored_text(dots)),
-            false => Either::Right(self.within(dots).map(move |run| run.text(run.clip(dots)))),
-        }
     }
 
     /// Returns the part of this store that is in `events`, however many other events that has.
@@ -97,9 +83,6 @@ impl Runs {
 
     /// Replaces the live insertions `dots` with tombstones, here and in `delta`.
     pub(super) fn delete(&mut self, delta: &mut Self, events: &mut Events, dots: DotRange) {
-        if self.has_restored {
-            return self.delete_restored(delta, events, dots);
-        }
         events.supersede_run(dots);
         delta.remove(dots);
         let mut node = first(dots);
@@ -149,30 +132,15 @@ impl Runs {
         theirs: &impl Knows,
         observe: impl FnOnce(&Self, &Self, &CausalContext),
     ) -> bool {
-        let mut obsolete = match theirs.as_context() {
-            Some(seen) => self.live_of(seen),
-            None => {
-                let live = self.live();
-                live.difference(&theirs.unknown_of(&live))
-            }
-        };
-        let is_new = |dots| !mine.knows_any(dots) && !obsolete.knows_any(dots);
-        let unknown;
-        let new = if other.dot_ranges().all(is_new) {
-            other
-        } else {
-            let offered = other.live();
-            unknown = other.only(&mine.unknown_of(&offered).difference(&obsolete));
-            obsolete = obsolete.difference(&offered);
-            &unknown
-        };
+        let (unknown, obsolete) = effect_of_join(self, mine, other, theirs);
+        let unknown = unknown.map(|unknown| other.only(&unknown));
+        let new = unknown.as_ref().unwrap_or(other);
         if new.is_bottom() && obsolete.is_empty() {
             return false;
         }
         new.iter().for_each(|run| self.insert_copy(run));
         observe(self, new, &obsolete);
         obsolete.ranges().for_each(|dots| self.remove(dots));
-        self.recount();
         true
     }
 
@@ -189,19 +157,12 @@ impl Runs {
         }
     }
 
-    fn live(&self) -> CausalContext {
-        let mut live = CausalContext::default();
-        live.extend(self.dot_ranges());
-        live
-    }
-
     /// Returns the part of this store that is in `events`.
-    fn only(&self, events: &CausalContext) -> Self {
+    pub(super) fn only(&self, events: &CausalContext) -> Self {
         let mut part = Self::default();
         for dots in events.ranges() {
             (self.within(dots)).for_each(|run| part.insert(run.slice(run.clip(dots))));
         }
-        part.recount();
         part
     }
 
@@ -229,13 +190,9 @@ impl Runs {
         Some((chunk, index - 1))
     }
 
-    /// Counts the new events `run` and appends them to the preceding run if they continue it.
+    /// Appends the new events `run` to the preceding run if they continue it.
     /// Otherwise returns the place at which the caller must insert them.
     fn extend_run(&mut self, run: &Run) -> Option<Place> {
-        self.has_restored |= matches!(run.content, Content::Restored(_));
-        if !run.is_tombstone() {
-            self.insertions += usize::from(run.len);
-        }
         let Some((chunk, index)) = self.floor(run.dot) else {
             return Some((0, 0));
         };
@@ -313,15 +270,12 @@ impl Runs {
 
     /// Removes at most `most` events from `dot` on, up to the end of their run. Returns the anchor
     /// of the node `dot` and the number of removed events, or `None` if `dot` is not live.
-    fn cut(&mut self, dot: Dot, most: u16) -> Option<(Anchor, u16)> {
+    pub(super) fn cut(&mut self, dot: Dot, most: u16) -> Option<(Anchor, u16)> {
         let (chunk, index) = self.floor(dot)?;
         let run = &mut self.chunks[chunk][index];
         let from = offset_in(run.dot, run.len, dot)?;
         let len = most.min(run.len - from);
         let anchor = run.anchor.along(run.dot, dot);
-        if !run.is_tombstone() {
-            self.insertions -= usize::from(len);
-        }
         let tail = (from + len < run.len).then(|| run.slice((from + len, run.len)));
         let others = self.digest.wrapping_sub(digest_of_range(run.dots()));
         match (from, tail) {
@@ -339,6 +293,45 @@ impl Runs {
             }
         }
         Some((anchor, len))
+    }
+}
+
+/// Returns the events of `other` that a join adds to `store`, or `None` for all of them, and the
+/// events that it removes.
+pub(super) fn effect_of_join<S: DotStore>(
+    store: &S,
+    mine: &impl Knows,
+    other: &S,
+    theirs: &impl Knows,
+) -> (Option<CausalContext>, CausalContext) {
+    let seen = match theirs.as_context() {
+        Some(seen) => store.live_of(seen),
+        None => {
+            let live = live(store);
+            live.difference(&theirs.unknown_of(&live))
+        }
+    };
+    let is_new = |dots| !mine.knows_any(dots) && !seen.knows_any(dots);
+    if other.dot_ranges().all(is_new) {
+        return (None, seen);
+    }
+    let offered = live(other);
+    let unknown = mine.unknown_of(&offered).difference(&seen);
+    (Some(unknown), seen.difference(&offered))
+}
+
+/// Returns the live events of a store whose ranges ascend.
+pub(super) fn live(store: &impl DotStore) -> CausalContext {
+    let mut live = CausalContext::default();
+    live.extend(store.dot_ranges());
+    live
+}
+
+impl FromIterator<Run> for Runs {
+    fn from_iter<I: IntoIterator<Item = Run>>(all: I) -> Self {
+        let mut runs = Self::default();
+        all.into_iter().for_each(|run| runs.insert(run));
+        runs
     }
 }
 
@@ -361,7 +354,7 @@ impl DotStore for Runs {
 
     fn live_of(&self, events: &CausalContext) -> CausalContext {
         if events.range_count() > self.chunks.len() * CHUNK_RUNS {
-            return self.live().intersection(events);
+            return live(self).intersection(events);
         }
         let mut live = CausalContext::default();
         for dots in events.ranges() {
@@ -378,7 +371,7 @@ impl DotStore for Runs {
     }
 
     fn unknown_to(&self, known: &impl Knows) -> Self {
-        self.only(&known.unknown_of(&self.live()))
+        self.only(&known.unknown_of(&live(self)))
     }
 
     fn conflict(&self, other: &Self) -> Option<Dot> {

@@ -1,5 +1,10 @@
 //! Collaborative plain text.
 
+mod edit;
+pub(super) mod form;
+mod restored;
+mod store;
+pub(super) mod table;
 #[cfg(feature = "json")]
 mod undo;
 #[cfg(feature = "json")]
@@ -10,18 +15,20 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 use core::ops::{Range, RangeBounds};
+use either::Either;
 
+use self::form::Form;
+use self::restored::Restored;
 use super::diff::hunks;
 use super::order::Order;
-use super::position::{check, check_range, measure};
-use super::run::{Content, Run, max_len, plus, range, split_chars};
+use super::position::{check, check_range};
+use super::run::{BLOCK, split_chars};
 use super::runs::Runs;
 use super::{Bias, Cursor, PositionError, Unit};
+use crate::causal::live_digest;
 use crate::collections::lazy::Lazy;
 use crate::laws::{Choices, Generate, Sample as _};
-use crate::{
-    CausalContext, Cell, Crdt, Dot, DotRange, DotStore, Edit, InvalidBytes, Knows, Timestamp,
-};
+use crate::{Cell, Crdt, Edit, InvalidBytes, Timestamp};
 
 /// Plain text that several replicas can edit at the same time.
 ///
@@ -46,11 +53,11 @@ use crate::{
 /// **Cost.** Characters that a writer types or deletes in a row are stored as one run of up to 512
 /// events. An edit, or a join of its delta, takes O(log n) time for n runs; a join also skips over
 /// the runs that other writers inserted concurrently at the same position. The first read or edit
-/// builds an index in O(n log n) time after decoding, after a join of more than 256 runs, and after
-/// a delta that arrived out of order.
+/// orders the runs in O(n log n) time after a delta that arrived out of order, after some large
+/// joins, and after decoding. A compact document saves that order, and loads it in linear time.
 ///
 /// **Metadata of deletions.** Deleted characters are not stored. Each deleted run leaves a
-/// tombstone with its place in the order, of about 100 bytes in memory and 5 bytes encoded.
+/// tombstone with its place in the order, of about 40 bytes in memory and 5 bytes encoded.
 /// [`purge`](crate::CausalReplica::purge) keeps these tombstones, because other characters and
 /// cursors refer to them. Removing the whole text from its map or list removes them too.
 ///
@@ -78,19 +85,16 @@ use crate::{
 #[doc(alias("string", "rope", "Fugue"))]
 #[derive(Clone)]
 pub struct Text {
-    pub(super) runs: Runs,
-    order: Lazy<Order>,
+    pub(super) form: Form,
+    restored: Restored,
+    /// The number of nodes that have a character.
+    len: usize,
 }
 
 impl Text {
-    pub(super) const fn new(runs: Runs) -> Self {
-        let order = Lazy::new();
-        Self { runs, order }
-    }
-
     /// Returns the number of characters.
     pub const fn len(&self) -> usize {
-        self.runs.insertions()
+        self.len
     }
 
     /// Returns `true` if the text has no characters. It may still have tombstones.
@@ -110,7 +114,15 @@ impl Text {
     ///
     /// Equal texts may be divided into pieces differently.
     pub fn chunks(&self) -> impl Iterator<Item = &str> {
-        (self.order().visible()).flat_map(|nodes| self.runs.text(nodes))
+        // Many short texts are written once, and then never need an order.
+        match self.form.only_run() {
+            Some(run) => Either::Left(
+                (!self.is_empty())
+                    .then(|| run.text((0, run.len)))
+                    .into_iter(),
+            ),
+            None => Either::Right(self.order().chunks()),
+        }
     }
 
     /// Iterates over the characters in reading order.
@@ -139,11 +151,11 @@ impl Text {
         let Range { mut start, end } = check_range(&range, self.len())?;
         let mut slice = String::new();
         while start < end {
-            let (mut nodes, offset, _) = self.order().span_at(start, Unit::Char, Unit::Char);
-            nodes.first += offset as u64;
-            nodes.last = nodes.first + (nodes.last - nodes.first).min((end - start - 1) as u64);
-            slice.extend(self.runs.text(nodes));
-            start += (nodes.last - nodes.first) as usize + 1;
+            let (text, offset, _) = self.order().span_at(start, Unit::Char, Unit::Char);
+            let most = (end - start).min(BLOCK as usize) as u16;
+            let (piece, _) = split_chars(split_chars(text, offset).1, most);
+            slice.push_str(piece);
+            start += piece.chars().count();
         }
         Ok(slice)
     }
@@ -173,8 +185,9 @@ impl Text {
         if position == len {
             return Ok(self.len_in(to));
         }
-        let (nodes, mut rest, mut converted) = self.order().span_at(position, from, to);
-        for character in self.runs.text(nodes).flat_map(str::chars) {
+        let (text, offset, mut converted) = self.order().span_at(position, from, to);
+        let mut rest = usize::from(offset);
+        for character in text.chars() {
             if rest < from.width(character) {
                 break;
             }
@@ -232,17 +245,8 @@ impl Text {
     }
 
     fn order(&self) -> &Order {
-        self.order.get_or_make(|| build(&self.runs))
+        self.form.order()
     }
-
-    fn parts(&mut self) -> (&mut Runs, &mut Order) {
-        let order = self.order.get_mut_or_make(|| build(&self.runs));
-        (&mut self.runs, order)
-    }
-}
-
-fn build(runs: &Runs) -> Order {
-    Order::build(runs, &|_| false)
 }
 
 impl Edit<'_, Text> {
@@ -334,106 +338,6 @@ impl Edit<'_, Text> {
         self.remove_at(start, end - start);
         self.insert_at(start, text);
     }
-
-    fn remove_at(&mut self, mut position: usize, mut count: usize) {
-        let (store, delta, events) = self.parts();
-        while count > 0 {
-            delta.order.forget();
-            let (runs, order) = store.parts();
-            let hidden = order.hide_at(runs, position, |node, len| {
-                let len = count.min(len.into()) as u16;
-                match events.has_seen_all() {
-                    true => len,
-                    false => (0..len)
-                        .find(|i| !events.has_seen(plus(node, *i)))
-                        .unwrap_or(len),
-                }
-            });
-            match hidden {
-                Some((node, len)) => {
-                    runs.delete(&mut delta.runs, events, range(node, len));
-                    count -= usize::from(len);
-                }
-                None => (position, count) = (position + 1, count - 1),
-            }
-        }
-    }
-
-    fn insert_at(&mut self, mut position: usize, mut text: &str) {
-        let (store, delta, events) = self.parts();
-        while !text.is_empty() {
-            let (head, rest) = split_chars(text, max_len(events.next_dot()));
-            let size = measure(head);
-            let len = size[Unit::Char as usize];
-            let dot = events.mint_run(len.into());
-            let (runs, order) = store.parts();
-            let (anchor, is_ordered) = order.insert(runs, position, dot, size);
-            let run = Run {
-                dot,
-                len,
-                anchor,
-                content: Content::Text(head.into()),
-            };
-            runs.insert_copy(&run);
-            delta.runs.insert(run);
-            delta.order.forget();
-            if !is_ordered {
-                store.order.forget();
-            }
-            (position, text) = (position + usize::from(len), rest);
-        }
-    }
-}
-
-impl DotStore for Text {
-    fn is_bottom(&self) -> bool {
-        self.runs.is_bottom()
-    }
-
-    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.runs.dots()
-    }
-
-    fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
-        self.runs.dot_ranges()
-    }
-
-    fn is_live(&self, dot: Dot) -> bool {
-        self.runs.is_live(dot)
-    }
-
-    fn live_of(&self, events: &CausalContext) -> CausalContext {
-        self.runs.live_of(events)
-    }
-
-    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
-        let order = &mut self.order;
-        (self.runs).join_observed(mine, &other.runs, theirs, |runs, new, obsolete| {
-            if (order.get_mut()).is_some_and(|order| !order.follow(runs, new, obsolete)) {
-                order.forget();
-            }
-        })
-    }
-
-    fn unknown_to(&self, known: &impl Knows) -> Self {
-        Self::new(self.runs.unknown_to(known))
-    }
-
-    fn conflict(&self, other: &Self) -> Option<Dot> {
-        self.runs.conflict(&other.runs)
-    }
-
-    fn mark_count(&self) -> usize {
-        self.runs.mark_count()
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.runs.heap_bytes() + self.order.get().map_or(0, Order::heap_bytes)
-    }
-
-    fn live_digest(&self) -> Option<u128> {
-        self.runs.live_digest()
-    }
 }
 
 impl Cell for Text {
@@ -469,14 +373,18 @@ impl Generate for Text {
 
 impl Default for Text {
     fn default() -> Self {
-        Self::new(Runs::default())
+        Self {
+            form: Form::Plain(Runs::default(), Lazy::new()),
+            restored: Restored::default(),
+            len: 0,
+        }
     }
 }
 
 impl PartialEq for Text {
     /// Compares the events. Two texts that read the same can have different events.
     fn eq(&self, other: &Self) -> bool {
-        self.runs == other.runs
+        live_digest(self) == live_digest(other) && self.form.runs().eq(other.form.runs())
     }
 }
 
@@ -484,13 +392,14 @@ impl Eq for Text {}
 
 impl Hash for Text {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.runs.hash(state);
+        live_digest(self).hash(state);
+        self.form.runs().for_each(|run| run.hash(state));
     }
 }
 
 impl fmt::Debug for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Text").field(&self.runs).finish()
+        f.debug_tuple("Text").field(&self.form.to_runs()).finish()
     }
 }
 

@@ -17,7 +17,10 @@
 //!
 //! The format of compact documents differs in two ways. The first dot of each replica is in a list
 //! before the byte string, where the format's tables shorten it, and only its index is in the
-//! column. A single run has no column lengths, and several runs start with a zero byte.
+//! column. A single run has no column lengths, and several runs start with a zero byte. A
+//! text of many runs has [another form](reading) in that format.
+
+mod reading;
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -56,6 +59,11 @@ const ROOT: u128 = 1;
 const LEFT: u128 = 2;
 const RIGHT: u128 = 3;
 
+const CROSSES_BLOCK: InvalidBytes =
+    InvalidBytes::Sequence("a run crosses a multiple of 512 events");
+const FEW_CHARACTERS: InvalidBytes =
+    InvalidBytes::Sequence("there are more events than characters");
+const FEW_EVENTS: InvalidBytes = InvalidBytes::Sequence("there are more characters than events");
 const TRUNCATED: InvalidBytes = InvalidBytes::Sequence("the data ends inside a run");
 
 #[derive(Serialize, Deserialize)]
@@ -73,11 +81,17 @@ struct ListWire<I> {
 }
 
 impl Serialize for Text {
-    /// Serialises the events as a compact byte string, and the characters as one string. The string
-    /// is ordered by writer and time of insertion, not in reading order.
+    /// Serialises the events as a compact byte string, and the characters as one string. Outside
+    /// compact documents, the string is ordered by writer and time of insertion.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let runs = encode_for::<S::Error>(&self.runs)?;
-        let text = self.runs.iter().map(|run| run.text((0, run.len))).collect();
+        if has_tables::<S::Error>()
+            && let Some(wire) = reading::encode(self)
+        {
+            return wire.serialize(serializer);
+        }
+        let runs = self.form.to_runs();
+        let text = runs.iter().map(|run| run.text((0, run.len))).collect();
+        let runs = encode_for::<S::Error>(&runs)?;
         TextWire { runs, text }.serialize(serializer)
     }
 }
@@ -85,8 +99,11 @@ impl Serialize for Text {
 impl<'de> Deserialize<'de> for Text {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let TextWire { runs, text } = TextWire::deserialize(deserializer)?;
-        let runs = decode(&runs, Some(&text));
-        runs.map(Self::new).map_err(D::Error::custom)
+        let text = match (&runs.firsts, runs.bytes.0.strip_prefix(&reading::START)) {
+            (Some(firsts), Some(columns)) => reading::decode(firsts, columns, &text),
+            _ => decode(&runs, Some(&text)).map(Self::new),
+        };
+        text.map_err(D::Error::custom)
     }
 }
 
@@ -220,11 +237,8 @@ fn decode(packed: &Packed, text: Option<&str>) -> Result<Runs, InvalidBytes> {
         (end, previous) = (plus(run.dot, run.len), run.node());
         runs.insert(run);
     }
-    runs.recount();
     if reader.text.is_some_and(|rest| !rest.is_empty()) {
-        return Err(InvalidBytes::Sequence(
-            "there are more characters than events",
-        ));
+        return Err(FEW_EVENTS);
     }
     match encode(&runs, packed.firsts.is_some()) == *packed {
         true => Ok(runs),
@@ -327,9 +341,7 @@ impl<'a> Reader<'a> {
             return Err(InvalidBytes::Unsorted("runs of a text or list"));
         }
         if header >> 5 >= max_len(dot).into() {
-            return Err(InvalidBytes::Sequence(
-                "a run crosses a multiple of 512 events",
-            ));
+            return Err(CROSSES_BLOCK);
         }
         let len = (header >> 5) as u16 + 1;
         let content = match (header & 3, self.text) {
@@ -343,9 +355,7 @@ impl<'a> Reader<'a> {
             (kind, Some(text)) if kind == TEXT || self.firsts.is_some() => {
                 let (head, rest) = split_chars(text, len);
                 if rest.is_empty() && head.chars().count() < len.into() {
-                    return Err(InvalidBytes::Sequence(
-                        "there are more events than characters",
-                    ));
+                    return Err(FEW_CHARACTERS);
                 }
                 self.text = Some(rest);
                 match kind {

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::index::first_owner;
 use super::{Items, List};
 use crate::sequence::PositionError;
-use crate::sequence::position::check;
+use crate::sequence::position::{ITEM_SIZE, check};
 use crate::sequence::run::{Content, Run};
 use crate::{Crdt, Dot, DotStore as _, Edit};
 
@@ -97,7 +97,7 @@ impl<T: Crdt> Edit<'_, List<T>> {
         let (runs, index) = list.indexed();
         let mut is_indexed = true;
         for node in index.positions.of(id).collect::<Vec<Dot>>() {
-            index.order.set_visible(runs, node, false);
+            index.order.set_visible(node, false);
             if Some(node) != kept && events.has_seen(node) && first_owner(runs, node).is_some() {
                 runs.delete(&mut delta.store.0, events, node.into());
                 index.positions.pairs.remove(&(id, node));
@@ -151,7 +151,7 @@ impl<T: Crdt> Edit<'_, List<T>> {
         if let Ok(unplaced) = index.unplaced.binary_search(&item) {
             index.unplaced.remove(unplaced);
         }
-        let (anchor, is_ordered) = index.order.insert(runs, at, dot, [1; 3]);
+        let (anchor, is_ordered) = index.order.insert(at, dot, ITEM_SIZE, "");
         index.positions.pairs.insert((item, dot));
         let run = Run {
             dot,

@@ -5,9 +5,12 @@ use alloc::vec::Vec;
 
 use crate::sequence::Unit;
 use crate::sequence::order::Order;
-use crate::sequence::run::Anchor;
+use crate::sequence::run::{Anchor, Run};
 use crate::sequence::runs::Runs;
 use crate::{CausalContext, Dot};
+
+/// A join that brings more runs than this discards the index. Each can shift all unplaced items.
+const MAX_FOLLOWED_RUNS: usize = 256;
 
 /// The order of the items. It is a function of the positions and of the set of present items.
 #[derive(Debug, Clone)]
@@ -95,7 +98,7 @@ impl Index {
         current.sort_unstable();
         let mut order = Order::build(runs, &|run| current.binary_search(&run.dot).is_ok());
         for (node, _) in &positions.reused {
-            order.set_visible(runs, *node, current.binary_search(node).is_ok());
+            order.set_visible(*node, current.binary_search(node).is_ok());
         }
         Self {
             order,
@@ -133,7 +136,7 @@ impl Index {
     }
 
     /// Makes `item` appear at its current position, or disappear.
-    pub(super) fn set_present(&mut self, runs: &Runs, item: Dot, is_present: bool) {
+    pub(super) fn set_present(&mut self, item: Dot, is_present: bool) {
         let Some(node) = self.positions.current(item) else {
             match (self.unplaced.binary_search(&item), is_present) {
                 (Ok(index), false) => drop(self.unplaced.remove(index)),
@@ -142,7 +145,7 @@ impl Index {
             }
             return;
         };
-        self.order.set_visible(runs, node, is_present);
+        self.order.set_visible(node, is_present);
     }
 
     /// Applies a join of the positions like [`Order::follow`]. The items whose positions change are
@@ -154,17 +157,19 @@ impl Index {
         obsolete: &CausalContext,
         hidden: &mut Vec<Dot>,
     ) -> bool {
-        if !self.order.follow(runs, new, obsolete) {
+        let removed = runs.only(obsolete);
+        let heads = Vec::from_iter(removed.iter().map(Run::head));
+        if new.iter().nth(MAX_FOLLOWED_RUNS).is_some() || !self.order.follow(new, &heads) {
             return false;
         }
-        let removed = obsolete.ranges().flat_map(|dots| runs.within(dots));
-        let changes = (new.iter().map(|run| (run, true))).chain(removed.map(|run| (run, false)));
+        let changes =
+            (new.iter().map(|run| (run, true))).chain(removed.iter().map(|run| (run, false)));
         for (run, is_live) in changes {
             let Some(item) = run.item() else { continue };
             if run.is_undo() || self.positions.is_reused(run.dot) {
                 return false;
             }
-            self.set_present(runs, item, false);
+            self.set_present(item, false);
             hidden.push(item);
             match is_live {
                 true => self.positions.pairs.insert((item, run.dot)),

@@ -64,7 +64,7 @@ impl<T: View> List<T> {
     /// Returns the items that may have changed, or `None` if the others may have another order.
     fn touched_since(&self, old: &Self, dots: &CausalContext) -> Option<BTreeSet<Dot>> {
         let [before, after] = [old, self].map(|list| list.store.0.touched(dots));
-        let nodes = before.iter().map(Run::nodes).collect();
+        let nodes = before.iter().chain(after.iter()).map(Run::nodes).collect();
         let positioned = before.iter().chain(after.iter()).filter_map(Run::item);
         let updated = old.store.1.touched(dots).chain(self.store.1.touched(dots));
         let keeps_order = before.is_bottom() && after.is_bottom()

@@ -1,53 +1,90 @@
 //! Computes the order from the events alone (S3, S4), in O(n log n) time for n runs.
 
 use alloc::collections::BTreeSet;
+use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
+use smallvec::SmallVec;
 
-use super::spans::Span;
+use super::Order;
+use super::blocks::{Blocks, Id};
+use super::span::{HAS_LEFT, HAS_OUTER, HAS_RIGHT, IS_ROOT, Span};
 use crate::Dot;
-use crate::sequence::position::{Size, measure};
-use crate::sequence::run::{Anchor, Content, Run, Side, key, offset_in, plus};
+use crate::sequence::position::{ITEM_SIZE, Size, measure};
+use crate::sequence::run::{Anchor, Run, Side, key, max_len, offset_in, plus};
 use crate::sequence::runs::Runs;
 
-/// A chain of nodes. Only the first has left children, and only the last has right children
-/// outside the piece.
-struct Piece {
+/// A chain of nodes in one block. Only the first has left children, and only the last has right
+/// children outside the piece.
+struct Piece<'a> {
     node: Dot,
     len: u16,
     anchor: Anchor,
     size: Size<u16>,
+    text: &'a str,
 }
 
-/// Returns the spans in reading order, and the parents that no event declares.
-///
-/// Characters are visible. A position of a list item is visible if `is_current` accepts its run.
-pub(super) fn traverse(
-    runs: &Runs,
-    is_current: &dyn Fn(&Run) -> bool,
-) -> (Vec<Span>, BTreeSet<Dot>) {
-    let pieces = pieces(runs, is_current);
-    let mut missing = BTreeSet::new();
-    let parents = (0..pieces.len()).map(|piece| {
-        let parent = parent_of(&pieces, piece);
-        if parent.is_none() && pieces[piece].anchor != Anchor::ROOT {
-            missing.insert(pieces[piece].anchor.parent());
+impl Order {
+    /// Orders all nodes. A position of a list item is visible if `is_current` accepts its run.
+    pub(in crate::sequence) fn build(runs: &Runs, is_current: &dyn Fn(&Run) -> bool) -> Self {
+        let (pieces, is_unanimous) = pieces(runs, is_current);
+        let mut missing = BTreeSet::new();
+        let parents = (0..pieces.len()).map(|piece| {
+            let parent = parent_of(&pieces, piece);
+            if parent.is_none() && pieces[piece].anchor != Anchor::ROOT {
+                missing.insert(pieces[piece].anchor.parent());
+            }
+            parent
+        });
+        let mut parents: Vec<Option<usize>> = parents.collect();
+        let had_cycles = break_cycles(&mut parents);
+
+        let (mut blocks, mut text) = (Blocks::default(), String::new());
+        let ids: SmallVec<[Id; 8]> = pieces.iter().map(|it| blocks.intern(it.node)).collect();
+        let mut spans = Vec::<Span>::with_capacity(pieces.len());
+        in_order(&pieces, &parents, |piece, flags| {
+            let Piece {
+                len, anchor, size, ..
+            } = pieces[piece];
+            let (node, side) = (ids[piece], anchor.side());
+            let parent = match (parents[piece], side) {
+                (Some(parent), Side::Left) => ids[parent],
+                (Some(parent), Side::Right) => ids[parent].plus(pieces[parent].len - 1),
+                (None, _) => blocks.intern(anchor.parent()),
+            };
+            let span = Span {
+                node,
+                len,
+                size,
+                parent,
+                side,
+                flags,
+            };
+            if !spans.last_mut().is_some_and(|last| last.append(&span)) {
+                spans.push(span);
+            }
+            text.push_str(pieces[piece].text);
+        });
+        Self {
+            is_regular: is_unanimous && !had_cycles,
+            ..Self::new(blocks, &spans, &text, missing)
         }
-        parent
-    });
-    let mut parents: Vec<Option<usize>> = parents.collect();
-    break_cycles(&mut parents);
-    (in_order(&pieces, &parents), missing)
+    }
 }
 
-/// Cuts the declared nodes into disjoint pieces, sorted by dot.
-fn pieces(runs: &Runs, is_current: &dyn Fn(&Run) -> bool) -> Vec<Piece> {
+/// Cuts the declared nodes into disjoint pieces, sorted by dot. Also returns `true` if the events
+/// of each node agree on its anchor and character.
+fn pieces<'a>(runs: &'a Runs, is_current: &dyn Fn(&Run) -> bool) -> (Vec<Piece<'a>>, bool) {
     let mut declared: Vec<(Dot, &Run)> = runs.iter().map(|run| (run.node(), run)).collect();
     declared.sort_unstable_by_key(|(node, _)| key(*node));
     let mut cuts: Vec<Dot> = Vec::with_capacity(3 * declared.len());
     cuts.extend(declared.iter().map(|(node, _)| *node));
     let insertions = runs.iter().filter(|run| !run.is_tombstone());
     cuts.extend(insertions.map(|run| plus(run.node(), run.len)));
+    let crossing = declared
+        .iter()
+        .filter(|(node, run)| run.len > max_len(*node));
+    cuts.extend(crossing.map(|(node, _)| plus(*node, max_len(*node))));
     // A chained anchor cuts where its run starts anyway.
     let branches = (declared.iter()).filter(|(node, run)| run.anchor != Anchor::chained(*node));
     cuts.extend(branches.map(|(_, run)| match run.anchor.side() {
@@ -60,39 +97,43 @@ fn pieces(runs: &Runs, is_current: &dyn Fn(&Run) -> bool) -> Vec<Piece> {
 
     let mut pieces = Vec::with_capacity(cuts.len());
     let mut declared = declared.into_iter().peekable();
-    // The end of the nodes declared so far, and the latest insertion among them.
-    let (mut end, mut insertion) = (Anchor::ROOT.parent(), None);
+    // The end of the nodes declared so far, and the runs that give the current node its content.
+    let (mut end, mut sources) = (Anchor::ROOT.parent(), SmallVec::<[&Run; 2]>::new());
+    let mut is_unanimous = true;
     for (i, &node) in cuts.iter().enumerate() {
         let mut anchor = (node < end).then(|| Anchor::chained(node));
         while let Some((_, run)) = declared.next_if(|(start, _)| *start == node) {
+            is_unanimous &= anchor.is_none_or(|other| other == run.anchor);
             anchor = Some(anchor.map_or(run.anchor, |least| least.min(run.anchor)));
             end = end.max(plus(node, run.len));
             if !run.is_tombstone() {
-                insertion = Some(run);
+                sources.push(run);
             }
         }
         let Some(anchor) = anchor else { continue };
         let len =
             (cuts.get(i + 1).map_or(end, |next| end.min(*next)).counter - node.counter) as u16;
-        let size = insertion.and_then(|run| {
-            if runs.has_restored {
-                let text = runs.text(crate::sequence::run::range(node, len));
-                return Some(measure(&alloc::string::String::from_iter(text)));
-            }
-            let from = offset_in(run.dot, run.len, node)?;
-            Some(match run.content {
-                Content::Text(_) => measure(run.text((from, from + len))),
-                _ => [is_current(run).into(); 3],
-            })
-        });
+        sources.retain(|run| offset_in(run.node(), run.len, node).is_some());
+        let text_of = |run: &&'a Run| {
+            let from = (node.counter - run.node().counter) as u16;
+            run.text((from, from + len))
+        };
+        let source = sources.iter().min_by_key(|run| run.dot);
+        let text = source.map_or("", text_of);
+        is_unanimous &= sources.len() < 2 || sources.iter().all(|run| text_of(run) == text);
+        let size = match sources.iter().any(|run| is_current(run)) {
+            true => ITEM_SIZE,
+            false => measure(text),
+        };
         pieces.push(Piece {
             node,
             len,
             anchor,
-            size: size.unwrap_or_default(),
+            size,
+            text,
         });
     }
-    pieces
+    (pieces, is_unanimous)
 }
 
 fn parent_of(pieces: &[Piece], piece: usize) -> Option<usize> {
@@ -104,8 +145,9 @@ fn parent_of(pieces: &[Piece], piece: usize) -> Option<usize> {
     })
 }
 
-/// Detaches the least piece of each cycle from its parent.
-fn break_cycles(parents: &mut [Option<usize>]) {
+/// Detaches the least piece of each cycle from its parent. Returns `true` if there was a cycle.
+fn break_cycles(parents: &mut [Option<usize>]) -> bool {
+    let mut had_cycles = false;
     let mut reached_from = vec![None; parents.len()];
     for start in 0..parents.len() {
         let mut next = Some(start);
@@ -117,15 +159,17 @@ fn break_cycles(parents: &mut [Option<usize>]) {
             let step = |piece: &usize| parents[*piece].filter(|parent| *parent != entry);
             let least = core::iter::successors(Some(entry), step).min();
             parents[least.unwrap_or(entry)] = None;
+            had_cycles = true;
         }
     }
+    had_cycles
 }
 
-fn in_order(pieces: &[Piece], parents: &[Option<usize>]) -> Vec<Span> {
+/// Calls `emit` with each piece and its flags, in reading order.
+fn in_order(pieces: &[Piece], parents: &[Option<usize>], mut emit: impl FnMut(usize, u8)) {
     enum Step {
         Enter(usize),
         Emit(usize),
-        Leave(usize),
     }
 
     let mut first_child = vec![[None; 2]; pieces.len()];
@@ -140,39 +184,30 @@ fn in_order(pieces: &[Piece], parents: &[Option<usize>]) -> Vec<Span> {
     }
     roots.sort_unstable();
     let mut steps: Vec<Step> = roots.iter().rev().map(|root| Step::Enter(root.1)).collect();
-    let (mut spans, mut opens) = (Vec::<Span>::with_capacity(pieces.len()), 0);
     while let Some(step) = steps.pop() {
         match step {
             Step::Enter(piece) => {
-                opens += 1;
                 let [left, right] = first_child[piece];
-                steps.push(Step::Leave(piece));
+                steps.extend(next_sibling[piece].map(Step::Enter));
                 steps.extend(right.map(Step::Enter));
                 steps.push(Step::Emit(piece));
                 steps.extend(left.map(Step::Enter));
             }
             Step::Emit(piece) => {
-                let Piece {
-                    node, len, size, ..
-                } = pieces[piece];
-                let span = Span {
-                    node,
-                    len,
-                    size,
-                    opens: core::mem::take(&mut opens),
-                    closes: 0,
+                let place = match (parents[piece], pieces[piece].anchor.side()) {
+                    (None, _) => IS_ROOT,
+                    (Some(parent), Side::Left) if first_child[parent][0] != Some(piece) => {
+                        HAS_OUTER
+                    }
+                    (_, Side::Right) if next_sibling[piece].is_some() => HAS_OUTER,
+                    _ => 0,
                 };
-                if !spans.last_mut().is_some_and(|last| last.append(&span)) {
-                    spans.push(span);
-                }
-            }
-            Step::Leave(piece) => {
-                if let Some(last) = spans.last_mut() {
-                    last.closes += u64::from(pieces[piece].len);
-                }
-                steps.extend(next_sibling[piece].map(Step::Enter));
+                let [left, right] = first_child[piece];
+                emit(
+                    piece,
+                    place | left.map_or(0, |_| HAS_LEFT) | right.map_or(0, |_| HAS_RIGHT),
+                );
             }
         }
     }
-    spans
 }

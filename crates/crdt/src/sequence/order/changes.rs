@@ -1,18 +1,16 @@
 //! Compares the orders from before and after a join.
 
-use core::iter;
-
-use super::Order;
-use crate::sequence::run::{first, last, plus, range};
+use super::{Chain, Order};
+use crate::sequence::run::{plus, range};
 use crate::{CausalContext, DotRange};
 
 impl Order {
-    /// Returns `true` if this order has all nodes of `old`, in the same sequence. Only the nodes
-    /// `touched` may have lost an event.
+    /// Returns `true` if this order has all nodes of `old` in the same sequence, and no node has
+    /// exchanged its character. Only the nodes `touched` may have gained or lost an event.
     pub(in crate::sequence) fn extends(&self, old: &Self, touched: &CausalContext) -> bool {
-        let declared: CausalContext = self.pieces(touched).map(|(nodes, _)| nodes).collect();
-        let mut parents = old.missing.iter();
-        declared == *touched && parents.all(|node| self.spans.find(*node).is_none())
+        let mut chains = touched.ranges().flat_map(|nodes| old.chains(nodes));
+        chains.all(|chain| self.keeps(old, chain))
+            && old.missing.iter().all(|node| self.find(*node).is_none())
     }
 
     /// Splits `nodes` into pieces that are adjacent in the order, and tells whether each is
@@ -21,22 +19,22 @@ impl Order {
         &self,
         nodes: &CausalContext,
     ) -> impl Iterator<Item = (DotRange, bool)> {
-        nodes.ranges().flat_map(move |nodes| {
-            let mut next = first(nodes);
-            iter::from_fn(move || {
-                while next <= last(nodes) {
-                    let most = u16::try_from(nodes.last - next.counter + 1).unwrap_or(u16::MAX);
-                    let Some((at, offset)) = self.spans.find(next) else {
-                        next = plus(next, self.spans.gap(next, most).max(1));
-                        continue;
-                    };
-                    let span = self.spans.get(at);
-                    let piece = range(next, most.min(span.len - offset));
-                    next = plus(last(piece), 1);
-                    return Some((piece, span.is_visible()));
-                }
-                None
-            })
-        })
+        let chains = nodes.ranges().flat_map(|nodes| self.chains(nodes));
+        chains.map(|chain| (range(chain.node, chain.len), chain.is_visible))
+    }
+
+    /// Returns `true` if this order has the chain `rest` of `old`, and agrees on it.
+    fn keeps(&self, old: &Self, mut rest: Chain) -> bool {
+        while rest.len > 0 {
+            let Ok(chain @ Chain { len, .. }) = self.locate(rest.node, rest.len) else {
+                return false;
+            };
+            if !self.agrees(chain, old.anchor(rest), old.text_of(Chain { len, ..rest })) {
+                return false;
+            }
+            (rest.node, rest.offset) = (plus(rest.node, len), rest.offset + len);
+            rest.len -= len;
+        }
+        true
     }
 }

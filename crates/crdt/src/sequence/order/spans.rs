@@ -1,75 +1,31 @@
 //! A B-tree of spans in reading order, searchable by position and by node.
 
-use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::iter::successors;
 
-use crate::Dot;
+use super::blocks::Id;
+use super::leaves::Leaves;
+use super::span::Span;
 use crate::collections::lazy::Lazy;
 use crate::sequence::position::{Size, Unit};
-use crate::sequence::run::{BLOCK, offset_in, plus};
+use crate::sequence::run::Side;
 
 /// The largest number of spans in a leaf page between two operations.
-const LEAF_SPANS: usize = 40;
+const LEAF_SPANS: usize = 64;
+
+/// A leaf with more text than this splits when it changes. One span has at most half as much.
+const LEAF_BYTES: usize = 4096;
 
 /// The largest number of children of an inner page.
 const BRANCHING: usize = 16;
 
 /// The number of spans by which a leaf grows. Doubling would leave a quarter of the memory unused.
-const GROWTH_SPANS: usize = 2;
-
-/// A chain of `len` nodes from `node` on that are adjacent in the order, and all visible or all
-/// hidden.
-///
-/// The shape of the tree is stored as balanced parentheses, with one pair around each subtree.
-/// Between two nodes of a span there is exactly one opening parenthesis.
-#[derive(Debug, Clone, Copy)]
-#[repr(Rust, packed(4))]
-pub(super) struct Span {
-    pub(super) node: Dot,
-    pub(super) len: u16,
-    /// Zero if the nodes are hidden.
-    pub(super) size: Size<u16>,
-    /// The number of subtrees that start at the first node; zero if that node has a left child.
-    pub(super) opens: u32,
-    /// The number of subtrees that end at the last node; zero if that node has a right child.
-    pub(super) closes: u64,
-}
-
-impl Span {
-    pub(super) const fn is_visible(&self) -> bool {
-        self.size[0] > 0
-    }
-
-    /// Returns the number of opening parentheses minus the number of closing ones.
-    pub(super) fn excess(&self) -> i64 {
-        i64::from(self.opens) + i64::from(self.len) - 1 - self.closes as i64
-    }
-
-    /// Returns `true` if the first node is the root of a subtree that starts at depth 0, given the
-    /// `depth` of parentheses before the span.
-    pub(super) fn is_child(&self, depth: i64) -> bool {
-        depth + i64::from(self.opens) == 1
-    }
-
-    /// Appends `next` if it continues this span. Returns `true` if it did.
-    pub(super) fn append(&mut self, next: &Self) -> bool {
-        let continues = plus(self.node, self.len) == { next.node }
-            && (self.closes, next.opens) == (0, 1)
-            && self.is_visible() == next.is_visible()
-            && u64::from(self.len + next.len) <= BLOCK;
-        if continues {
-            self.len += next.len;
-            self.closes = next.closes;
-            self.size = core::array::from_fn(|unit| self.size[unit] + next.size[unit]);
-        }
-        continues
-    }
-}
+const GROWTH_SPANS: usize = 4;
 
 /// The address of a span. It is valid until spans are added to or removed from its leaf.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) struct At {
     leaf: usize,
     index: usize,
@@ -92,8 +48,21 @@ struct Page {
     parent: Option<usize>,
     children: Vec<usize>,
     spans: Vec<Span>,
+    /// The characters of the visible spans.
+    text: String,
     previous: Option<usize>,
     next: Option<usize>,
+}
+
+/// A span near the latest change, where the next one is likely.
+#[derive(Debug, Clone, Copy, Default)]
+struct Finger {
+    at: At,
+    /// The size of the preceding spans of the leaf.
+    chars: usize,
+    bytes: usize,
+    /// The position of the leaf, if it was reached by position.
+    start: Option<usize>,
 }
 
 /// Nodes are never removed, so pages only split. Page 0 is the first leaf.
@@ -101,30 +70,36 @@ struct Page {
 pub(super) struct Spans {
     pages: Vec<Page>,
     root: usize,
-    /// Near the latest change, where the next one is likely. It may address no span.
-    recent: At,
-    /// The greatest key at or below a node gives its leaf, and all dots between the two are nodes
-    /// of that leaf. Local edits do not need this index.
-    leaves: Lazy<BTreeMap<Dot, usize>>,
+    finger: Finger,
+    /// Local edits do not need this index.
+    leaves: Lazy<Leaves>,
 }
 
 impl Spans {
-    pub(super) fn new(spans: &[Span]) -> Self {
+    pub(super) fn new(spans: &[Span], mut text: &str) -> Self {
         let mut tree = Self {
             pages: vec![Page::default()],
             root: 0,
-            recent: Self::start(),
+            finger: Finger::default(),
             leaves: Lazy::new(),
         };
         let mut leaf = 0;
-        for (i, spans) in spans.chunks(LEAF_SPANS * 3 / 4).enumerate() {
+        for (i, spans) in spans.chunks(LEAF_SPANS * 7 / 8).enumerate() {
             if i > 0 {
-                leaf = tree.add_leaf(leaf, Vec::new());
+                leaf = tree.add_leaf(leaf, Vec::new(), String::new());
             }
-            tree.pages[leaf].spans = spans.to_vec();
-            tree.resize(leaf, [0; 3], total(spans));
+            let size = total(spans);
+            let (own, rest) = text.split_at(size[Unit::Utf8 as usize]);
+            (tree.pages[leaf].spans, tree.pages[leaf].text) = (spans.into(), own.into());
+            tree.resize(leaf, [0; 3], size);
+            text = rest;
         }
         tree
+    }
+
+    /// Returns an upper bound of the number of spans.
+    pub(super) const fn capacity(&self) -> usize {
+        self.pages.len() * LEAF_SPANS
     }
 
     pub(super) fn size(&self) -> Size {
@@ -133,11 +108,6 @@ impl Spans {
 
     pub(super) fn get(&self, at: At) -> &Span {
         &self.pages[at.leaf].spans[at.index]
-    }
-
-    /// Returns a span for changes that keep its size and its nodes.
-    pub(super) fn get_mut(&mut self, at: At) -> &mut Span {
-        &mut self.pages[at.leaf].spans[at.index]
     }
 
     /// Returns the address of the first span, even if there is none yet.
@@ -154,44 +124,40 @@ impl Spans {
         leaves.flat_map(|leaf| &self.pages[leaf].spans)
     }
 
-    pub(super) fn next(&self, at: At) -> Option<At> {
-        let page = &self.pages[at.leaf];
-        match at.index + 1 < page.spans.len() {
-            true => Some(at.after()),
-            false => page.next.map(|leaf| At { leaf, index: 0 }),
-        }
+    pub(super) fn chunks(&self) -> impl Iterator<Item = &str> {
+        let leaves = successors(Some(0), |leaf| self.pages[*leaf].next);
+        (leaves.map(|leaf| self.pages[leaf].text.as_str())).filter(|text| !text.is_empty())
     }
 
-    pub(super) fn previous(&self, At { leaf, index }: At) -> Option<At> {
-        let (leaf, end) = match index {
-            0 => (self.pages[leaf].previous).map(|leaf| (leaf, self.pages[leaf].spans.len()))?,
-            _ => (leaf, index),
+    /// Returns the characters of the nodes at the offsets `from..to` of a span.
+    pub(super) fn text(&self, at: At, from: u16, to: u16) -> &str {
+        let text = &self.pages[at.leaf].text[self.finger_at(at).bytes..];
+        let byte = |len| usize::from(self.get(at).size_of(len, text)[Unit::Utf8 as usize]);
+        &text[byte(from)..byte(to)]
+    }
+
+    /// Returns the neighbour of a span on `side`, which must exist.
+    pub(super) fn step(&self, At { leaf, index }: At, side: Side) -> At {
+        let page = &self.pages[leaf];
+        let next = match side {
+            Side::Left if index > 0 => Some((leaf, index - 1)),
+            Side::Left => page.previous.map(|it| (it, self.pages[it].spans.len() - 1)),
+            Side::Right if index + 1 < page.spans.len() => Some((leaf, index + 1)),
+            Side::Right => page.next.map(|it| (it, 0)),
         };
-        let index = end - 1;
-        Some(At { leaf, index })
+        let (leaf, index) = next.expect("each link has two ends");
+        At { leaf, index }
     }
 
     /// Returns the span that contains `position`, and the offset of the position in it.
     ///
     /// The position must be less than the size of the tree.
-    pub(super) fn seek(&self, mut position: usize, unit: Unit) -> (At, u16) {
-        let mut contains = |size: usize| {
-            let is_inside = position < size;
-            if !is_inside {
-                position -= size;
-            }
-            is_inside
-        };
-        let (mut leaf, unit) = (self.root, unit as usize);
-        while let Some(child) =
-            (self.pages[leaf].children.iter()).find(|page| contains(self.pages[**page].size[unit]))
-        {
-            leaf = *child;
-        }
+    pub(super) fn seek(&self, position: usize, unit: Unit) -> (At, u16) {
+        let (leaf, mut rest) = self.seek_leaf(position, unit);
         let mut spans = self.pages[leaf].spans.iter();
-        let index = spans.position(|span| contains(span.size[unit].into()));
+        let index = spans.position(|span| is_within(&mut rest, span.size[unit as usize].into()));
         let index = index.expect("the position is within the sequence");
-        (At { leaf, index }, position as u16)
+        (At { leaf, index }, rest as u16)
     }
 
     /// Returns the size of all spans before `at`.
@@ -222,74 +188,103 @@ impl Spans {
     }
 
     /// Returns the span that contains `node`, and the offset of the node in it.
-    pub(super) fn find(&self, node: Dot) -> Option<(At, u16)> {
+    pub(super) fn find(&self, node: Id) -> Option<(At, u16)> {
         let search = |leaf: usize, from: usize, count: usize| {
-            let spans = self.pages[leaf].spans.iter().enumerate();
-            spans.skip(from).take(count).find_map(|(index, span)| {
-                offset_in(span.node, span.len, node).map(|offset| (At { leaf, index }, offset))
-            })
+            let mut spans = self.pages[leaf].spans[from..]
+                .iter()
+                .take(count)
+                .zip(from..);
+            spans.find_map(|(span, index)| Some((At { leaf, index }, span.offset_of(node)?)))
         };
-        search(self.recent.leaf, self.recent.index.saturating_sub(1), 2).or_else(|| {
-            let (_, leaf) = self.leaves().range(..=node).next_back()?;
-            search(*leaf, 0, usize::MAX)
+        let At { leaf, index } = self.finger.at;
+        search(leaf, index.saturating_sub(1), 4).or_else(|| match self.root {
+            0 => search(0, 0, usize::MAX),
+            _ => search(self.leaves().around(node).0?, 0, usize::MAX),
         })
     }
 
-    /// Returns how many of the `len` dots from `dot` on precede the next node. `dot` is no node.
-    pub(super) fn gap(&self, dot: Dot, len: u16) -> u16 {
-        let next = self.leaves().range(dot..).next();
-        next.and_then(|(next, _)| offset_in(dot, len, *next))
-            .unwrap_or(len)
+    /// Returns how many of the `len` dots from `id` on precede the next node. `id` is no node.
+    pub(super) fn gap(&self, id: Id, len: u16) -> u16 {
+        let (_, next) = self.leaves().around(id);
+        next.map_or(len, |next| len.min(next - id.offset))
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
         let pages = self.pages.iter().map(|page| {
             page.spans.capacity() * size_of::<Span>()
+                + page.text.capacity()
                 + page.children.capacity() * size_of::<usize>()
         });
-        // The nodes of a `BTreeMap` are about two thirds full.
-        let leaves = self.leaves.get().map_or(0, BTreeMap::len) * size_of::<(Dot, usize)>() * 3 / 2;
+        let leaves = self.leaves.get().map_or(0, Leaves::heap_bytes);
         self.pages.capacity() * size_of::<Page>() + pages.sum::<usize>() + leaves
     }
 
+    /// Finds a character like [`seek`](Self::seek), in constant time near the previous one.
+    #[inline]
+    pub(super) fn move_to(&mut self, position: usize) -> (At, u16) {
+        let len = self.pages[self.finger.at.leaf].size[Unit::Char as usize];
+        let rest = self.finger.start.and_then(|it| position.checked_sub(it));
+        let rest = rest.filter(|rest| *rest < len).unwrap_or_else(|| {
+            let (leaf, rest) = self.seek_leaf(position, Unit::Char);
+            self.finger = Finger::default();
+            (self.finger.at.leaf, self.finger.start) = (leaf, Some(position - rest));
+            rest
+        });
+        let (finger, spans) = (&mut self.finger, &self.pages);
+        let spans = &spans[finger.at.leaf].spans;
+        while rest < finger.chars {
+            finger.retreat(spans);
+        }
+        while rest >= finger.chars + spans[finger.at.index].chars() {
+            finger.advance(spans);
+        }
+        (finger.at, (rest - finger.chars) as u16)
+    }
+
+    /// Sets a flag of a span. Returns `true` if it was set already.
+    pub(super) fn set_flag(&mut self, at: At, flag: u8) -> bool {
+        let span = &mut self.pages[at.leaf].spans[at.index];
+        let was_set = span.has(flag);
+        span.flags |= flag;
+        was_set
+    }
+
     /// Inserts a span of new nodes before `at`. This invalidates all addresses.
-    pub(super) fn insert(&mut self, at: At, span: Span) {
-        self.recent = at;
-        self.resize(at.leaf, [0; 3], span.size.map(usize::from));
+    pub(super) fn insert(&mut self, at: At, span: Span, text: &str) {
+        self.replace_text(at, [0; 3], span.size, text);
         let previous = self.pages[at.leaf].spans[..at.index].last_mut();
         if !previous.is_some_and(|previous| previous.append(&span)) {
             self.insert_in_leaf(at, span);
             if let Some(leaves) = self.leaves.get_mut() {
-                leaves.insert(span.node, at.leaf);
+                leaves.set(&span, at.leaf);
             }
         }
         self.split_if_full(at);
     }
 
-    /// Splits a span after `len` nodes of size `size`, and returns the address of the second part.
+    /// Makes a span start after the first `len` nodes of the span `at`, and returns its address.
     ///
-    /// The leaf may be too full until the next `insert`, `set_size` or `split_if_full` in it.
-    pub(super) fn split(&mut self, at: At, len: u16, size: Size<u16>) -> At {
-        let span = self.get_mut(at);
-        let node = plus(span.node, len);
-        let rest = Span {
-            node,
-            len: span.len - len,
-            size: core::array::from_fn(|unit| span.size[unit] - size[unit]),
-            opens: 1,
-            closes: span.closes,
-        };
-        (span.len, span.size, span.closes) = (len, size, 0);
-        self.insert_in_leaf(at.after(), rest);
+    /// The leaf may be too full until the next `insert`, `set_content` or `split_if_full` in it.
+    #[inline]
+    pub(super) fn split(&mut self, at: At, len: u16) -> At {
+        if len == 0 {
+            return at;
+        }
+        if len < self.get(at).len {
+            self.focus(at);
+            let page = &mut self.pages[at.leaf];
+            let span = &mut page.spans[at.index];
+            let rest = span.split_off(len, span.size_of(len, &page.text[self.finger.bytes..]));
+            self.insert_in_leaf(at.after(), rest);
+        }
         at.after()
     }
 
     /// Shows or hides a span. This invalidates all addresses.
-    pub(super) fn set_size(&mut self, at: At, size: Size<u16>) {
-        self.recent = at;
-        let before = core::mem::replace(&mut self.get_mut(at).size, size);
-        self.resize(at.leaf, before.map(usize::from), size.map(usize::from));
+    pub(super) fn set_content(&mut self, at: At, size: Size<u16>, text: &str) {
+        self.replace_text(at, self.get(at).size, size, text);
         let spans = &mut self.pages[at.leaf].spans;
+        spans[at.index].size = size;
         for index in [at.index + 1, at.index] {
             if let (Some(next), 1..) = (spans.get(index).copied(), index)
                 && spans[index - 1].append(&next)
@@ -300,12 +295,72 @@ impl Spans {
         self.split_if_full(at);
     }
 
-    fn leaves(&self) -> &BTreeMap<Dot, usize> {
+    fn leaves(&self) -> &Leaves {
         self.leaves.get_or_make(|| {
-            let pages = self.pages.iter().enumerate();
-            (pages.flat_map(|(leaf, page)| page.spans.iter().map(move |span| (span.node, leaf))))
-                .collect()
+            let mut leaves = Leaves::default();
+            for (leaf, page) in self.pages.iter().enumerate() {
+                page.spans.iter().for_each(|span| leaves.set(span, leaf));
+            }
+            leaves
         })
+    }
+
+    /// Returns the leaf that contains `position`, and the offset of the position in it.
+    fn seek_leaf(&self, mut position: usize, unit: Unit) -> (usize, usize) {
+        let mut contains =
+            |page: &&usize| is_within(&mut position, self.pages[**page].size[unit as usize]);
+        let mut page = self.root;
+        while let Some(child) = self.pages[page].children.iter().find(&mut contains) {
+            page = *child;
+        }
+        (page, position)
+    }
+
+    fn finger_at(&self, at: At) -> Finger {
+        let is_near = at.leaf == self.finger.at.leaf;
+        let mut finger = if is_near {
+            self.finger
+        } else {
+            Finger::default()
+        };
+        finger.at.leaf = at.leaf;
+        let spans = &self.pages[at.leaf].spans;
+        while finger.at.index > at.index {
+            finger.retreat(spans);
+        }
+        while finger.at.index < at.index {
+            finger.advance(spans);
+        }
+        finger
+    }
+
+    /// Moves the finger. It stays valid while no span before `at` changes.
+    #[inline]
+    fn focus(&mut self, at: At) {
+        if self.finger.at != at {
+            self.finger = self.finger_at(at);
+        }
+    }
+
+    /// Replaces characters of the size `old` at the start of `at`. Leaves the finger on the
+    /// preceding span, which the caller may extend.
+    #[inline]
+    fn replace_text(&mut self, at: At, old: Size<u16>, new: Size<u16>, text: &str) {
+        let index = at.index.saturating_sub(1);
+        self.focus(At { index, ..at });
+        self.resize(at.leaf, old.map(usize::from), new.map(usize::from));
+        let page = &mut self.pages[at.leaf];
+        let start = self.finger.bytes + page.spans[..at.index].last().map_or(0, Span::bytes);
+        let (own, removed) = (&mut page.text, usize::from(old[Unit::Utf8 as usize]));
+        if removed > 0 {
+            own.drain(start..start + removed);
+            if own.capacity() > 2 * own.len() + 64 {
+                own.shrink_to_fit();
+            }
+        }
+        if !text.is_empty() {
+            own.insert_str(start, text);
+        }
     }
 
     fn insert_in_leaf(&mut self, at: At, span: Span) {
@@ -327,30 +382,34 @@ impl Spans {
     }
 
     /// Splits the leaf of an address if it is too full. This invalidates all addresses.
+    #[inline]
     pub(super) fn split_if_full(&mut self, At { leaf, .. }: At) {
-        let spans = &mut self.pages[leaf].spans;
-        if spans.len() <= LEAF_SPANS {
-            return;
+        let page = &self.pages[leaf];
+        if page.spans.len() > LEAF_SPANS || page.text.len() > LEAF_BYTES {
+            self.split_leaf(leaf);
         }
+    }
+
+    fn split_leaf(&mut self, leaf: usize) {
+        self.focus(At { leaf, index: 0 });
+        let Page { spans, text, .. } = &mut self.pages[leaf];
         let moved = spans.split_off(spans.len() / 2);
+        let moved_text = text.split_off(spans.iter().map(Span::bytes).sum());
         spans.shrink_to_fit();
-        let new = self.add_leaf(leaf, moved);
-        let Some(leaves) = self.leaves.get_mut() else {
-            return;
-        };
-        for page in [leaf, new] {
-            for span in &self.pages[page].spans {
-                leaves.insert(span.node, page);
+        text.shrink_to_fit();
+        let new = self.add_leaf(leaf, moved, moved_text);
+        if let Some(leaves) = self.leaves.get_mut() {
+            for page in [leaf, new] {
+                self.pages[page]
+                    .spans
+                    .iter()
+                    .for_each(|span| leaves.set(span, page));
             }
-        }
-        for span in &self.pages[new].spans {
-            let keys = leaves.range_mut(span.node..plus(span.node, span.len));
-            keys.for_each(|(_, page)| *page = new);
         }
     }
 
     /// Adds a leaf after `leaf`, with spans that were taken from it.
-    fn add_leaf(&mut self, leaf: usize, spans: Vec<Span>) -> usize {
+    fn add_leaf(&mut self, leaf: usize, spans: Vec<Span>, text: String) -> usize {
         let new = self.pages.len();
         let next = self.pages[leaf].next.replace(new);
         if let Some(next) = next {
@@ -359,6 +418,7 @@ impl Spans {
         let page = Page {
             size: total(&spans),
             spans,
+            text,
             previous: Some(leaf),
             next,
             ..Page::default()
@@ -402,6 +462,28 @@ impl Spans {
             self.add_sibling(parent, page);
         }
     }
+}
+
+impl Finger {
+    fn advance(&mut self, spans: &[Span]) {
+        self.chars += spans[self.at.index].chars();
+        self.bytes += spans[self.at.index].bytes();
+        self.at.index += 1;
+    }
+
+    fn retreat(&mut self, spans: &[Span]) {
+        self.at.index -= 1;
+        self.chars -= spans[self.at.index].chars();
+        self.bytes -= spans[self.at.index].bytes();
+    }
+}
+
+/// Returns `true` if `position` is less than `size`, and otherwise subtracts `size` from it.
+fn is_within(position: &mut usize, size: usize) -> bool {
+    position
+        .checked_sub(size)
+        .map(|rest| *position = rest)
+        .is_none()
 }
 
 fn total(spans: &[Span]) -> Size {

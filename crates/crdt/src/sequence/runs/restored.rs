@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 
 use super::Runs;
-use crate::sequence::run::{Content, Run, first, last, max_len, plus, range};
-use crate::{CausalContext, DotRange, Events};
+use crate::sequence::run::{Content, Run, clip, first, last, max_len};
+use crate::{CausalContext, Events};
 
 impl Runs {
     /// Generates events that declare `nodes` as these runs do: with their characters if
@@ -24,7 +24,7 @@ impl Runs {
                 let node = first(nodes);
                 while sources.next_if(|run| last(run.nodes()) < node).is_some() {}
                 let source = sources.peek().expect("the runs declare the nodes");
-                let (from, to) = source.clip_nodes(nodes);
+                let (from, to) = clip(source.nodes(), nodes);
                 let len = (to - from).min(max_len(events.next_dot()));
                 let text = source.text((from, from + len));
                 runs.push(Run {
@@ -40,48 +40,5 @@ impl Runs {
             }
         }
         runs
-    }
-
-    /// Counts a node that several events give a character once.
-    pub(in crate::sequence) fn recount(&mut self) {
-        if self.has_restored {
-            let visible = self.iter().filter(|run| !run.is_tombstone());
-            let nodes: CausalContext = visible.map(Run::nodes).collect();
-            self.repeated = self.insertions - nodes.event_count() as usize;
-        }
-    }
-
-    /// Iterates over the characters of `nodes`. Of several for one node, that of the least dot counts.
-    pub(super) fn restored_text(&self, nodes: DotRange) -> impl Iterator<Item = &str> {
-        let runs = Vec::from_iter(self.showing(nodes));
-        (nodes.first..=nodes.last).filter_map(move |counter| {
-            let node = DotRange::from(crate::Dot::new(nodes.replica, counter));
-            let run = runs.iter().find(|run| node.is_within(&run.nodes()))?;
-            Some(run.text(run.clip_nodes(node)))
-        })
-    }
-
-    pub(super) fn delete_restored(
-        &mut self,
-        delta: &mut Self,
-        events: &mut Events,
-        nodes: DotRange,
-    ) {
-        let tombstones = self.redeclare(&[nodes].into_iter().collect(), false, events);
-        let obsolete = Vec::from_iter(self.showing(nodes).map(|run| {
-            let (from, to) = run.clip_nodes(nodes);
-            range(plus(run.dot, from), to - from)
-        }));
-        obsolete.iter().for_each(|dots| events.supersede_run(*dots));
-        for runs in [self, delta] {
-            obsolete.iter().for_each(|dots| runs.remove(*dots));
-            tombstones.iter().for_each(|run| runs.insert_copy(run));
-            runs.recount();
-        }
-    }
-
-    fn showing(&self, nodes: DotRange) -> impl Iterator<Item = &Run> {
-        let visible = self.iter().filter(|run| !run.is_tombstone());
-        visible.filter(move |run| run.node() <= last(nodes) && first(nodes) <= last(run.nodes()))
     }
 }

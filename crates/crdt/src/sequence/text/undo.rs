@@ -7,7 +7,7 @@ use crate::{CausalContext, Edit, Lattice as _};
 
 impl Undo for Text {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
-        let [before, after] = [old, self].map(|text| text.runs.touched(dots));
+        let [before, after] = [old, self].map(|text| text.touched(dots));
         let nodes: CausalContext = before.iter().chain(after.iter()).map(Run::nodes).collect();
         if nodes.is_empty() {
             return Inverse::default();
@@ -48,11 +48,11 @@ impl Edit<'_, Text> {
     }
 
     fn add_runs(&mut self, runs: alloc::vec::Vec<Run>) {
-        let (store, delta, _) = self.parts();
-        for text in [store, delta].into_iter().filter(|_| !runs.is_empty()) {
-            runs.iter().for_each(|run| text.runs.insert_copy(run));
-            text.runs.recount();
-            text.order.forget();
+        let (store, delta, events) = self.parts();
+        let (runs, obsolete) = (runs.into_iter().collect(), CausalContext::default());
+        store.apply(&runs, &obsolete);
+        if events.needs_delta() {
+            delta.apply(&runs, &obsolete);
         }
     }
 }

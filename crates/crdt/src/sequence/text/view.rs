@@ -27,8 +27,7 @@ impl View for Text {
         patches: &mut Patches,
     ) -> Result<(), ViewError> {
         let [before, after] = [old, self].map(|it| {
-            it.runs
-                .touched(dots)
+            it.touched(dots)
                 .iter()
                 .map(Run::nodes)
                 .collect::<CausalContext>()
@@ -37,7 +36,7 @@ impl View for Text {
         if nodes.is_empty() {
             return Ok(());
         }
-        if !self.order().extends(old.order(), &before) {
+        if !self.order().extends(old.order(), &nodes) {
             if !self.chars().eq(old.chars()) {
                 let (range, text) = (0..old.len_in(unit), self.to_string());
                 patches.push(Action::Splice { range, text });
@@ -55,7 +54,8 @@ impl View for Text {
             let (mut placed, mut changed) = (Vec::from_iter(placed), 0);
             placed.sort_unstable_by_key(|(position, _)| *position);
             for (position, piece) in placed {
-                splices.entry(position - changed).or_default()[side].extend(text.runs.text(piece));
+                splices.entry(position - changed).or_default()[side]
+                    .extend(text.order().text(piece));
                 changed += (piece.last - piece.first + 1) as usize;
             }
         }

@@ -2,6 +2,7 @@
 
 pub(crate) mod bytes;
 mod fugue;
+mod large;
 
 use crdt::laws::{Choices, Generate, Generated, Script, SmallScope};
 use crdt::laws::{check_script, check_small_scope};

@@ -144,7 +144,7 @@ fn mutated_bytes_are_rejected_or_give_an_editable_text() {
 }
 
 /// Returns a delta of one run of replica 7 from counter `dot` on, with an arbitrary parent.
-fn forged(choices: &mut Choices, dot: u8, len: u8) -> Causal<Text> {
+pub(super) fn forged(choices: &mut Choices, dot: u8, len: u8) -> Causal<Text> {
     let relative = |to: u8, base: u8| {
         if to >= base {
             4 * (to - base)

@@ -1,0 +1,268 @@
+//! Texts of many runs, which are packed in memory and saved in reading order.
+
+use std::hash::{BuildHasher as _, RandomState};
+
+use crdt::document::Format;
+use crdt::laws::Choices;
+use crdt::sequence::{Bias, Unit};
+use crdt::undo::History;
+use crdt::view::{Observer, View as _};
+use crdt::{Causal, CausalContext, CausalReplica, Document, Dot, DotStore as _, Edit};
+use crdt::{Lattice as _, ObjectId, ReplicaId, Shape as _, Text};
+use serde_json::json;
+
+use super::bytes::{forged, mutations};
+use super::{read, rebuilt, replica, splice};
+
+fn cases(quick: u64) -> u64 {
+    quick
+        * if std::env::var_os("FULL_TESTS").is_some() {
+            50
+        } else {
+            1
+        }
+}
+
+fn checksum(bytes: &[u8]) -> [u8; 4] {
+    crc32fast::hash(bytes).to_le_bytes()
+}
+
+/// Returns any state as a file in the compatible format.
+fn file_of(state: &Causal<Text>) -> Vec<u8> {
+    let payload = postcard::to_stdvec(&(ObjectId(1), state)).unwrap();
+    let body = [
+        &[0x60, 0][..],
+        &Causal::<Text>::SHAPE.to_le_bytes(),
+        &payload,
+    ]
+    .concat();
+    [&b"CRDT\x03"[..], &body, &checksum(&body)].concat()
+}
+
+fn open(file: &[u8], id: u64) -> Document<Text> {
+    Document::<Text>::open_with_random(file, id)
+        .unwrap()
+        .with_format(Format::Compact)
+}
+
+/// Makes a random edit, often where other writers edit too, and checks its effect.
+fn edit(text: &mut Edit<'_, Text>, choices: &mut Choices) {
+    let mut expected: Vec<char> = text.chars().collect();
+    let len = expected.len();
+    let at = [0, len, len / 2, choices.pick(len + 1)][choices.pick(6).min(3)];
+    let end = len.min(at + [0, 0, 0, 1, 1, 2, 30][choices.pick(7)]);
+    let new = ["", "a", "b", "cde", "é", "x🦀y"][choices.pick(6)];
+    let new = new.repeat(if choices.pick(60) == 0 { 200 } else { 1 });
+    text.splice(at..end, &new).unwrap();
+    expected.splice(at..end, new.chars());
+    assert_eq!(read(text), String::from_iter(expected));
+}
+
+/// Checks that `text` has the events of `plain`, and the order that those events define.
+fn check(text: &Text, plain: &Text) {
+    assert_eq!(text, plain);
+    assert!(text.dot_ranges().eq(plain.dot_ranges()));
+    let (defined, hasher) = (rebuilt(plain), RandomState::new());
+    assert_eq!(hasher.hash_one(text), hasher.hash_one(&defined));
+    assert_eq!(
+        (text.conflict(plain), text.mark_count()),
+        (None, plain.mark_count())
+    );
+    let expected = read(&defined);
+    assert_eq!(read(text), expected);
+    assert_eq!([text.len(), plain.len()], [expected.chars().count(); 2]);
+    assert_eq!(text.len_in(Unit::Utf16), expected.encode_utf16().count());
+    for at in (0..text.len()).step_by(1 + text.len() / 20) {
+        assert_eq!(
+            text.resolve(defined.cursor(at, Bias::Right).unwrap()),
+            Some(at)
+        );
+    }
+}
+
+/// Returns a replica whose next counter follows `counter`.
+fn replica_after(id: u64, counter: u64) -> CausalReplica<Text> {
+    let context = CausalContext::from_iter([Dot::new(ReplicaId(id), counter)]);
+    let state = serde_json::from_value(json!({"store": Text::default(), "context": context}));
+    CausalReplica::restore(ObjectId(1), ReplicaId(id), state.unwrap()).unwrap()
+}
+
+#[test]
+fn reordered_and_forged_deltas_give_the_defined_order_and_canonical_files() {
+    for seed in 0..cases(4) {
+        println!("seed {seed}");
+        let mut choices = Choices::new(seed);
+        let writers = [(0, 0), (9, (1 << 32) - 40), (u64::MAX, 1 << 62)];
+        let mut texts = writers.map(|(id, counter)| replica_after(id, counter));
+        // These are never read, so they keep their events as plain runs.
+        let mut plain = texts.each_ref().map(|text| text.state().clone());
+        let mut inboxes = [const { Vec::new() }; 3];
+        for step in 0..144 {
+            let i = choices.pick(3);
+            let delta = texts[i].change(|text| match seed % 4 == 3 && step == 100 {
+                true => crdt::causal::remove_observed(text, &CausalContext::default()),
+                false => (0..=choices.pick(2)).for_each(|_| edit(text, &mut choices)),
+            });
+            plain[i].join(&delta);
+            let is_forged = seed % 3 == 2 && step % 10 == 0 && step >= 60;
+            let forged = is_forged.then(|| forged(&mut choices, step / 5 - 11, 2));
+            for inbox in &mut inboxes {
+                inbox.extend(forged.iter().chain([&delta]).cloned());
+            }
+            let mut batch = Causal::<Text>::default();
+            while !inboxes[i].is_empty() && choices.pick(5) > 0 {
+                let is_early = seed % 2 == 1 && choices.pick(8) == 0;
+                let next = if is_early { inboxes[i].len() - 1 } else { 0 };
+                batch.join(&inboxes[i].remove(next));
+            }
+            assert_eq!(texts[i].join(&batch).unwrap(), plain[i].join(&batch));
+            if step % 24 == 23 {
+                check(&texts[i], &plain[i]);
+                let file = open(&file_of(texts[i].state()), 50).save().unwrap();
+                let mut loaded = open(&file, 51);
+                check(&loaded, &plain[i]);
+                assert_eq!(loaded.save().unwrap(), file);
+                let other = &plain[(i + 1) % 3];
+                loaded.merge(&file_of(other)).unwrap();
+                let both = open(&file_of(&plain[i].clone().joined(other)), 52);
+                assert_eq!(loaded.save().unwrap(), both.save().unwrap());
+            }
+        }
+    }
+}
+
+#[test]
+fn concurrent_undo_gives_the_defined_order_and_canonical_files() {
+    for seed in 0..cases(2) {
+        println!("seed {seed}");
+        let mut choices = Choices::new(seed);
+        let mut documents = [11, 10].map(|id| open(&sample(), id));
+        let mut histories = documents.each_ref().map(|it| History::new(it).unwrap());
+        for _ in 0..12 {
+            // Equal choices make both writers delete and restore the same characters.
+            let shared = choices.pick(1000);
+            for (document, history) in documents.iter_mut().zip(&mut histories) {
+                let mut choices = Choices::new((shared + choices.pick(2)) as u64);
+                for _ in 0..6 {
+                    match choices.pick(6) {
+                        0 | 1 => _ = history.undo(document),
+                        2 => _ = history.redo(document),
+                        _ => history.change(document, |text| edit(text, &mut choices)),
+                    }
+                }
+            }
+            let [a, b] = &mut documents;
+            a.merge(&b.save().unwrap()).unwrap();
+            let file = a.save().unwrap();
+            b.merge(&file).unwrap();
+            assert_eq!(b.save().unwrap(), file);
+            check(a, b);
+            check(&open(&file, 12), a);
+        }
+    }
+}
+
+#[test]
+fn node_with_several_characters_shows_that_of_the_least_live_dot() {
+    let restored = |word: &str, id| {
+        let mut typed = open(&sample(), 10);
+        typed.change(|text| text.insert(0, word)).unwrap();
+        let mut document = open(&typed.save().unwrap(), id);
+        let mut history = History::new(&document).unwrap();
+        history
+            .change(&mut document, |text| text.remove(..2))
+            .unwrap();
+        assert!(history.undo(&mut document));
+        document
+    };
+    let (mut least, mut document) = (restored("🦀é", 11), restored("ab", 12));
+    document.merge(&least.save().unwrap()).unwrap();
+    assert_eq!(read(&document), read(&least));
+    check(&open(&document.save().unwrap(), 13), &document);
+    least.change(|text| text.remove(..1)).unwrap();
+    document.merge(&least.save().unwrap()).unwrap();
+    assert_eq!(document.slice(..2).unwrap(), "aé");
+    document.change(|text| text.remove(..2)).unwrap();
+    least.merge(&document.save().unwrap()).unwrap();
+    assert_eq!(least.save().unwrap(), document.save().unwrap());
+    assert_eq!(read(&least), read(&open(&sample(), 13)));
+}
+
+#[test]
+fn patches_follow_forged_runs_that_give_a_node_another_anchor() {
+    for seed in 0..cases(60) {
+        let mut choices = Choices::new(seed);
+        let mut document = open(&file_of(&Causal::default()), 1);
+        let (mut observer, mut view) = (Observer::new(&document, Unit::Char), json!(""));
+        for i in 0..7 {
+            document
+                .merge(&file_of(&forged(&mut choices, 1 + 2 * i, 2)))
+                .unwrap();
+            for patch in observer.patches(&document).unwrap() {
+                patch.apply(&mut view).unwrap();
+            }
+            assert_eq!(view, document.to_json().unwrap(), "seed {seed}");
+        }
+    }
+}
+
+/// Returns a file in reading order with siblings, several trees, and repeated nodes.
+fn sample() -> Vec<u8> {
+    let [mut a, mut b] = [replica_after(1, 500), replica_after(2, 0)];
+    let _lost = splice(&mut a, 0, 0, "lost");
+    let mut state = Causal::<Text>::default();
+    for round in 0..7 {
+        let deltas = [&mut a, &mut b].map(|text| {
+            let appended = splice(text, text.len(), 0, "aébc");
+            appended.joined(&splice(text, text.len() / 2, round % 3, "d"))
+        });
+        deltas.iter().for_each(|delta| _ = state.join(delta));
+        a.join(&state).unwrap();
+        b.join(a.state()).unwrap();
+    }
+    open(&file_of(&state), 3).save().unwrap()
+}
+
+#[test]
+fn damaged_file_is_rejected_or_has_the_order_that_its_events_define() {
+    let (file, mut accepted) = (sample(), 0);
+    let text = read(&open(&file, 4));
+    assert!(
+        file.windows(text.len())
+            .any(|bytes| bytes == text.as_bytes())
+    );
+    let (header, payload) = file[..file.len() - 4].split_at(18);
+    let mut choices = Choices::new(1);
+    let shuffled = (0..cases(200)).map(|_| {
+        let (mut payload, at) = (payload.to_vec(), choices.pick(payload.len() - 4));
+        payload.swap(at, at + choices.pick(4));
+        payload[at + choices.pick(4)] ^= 1 << choices.pick(8);
+        payload
+    });
+    for payload in mutations(payload).chain(shuffled) {
+        let file = [header, &payload, &checksum(&payload)].concat();
+        let Ok(mut loaded) = Document::<Text>::open_with_random(&file, 1000) else {
+            continue;
+        };
+        accepted += 1;
+        loaded.change(|text| edit(text, &mut Choices::new(accepted)));
+        check(&loaded, &rebuilt(&*loaded));
+    }
+    assert!(accepted > 100, "{accepted}");
+}
+
+#[test]
+fn concurrent_deletions_keep_a_text_small_and_free_its_characters() {
+    let [mut a, mut b] = [1, 2].map(replica::<Text>);
+    for i in 0..1000 {
+        b.join(&splice(&mut a, i * 50, 0, &"x".repeat(100)))
+            .unwrap();
+    }
+    let (_, deleted) = (
+        splice(&mut a, 0, 100_000, ""),
+        splice(&mut b, 0, 100_000, ""),
+    );
+    a.join(&deleted).unwrap();
+    let (bytes, runs) = (a.heap_bytes(), a.dot_ranges().count());
+    assert!(bytes < 60 * runs, "{bytes} bytes for {runs} runs");
+}
