@@ -1,11 +1,13 @@
 //! The handle through which a causal object is changed.
 
+mod change;
+
 use alloc::boxed::Box;
 use core::fmt;
 use core::marker::PhantomData;
 use core::ops::Deref;
 
-use crate::causal::edit::{Edit, Events, minted_before};
+use crate::causal::edit::{Edit, minted_before};
 use crate::{
     BehindFrontier, Causal, CausalContext, CounterOverflow, Digest, DotStore, Frontier, JoinError,
     Lattice, NotStable, ReadContext, ReadContextError, ReplicaId, Report, Stability,
@@ -198,8 +200,9 @@ impl<S: DotStore> CausalReplica<S> {
     ///
     /// # Panics
     /// If the closure adds an event to the delta whose dot it did not generate with
-    /// [`Events::mint`], because two events could then share a dot. The event is removed from the
-    /// store again if its dot was unknown to this replica. The closure's other modifications stay.
+    /// [`Events::mint`](crate::Events::mint), because two events could then share a dot. The event
+    /// is removed from the store again if its dot was unknown to this replica. The closure's other
+    /// modifications stay.
     #[doc(alias = "mutate")]
     pub fn change<R>(&mut self, change: impl FnOnce(&mut Edit<'_, S>) -> R) -> Causal<S> {
         let mut delta = Causal::default();
@@ -225,28 +228,6 @@ impl<S: DotStore> CausalReplica<S> {
             events.needs_delta = is_needed || format == crate::document::Format::Compatible;
             (change(edit), edit.modification_count() > 0)
         })
-    }
-
-    /// Applies a local change, and returns the result of the closure with the delta.
-    #[cfg(feature = "postcard")]
-    pub(crate) fn change_returning<R>(
-        &mut self,
-        format: crate::document::Format,
-        change: impl FnOnce(&mut Edit<'_, S>) -> R,
-    ) -> (R, Causal<S>) {
-        let mut delta = Causal::default();
-        let (result, _) = self.change_into(&mut delta, true, format, change);
-        (result, delta)
-    }
-
-    /// Copies this handle with its ID. The caller must discard one of the two, with its deltas.
-    #[cfg(feature = "postcard")]
-    pub(crate) fn draft(&self) -> Self {
-        Self {
-            state: self.state.clone(),
-            frontier: self.frontier.clone(),
-            ..*self
-        }
     }
 
     /// Applies a local change on behalf of an earlier read, and returns the delta.
@@ -282,34 +263,6 @@ impl<S: DotStore> CausalReplica<S> {
         let mut delta = Causal::default();
         self.apply(Some(seen.context.clone()), &mut delta, change);
         Ok(delta)
-    }
-
-    /// Applies a change and records it in `delta`, which must be empty. A delta is large, so
-    /// returning it with the result would copy it.
-    #[inline]
-    fn apply<R>(
-        &mut self,
-        seen: Option<CausalContext>,
-        delta: &mut Causal<S>,
-        change: impl FnOnce(&mut Edit<'_, S>) -> R,
-    ) -> R {
-        let mut under_way = Change {
-            events: Events::new(self.id, self.minted, seen),
-            minted: &mut self.minted,
-            state: &mut self.state,
-            delta: &mut delta.context,
-            is_whole: false,
-        };
-        let result = change(&mut Edit::nested(
-            &mut under_way.state.store,
-            &mut delta.store,
-            &mut under_way.events,
-        ));
-        if !delta.store.is_bottom() {
-            under_way.events.check_minted(&delta.store);
-        }
-        under_way.is_whole = true;
-        result
     }
 
     /// Joins a state or a delta from another replica. Returns `true` if this replica's state
@@ -499,36 +452,6 @@ impl<S: DotStore> CausalReplica<S> {
         let counter = other.context.last_counter(self.id);
         IdentityReused::check(self.id, self.minted, counter)
     }
-}
-
-/// A change under way. Its events are noted when it ends, by a panic too: what is in the store is known, and no dot
-/// of it is minted again.
-struct Change<'a, S: DotStore> {
-    events: Events,
-    minted: &'a mut u64,
-    state: &'a mut Causal<S>,
-    delta: &'a mut CausalContext,
-    /// False until the change has returned.
-    is_whole: bool,
-}
-
-impl<S: DotStore> Drop for Change<'_, S> {
-    #[inline]
-    fn drop(&mut self) {
-        *self.minted = self.events.last();
-        self.events.note_in(self.delta, &mut self.state.context);
-        if !self.is_whole {
-            repair(self.state);
-        }
-    }
-}
-
-/// Replaces the store after a panic with a copy, which has its own digests and indices, and no
-/// event that was never generated (I1).
-#[cold]
-fn repair<S: DotStore>(state: &mut Causal<S>) {
-    let live: CausalContext = state.store.dot_ranges().collect();
-    state.store = state.store.unknown_to(&live.difference(&state.context));
 }
 
 impl<S> Deref for CausalReplica<S> {

@@ -1,0 +1,86 @@
+//! Runs the closure of a local change, and keeps the state valid if it panics.
+
+use super::CausalReplica;
+use crate::{Causal, CausalContext, DotStore, Edit, Events};
+
+impl<S: DotStore> CausalReplica<S> {
+    /// Applies a local change, and returns the result of the closure with the delta.
+    #[cfg(feature = "postcard")]
+    pub(crate) fn change_returning<R>(
+        &mut self,
+        format: crate::document::Format,
+        change: impl FnOnce(&mut Edit<'_, S>) -> R,
+    ) -> (R, Causal<S>) {
+        let mut delta = Causal::default();
+        let (result, _) = self.change_into(&mut delta, true, format, change);
+        (result, delta)
+    }
+
+    /// Copies this handle with its ID. The caller must discard one of the two, with its deltas.
+    #[cfg(feature = "postcard")]
+    pub(crate) fn draft(&self) -> Self {
+        Self {
+            state: self.state.clone(),
+            frontier: self.frontier.clone(),
+            ..*self
+        }
+    }
+
+    /// Applies a change and records it in `delta`, which must be empty. A delta is large, so
+    /// returning it with the result would copy it.
+    #[inline]
+    pub(super) fn apply<R>(
+        &mut self,
+        seen: Option<CausalContext>,
+        delta: &mut Causal<S>,
+        change: impl FnOnce(&mut Edit<'_, S>) -> R,
+    ) -> R {
+        let mut under_way = Change {
+            events: Events::new(self.id, self.minted, seen),
+            minted: &mut self.minted,
+            state: &mut self.state,
+            delta: &mut delta.context,
+            is_whole: false,
+        };
+        let result = change(&mut Edit::nested(
+            &mut under_way.state.store,
+            &mut delta.store,
+            &mut under_way.events,
+        ));
+        if !delta.store.is_bottom() {
+            under_way.events.check_minted(&delta.store);
+        }
+        under_way.is_whole = true;
+        result
+    }
+}
+
+/// A change under way. Its events are noted when it ends, by a panic too: what is in the store is known, and no dot
+/// of it is minted again.
+struct Change<'a, S: DotStore> {
+    events: Events,
+    minted: &'a mut u64,
+    state: &'a mut Causal<S>,
+    delta: &'a mut CausalContext,
+    /// False until the change has returned.
+    is_whole: bool,
+}
+
+impl<S: DotStore> Drop for Change<'_, S> {
+    #[inline]
+    fn drop(&mut self) {
+        *self.minted = self.events.last();
+        self.events.note_in(self.delta, &mut self.state.context);
+        if !self.is_whole {
+            repair(self.state);
+        }
+    }
+}
+
+/// Replaces the store after a panic with a copy, which has its own digests and indices, and no
+/// event that was never generated (I1).
+#[cold]
+fn repair<S: DotStore>(state: &mut Causal<S>) {
+    let live: CausalContext = state.store.dot_ranges().collect();
+    state.store = state.store.unknown_to(&live.difference(&state.context));
+}
