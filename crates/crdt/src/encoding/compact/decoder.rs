@@ -53,6 +53,7 @@ impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
     }
 
     /// Opens a container that counts as a level.
+    #[inline]
     fn nested(&mut self, left: usize) -> Read<Contents<'_, 'de, COMPACT>, COMPACT> {
         if self.depth == self.limit {
             return Err(Fault::TooDeep { limit: self.limit }.into());
@@ -63,6 +64,7 @@ impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
     }
 
     /// Opens a list or a map.
+    #[inline]
     fn counted(&mut self) -> Read<Contents<'_, 'de, COMPACT>, COMPACT> {
         let mut contents = self.nested(0)?;
         (contents.left, contents.is_counted) = (contents.reader.code()?, true);
@@ -73,6 +75,7 @@ impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
 /// Defines methods that take a visitor as their last argument.
 macro_rules! methods {
     ($this:ident, $to:tt; $($method:ident($($argument:tt: $type:ty),*) = $body:expr;)*) => {$(
+        #[inline]
         fn $method<V: Visitor<'de>>($this, $($argument: $type,)* $to: V)
         -> Read<V::Value, COMPACT> {
             $body
@@ -176,6 +179,7 @@ impl<const COMPACT: bool> Drop for Contents<'_, '_, COMPACT> {
 impl<'de, const COMPACT: bool> de::SeqAccess<'de> for Contents<'_, 'de, COMPACT> {
     type Error = Error<COMPACT>;
 
+    #[inline]
     fn next_element_seed<S: DeserializeSeed<'de>>(
         &mut self,
         seed: S,

@@ -50,6 +50,7 @@ impl<'t> Encoder<'t> {
         Ok(())
     }
 
+    #[inline]
     fn code(&mut self, code: u64) -> Result {
         let nibble = code.min(ESCAPE.into()) as u8;
         if let Some(at) = self.half_full.take() {
@@ -58,10 +59,22 @@ impl<'t> Encoder<'t> {
             self.half_full = Some(self.bytes.len());
             self.bytes.push(nibble);
         }
-        let excess = code.checked_sub(ESCAPE.into());
-        excess.map_or(Ok(()), |excess| self.postcard(excess))
+        if let Some(excess) = code.checked_sub(ESCAPE.into()) {
+            self.leb128(excess);
+        }
+        Ok(())
     }
 
+    #[inline(never)]
+    fn leb128(&mut self, mut number: u64) {
+        while number >= 0x80 {
+            self.bytes.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        self.bytes.push(number as u8);
+    }
+
+    #[inline]
     fn unsigned(&mut self, number: u128) -> Result {
         match (u64::try_from(number), self.leader.take()) {
             (Ok(small @ ..LARGE), None) => self.code(2 * small),
@@ -75,7 +88,15 @@ impl<'t> Encoder<'t> {
     }
 
     fn large(&mut self, number: [u8; 8]) -> Result {
-        if let Some(index) = self.tables.numbers.find(&number) {
+        // Most documents have few writers, and comparing is faster than hashing.
+        let early = self
+            .tables
+            .numbers
+            .entries
+            .iter()
+            .take(4)
+            .position(|it| *it == number);
+        if let Some(index) = early.or_else(|| self.tables.numbers.find(&number)) {
             self.leader = Some(index);
             return self.code(2 * index as u64 + FIRST_INDEX);
         }
@@ -105,6 +126,7 @@ impl<'t> Encoder<'t> {
     }
 
     /// Opens a container that starts with `code` and counts as a level.
+    #[inline]
     fn nested(&mut self, code: u64) -> Result<Contents<'_, 't>> {
         if self.depth == self.limit {
             return Err(Fault::TooDeep { limit: self.limit }.into());
@@ -204,7 +226,8 @@ macro_rules! contents {
             type Ok = ();
             type Error = Error;
 
-            $(fn $method<T: Serialize + ?Sized>(&mut self, $(_: $key,)? value: &T) -> Result {
+            $(#[inline]
+            fn $method<T: Serialize + ?Sized>(&mut self, $(_: $key,)? value: &T) -> Result {
                 let before = (self.encoder.bytes.len(), self.encoder.half_full);
                 value.serialize(&mut *self.encoder)?;
                 match $is_counted && before == (self.encoder.bytes.len(), self.encoder.half_full) {

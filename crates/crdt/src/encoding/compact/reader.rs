@@ -39,12 +39,14 @@ impl<'de, const COMPACT: bool> Reader<'de, COMPACT> {
         }
     }
 
+    #[inline]
     pub(super) fn postcard<T: Deserialize<'de>>(&mut self) -> Result<T> {
         let (scalar, rest) = postcard::take_from_bytes(self.rest)?;
         self.rest = rest;
         Ok(scalar)
     }
 
+    #[inline]
     pub(super) fn code<T: Deserialize<'de> + TryFrom<u64>>(&mut self) -> Result<T> {
         if !COMPACT {
             return self.postcard();
