@@ -13,7 +13,7 @@
 //! | write your own causal type | [`DotStore`], [`DotSet`], [`DotFun`], [`Events`] |
 
 mod clear;
-mod context;
+pub(crate) mod context;
 mod digest;
 mod dot;
 pub(crate) mod dot_blocks;
@@ -33,6 +33,7 @@ pub(crate) mod ranges;
 mod read_context;
 pub(crate) mod remove_wins;
 mod replica;
+pub(crate) mod search;
 mod stable;
 pub(crate) mod value_index;
 mod version_vector;
@@ -53,6 +54,8 @@ pub use parse::ParseIdError;
 pub use read_context::{ReadContext, ReadContextError};
 pub(crate) use remove_wins::RemoveWins;
 pub use replica::{CausalReplica, IdentityReused, ObjectId};
+#[doc(hidden)]
+pub use search::Search;
 pub use stable::{BehindFrontier, Frontier, NotStable, Report, Stability, Stable};
 pub use version_vector::VersionVector;
 
@@ -60,6 +63,7 @@ use core::cmp::Ordering;
 use core::fmt;
 use core::ops::Deref;
 
+use self::search::live_ranges;
 use crate::{Difference, Lattice};
 
 /// The state of a causal CRDT: a dot store `S` with the live events, and a causal context with the
@@ -147,7 +151,10 @@ impl<S: DotStore> Causal<S> {
     /// A peer passes the digest to [`delta_since`](Self::delta_since) to compute exactly the
     /// changes that this state lacks.
     pub fn digest(&self) -> Digest {
-        Digest::new(self.store.dot_ranges().collect(), self.context.clone())
+        Digest::new(
+            live_ranges(&self.store, None).collect(),
+            self.context.clone(),
+        )
     }
 
     /// Returns the changes that a peer lacks, given the peer's `digest`.
@@ -217,10 +224,13 @@ impl<S: DotStore> Difference for Causal<S> {
         if self.is_known_equal(other) {
             return Self::default();
         }
-        let store = self.store.unknown_to(&other.context);
+        let live = live_ranges(&self.store, None).collect();
+        let store = match other.context.intersects(&live) {
+            true => self.store.unknown_to(&other.context),
+            false => self.store.clone(),
+        };
         let mut context = self.context.difference(&other.context);
         // A digest of the other side would take a pass over it: it is asked for what is obsolete here alone.
-        let live = self.store.dot_ranges().collect();
         let obsolete = self.context.difference(&live).difference(&context);
         let undone = other.store.live_of(&obsolete);
         if !undone.is_empty() {
@@ -264,14 +274,14 @@ mod wire {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     #[derive(Serialize, Deserialize)]
-    struct Wire<S> {
+    struct Wire<S, C = CausalContext> {
         store: S,
-        context: CausalContext,
+        context: C,
     }
 
     impl<S: Serialize> Serialize for Causal<S> {
         fn serialize<R: Serializer>(&self, serializer: R) -> Result<R::Ok, R::Error> {
-            let (store, context) = (&self.store, self.context.clone());
+            let (store, context) = (&self.store, &self.context);
             Wire { store, context }.serialize(serializer)
         }
     }
@@ -279,11 +289,12 @@ mod wire {
     impl<'de, S: DotStore + Deserialize<'de>> Deserialize<'de> for Causal<S> {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             let Wire { store, context } = Wire::<S>::deserialize(deserializer)?;
-            if store.dot_ranges().any(|run| run.first == 0) {
+            let live = super::live_ranges(&store, None);
+            if live.as_slice().iter().any(|run| run.first == 0) {
                 return Err(D::Error::custom(InvalidBytes::ZeroCounter));
             }
             // By ranges: a few bytes can name a run of very many events.
-            let Some(live) = CausalContext::of_disjoint(store.dot_ranges()) else {
+            let Some(live) = CausalContext::of_disjoint(live) else {
                 return Err(D::Error::custom(InvalidBytes::DotTwice));
             };
             if !context.includes(&live) {

@@ -189,6 +189,7 @@ impl CausalContext {
     ///
     /// Counter 0 is not a valid event and is ignored, and an empty range inserts nothing. The delta
     /// of this change is a context that contains only `range`.
+    #[inline]
     pub fn insert_range(&mut self, range: DotRange) -> bool {
         let first = range.first.max(1);
         if range.last < first {
@@ -198,8 +199,13 @@ impl CausalContext {
         if let Some(ranges) = self.replicas.get_mut(range.replica) {
             return ranges.insert(new);
         }
-        self.replicas.insert(range.replica, Ranges::of(new));
+        self.insert_replica(range.replica, new);
         true
+    }
+
+    #[inline(never)]
+    fn insert_replica(&mut self, replica: ReplicaId, range: Range) {
+        self.replicas.insert(replica, Ranges::of(range));
     }
 
     /// Returns the events that are in `self` but not in `other`.
@@ -251,6 +257,7 @@ impl CausalContext {
         }
     }
 
+    #[inline]
     pub(crate) fn of(&self, replica: ReplicaId) -> Option<&Ranges> {
         self.replicas.get(replica)
     }
@@ -347,7 +354,7 @@ impl FromIterator<DotRange> for CausalContext {
 }
 
 /// By writer and first event. Within a generic function the sort would be compiled anew for each kind of iterator, 15 KB each time.
-fn sort_ranges(ranges: &mut [DotRange]) {
+pub(crate) fn sort_ranges(ranges: &mut [DotRange]) {
     ranges.sort_unstable_by_key(|range| (range.replica, range.first));
 }
 

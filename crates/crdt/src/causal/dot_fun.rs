@@ -6,8 +6,9 @@ use core::fmt::{self, Debug};
 use core::hash::{Hash, Hasher};
 use smallvec::SmallVec;
 
+use crate::causal::search::Search;
 use crate::memory_use::spilled_bytes;
-use crate::{Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
+use crate::{CausalContext, Cell, Dot, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 
 /// A dot store that maps the dot of each live event to a value. It is the building block of
 /// registers and counters.
@@ -76,7 +77,9 @@ impl<V> DotFun<V> {
 
     /// Adds a live event. One that is live already keeps its value.
     pub(crate) fn insert(&mut self, dot: Dot, value: V) {
-        if let Err(i) = self.position(dot) {
+        if self.is_empty() {
+            self.events.push((dot, value));
+        } else if let Err(i) = self.position(dot) {
             self.events.insert(i, (dot, value));
         }
     }
@@ -196,6 +199,11 @@ impl<V: Clone + Ord + Debug + Hash> DotStore for DotFun<V> {
 
     fn is_live(&self, dot: Dot) -> bool {
         self.position(dot).is_ok()
+    }
+
+    #[inline]
+    fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
+        search.scan(among, self.dot_ranges());
     }
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {

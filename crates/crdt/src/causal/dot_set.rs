@@ -2,7 +2,8 @@
 
 use core::fmt;
 
-use crate::{Cell, Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
+use crate::causal::search::Search;
+use crate::{CausalContext, Cell, Dot, DotFun, DotStore, Edit, InvalidBytes, Knows, Timestamp};
 
 /// A dot store whose events carry no values. It is the building block of flags and set elements.
 ///
@@ -105,6 +106,11 @@ impl DotStore for DotSet {
 
     fn is_live(&self, dot: Dot) -> bool {
         self.dots.is_live(dot)
+    }
+
+    #[inline]
+    fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
+        search.scan(among, self.dot_ranges());
     }
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {

@@ -3,6 +3,7 @@
 use core::fmt::Debug;
 use core::hash::Hash;
 
+use crate::causal::search::Search;
 use crate::{CausalContext, Dot, DotRange, Knows, Stable};
 
 /// The data of a causal CRDT: a set of live events, each identified by a dot, with their payloads.
@@ -55,6 +56,15 @@ pub trait DotStore: Clone + Debug + Default + Eq + Hash {
     /// dots faster. A store that wraps another store should forward this call.
     fn live_of(&self, events: &CausalContext) -> CausalContext {
         look_for(events, self)
+    }
+
+    /// Passes the live dots that are `among` some events, or all live dots, to `search`.
+    #[doc(hidden)]
+    fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
+        match among {
+            Some(events) => search.scan(None, self.live_of(events).ranges()),
+            None => search.scan(None, self.dot_ranges()),
+        }
     }
 
     /// Joins `other` into this store. Returns `true` if the live events changed.
@@ -159,6 +169,7 @@ pub(crate) fn count_digest(store: &impl DotStore) -> u128 {
     digests.fold(0, u128::wrapping_add)
 }
 
+#[inline]
 pub(crate) fn digest_of_range(range: DotRange) -> u128 {
     // The finaliser of MurmurHash3 (Appleby), several times with different inputs: no linear relation
     // between the parts of a range survives it.

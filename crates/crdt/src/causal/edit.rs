@@ -204,6 +204,7 @@ impl Events {
     }
 
     /// Number of dots touched so far: a mark for [`touched_since`](Self::touched_since).
+    #[inline]
     pub(crate) fn mark(&self) -> usize {
         self.touched.len()
     }

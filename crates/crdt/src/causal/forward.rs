@@ -27,6 +27,14 @@ macro_rules! forward_store {
                 self.$field.live_of(events)
             }
 
+            fn search_dots(
+                &self,
+                among: Option<&$crate::CausalContext>,
+                search: &mut $crate::causal::Search,
+            ) {
+                self.$field.search_dots(among, search);
+            }
+
             fn join(
                 &mut self,
                 mine: &impl $crate::Knows,

@@ -1,6 +1,7 @@
 //! A pair of dot stores, for records whose fields have different types.
 
 use crate::causal::dot_store::count_digest;
+use crate::causal::search::Search;
 use crate::{
     CausalContext, Cell, Dot, DotRange, DotStore, Edit, InvalidBytes, Knows, Lattice as _, Stable,
     Timestamp,
@@ -63,6 +64,12 @@ impl<A: DotStore, B: DotStore> DotStore for (A, B) {
 
     fn live_of(&self, events: &CausalContext) -> CausalContext {
         self.0.live_of(events).joined(&self.1.live_of(events))
+    }
+
+    #[inline]
+    fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
+        self.0.search_dots(among, search);
+        self.1.search_dots(among, search);
     }
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {

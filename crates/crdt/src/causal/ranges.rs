@@ -128,6 +128,7 @@ impl Ranges {
         self.insert_apart(new)
     }
 
+    #[inline(never)]
     fn insert_apart(&mut self, new: Range) -> bool {
         // The first range that overlaps or touches `new`, and the first one behind it.
         let from = match self.0.last() {

@@ -132,9 +132,13 @@ impl<K: Ord, V, const MAX: usize> SortedMap<K, V, MAX> {
     where
         K: Borrow<Q>,
     {
-        let (chunk, at) = self.find(key).ok()?;
-        let (key, value) = &self.chunks[chunk].entries[at];
+        let (key, value) = self.at(self.find(key).ok()?);
         Some((key, value))
+    }
+
+    /// Returns the entry at a place where a key was found.
+    pub(crate) fn at(&self, (chunk, at): Place) -> &(K, V) {
+        &self.chunks[chunk].entries[at]
     }
 
     /// The entries whose keys lie in `bounds`, in key order; none if the bounds are reversed. O(log n)
@@ -186,10 +190,8 @@ impl<K: Ord, V, const MAX: usize> SortedMap<K, V, MAX> {
     where
         K: Borrow<Q>,
     {
-        let behind = partition_point(&self.chunks, |c| c.first.borrow() <= key);
-        let Some(chunk) = behind.checked_sub(1) else {
-            return Err((0, 0));
-        };
+        let later = self.chunks.get(1..).ok_or((0, 0))?;
+        let chunk = partition_point(later, |c| c.first.borrow() <= key);
         let entries = &self.chunks[chunk].entries;
         let at = partition_point(entries, |e| e.0.borrow() < key);
         match entries.get(at) {

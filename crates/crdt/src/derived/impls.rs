@@ -77,6 +77,14 @@ macro_rules! __impl_store {
                     __store::live_of(self, events)
                 }
 
+                fn search_dots(
+                    &self,
+                    among: ::core::option::Option<&$crate::CausalContext>,
+                    search: &mut $crate::causal::Search,
+                ) {
+                    __store::search_dots(self, among, search);
+                }
+
                 fn join(
                     &mut self,
                     mine: &impl $crate::Knows,

@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 
 use super::{Field, Struct, StructVisitor};
 use crate::causal::dot_store::count_digest;
+use crate::causal::search::Search;
 use crate::document::Paths;
 use crate::{CausalContext, Crdt, Dot, DotRange, InvalidBytes, Knows, Lattice as _, Stable};
 
@@ -86,9 +87,16 @@ pub fn is_live<S: Struct>(this: &S, dot: Dot) -> bool {
 
 /// Returns the dots in `events` that are live in any field.
 pub fn live_of<S: Struct>(this: &S, events: &CausalContext) -> CausalContext {
-    fold!(StructVisitor, [this: &'a S, events: &'a CausalContext],
-        live: CausalContext = CausalContext::default(),
-        |field: Crdt| live.join(&field.of(this).live_of(events)))
+    let mut search = Search::default();
+    search_dots(this, Some(events), &mut search);
+    events.intersection(&search.found.into_iter().collect())
+}
+
+/// Searches each field.
+pub fn search_dots<S: Struct>(this: &S, among: Option<&CausalContext>, search: &mut Search) {
+    fold!(StructVisitor, [this: &'a S, among: Option<&'a CausalContext>],
+        search: &'a mut Search = search,
+        |field: Crdt| field.of(this).search_dots(*among, search));
 }
 
 /// Joins each field. Returns `true` if any field changed.

@@ -11,7 +11,7 @@ use super::format::{File, Format};
 use super::log::Log;
 use super::sync::Links;
 use super::{Crdt, DocumentError, Path, Paths};
-use crate::{Causal, CausalReplica, Difference as _, Edit, ObjectId, ReplicaId, Shape};
+use crate::{Causal, CausalReplica, Difference as _, Edit, Knows as _, ObjectId, ReplicaId, Shape};
 
 /// One device's copy of a replicated value of type `T`. It dereferences to `T` for reading.
 ///
@@ -230,7 +230,11 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let held = (self.id(), self.known_chunks());
         let (File { document, state }, ancestry) = load::<T>(file, Some(held))?;
         self.check_document(document)?;
-        if let Some(dot) = self.replica.conflict(&state) {
+        // A chunk of new events needs no pass over the document.
+        let known = self.replica.state().context();
+        if state.dot_ranges().any(|live| known.knows_any(live))
+            && let Some(dot) = self.replica.conflict(&state)
+        {
             let replica = dot.replica;
             return Err(DocumentError::ReplicaIdReused { replica });
         }
@@ -276,7 +280,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         let joined = self.replica.join(&news);
         joined.map_err(|_| DocumentError::ReplicaIdReused { replica })?;
         if !news.is_bottom() {
-            self.replica.locate(news.context(), &mut paths);
+            self.replica
+                .locate(&news.context().difference(&obsolete), &mut paths);
         }
         self.record(origin, news);
         Ok(paths.into_vec())

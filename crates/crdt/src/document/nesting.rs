@@ -5,6 +5,7 @@ use core::fmt::{Debug, Display};
 use core::hash::Hash;
 
 use super::{Paths, Segment};
+use crate::causal::search::has_any;
 use crate::{
     AddWinsSet, CausalContext, Cell, DisableWinsFlag, DotFun, DotMap, DotSet, EnableWinsFlag,
     MvCell, RemoveWinsSet, ResettableCounter, Siblings,
@@ -28,7 +29,7 @@ pub trait Crdt: Cell {
     /// The default treats the whole type as one value. A container calls [`Paths::enter`] for its
     /// parts instead.
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
-        if !self.live_of(dots).is_empty() {
+        if has_any(self, dots) {
             paths.record();
         }
     }

@@ -1,6 +1,5 @@
 //! Paths to the values inside a document.
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -49,7 +48,7 @@ impl fmt::Display for Path {
 #[derive(Debug, Default)]
 pub struct Paths {
     current: Path,
-    found: BTreeSet<Path>,
+    found: Vec<Path>,
     is_in_whole_state: bool,
 }
 
@@ -69,7 +68,7 @@ impl Paths {
 
     /// Records the current path.
     pub fn record(&mut self) {
-        self.found.insert(self.current.clone());
+        self.found.push(self.current.clone());
     }
 
     /// Calls `locate` with `segment` appended to the current path.
@@ -89,7 +88,9 @@ impl Paths {
     }
 
     /// Returns the recorded paths in ascending order, without duplicates.
-    pub fn into_vec(self) -> Vec<Path> {
-        self.found.into_iter().collect()
+    pub fn into_vec(mut self) -> Vec<Path> {
+        self.found.sort();
+        self.found.dedup();
+        self.found
     }
 }

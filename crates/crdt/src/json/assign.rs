@@ -12,6 +12,7 @@ use super::error::TOO_DEEP;
 use super::node::{Head, Node, NodeEdit, containers, edit_array, edit_object, edit_text, register};
 use super::pairing::{Source, sources};
 use super::store::Boxed;
+use crate::causal::search::live_ranges;
 use crate::{Dot, DotStore, Edit, List};
 
 /// How many levels are compared to skip an unchanged value. Without a limit, a deep value would be
@@ -116,7 +117,7 @@ fn select(node: &mut NodeEdit<'_>, head: Head, resolve: bool) {
 pub(super) fn discard<S: DotStore>(edit: &mut Edit<'_, S>, is_replaced: bool) {
     if is_replaced && !edit.is_bottom() {
         let (store, delta, events) = edit.parts();
-        let seen = events.make_all_obsolete(&store.dot_ranges().collect());
+        let seen = events.make_all_obsolete(&live_ranges(store, None).collect());
         (*store, *delta) = (store.unknown_to(&seen), delta.unknown_to(&seen));
     }
 }
@@ -130,11 +131,14 @@ fn assign_entries(node: &mut NodeEdit<'_>, new: &Map<String, Value>, hints: Hint
     edit_object(node, |object| {
         removed.iter().for_each(|key| object.remove(key));
         for (key, value) in new {
-            let held = object.get(key.as_str());
-            if !held.is_some_and(|held| held.matches(value, LOOKAHEAD)) {
+            let held = object.find(key.as_str());
+            if !held.is_ok_and(|(_, (_, held))| held.matches(value, LOOKAHEAD)) {
                 let texts = hints.texts.and_then(|texts| texts.fields.get(key.as_str()));
                 let hints = Hints { texts, ..hints };
-                object.update(key.as_str().into(), |at| assign(at, value, false, hints));
+                let place = held.map(|(place, _)| place);
+                object.update_at(place, key.as_str().into(), |at| {
+                    assign(at, value, false, hints)
+                });
             }
         }
     });

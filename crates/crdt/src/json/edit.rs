@@ -149,7 +149,7 @@ impl Edit<'_, Json> {
         let mut hops = route.hops;
         let last = hops.pop();
         self.at(&hops, &mut |parent| match &last {
-            Some(Hop::Key(key)) => {
+            Some(Hop::Key(key, _)) => {
                 keep_present(parent);
                 edit_object(parent, |object| object.remove(key));
             }
@@ -300,11 +300,11 @@ fn descend(node: &mut NodeEdit<'_>, hops: &[Hop], change: &mut dyn FnMut(&mut No
     };
     let inner = |child: &mut NodeEdit<'_>| descend(child, rest, change);
     match hop {
-        Hop::Key(key) => {
+        Hop::Key(key, at) => {
             if node.is_bottom() {
                 register(node).set(Head::Object);
             }
-            edit_object(node, |object| object.update(Arc::clone(key), inner));
+            edit_object(node, |object| object.update_at(*at, Arc::clone(key), inner));
         }
         Hop::Index(index) => edit_array(node, |array| in_range(array.update(*index, inner))),
         Hop::Append => edit_array(node, |array| in_range(array.insert(array.len(), inner))),

@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use super::node::{Head, Node};
 use super::{JsonError, max_depth};
 use crate::Dot;
+use crate::collections::sorted_map::Place;
 use crate::document::{Path, Segment};
 
 /// The address of a value in a [`Json`](super::Json) document. Methods convert it from one of
@@ -43,7 +44,8 @@ enum Token<'a> {
 
 /// A step that has been checked against a document.
 pub(super) enum Hop {
-    Key(Arc<str>),
+    /// A key, and the place where it is or belongs in its object.
+    Key(Arc<str>, Result<Place, Place>),
     Index(usize),
     /// A new item at the end of an array.
     Append,
@@ -107,7 +109,7 @@ impl<'n> Route<'n> {
                 self.enter(Hop::Append, None);
                 return Ok(());
             }
-            Token::Untyped(text) => match parse_index(text).filter(|_| is_array) {
+            Token::Untyped(text) => match is_array.then(|| parse_index(text)).flatten() {
                 Some(index) => Step::Index(index),
                 None => Step::Key(text),
             },
@@ -130,9 +132,9 @@ impl<'n> Route<'n> {
             return Err(self.wrong_type(Head::Object.type_name()));
         }
         let object = self.node.and_then(Node::object);
-        match object.and_then(|object| object.get_key_value(key)) {
-            Some((held, child)) => self.enter(Hop::Key(Arc::clone(held)), Some(child)),
-            None => self.enter(Hop::Key(key.into()), None),
+        match object.map_or(Err((0, 0)), |object| object.find(key)) {
+            Ok((at, (held, child))) => self.enter(Hop::Key(Arc::clone(held), Ok(at)), Some(child)),
+            Err(at) => self.enter(Hop::Key(key.into(), Err(at)), None),
         }
         Ok(())
     }
@@ -163,7 +165,7 @@ impl<'n> Route<'n> {
 
     fn pointer(&self) -> String {
         let tokens = self.hops.iter().map(|hop| match hop {
-            Hop::Key(key) => format!("/{}", escape(key)),
+            Hop::Key(key, _) => format!("/{}", escape(key)),
             Hop::Index(index) => format!("/{index}"),
             Hop::Append => "/-".into(),
         });
@@ -181,6 +183,20 @@ pub(crate) fn escape(key: &str) -> String {
     key.replace('~', "~0").replace('/', "~1")
 }
 
+fn parse(mut rest: &str) -> Option<SmallVec<[Token<'_>; 4]>> {
+    let mut tokens = SmallVec::new();
+    while !rest.is_empty() {
+        rest = rest.strip_prefix('/')?;
+        let end = rest
+            .bytes()
+            .position(|byte| byte == b'/')
+            .unwrap_or(rest.len());
+        tokens.push(Token::Untyped(unescape(&rest[..end])?));
+        rest = &rest[end..];
+    }
+    Some(tokens)
+}
+
 fn unescape(token: &str) -> Option<Cow<'_, str>> {
     if !token.contains('~') {
         return Some(token.into());
@@ -191,10 +207,7 @@ fn unescape(token: &str) -> Option<Cow<'_, str>> {
 
 impl<'a> From<&'a str> for Pointer<'a> {
     fn from(pointer: &'a str) -> Self {
-        let mut tokens = pointer.split('/');
-        let tokens = (tokens.next() == Some("")).then_some(tokens);
-        let parsed = tokens.and_then(|all| all.map(|t| unescape(t).map(Token::Untyped)).collect());
-        Self(parsed.ok_or_else(|| JsonError::InvalidPointer {
+        Self(parse(pointer).ok_or_else(|| JsonError::InvalidPointer {
             pointer: pointer.into(),
         }))
     }

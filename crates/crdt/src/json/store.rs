@@ -6,6 +6,7 @@ use super::Json;
 use super::node::Node;
 use crate::causal::forward::forward_store;
 use crate::causal::live_digest;
+use crate::causal::search::{Search, live_ranges};
 use crate::document::Paths;
 use crate::{
     CausalContext, Cell, Crdt, Dot, DotRange, DotStore, Edit, InvalidBytes, Knows, Stable,
@@ -37,14 +38,6 @@ impl<S: DotStore> Boxed<S> {
         self.0.take_if(|store| store.is_bottom());
         result
     }
-
-    /// Erases the type of an iterator over the store, which would otherwise contain itself.
-    fn erased<'a, I: Iterator + 'a>(
-        &'a self,
-        iter: fn(&'a S) -> I,
-    ) -> Option<Box<dyn Iterator<Item = I::Item> + 'a>> {
-        Some(Box::new(iter(self.get()?)))
-    }
 }
 
 impl<S: DotStore> DotStore for Boxed<S> {
@@ -53,11 +46,13 @@ impl<S: DotStore> DotStore for Boxed<S> {
     }
 
     fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.erased(S::dots).into_iter().flatten()
+        self.dot_ranges()
+            .flat_map(|run| (run.first..=run.last).map(move |n| Dot::new(run.replica, n)))
     }
 
     fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
-        self.erased(S::dot_ranges).into_iter().flatten()
+        // The type of a lazy iterator would contain itself.
+        live_ranges(self, None)
     }
 
     fn is_live(&self, dot: Dot) -> bool {
@@ -67,6 +62,13 @@ impl<S: DotStore> DotStore for Boxed<S> {
     fn live_of(&self, events: &CausalContext) -> CausalContext {
         let live = self.get().map(|store| store.live_of(events));
         live.unwrap_or_default()
+    }
+
+    #[inline]
+    fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
+        if let Some(store) = self.get() {
+            store.search_dots(among, search);
+        }
     }
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
@@ -83,8 +85,7 @@ impl<S: DotStore> DotStore for Boxed<S> {
     }
 
     fn conflict(&self, other: &Self) -> Option<Dot> {
-        // A search visits each event once per ancestor, so comparing first is cheaper.
-        self.get().filter(|_| self != other)?.conflict(other.get()?)
+        self.get()?.conflict(other.get()?)
     }
 
     fn purge(&mut self, stable: &Stable) -> CausalContext {
@@ -104,7 +105,7 @@ impl<S: DotStore> DotStore for Boxed<S> {
     }
 
     fn live_digest(&self) -> Option<u128> {
-        self.get().map(live_digest)
+        Some(self.get().map_or(0, live_digest))
     }
 }
 

@@ -54,9 +54,12 @@ impl<'de> Deserialize<'de> for Json {
 }
 
 fn fits(node: &Node, levels: usize) -> bool {
-    let items = node.array().into_iter().flat_map(List::unordered);
-    let mut children = node.entries().map(|(_, child)| child).chain(items);
-    children.all(|child| levels > 0 && fits(child, levels - 1))
+    let inner = |child| levels > 0 && fits(child, levels - 1);
+    node.object()
+        .is_none_or(|object| object.values().all(inner))
+        && node
+            .array()
+            .is_none_or(|array| array.unordered().all(inner))
 }
 
 fn container_count(node: &Node) -> usize {
@@ -103,7 +106,7 @@ impl<'de> Visitor<'de> for Parts {
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Node, A::Error> {
         let register: Option<Register<Head>> = parts.next_element()?;
         let register = register.ok_or_else(|| A::Error::invalid_length(0, &self))?;
-        register.values().try_for_each(check_number)?;
+        register.unordered().try_for_each(check_number)?;
         let mut count = 0;
         let object = next_part(&mut parts, 0, &mut count, |object: Object| object)?;
         let array = next_part(&mut parts, 1, &mut count, Boxed::<List<Node>>::new)?;

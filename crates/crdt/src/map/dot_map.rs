@@ -11,10 +11,11 @@ use core::fmt::{self, Debug};
 use core::hash::{Hash, Hasher};
 use core::ops::RangeBounds;
 
-use self::searching::{INDEX_FROM, index};
-use crate::causal::dot_store::{live_digest, look_for};
+use self::searching::index;
+use crate::causal::dot_store::live_digest;
+use crate::causal::search::{Search, live_ranges};
 use crate::collections::lazy::Lazy;
-use crate::collections::sorted_map::{Pairs, SortedMap};
+use crate::collections::sorted_map::{Pairs, Place, SortedMap};
 use crate::iter::iterator;
 use crate::map::key_index::KeyIndex;
 use crate::{
@@ -51,7 +52,8 @@ pub type OrMap<K, S> = DotMap<K, S>;
 /// **Cost.** Lookups and updates take O(log n) time for n keys. Joining a delta takes time
 /// proportional to the data that the delta affects. The first delta that removes something, or the
 /// first [`live_of`](DotStore::live_of), builds an index from dots to keys. The index stores one
-/// key and one dot per run of consecutive live events. Joining two full maps takes one ordered pass
+/// key and one dot per run of consecutive live events. A map with under 32 keys builds it only if
+/// its values hold many nested entries. Joining two full maps takes one ordered pass
 /// over both and discards the index. Removed keys leave no tombstones. Clones share their entries
 /// until one of them is modified (copy-on-write).
 ///
@@ -99,13 +101,15 @@ impl<K: Ord, S> DotMap<K, S> {
         self.entries.get(key)
     }
 
-    /// Returns the stored key and the value of `key`, or `None` if the key is absent.
-    pub(crate) fn get_key_value<Q>(&self, key: &Q) -> Option<(&K, &S)>
+    /// Returns the place of `key` with its entry, or the place where it belongs.
+    pub(crate) fn find<Q>(&self, key: &Q) -> Result<(Place, &(K, S)), Place>
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        self.entries.get_key_value(key)
+        self.entries
+            .find(key)
+            .map(|place| (place, self.entries.at(place)))
     }
 
     /// Returns `true` if `key` is present, which means that its value has at least one live event.
@@ -177,12 +181,19 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
     ///
     /// If the key is absent, the closure starts with an empty value.
     pub fn update<R>(&mut self, key: K, change: impl FnOnce(&mut Edit<'_, S>) -> R) -> R {
+        let at = self.entries.find_from_end(&key);
+        self.update_at(at, key, change)
+    }
+
+    /// Updates the value of `key`, which is or belongs at the place `at`.
+    pub(crate) fn update_at<R>(
+        &mut self,
+        at: Result<Place, Place>,
+        key: K,
+        change: impl FnOnce(&mut Edit<'_, S>) -> R,
+    ) -> R {
         let (map, delta, events) = self.parts();
-        let mark = events.mark();
-        let (at, news_at) = (
-            map.entries.find_from_end(&key),
-            delta.entries.find_from_end(&key),
-        );
+        let (mark, news_at) = (events.mark(), delta.entries.find_from_end(&key));
         let mut absent = S::default();
         let value = match at {
             Ok(place) => map.entries.value_mut(place),
@@ -192,9 +203,10 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
             Ok(place) => core::mem::take(delta.entries.value_mut(place)),
             Err(_) => S::default(),
         };
-        let before = (live_digest(value), live_digest(&news));
+        let digest = |it: &S| if it.is_bottom() { 0 } else { live_digest(it) };
+        let before = (digest(value), digest(&news));
         let result = change(&mut Edit::nested(value, &mut news, events));
-        let (after, is_bottom) = ((live_digest(value), live_digest(&news)), value.is_bottom());
+        let (after, is_bottom) = ((digest(value), digest(&news)), value.is_bottom());
         map.note_digest(before.0, after.0);
         delta.note_digest(before.1, after.1);
         map.note_keys(&key, events.touched_since(mark));
@@ -257,11 +269,11 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> Edit<'_, DotMap<K, S>> {
             );
         }
         let (map, delta, events) = self.parts();
-        let Some((owned, value)) = map.get_key_value(key) else {
+        let Some((owned, value)) = map.entries.get_key_value(key) else {
             return;
         };
         let (owned, mark) = (owned.clone(), events.mark());
-        let live: CausalContext = value.dot_ranges().collect();
+        let live: CausalContext = live_ranges(value, None).collect();
         let seen = events.make_all_obsolete(&live);
         for map in [&mut *map, &mut *delta] {
             if let Some(value) = map.entries.get_mut(key) {
@@ -391,21 +403,7 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotStore for DotMap<K, S> {
         if events.is_empty() {
             return CausalContext::default();
         }
-        if self.is_small(events) {
-            self.keys_by_dot.get_or_make(|| index(&self.entries));
-        } else if self.len() < INDEX_FROM || self.has_large_values() && joining::is_brief(events) {
-            // A value may be large, and able to look the events up.
-            let parts = self.values().map(|value| value.live_of(events));
-            return parts.fold(CausalContext::default(), |live, part| live.joined(&part));
-        }
-        let Some(entries) = self.indexed_entries(events) else {
-            return look_for(events, self);
-        };
-        let mut live = CausalContext::default();
-        for (_, value) in entries {
-            live.join(&value.live_of(events));
-        }
-        live
+        events.intersection(&live_ranges(self, Some(events)).collect())
     }
 
     fn losers_in(&self, other: &Self) -> CausalContext {
@@ -416,6 +414,15 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotStore for DotMap<K, S> {
             }
         }
         losers
+    }
+
+    fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
+        match among {
+            Some(events) => self.search_among(events, search),
+            None => self
+                .values()
+                .for_each(|value| value.search_dots(None, search)),
+        }
     }
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
@@ -433,20 +440,26 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotStore for DotMap<K, S> {
     }
 
     fn conflict(&self, other: &Self) -> Option<Dot> {
-        let inside = self.entries.iter().find_map(|(key, value)| {
-            let theirs = other.entries.get(key)?;
-            value.conflict(theirs)
+        // A dot occurs once in each map, so the dots of an equal entry have no other location.
+        let [mine, theirs] = [(self, other), (other, self)].map(|(map, other)| {
+            let differing = map
+                .iter()
+                .filter(|(key, value)| other.get(*key) != Some(value));
+            differing.collect::<Vec<_>>()
         });
+        let inside = mine
+            .iter()
+            .find_map(|(key, value)| value.conflict(other.get(*key)?));
         inside.or_else(|| {
-            let theirs = index(&other.entries);
+            let theirs = index(theirs);
             let elsewhere = |key: &K, live: DotRange| {
                 let mut hits = theirs.overlapping(live);
                 let (run, _) = hits.find(|(_, k)| *k != key)?;
                 Some(Dot::new(live.replica, live.first.max(run.first)))
             };
-            let mut entries = self.entries.iter();
-            entries
-                .find_map(|(key, value)| value.dot_ranges().find_map(|live| elsewhere(key, live)))
+            mine.iter().find_map(|(key, value)| {
+                live_ranges(*value, None).find_map(|live| elsewhere(key, live))
+            })
         })
     }
 

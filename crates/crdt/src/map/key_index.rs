@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use crate::causal::context::sort_ranges;
 use crate::memory_use::tree_bytes;
 use crate::{Dot, DotRange};
 
@@ -17,6 +18,8 @@ use crate::{Dot, DotRange};
 pub(crate) struct KeyIndex<K> {
     /// By the first dot of the run: counter of the last, and the key.
     runs: BTreeMap<Dot, (u64, K)>,
+    /// The number of ranges that it was built from, which is the cost of a scan or a rebuild.
+    size: usize,
     /// Number of insertions until it is worn.
     insertions_left: usize,
 }
@@ -33,8 +36,14 @@ impl<K: Clone + Eq> KeyIndex<K> {
         K: 'a,
     {
         let (mut keys, mut live) = (Vec::new(), Vec::new());
+        let (mut own, mut size) = (Vec::new(), 0);
         for (key, ranges) in entries {
-            ranges.for_each(|range| push_run(&mut live, range, keys.len()));
+            // The events of a value are often consecutive, which leaves few runs to sort together.
+            own.extend(ranges);
+            size += own.len();
+            sort_ranges(&mut own);
+            own.drain(..)
+                .for_each(|range| push_run(&mut live, range, keys.len()));
             keys.push(key);
         }
         // Not `collect`, which compiles a sort for each type of key.
@@ -43,9 +52,14 @@ impl<K: Clone + Eq> KeyIndex<K> {
             runs.insert(first(run), (run.last, keys[key].clone()));
         }
         Self {
-            insertions_left: MIN_INSERTIONS.max(2 * runs.len()),
+            insertions_left: MIN_INSERTIONS.max(2 * size),
+            size,
             runs,
         }
+    }
+
+    pub(crate) const fn size(&self) -> usize {
+        self.size
     }
 
     /// Whether so much was inserted that a new index may be much smaller.

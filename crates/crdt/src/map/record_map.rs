@@ -127,7 +127,7 @@ impl<K: Ord + Clone + Debug + Hash, T: Crdt> Edit<'_, RecordMap<K, T>> {
     where
         K: Borrow<Q>,
     {
-        if let Some(key) = self.entries.get_key_value(key).map(|(key, _)| key.clone()) {
+        if let Ok(key) = self.entries.find(key).map(|(_, (key, _))| key.clone()) {
             self.entries().update(key, |entry| entry.remove());
         }
     }

@@ -6,8 +6,11 @@ use core::cmp::Reverse;
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 
+use crate::causal::search::Search;
 use crate::laws::{Choices, Generate, Sample};
-use crate::{Cell, Crdt, Dot, DotFun, DotStore, Edit, Float, InvalidBytes, Knows, Timestamp};
+use crate::{
+    CausalContext, Cell, Crdt, Dot, DotFun, DotStore, Edit, Float, InvalidBytes, Knows, Timestamp,
+};
 
 /// A last-writer-wins register for a field of a struct, a value of a map or an item of a list.
 ///
@@ -126,6 +129,11 @@ impl<T> Register<T> {
         writes.into_iter().map(|(_, (_, value))| value)
     }
 
+    #[cfg(feature = "json")]
+    pub(crate) fn unordered(&self) -> impl Iterator<Item = &T> {
+        self.writes.values().map(|(_, value)| value)
+    }
+
     fn winner(&self) -> Option<&(Timestamp, T)> {
         // Of equal times, `max_by_key` returns the last, which has the greatest dot.
         self.writes.values().max_by_key(|(time, _)| *time)
@@ -183,6 +191,11 @@ impl<T: Clone + Ord + Debug + Hash> DotStore for Register<T> {
 
     fn is_live(&self, dot: Dot) -> bool {
         self.writes.is_live(dot)
+    }
+
+    #[inline]
+    fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
+        search.scan(among, self.dot_ranges());
     }
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {

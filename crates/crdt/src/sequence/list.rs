@@ -16,6 +16,7 @@ use self::index::Index;
 use super::PositionError;
 use super::run::Run;
 use super::runs::Runs;
+use crate::causal::search::{Search, has_any};
 use crate::collections::lazy::Lazy;
 use crate::document::{Paths, Segment};
 use crate::laws::{Choices, Generate};
@@ -208,6 +209,10 @@ impl<T: Crdt> DotStore for List<T> {
         self.store.live_of(events)
     }
 
+    fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
+        self.store.search_dots(among, search);
+    }
+
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
         let ((positions, items), index) = (&mut self.store, &mut self.index);
         let mut affected = Vec::new();
@@ -288,7 +293,7 @@ impl<T: Crdt> Crdt for List<T> {
     /// [`Segment::Item`] for each change inside an item.
     fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
         let (positions, items) = &self.store;
-        let mut is_reordered = !positions.live_of(dots).is_empty();
+        let mut is_reordered = has_any(positions, dots);
         for (id, (presence, value)) in items.touched(dots) {
             // A delta lacks the presence of an item that it only updates.
             let was_removed = presence.is_bottom()

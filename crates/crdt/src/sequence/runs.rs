@@ -9,6 +9,7 @@ use smallvec::{SmallVec, smallvec};
 
 use super::run::{Anchor, Content, Run, first, key, last, max_len, offset_in, plus, range};
 use crate::causal::dot_store::digest_of_range;
+use crate::causal::search::Search;
 use crate::memory_use::spilled_bytes;
 use crate::{CausalContext, Dot, DotRange, DotStore, Events, Knows};
 
@@ -364,6 +365,13 @@ impl DotStore for Runs {
             }
         }
         live
+    }
+
+    fn search_dots(&self, among: Option<&CausalContext>, search: &mut Search) {
+        match among.filter(|_| self.chunks.len() > 1) {
+            Some(events) => search.scan(None, self.live_of(events).ranges()),
+            None => search.scan(among, self.dot_ranges()),
+        }
     }
 
     fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {

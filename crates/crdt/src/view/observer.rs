@@ -36,9 +36,8 @@ use crate::sequence::Unit;
 /// the editor has already made to its own copy, call [`skip`](Self::skip) instead.
 ///
 /// **Cost.** An observer keeps a second copy of the state. In a long text, list or map, a patch
-/// takes O(log n) time. A container with under 32 entries is searched, with all that it contains, and
-/// a changed set is assigned whole. An observer that is more than 1,024 changes or 1 MiB behind
-/// compares the two states once.
+/// takes O(log n) time. A changed set is assigned whole. An observer that is more than 1,024
+/// changes or 1 MiB behind compares the two states once.
 #[derive(Debug)]
 pub struct Observer<T> {
     unit: Unit,

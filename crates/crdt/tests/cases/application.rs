@@ -8,6 +8,7 @@ mod document;
 mod editor;
 mod json;
 mod json_identity;
+mod json_search;
 mod list;
 mod persistent;
 mod register;

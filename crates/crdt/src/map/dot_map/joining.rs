@@ -5,6 +5,7 @@ use core::hash::Hash;
 
 use super::DotMap;
 use crate::causal::dot_store::live_digest;
+use crate::causal::search::has_any;
 use crate::collections::sorted_map::{Fresh, Met, Policy};
 use crate::{CausalContext, DotStore, Knows};
 
@@ -79,7 +80,7 @@ where
         match (theirs, self.few_events) {
             (Some(theirs), _) => mine != theirs,
             // Only stores that are built to be large keep a digest.
-            (None, Some(few)) if mine.live_digest().is_some() => !mine.live_of(few).is_empty(),
+            (None, Some(few)) if mine.live_digest().is_some() => has_any(mine, few),
             (None, _) => mine.dot_ranges().any(|live| self.theirs.knows_any(live)),
         }
     }

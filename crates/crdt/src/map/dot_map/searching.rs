@@ -1,29 +1,64 @@
 //! Finding the keys that hold given events, by a scan or through an index.
 
-use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
-use either::Either;
+use smallvec::SmallVec;
 
 use super::DotMap;
+use super::joining::is_brief;
 use crate::causal::edit::Touched;
-use crate::collections::sorted_map::SortedMap;
+use crate::causal::search::{Search, live_ranges};
 use crate::map::key_index::KeyIndex;
 use crate::{CausalContext, DotStore, Knows};
 
 /// Below this number of keys asking each of them is as fast as the index.
 pub(super) const INDEX_FROM: usize = 32;
 
+/// A scan that visits this many nested entries without a hit builds the index, even for few keys.
+const MAX_MISSES: usize = 128;
+
 impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
     /// Iterates over the entries that may have a live event in `events`, in ascending order. For a
     /// few events in a large map, it visits no others.
     pub(crate) fn touched(&self, events: &CausalContext) -> impl Iterator<Item = (&K, &S)> {
         if self.is_small(events) {
-            self.keys_by_dot.get_or_make(|| index(&self.entries));
+            return self
+                .indexed_entries(events)
+                .collect::<SmallVec<[_; 2]>>()
+                .into_iter();
         }
-        match self.indexed_entries(events) {
-            Some(entries) => Either::Left(entries),
-            None => Either::Right((self.iter()).filter(|(_, it)| !it.live_of(events).is_empty())),
+        let (mut touched, mut misses) = (SmallVec::new(), 0);
+        for (key, value) in self {
+            match count_misses(value, events, &mut Search::for_any()) {
+                0 => touched.push((key, value)),
+                count => misses += count,
+            }
+        }
+        self.note_misses(events, misses);
+        touched.into_iter()
+    }
+
+    pub(super) fn search_among(&self, events: &CausalContext, search: &mut Search) {
+        if self.is_small(events) {
+            let mut entries = self.indexed_entries(events);
+            while !search.is_done()
+                && let Some((_, value)) = entries.next()
+            {
+                value.search_dots(Some(events), search);
+            }
+        } else if self.len() < INDEX_FROM || self.has_large_values() && is_brief(events) {
+            // A value may be large, and able to look the events up.
+            let (mut values, mut misses) = (self.values(), 0);
+            while !search.is_done()
+                && let Some(value) = values.next()
+            {
+                misses += count_misses(value, events, search);
+            }
+            self.note_misses(events, misses);
+        } else {
+            search.visits += self.len();
+            search.scan(Some(events), live_ranges(self, None));
         }
     }
 
@@ -48,10 +83,10 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         let Some(index) = self.keys_by_dot.get_mut() else {
             return;
         };
-        let obsolete = theirs.difference(&other.dot_ranges().collect());
+        let obsolete = theirs.difference(&live_ranges(other, None).collect());
         obsolete.ranges().for_each(|range| index.remove(range));
         for (key, value) in other {
-            let news = mine.unknown_of(&value.dot_ranges().collect());
+            let news = mine.unknown_of(&live_ranges(value, None).collect());
             news.ranges()
                 .for_each(|range| index.insert(range, key.clone()));
         }
@@ -60,48 +95,74 @@ impl<K: Ord + Clone + Debug + Hash, S: DotStore> DotMap<K, S> {
         }
     }
 
-    /// Whether looking for each of `events` is faster than looking at each key.
-    pub(super) fn is_small(&self, events: &CausalContext) -> bool {
-        self.len() >= INDEX_FROM && events.event_count() < self.len() as u64 / 4
+    /// Returns the keys that a join with `other` can change, or `None` if that may be most of them.
+    pub(super) fn keys_of(&self, other: &Self, theirs: &CausalContext) -> Option<Vec<K>> {
+        if !self.is_small(theirs) {
+            return None;
+        }
+        let mut keys: Vec<&K> = other.keys().collect();
+        if live_ranges(other, None).collect::<CausalContext>() != *theirs {
+            keys = self.indexed_keys(theirs, keys);
+        }
+        Some(keys.into_iter().cloned().collect())
+    }
+
+    /// Returns `true` if looking up each of `events` in the index is faster than a scan.
+    fn is_small(&self, events: &CausalContext) -> bool {
+        let index = self.keys_by_dot.get().filter(|_| is_brief(events));
+        let size = index.map_or(0, KeyIndex::size).max(self.len());
+        size >= INDEX_FROM && events.event_count() < size as u64 / 4
     }
 
     /// Returns `true` if the values are of a type that is built to be large. Only those keep a
     /// digest.
-    pub(super) fn has_large_values(&self) -> bool {
+    fn has_large_values(&self) -> bool {
         self.values().take(1).any(|v| v.live_digest().is_some())
     }
 
-    /// Returns the entries that can have a live event in `events`, in key order, or `None` if only
-    /// a pass over all entries can find them.
-    pub(super) fn indexed_entries(
-        &self,
-        events: &CausalContext,
-    ) -> Option<impl Iterator<Item = (&K, &S)>> {
-        let index = self.keys_by_dot.get();
-        let index = index.filter(|_| self.is_small(events))?;
-        let runs = events.ranges().flat_map(|range| index.overlapping(range));
-        let keys: BTreeSet<&K> = runs.map(|(_, key)| key).collect();
-        Some((keys.into_iter()).filter_map(|key| Some((key, self.entries.get(key)?))))
+    fn note_misses(&self, events: &CausalContext, misses: usize) {
+        if misses >= MAX_MISSES && is_brief(events) && events.event_count() < misses as u64 / 4 {
+            self.keys_by_dot.get_or_make(|| index(self));
+        }
     }
 
-    /// The keys under which anything is live that `theirs` names, or `None` if that may be most of them.
-    pub(super) fn keys_of(&mut self, other: &Self, theirs: &CausalContext) -> Option<BTreeSet<K>> {
-        if !self.is_small(theirs) {
-            return None;
+    /// Iterates over the entries that can have a live event in `events`, in key order.
+    fn indexed_entries(&self, events: &CausalContext) -> impl Iterator<Item = (&K, &S)> {
+        let keys = self.indexed_keys(events, Vec::new()).into_iter();
+        keys.filter_map(|key| self.entries.get_key_value(key))
+    }
+
+    /// Returns `keys` and the keys that can have a live event in `events`, in ascending order.
+    fn indexed_keys<'a>(&'a self, events: &CausalContext, mut keys: Vec<&'a K>) -> Vec<&'a K> {
+        let index = self.keys_by_dot.get_or_make(|| index(self));
+        for range in events.ranges() {
+            keys.extend(index.overlapping(range).map(|(_, key)| key));
         }
-        let mut keys: BTreeSet<K> = other.keys().cloned().collect();
-        let listed: CausalContext = other.dot_ranges().collect();
-        if listed != *theirs {
-            let entries = &self.entries;
-            let index = self.keys_by_dot.get_mut_or_make(|| index(entries));
-            for range in theirs.ranges() {
-                keys.extend(index.overlapping(range).map(|(_, key)| key.clone()));
-            }
-        }
-        Some(keys)
+        keys.sort();
+        keys.dedup();
+        keys
     }
 }
 
-pub(super) fn index<K: Ord + Clone, S: DotStore>(entries: &SortedMap<K, S>) -> KeyIndex<K> {
-    KeyIndex::new(entries.iter().map(|(key, value)| (key, value.dot_ranges())))
+/// Searches the value of one entry. Returns 0 after a hit, and otherwise the visited entries.
+#[inline]
+fn count_misses(value: &impl DotStore, events: &CausalContext, search: &mut Search) -> usize {
+    let Search { hits, visits, .. } = *search;
+    search.visits += 1;
+    value.search_dots(Some(events), search);
+    if search.hits == hits {
+        search.visits - visits
+    } else {
+        0
+    }
+}
+
+pub(super) fn index<'a, K: Ord + Clone + 'a, S: DotStore + 'a>(
+    entries: impl IntoIterator<Item = (&'a K, &'a S)>,
+) -> KeyIndex<K> {
+    KeyIndex::new(
+        entries
+            .into_iter()
+            .map(|(key, value)| (key, live_ranges(value, None))),
+    )
 }

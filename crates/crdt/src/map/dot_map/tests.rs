@@ -1,6 +1,8 @@
 //! The map beside the same map without index, digest or ordered passes.
 
+use super::searching::INDEX_FROM;
 use super::*;
+use crate::causal::dot_store::look_for;
 use crate::{CausalContext, CausalReplica, DotSet, ObjectId, ReplicaId};
 use alloc::collections::{BTreeMap, BTreeSet};
 use proptest::collection::btree_set;

@@ -5,7 +5,7 @@ use crdt::view::{Observer, View, ViewError};
 use crdt::{Cell, Dot, DotSet, DotStore, InvalidBytes, Knows, Shape, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Crdt, Document, Edit, List, Value};
+use super::{Crdt, Document, Edit, List, OrMap, Value};
 
 thread_local! {
     static VISITS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
@@ -76,6 +76,17 @@ fn write(edit: &mut Edit<'_, Counted>) {
     Edit::new(&mut store.0, &mut delta.0, events).replace();
 }
 
+fn sync<T: Crdt + Shape + Serialize + serde::de::DeserializeOwned>(
+    mut ends: [&mut Document<T>; 2],
+) {
+    for _ in 0..8 {
+        if let Some(message) = ends[0].sync_message("peer").unwrap() {
+            ends[1].receive("peer", &message).unwrap();
+        }
+        ends.reverse();
+    }
+}
+
 /// Returns the visits for receiving a write in a list and a write beside it, with their patches.
 fn visits(items: usize) -> usize {
     let mut sender = Document::<(List<Counted>, Counted)>::new().unwrap();
@@ -87,13 +98,7 @@ fn visits(items: usize) -> usize {
         VISITS.set(0);
         sender.change(|all| all.first().update(7, write)).unwrap();
         sender.change(|all| write(&mut all.second()));
-        let mut ends = [&mut sender, &mut receiver];
-        for _ in 0..8 {
-            if let Some(message) = ends[0].sync_message("peer").unwrap() {
-                ends[1].receive("peer", &message).unwrap();
-            }
-            ends.reverse();
-        }
+        sync([&mut sender, &mut receiver]);
         assert_eq!(observer.patches(&receiver).unwrap().len(), 2);
     }
     VISITS.get()
@@ -102,4 +107,38 @@ fn visits(items: usize) -> usize {
 #[test]
 fn remote_edit_with_its_patch_visits_no_other_items() {
     assert_eq!(visits(5_000), visits(100));
+}
+
+#[derive(Crdt)]
+struct Folder {
+    children: OrMap<u8, Folder>,
+    value: Counted,
+}
+
+fn write_below(folder: &mut Edit<'_, Folder>, width: u8, depth: usize) {
+    if depth == 0 {
+        return write(&mut folder.value());
+    }
+    for key in 0..width {
+        folder
+            .children()
+            .update(key, |child| write_below(child, width, depth - 1));
+    }
+}
+
+#[test]
+fn remote_edit_in_nested_small_maps_visits_few_values() {
+    let mut sender = Document::<Folder>::new().unwrap();
+    sender.change(|root| write_below(root, 16, 3));
+    let mut receiver = Document::<Folder>::open(&sender.save().unwrap()).unwrap();
+    let mut observer = Observer::new(&receiver, Unit::Char);
+    for round in 0..100 {
+        VISITS.set(0);
+        sender.change(|root| write_below(root, 1, 3));
+        sync([&mut sender, &mut receiver]);
+        assert_eq!(observer.patches(&receiver).unwrap().len(), 1);
+        // One pass over all values takes 4,096 visits.
+        assert!(round < 2 || VISITS.get() < 1_000, "{}", VISITS.get());
+    }
+    assert_eq!(*sender, *receiver);
 }

@@ -1,0 +1,68 @@
+//! A walk through nested stores that needs no context or iterator at each level.
+
+use alloc::vec::Vec;
+
+use crate::{CausalContext, DotRange, DotStore, Knows as _};
+
+/// The progress of [`DotStore::search_dots`].
+#[derive(Debug, Default)]
+pub struct Search {
+    /// The live ranges that overlap the wanted events, unless `wants_any` is set.
+    pub(crate) found: Vec<DotRange>,
+    pub(crate) hits: usize,
+    /// The number of map entries that were visited.
+    pub(crate) visits: usize,
+    /// Whether the first hit ends the search.
+    wants_any: bool,
+}
+
+impl Search {
+    pub(crate) fn for_any() -> Self {
+        Self {
+            wants_any: true,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) const fn is_done(&self) -> bool {
+        self.wants_any && self.hits > 0
+    }
+
+    /// Notes those of the ranges `live` that overlap `among`.
+    #[inline]
+    pub(crate) fn scan(
+        &mut self,
+        among: Option<&CausalContext>,
+        live: impl Iterator<Item = DotRange>,
+    ) {
+        for range in live {
+            if among.is_none_or(|events| events.knows_any(range)) {
+                self.hits += 1;
+                if self.wants_any {
+                    return;
+                }
+                // Most values then need one allocation.
+                self.found.reserve(if self.hits == 1 { 16 } else { 1 });
+                self.found.push(range);
+            }
+        }
+    }
+}
+
+/// Returns the live ranges of `store` that overlap `among`, or all of them. Equal stores list
+/// all of their ranges in the same order.
+pub(crate) fn live_ranges(
+    store: &impl DotStore,
+    among: Option<&CausalContext>,
+) -> alloc::vec::IntoIter<DotRange> {
+    let mut search = Search::default();
+    store.search_dots(among, &mut search);
+    search.found.into_iter()
+}
+
+/// Returns `true` if any of `events` is live in `store`.
+pub(crate) fn has_any(store: &impl DotStore, events: &CausalContext) -> bool {
+    let mut search = Search::for_any();
+    store.search_dots(Some(events), &mut search);
+    search.is_done()
+}
