@@ -1,6 +1,7 @@
 //! Nested JSON documents in `Json`, dson, loro, yrs and automerge.
 
 mod documents;
+mod editing;
 
 use serde_json::{Value, json};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -21,6 +22,7 @@ const EDITS: usize = 100;
 enum Work {
     Build,
     Edit,
+    ConnectedEdit,
     FirstMerge,
     SecondMerge,
     Encode,
@@ -31,6 +33,7 @@ pub fn rows(report: &mut Report) {
     for (work, name) in [
         (Work::Build, "build 1,000 records in one change"),
         (Work::Edit, "edit a nested field, 100 changes"),
+        (Work::ConnectedEdit, "edit with a peer, 100 changes"),
         (Work::FirstMerge, "merge 100 changes, first after loading"),
         (Work::SecondMerge, "merge 100 more changes"),
         (Work::Encode, "encode"),
@@ -40,8 +43,8 @@ pub fn rows(report: &mut Report) {
             continue;
         }
         let row = row
-            .target(Target::TimesLess(2.0, "dson"))
-            .target(Target::TimesLessThanBest(1.0));
+            .target(Target::TimesLess(1.0, "loro"))
+            .target(Target::TimesLess(1.0, "yrs"));
         let mut contest = Contest::new(row, effort(report));
         contest = enter::<Ours>(contest, work, &board);
         contest = enter::<Dson>(contest, work, &board);
@@ -50,42 +53,54 @@ pub fn rows(report: &mut Report) {
         contest = enter::<Automerge>(contest, work, &board);
         report.add(&contest.finish());
     }
+    let row = Row::new("JSON document: 1,000 records saved", Unit::Bytes);
+    if report.wants(&row.name) {
+        let row = row.target(Target::AtMostTimes(1.2, "loro"));
+        let sizes = [size::<Ours>, size::<Loro>, size::<Yrs>, size::<Automerge>];
+        report.add(&sizes.iter().fold(row, |row, size| size(row, &board)));
+    }
+    editing::rows(report);
+}
+
+fn size<D: Document>(row: Row, board: &Value) -> Row {
+    row.with(D::SIDE, D::build(board).save().len() as f64)
 }
 
 /// Adds one library to a contest. The fingerprint is that of the resulting JSON value.
 fn enter<'a, D: Document + 'a>(contest: Contest<'a>, work: Work, board: &'a Value) -> Contest<'a> {
     let build = move || D::build(board);
     let read = |document: &D| fingerprint(&document.value());
+    // The second copy stays, because the allocator would tidy up its memory during the timed work.
+    let read_first = move |(document, _): &(D, D)| read(document);
     match work {
         Work::Build => contest.time(D::SIDE, 1, || (), move |()| build(), read),
         Work::Edit => {
             let edit = |document| vote(document, 0..EDITS);
             contest.time(D::SIDE, 1, build, edit, read)
         }
+        Work::ConnectedEdit => {
+            let saved = build().save();
+            let edit = |(document, other)| (vote(document, 0..EDITS), other);
+            contest.time(D::SIDE, 1, move || connected::<D>(&saved), edit, read_first)
+        }
         Work::FirstMerge | Work::SecondMerge => {
-            let mut base = build();
-            let saved = base.save();
-            let mut other = vote(D::load(&saved, 2), EDITS..2 * EDITS);
-            let mut message = other.changes_since(&mut base);
-            let earlier = matches!(work, Work::SecondMerge).then(|| {
-                base.merge(&message);
-                let next = vote(other, 2 * EDITS..3 * EDITS).changes_since(&mut base);
-                std::mem::replace(&mut message, next)
-            });
+            let saved = build().save();
             let setup = move || {
-                let mut document = vote(D::load(&saved, 3), 0..EDITS);
-                if let Some(earlier) = &earlier {
-                    document.merge(earlier);
+                let (mut document, other) = connected::<D>(&saved);
+                let mut other = vote(other, EDITS..2 * EDITS);
+                if matches!(work, Work::SecondMerge) {
+                    let earlier = other.changes_since(&mut document);
+                    document.merge(&earlier);
+                    other = vote(other, 2 * EDITS..3 * EDITS);
                 }
-                // Reading finishes the loading of a library that loads lazily.
-                document.value();
-                document
+                let message = other.changes_since(&mut document);
+                (vote(document, 0..EDITS), other, message)
             };
-            let merge = move |mut document: D| {
+            let merge = |(mut document, other, message): (D, D, Vec<u8>)| {
                 document.merge(&message);
-                document
+                (document, other)
             };
-            contest.time(D::SIDE, 1, setup, merge, read)
+            contest.time(D::SIDE, 1, setup, merge, read_first)
         }
         Work::Encode => {
             let save = |mut document: D| (document.save(), document);
@@ -93,6 +108,14 @@ fn enter<'a, D: Document + 'a>(contest: Contest<'a>, work: Work, board: &'a Valu
             contest.time(D::SIDE, 1, build, save, load)
         }
     }
+}
+
+fn connected<D: Document>(saved: &[u8]) -> (D, D) {
+    let (mut document, mut other) = (D::load(saved, 3), D::load(saved, 2));
+    document.connect(&mut other);
+    // Reading finishes the loading of a library that loads lazily.
+    document.value();
+    (document, other)
 }
 
 /// Makes one change for each number, each in a different card.

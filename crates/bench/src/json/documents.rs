@@ -4,7 +4,7 @@
 
 use automerge::transaction::Transactable;
 use automerge::{AutoCommit, AutoSerde, ReadDoc, hydrate};
-use crdt::{CausalReplica, Json, ObjectId, ReplicaId};
+use crdt::Json;
 use dson::crdts::mvreg::MvRegValue;
 use dson::crdts::snapshot::ToValue;
 use dson::crdts::{NoExtensionTypes, Value as DsonValue};
@@ -16,6 +16,7 @@ use yrs::types::ToJson as _;
 use yrs::updates::decoder::Decode;
 use yrs::{In, Map, MapRef, ReadTxn, StateVector, Transact, Update};
 
+use super::editing::{PEER, empty, open, random, sync};
 use crate::row::Side;
 
 /// One replica of a document. The input is fixed, so an error is a bug and panics.
@@ -27,6 +28,9 @@ pub trait Document {
 
     /// Sets `key` in the object at `path` in one change.
     fn set(&mut self, path: &[&str], key: &str, number: i64);
+
+    /// Opens a connection between two equal copies.
+    fn connect(&mut self, _other: &mut Self) {}
 
     /// Encodes the changes that `base` lacks: those since loading or since the previous call.
     fn changes_since(&mut self, base: &mut Self) -> Vec<u8>;
@@ -50,39 +54,41 @@ fn integer(value: &Value) -> i64 {
     value.as_i64().expect("other scalars are integers")
 }
 
-pub type Ours = CausalReplica<Json>;
+pub type Ours = crdt::Document<Json>;
 
 impl Document for Ours {
     const SIDE: Side = Side::Ours;
 
     fn build(value: &Value) -> Self {
-        let mut replica = Self::new(ObjectId(1), ReplicaId(1));
-        let _ = replica.change(|json| json.set("", value).expect("the root can be set"));
+        let mut replica = empty::<Json>();
+        replica.change(|json| json.set("", value).expect("the root can be set"));
         replica
     }
 
     fn set(&mut self, path: &[&str], key: &str, number: i64) {
         let pointer = format!("/{}/{key}", path.join("/"));
-        let _ = self.change(|json| json.set(&pointer, &number.into()).expect("the path exists"));
+        self.change(|json| json.set(&pointer, &number.into()).expect("the path exists"));
     }
 
-    fn changes_since(&mut self, base: &mut Self) -> Vec<u8> {
-        let delta = self.state().delta_since(&base.state().digest());
-        crdt::encode(&delta).expect("the delta encodes")
+    fn connect(&mut self, other: &mut Self) {
+        sync(self, other);
+    }
+
+    fn changes_since(&mut self, _: &mut Self) -> Vec<u8> {
+        let message = self.sync_message(PEER).expect("the changes encode");
+        message.expect("there are changes")
     }
 
     fn merge(&mut self, message: &[u8]) {
-        let delta = crdt::decode(message, message.len()).expect("the delta decodes");
-        self.join(&delta).expect("the replica IDs differ");
+        self.receive(PEER, message).expect("the changes decode");
     }
 
     fn save(&mut self) -> Vec<u8> {
-        crdt::encode(self.state()).expect("the state encodes")
+        Self::save(self).expect("the state encodes")
     }
 
-    fn load(bytes: &[u8], replica: u8) -> Self {
-        let state = crdt::decode(bytes, bytes.len()).expect("the state decodes");
-        Self::restore(ObjectId(1), ReplicaId(replica.into()), state).expect("few events")
+    fn load(bytes: &[u8], _: u8) -> Self {
+        open(bytes)
     }
 
     fn value(&self) -> Value {
@@ -314,8 +320,9 @@ pub struct Yrs {
 }
 
 impl Yrs {
-    fn new(replica: u8) -> Self {
-        let document = yrs::Doc::with_client_id(replica.into());
+    fn new() -> Self {
+        // Yjs draws IDs of 32 bits.
+        let document = yrs::Doc::with_client_id(random() >> 32);
         let root = document.get_or_insert_map(ROOT);
         Self { document, root }
     }
@@ -338,7 +345,7 @@ impl Document for Yrs {
     const SIDE: Side = Side::Peer("yrs", "");
 
     fn build(value: &Value) -> Self {
-        let new = Self::new(1);
+        let new = Self::new();
         let mut transaction = new.document.transact_mut();
         for (key, value) in members(value) {
             (new.root).insert(&mut transaction, key.as_str(), yrs_value(value));
@@ -373,8 +380,8 @@ impl Document for Yrs {
         self.document.transact().encode_state_as_update_v1(&nothing)
     }
 
-    fn load(bytes: &[u8], replica: u8) -> Self {
-        let mut new = Self::new(replica);
+    fn load(bytes: &[u8], _: u8) -> Self {
+        let mut new = Self::new();
         new.merge(bytes);
         new
     }
