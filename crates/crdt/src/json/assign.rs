@@ -137,7 +137,7 @@ fn assign_entries(node: &mut NodeEdit<'_>, new: &Map<String, Value>, hints: Hint
                 let hints = Hints { texts, ..hints };
                 let place = held.map(|(place, _)| place);
                 object.update_at(place, key.as_str().into(), |at| {
-                    assign(at, value, false, hints)
+                    assign(at, value, false, hints);
                 });
             }
         }
