@@ -207,7 +207,7 @@ pub use self::{
     map::{LwwMap, OrMap, RecordMap},
     memory_use::MemoryUse,
     register::{LwwRegister, MvRegister, Register},
-    sequence::{List, RecordList, Text},
+    sequence::{List, RecordList, Text, Tree},
     set::{AddWinsSet, GSet, LwwSet, RemoveWinsSet, TwoPhaseSet},
     store::MvCell,
 };

@@ -1,4 +1,4 @@
-//! Ordered collections: [`Text`], `RichText`, [`List`] and [`RecordList`].
+//! Ordered collections: [`Text`], `RichText`, [`List`], [`RecordList`] and [`Tree`].
 //!
 //! These types order their elements with Fugue (Weidner and Kleppmann, *The Art of the Fugue:
 //! Minimizing Interleaving in Collaborative Text Editing*, 2023). Every position is a node of a
@@ -39,6 +39,7 @@ mod rich_text;
 mod run;
 mod runs;
 mod text;
+pub(crate) mod tree;
 #[cfg(feature = "serde")]
 mod wire;
 
@@ -51,3 +52,4 @@ pub(crate) use rich_text::EMBED;
 #[cfg(feature = "json")]
 pub use rich_text::{Expand, RichText, RichTextError};
 pub use text::Text;
+pub use tree::{Tree, TreeError};

@@ -10,6 +10,7 @@
 //! | counters, flags | a number, a boolean |
 //! | lists, sets, `MvCell`, pairs | an array |
 //! | maps, derived structs | an object; a key that is no string appears as JSON text |
+//! | [`Tree`](crate::Tree) | `{"roots": IDs, "nodes": an object by ID}` |
 //! | `OneOf` | `"Variant"` or `{"Variant": fields}`, as serde writes an enum; or `null` |
 //!
 //! ```

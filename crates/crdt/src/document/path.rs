@@ -15,7 +15,7 @@ pub enum Segment {
     Field(&'static str),
     /// A key of a map, formatted with `Display`.
     Key(String),
-    /// An item of a list, by the dot that created it. The dot stays the same when the item moves.
+    /// An item of a list or a node of a tree, by the dot that created it. A move keeps the dot.
     Item(Dot),
 }
 

@@ -20,7 +20,7 @@ use crate::{
     GCounter, Gap, HybridClock, Knowledge, LamportClock, LexicographicPair, List, Listing, LwwCell,
     LwwMap, LwwRegister, LwwSet, MapOf, Max, Min, MvCell, MvRegister, Optional, OwnerView, Packet,
     Pair, PnCounter, Promises, RecordList, RecordMap, Register, RemoveWinsSet, ResettableCounter,
-    RunningTotalCounter, SetUnion, Siblings, Text, TwoPhaseSet, VersionVector,
+    RunningTotalCounter, SetUnion, Siblings, Text, Tree, TwoPhaseSet, VersionVector,
 };
 
 /// What every envelope starts with.
@@ -394,6 +394,7 @@ kinds! {
     0x53 RecordList<S>;
     0x54 RecordMap<K, S>;
     0x55 Optional<S>;
+    0x58 Tree<S>;
     0x06 StabilityWithoutObject;
     0x07 ReportWithoutObject;
     0x08 Frontier;

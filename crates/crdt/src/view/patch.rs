@@ -93,6 +93,34 @@ pub enum Action {
         /// The ID of the item.
         id: Dot,
     },
+    /// Inserts a node without children into a tree.
+    #[non_exhaustive]
+    InsertNode {
+        /// The ID of the node.
+        id: Dot,
+        /// The parent of the node, and the node's index among its siblings.
+        to: (Option<Dot>, usize),
+        /// The view of the node's value.
+        value: Value,
+    },
+    /// Removes a node from a tree. Earlier patches have removed or moved its children.
+    #[non_exhaustive]
+    RemoveNode {
+        /// The ID of the node.
+        id: Dot,
+        /// The parent of the node, and the node's index among its siblings.
+        from: (Option<Dot>, usize),
+    },
+    /// Moves a node of a tree, with its subtree.
+    #[non_exhaustive]
+    MoveNode {
+        /// The ID of the node.
+        id: Dot,
+        /// The parent and the index of the node before the move.
+        from: (Option<Dot>, usize),
+        /// The parent and the index of the node after the move.
+        to: (Option<Dot>, usize),
+    },
 }
 
 impl Patch {
@@ -163,7 +191,7 @@ impl Patch {
                 let item = items.remove(*from);
                 items.insert(*to, item);
             }
-            _ => return None,
+            (action, target) => crate::sequence::tree::view::apply(action, target?)?,
         }
         Some(())
     }
@@ -217,13 +245,25 @@ impl Patches {
         name: &str,
         diff: impl FnOnce(&mut Self) -> Result<(), ViewError>,
     ) -> Result<(), ViewError> {
+        self.enter_all(segment, &[name], diff)
+    }
+
+    /// Calls `diff` with `segment` appended to the path, and all of `names` to the pointer.
+    pub(crate) fn enter_all(
+        &mut self,
+        segment: Segment,
+        names: &[&str],
+        diff: impl FnOnce(&mut Self) -> Result<(), ViewError>,
+    ) -> Result<(), ViewError> {
         let len = self.pointer.len();
         self.path.0.push(segment);
-        self.pointer.extend(["/", &escape(name)]);
+        for name in names {
+            self.pointer.extend(["/", &escape(name)]);
+        }
         let result = diff(self);
         self.path.0.pop();
         self.pointer.truncate(len);
-        result.map_err(|error| error.inside(name))
+        result.map_err(|error| names.iter().rfold(error, ViewError::inside))
     }
 
     /// Enters a field. The only field of a variant has the name `""`, and adds no segment.

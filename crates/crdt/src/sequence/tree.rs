@@ -1,0 +1,337 @@
+//! A tree of nested values whose nodes can be moved.
+
+// The state has three parts, each with the ordinary join:
+//
+// - The *slots* are the characters of a text. Each insertion and move adds one, and their order is
+//   the order of siblings. A node's ID is the dot of its first slot.
+// - Each node has a register with its `Placement`. The one with the greatest time and dot counts.
+// - Each node has a value, and is present while its dot set has a dot.
+//
+// T1. The visible tree is a function of the live events. `Index::build` defines it for every set of
+//     events. Each incremental update gives the same result, or discards the index.
+// T2. A local edit moves no other node. A node that is not at its target is *displaced*, and a move
+//     or removal could release it, so those edits first make its visible position its target.
+
+mod edit;
+mod index;
+mod siblings;
+#[cfg(feature = "json")]
+pub(crate) mod view;
+
+use alloc::vec::Vec;
+use core::fmt;
+use core::hash::{Hash, Hasher};
+
+use self::index::{Index, Placement};
+use super::{PositionError, Text};
+use crate::causal::Clear;
+use crate::collections::lazy::Lazy;
+use crate::document::{Paths, Segment};
+use crate::{CausalContext, Cell, Crdt, Dot, DotFun, DotMap, DotRange, DotSet, DotStore};
+use crate::{InvalidBytes, Knows, Stable, Timestamp};
+
+type Layout = (Text, DotMap<Dot, DotFun<Placement>>);
+type Nodes<T> = DotMap<Dot, (DotSet, T)>;
+
+/// An ordered tree whose nodes are CRDTs. Nodes can be inserted, updated, moved and removed.
+///
+/// Each node has an ID, a [`Dot`] that is the same on all replicas and survives moves. The parent
+/// `None` stands for the top level, which can have any number of nodes.
+///
+/// | Concurrent operations | Outcome |
+/// |---|---|
+/// | insertions at one index | each writer's nodes stay together |
+/// | updates of one node | the value's type resolves the conflict |
+/// | move and update of one node | both apply |
+/// | two moves of one node | the later move decides both the parent and the index |
+/// | moves that form a cycle | the node of the latest move stays where it was |
+/// | remove of a subtree, and update or move of a node in it | the node is removed |
+/// | remove of a node, and move of another node into it | the other node stays where it was |
+/// | remove of a node, and insertion into it | the new node goes to the removed node's parent |
+///
+/// A node remembers one previous parent. If that is also removed or forms a cycle, the node goes to
+/// the top level. "Later" refers to a logical clock, with dots breaking ties. To keep nodes that
+/// others move out of a deleted folder, move the folder to a trash node instead of removing it.
+///
+/// **Order and join.** Placements and values are events, which are compared and joined by the rules
+/// of [`DotStore`]. The reader resolves cycles, so there is no log of moves.
+///
+/// **Invariants.** Every node appears exactly once, and replicas with the same live events have the
+/// same tree. A local edit moves no unrelated node. No operation recurses over the depth.
+///
+/// **View.** `{"roots": [id], "nodes": {id: {"parent": id, "children": [id], "value": view}}}`,
+/// with IDs as strings. `View::fill` assigns new IDs. It accepts this form with any names as IDs,
+/// and the nested form `[{"value": view, "children": [{"value": view}]}]`.
+///
+/// **Cost.** For n insertions and moves so far, and k siblings:
+///
+/// | Operation | Time |
+/// |---|---|
+/// | `get`, `parent`, `update`; the join and the patch of an update | O(log n) |
+/// | `insert`, `index_of`; `remove`, per removed node | O(log k · log n + √k) |
+/// | `move_node` | as `insert`, and O(log n) per new ancestor if the node has children |
+/// | the first use of the structure after loading, or after joins that change it | O(n log n) |
+/// | one batch of patches with insertions, moves or removals | O(n log n), and `insert` for each |
+///
+/// Each insertion and move leaves one character of a [`Text`] behind. An update or move that was
+/// concurrent with a removal stays in the state, hidden, until the tree itself is removed.
+///
+/// ```
+/// use crdt::{CausalReplica, ObjectId, ReplicaId, Text, Tree};
+///
+/// let mut a = CausalReplica::<Tree<Text>>::new(ObjectId(1), ReplicaId(1));
+/// let mut b = CausalReplica::<Tree<Text>>::new(ObjectId(1), ReplicaId(2));
+/// b.join(&a.change(|tree| tree.push(None, |name| name.push_str("home"))))?;
+/// b.join(&a.change(|tree| tree.push(None, |name| name.push_str("work"))))?;
+/// let ids: Vec<_> = a.children(None).collect();
+/// let (home, work) = (ids[0], ids[1]);
+/// // Each replica moves one folder into the other. Only one of the moves applies.
+/// let moved = a.change(|tree| tree.move_node(home, Some(work), 0));
+/// a.join(&b.change(|tree| tree.move_node(work, Some(home), 0)))?;
+/// b.join(&moved)?;
+/// assert_eq!(a.state(), b.state());
+/// assert_eq!((b.parent(home), b.parent(work)), (Some(work), None));
+/// # Ok::<(), crdt::IdentityReused>(())
+/// ```
+///
+/// **When not to use it.** If items never change their parent, nested
+/// [`RecordList`](super::RecordList)s are smaller and join faster.
+#[doc(alias("movable tree", "hierarchy", "outline"))]
+#[derive(Clone)]
+pub struct Tree<T> {
+    store: (Layout, Nodes<T>),
+    index: Lazy<Index>,
+}
+
+/// The error returned for an impossible edit of a [`Tree`]. The tree is unchanged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum TreeError {
+    /// The tree has no node with this ID.
+    #[error("the tree has no node {0}; it was removed, or has not arrived yet")]
+    UnknownNode(Dot),
+    /// The move would make the node with this ID its own ancestor.
+    #[error("node {0} cannot move into its own subtree; choose a parent outside it")]
+    Cycle(Dot),
+    /// The index is greater than the number of the parent's other children.
+    #[error(transparent)]
+    Position(#[from] PositionError),
+}
+
+impl<T> Tree<T> {
+    const fn new(store: (Layout, Nodes<T>)) -> Self {
+        let index = Lazy::new();
+        Self { store, index }
+    }
+
+    /// Returns the number of nodes on all levels.
+    pub fn len(&self) -> usize {
+        self.index().len()
+    }
+
+    /// Returns `true` if the tree has no nodes.
+    pub fn is_empty(&self) -> bool {
+        self.present().next().is_none()
+    }
+
+    /// Returns the value of the node `id`, or `None` if it is not in the tree.
+    pub fn get(&self, id: Dot) -> Option<&T> {
+        let (presence, value) = self.store.1.get(&id)?;
+        (!presence.is_empty()).then_some(value)
+    }
+
+    /// Returns the parent of the node `id`, or `None` if it is on the top level or not in the tree.
+    pub fn parent(&self, id: Dot) -> Option<Dot> {
+        self.index().position(id)?.parent
+    }
+
+    /// Iterates over the IDs of the children of `parent` in order. An unknown node has none.
+    pub fn children(&self, parent: Option<Dot>) -> impl DoubleEndedIterator<Item = Dot> {
+        self.index().children(parent).iter().map(|child| child.id)
+    }
+
+    /// Returns the index of the node `id` among its siblings, or `None` if it is not in the tree.
+    pub fn index_of(&self, id: Dot) -> Option<usize> {
+        self.index().index_of(self.slots(), id)
+    }
+
+    /// Iterates over the IDs and values of all nodes depth-first, each parent before its children.
+    pub fn iter(&self) -> impl Iterator<Item = (Dot, &T)> {
+        (self.descendants(None)).filter_map(|id| Some((id, self.get(id)?)))
+    }
+
+    fn descendants(&self, parent: Option<Dot>) -> impl Iterator<Item = Dot> {
+        let mut pending: Vec<Dot> = self.children(parent).rev().collect();
+        core::iter::from_fn(move || {
+            let id = pending.pop()?;
+            pending.extend(self.children(Some(id)).rev());
+            Some(id)
+        })
+    }
+
+    fn present(&self) -> impl Iterator<Item = Dot> {
+        (self.store.1.iter()).filter_map(|(id, node)| (!node.0.is_empty()).then_some(*id))
+    }
+
+    const fn slots(&self) -> &Text {
+        &self.store.0.0
+    }
+
+    fn index(&self) -> &Index {
+        (self.index).get_or_make(|| Index::build(&self.store.0, &mut self.present()))
+    }
+
+    #[cfg(feature = "serde")]
+    fn validate_ids(&self) -> Result<(), InvalidBytes> {
+        let ((_, registers), nodes) = &self.store;
+        let placements = registers.values().flat_map(DotFun::values);
+        let positions = placements.flat_map(|it| [&it.target, &it.fallback]);
+        let named = positions.flat_map(|it| it.parent.iter().chain([&it.slot]));
+        let mut ids = named.chain(registers.keys()).chain(nodes.keys());
+        match ids.any(|id| id.counter == 0) {
+            true => Err(InvalidBytes::ZeroCounter),
+            false => Ok(()),
+        }
+    }
+}
+
+impl<T: Crdt> DotStore for Tree<T> {
+    fn is_bottom(&self) -> bool {
+        self.store.is_bottom()
+    }
+
+    fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.store.dots()
+    }
+
+    fn dot_ranges(&self) -> impl Iterator<Item = DotRange> + '_ {
+        self.store.dot_ranges()
+    }
+
+    fn is_live(&self, dot: Dot) -> bool {
+        self.store.is_live(dot)
+    }
+
+    fn live_of(&self, events: &CausalContext) -> CausalContext {
+        self.store.live_of(events)
+    }
+
+    fn join(&mut self, mine: &impl Knows, other: &Self, theirs: &impl Knows) -> bool {
+        let ((layout, nodes), index) = (&mut self.store, &mut self.index);
+        let mut changed = layout.join(mine, &other.store.0, theirs);
+        if changed {
+            index.forget();
+        }
+        nodes.join_telling(mine, &other.store.1, theirs, |id, _, node| {
+            changed = true;
+            let was_present = index.get().and_then(|it| it.position(*id)).is_some();
+            if was_present != node.is_some_and(|(presence, _)| !presence.is_empty()) {
+                index.forget();
+            }
+        });
+        changed
+    }
+
+    fn unknown_to(&self, known: &impl Knows) -> Self {
+        Self::new(self.store.unknown_to(known))
+    }
+
+    fn conflict(&self, other: &Self) -> Option<Dot> {
+        self.store.conflict(&other.store)
+    }
+
+    fn purge(&mut self, stable: &Stable) -> CausalContext {
+        self.store.1.purge(stable)
+    }
+
+    fn mark_count(&self) -> usize {
+        self.store.mark_count() + self.slots().len().saturating_sub(self.present().count())
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.store.heap_bytes() + self.index.get().map_or(0, Index::heap_bytes)
+    }
+
+    fn live_digest(&self) -> Option<u128> {
+        self.store.live_digest()
+    }
+}
+
+impl<T: Crdt> Cell for Tree<T> {
+    const PROVES_ITSELF: bool = false;
+
+    fn is_visible(&self) -> bool {
+        !self.is_empty()
+    }
+
+    fn tombstone(&self) -> Option<Timestamp> {
+        None
+    }
+
+    fn validate(&self) -> Result<(), InvalidBytes> {
+        self.store.validate()
+    }
+}
+
+impl<T: Crdt> Clear for Tree<T> {}
+
+impl<T: Crdt> Crdt for Tree<T> {
+    /// Records the tree's own path for insertions, removals and moves, and a path through
+    /// [`Segment::Item`] for each change inside a node.
+    fn locate(&self, dots: &CausalContext, paths: &mut Paths) {
+        let mut is_rearranged = !self.store.0.live_of(dots).is_empty();
+        for (id, (presence, value)) in self.store.1.touched(dots) {
+            is_rearranged |= presence.dots().any(|dot| dots.contains(dot));
+            // A delta lacks the presence of a node that it only updates.
+            if !presence.is_empty() || !paths.is_in_whole_state() {
+                paths.enter(Segment::Item(*id), |paths| value.locate(dots, paths));
+            }
+        }
+        if is_rearranged {
+            paths.record();
+        }
+    }
+}
+
+impl<T> Default for Tree<T> {
+    fn default() -> Self {
+        Self::new(Default::default())
+    }
+}
+
+impl<T: PartialEq> PartialEq for Tree<T> {
+    /// Compares the events. Two trees that read the same can have different events.
+    fn eq(&self, other: &Self) -> bool {
+        self.store == other.store
+    }
+}
+
+impl<T: Eq> Eq for Tree<T> {}
+
+impl<T: Hash> Hash for Tree<T> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.store.hash(state);
+    }
+}
+
+impl<T: fmt::Debug> fmt::Debug for Tree<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Tree").field(&self.store).finish()
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<T: serde::Serialize> serde::Serialize for Tree<T> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.store.serialize(serializer)
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<'de, T: DotStore + serde::Deserialize<'de>> serde::Deserialize<'de> for Tree<T> {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let tree = Self::new(serde::Deserialize::deserialize(deserializer)?);
+        tree.validate_ids().map_err(serde::de::Error::custom)?;
+        Ok(tree)
+    }
+}

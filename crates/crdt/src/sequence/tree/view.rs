@@ -1,0 +1,225 @@
+//! The view of a tree, and its insertions, moves and removals.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+use serde_json::{Value, json};
+
+use super::Tree;
+use crate::document::Segment;
+use crate::json::pointer::escape;
+use crate::view::{Action, Patches, View, ViewError, each_entry, write};
+use crate::{CausalContext, Dot, DotStore as _, Edit};
+
+impl<T: View> View for Tree<T> {
+    fn to_json(&self) -> Result<Value, ViewError> {
+        let children = |parent| self.children(parent).map(name).collect();
+        let mut view = json!({"nodes": {}});
+        view["roots"] = children(None);
+        for (id, value) in self.iter() {
+            view["nodes"][name(id)] = node(self.parent(id), children(Some(id)), value.to_json()?);
+        }
+        Ok(view)
+    }
+
+    fn write_json(edit: &mut Edit<'_, Self>, json: &Value) -> Result<(), ViewError> {
+        let (mut named, mut roots) = (BTreeMap::new(), (json, ""));
+        if !json.is_array() {
+            check_fields(json, &["nodes", "roots"])?;
+            let nodes = json["nodes"].as_object();
+            named.extend(nodes.ok_or_else(|| error_at("/nodes", "expected an object"))?);
+            roots = (&json["roots"], "/roots");
+        }
+        // Lists of children with their pointers, and with the ID and the name of their parent.
+        let mut pending = Vec::from([(roots.0, roots.1.to_string(), None, None)]);
+        while let Some((list, at, parent, parent_name)) = pending.pop() {
+            let list = (list.as_array()).ok_or_else(|| error_at(&at, "expected an array"))?;
+            for (index, item) in list.iter().enumerate() {
+                let (node, at) = match item {
+                    Value::String(name) => (named.remove(name), format!("/nodes/{}", escape(name))),
+                    _ => (Some(item), format!("{at}/{index}")),
+                };
+                let node = node.ok_or_else(|| error_at(&at, "it is missing or listed twice"))?;
+                let id = write_node(edit, node, parent, parent_name)
+                    .map_err(|it| error_at(&format!("{at}{}", it.pointer), &it.reason))?;
+                if !node["children"].is_null() {
+                    pending.push((&node["children"], at + "/children", Some(id), item.as_str()));
+                }
+            }
+        }
+        named.keys().next().map_or(Ok(()), |name| {
+            Err(ViewError::new("no root leads to it")
+                .inside(name)
+                .inside("nodes"))
+        })
+    }
+
+    fn diff(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+        patches: &mut Patches,
+    ) -> Result<(), ViewError> {
+        let ids = self.touched_since(old, dots);
+        if self.is_rearranged(old, dots, &ids) {
+            // Slots change their order only if they arrive out of order, or the tree is removed.
+            if !old.index().is_sorted(self.slots()) {
+                return patches.set_if_changed(old, self);
+            }
+            self.rearrange(old, &self.repositioned(old, &ids), patches)?;
+        }
+        for id in ids {
+            if let Some((old, new)) = old.get(id).zip(self.get(id)) {
+                let names = ["nodes", &name(id), "value"];
+                patches.enter_all(Segment::Item(id), &names, |it| new.diff(old, dots, it))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<T: crate::Crdt> Tree<T> {
+    /// Returns the nodes that have one of `dots` in either tree.
+    pub(super) fn touched_since(&self, old: &Self, dots: &CausalContext) -> BTreeSet<Dot> {
+        let mut ids = BTreeSet::new();
+        for ((_, registers), nodes) in [&old.store, &self.store] {
+            ids.extend(registers.touched(dots).map(|(id, _)| id));
+            ids.extend(nodes.touched(dots).map(|(id, _)| id));
+        }
+        ids
+    }
+
+    /// Returns `false` if only values have changed. This needs no index.
+    pub(super) fn is_rearranged(
+        &self,
+        old: &Self,
+        dots: &CausalContext,
+        ids: &BTreeSet<Dot>,
+    ) -> bool {
+        old.store.0.live_of(dots) != self.store.0.live_of(dots)
+            || (ids.iter()).any(|&id| old.get(id).is_some() != self.get(id).is_some())
+    }
+
+    /// Returns the nodes that were inserted, moved or removed, given the `touched` ones.
+    pub(super) fn repositioned(&self, old: &Self, touched: &BTreeSet<Dot>) -> BTreeSet<Dot> {
+        let (old, new) = (old.index(), self.index());
+        let ids = touched.iter().chain(&old.displaced).chain(&new.displaced);
+        (ids.copied()
+            .filter(|&id| old.position(id) != new.position(id)))
+        .collect()
+    }
+}
+
+impl<T: View> Tree<T> {
+    /// Records the insertions and moves from the top down, and then the removals from the bottom
+    /// up. The view is therefore a tree after each patch.
+    fn rearrange(
+        &self,
+        old: &Self,
+        ids: &BTreeSet<Dot>,
+        patches: &mut Patches,
+    ) -> Result<(), ViewError> {
+        let mut view = old.index().clone();
+        for id in self.index().top_down(ids) {
+            let Some((position, value)) = self.index().position(id).zip(self.get(id)) else {
+                continue;
+            };
+            let from = view.detach(self.slots(), id);
+            let to = (position.parent, view.attach(self.slots(), id, position, 0));
+            match from {
+                Some(from) if from == to => {}
+                Some(from) => patches.push(Action::MoveNode { id, from, to }),
+                None => {
+                    let value = value.to_json()?;
+                    patches.push(Action::InsertNode { id, to, value });
+                }
+            }
+        }
+        for id in old.index().top_down(ids).into_iter().rev() {
+            if self.get(id).is_none()
+                && let Some(from) = view.detach(self.slots(), id)
+            {
+                patches.push(Action::RemoveNode { id, from });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Applies an action on a node to the view of a tree, or returns `None` and changes nothing.
+pub(crate) fn apply(action: &Action, view: &mut Value) -> Option<()> {
+    let (id, from, to) = match *action {
+        Action::InsertNode { id, to, .. } => (name(id), None, Some(to)),
+        Action::MoveNode { id, from, to } => (name(id), Some(from), Some(to)),
+        Action::RemoveNode { id, from } => (name(id), Some(from), None),
+        _ => return None,
+    };
+    let held = view.get("nodes")?.as_object()?.get(&id);
+    (held.is_some_and(Value::is_object) == from.is_some()).then_some(())?;
+    if let Some((parent, index)) = to {
+        let is_sibling = from.is_some_and(|from| from.0 == parent);
+        let others = children(view, parent)?
+            .len()
+            .checked_sub(is_sibling.into())?;
+        (index <= others).then_some(())?;
+    }
+    if let Some((parent, index)) = from {
+        let siblings = children(view, parent)?;
+        (*siblings.get(index)? == id).then(|| siblings.remove(index))?;
+    }
+    let Some((parent, index)) = to else {
+        return view["nodes"].as_object_mut()?.remove(&id).map(drop);
+    };
+    children(view, parent)?.insert(index, id.as_str().into());
+    let held = &mut view["nodes"][id];
+    match action {
+        Action::InsertNode { value, .. } => *held = node(parent, json!([]), value.clone()),
+        _ => held["parent"] = parent.map(name).into(),
+    }
+    Some(())
+}
+
+fn children(view: &mut Value, parent: Option<Dot>) -> Option<&mut Vec<Value>> {
+    let list = match parent.map(name) {
+        Some(id) => view.get_mut("nodes")?.get_mut(id)?.get_mut("children"),
+        None => view.get_mut("roots"),
+    };
+    list?.as_array_mut()
+}
+
+fn name(id: Dot) -> String {
+    id.to_string()
+}
+
+fn node(parent: Option<Dot>, children: Value, value: Value) -> Value {
+    let parent = parent.map(name).into();
+    Value::from_iter([("children", children), ("parent", parent), ("value", value)])
+}
+
+fn write_node<T: View>(
+    edit: &mut Edit<'_, Tree<T>>,
+    node: &Value,
+    parent: Option<Dot>,
+    parent_name: Option<&str>,
+) -> Result<Dot, ViewError> {
+    check_fields(node, &["children", "parent", "value"])?;
+    if !node["parent"].is_null() && node["parent"] != json!(parent_name) {
+        return Err(error_at("/parent", "that node does not list this child"));
+    }
+    let pushed = edit.push(parent, |value| write(value, &node["value"]));
+    let (id, written) = pushed.map_err(ViewError::new)?;
+    written.map(|()| id).map_err(|it| it.inside("value"))
+}
+
+fn check_fields(json: &Value, known: &[&str]) -> Result<(), ViewError> {
+    each_entry(json, |field, _| match known.contains(&field) {
+        true => Ok(()),
+        false => Err(ViewError::new(format!("expected a field of {known:?}"))),
+    })
+}
+
+fn error_at(pointer: &str, reason: &str) -> ViewError {
+    let (pointer, reason) = (pointer.into(), reason.into());
+    ViewError { pointer, reason }
+}
