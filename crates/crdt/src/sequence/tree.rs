@@ -16,6 +16,8 @@ mod edit;
 mod index;
 mod siblings;
 #[cfg(feature = "json")]
+mod undo;
+#[cfg(feature = "json")]
 pub(crate) mod view;
 
 use alloc::vec::Vec;
@@ -61,7 +63,12 @@ type Nodes<T> = DotMap<Dot, (DotSet, T)>;
 ///
 /// **View.** `{"roots": [id], "nodes": {id: {"parent": id, "children": [id], "value": view}}}`,
 /// with IDs as strings. `View::fill` assigns new IDs. It accepts this form with any names as IDs,
-/// and the nested form `[{"value": view, "children": [{"value": view}]}]`.
+/// and the nested form `[{"value": view, "children": [{"value": view}]}]`. A derived struct with a
+/// tree of its own type has a view only if that field has `#[crdt(recursive, view)]`.
+///
+/// **Undo.** Undoing a removal restores the subtree with its IDs and with the concurrent edits in
+/// it. Undoing an insertion keeps the nodes that others have put into the node. A move is not undone
+/// if the node has moved again, or if its old parent is removed or has become its descendant.
 ///
 /// **Cost.** For n insertions and moves so far, and k siblings:
 ///
@@ -72,6 +79,7 @@ type Nodes<T> = DotMap<Dot, (DotSet, T)>;
 /// | `move_node` | as `insert`, and O(log n) per new ancestor if the node has children |
 /// | the first use of the structure after loading, or after joins that change it | O(n log n) |
 /// | one batch of patches with insertions, moves or removals | O(n log n), and `insert` for each |
+/// | recording a change with moves or removals in a `History` | O(n log n) |
 ///
 /// Each insertion and move leaves one character of a [`Text`] behind. An update or move that was
 /// concurrent with a removal stays in the state, hidden, until the tree itself is removed.

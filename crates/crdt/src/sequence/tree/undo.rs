@@ -1,0 +1,104 @@
+//! Reverts the insertions, removals, moves and updates of nodes.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use super::Tree;
+use super::index::{Placement, Position};
+use crate::undo::containers::inverse_of;
+use crate::undo::{Inverse, Undo, is_untouched};
+use crate::{CausalContext, Dot, DotStore as _, Edit};
+
+/// A node that a change has moved or removed.
+struct Departure {
+    id: Dot,
+    /// Its target is the node's visible position before the change. Reusing that slot restores the
+    /// order of siblings exactly.
+    before: Placement,
+    after: Option<Position>,
+}
+
+impl<T: Undo> Undo for Tree<T> {
+    fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        if is_untouched([old, self], dots) {
+            return Inverse::default();
+        }
+        let ids = self.touched_since(old, dots);
+        let (mut inserted, mut values) = (Vec::new(), Vec::new());
+        for &id in &ids {
+            let both = [old, self].map(|tree| tree.store.1.get(&id).map(|(_, value)| value));
+            match [old, self].map(|tree| tree.get(id).is_some()) {
+                [false, true] => inserted.push(id),
+                [_, is_present] => values.push((id, is_present, inverse_of(both, dots))),
+            }
+        }
+        let mut departures = self.departures(old, dots, &ids);
+        // Slots outlive their nodes, unless the change has removed the whole tree.
+        let slots = (!old.slots().live_of(dots).is_empty())
+            .then(|| self.slots().inverse(old.slots(), dots));
+        Inverse::new(move |tree: &mut Edit<'_, Self>| {
+            departures.retain(|it| it.is_in_effect(tree));
+            if let Some(slots) = slots {
+                slots.apply(&mut tree.store().first().first());
+                tree.parts().0.index.forget();
+            }
+            for (id, is_present, value) in values {
+                if tree.get(id).is_some() == is_present {
+                    (tree.store().second()).update(id, |node| value.apply(&mut node.second()));
+                }
+            }
+            departures.iter().for_each(|it| it.revert(tree));
+            inserted.retain(|id| tree.get(*id).is_some());
+            if !inserted.is_empty() {
+                tree.pin_displaced();
+            }
+            inserted.into_iter().rev().for_each(|id| tree.discard(id));
+        })
+    }
+}
+
+impl<T: Undo> Tree<T> {
+    /// Returns the departures from the top of `old` down. Reverting them in that order forms no
+    /// cycle, unless other changes have intervened.
+    fn departures(&self, old: &Self, dots: &CausalContext, ids: &BTreeSet<Dot>) -> Vec<Departure> {
+        // Updates and insertions move no node, so they need not build the index of `old`.
+        let stays = |&id: &Dot| match [old, self].map(|tree| tree.get(id).is_some()) {
+            [true, true] => Placement::of(&old.store.0, id) == Placement::of(&self.store.0, id),
+            [false, true] => dots.contains(id) && self.slots().is_live(id),
+            _ => false,
+        };
+        if ids.iter().all(stays) || !self.is_rearranged(old, dots, ids) {
+            return Vec::new();
+        }
+        let departure = |id| {
+            let before = old.pinned(id, old.index().position(id)?);
+            let after = self.index().position(id);
+            Some(Departure { id, before, after })
+        };
+        let ids = old.index().top_down(&self.repositioned(old, ids));
+        ids.into_iter().filter_map(departure).collect()
+    }
+}
+
+impl Departure {
+    /// Returns `false` if another change has moved or restored the node since.
+    fn is_in_effect<T>(&self, tree: &Tree<T>) -> bool {
+        let target = Placement::of(&tree.store.0, self.id).target;
+        tree.index().position(self.id) == self.after || Some(target) == self.after
+    }
+
+    fn revert<T: Undo>(&self, tree: &mut Edit<'_, Tree<T>>) {
+        let Self { id, before, after } = *self;
+        let held = Placement::of(&tree.store.0, id);
+        if after.is_none() {
+            // A move that was concurrent with the removal takes effect now.
+            tree.place(id, core::cmp::max_by_key(held, before, |it| it.time));
+        } else if tree.check_move(id, before.target.parent).is_ok() {
+            tree.pin_displaced();
+            tree.place(
+                id,
+                tree.placement(id, before.target, tree.index().next_time()),
+            );
+        }
+    }
+}
