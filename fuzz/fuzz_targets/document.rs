@@ -32,6 +32,7 @@ struct Book {
     lists: OrMap<bool, List<Text>>,
     records: RecordMap<bool, Text>,
     rich: OrMap<bool, RichText>,
+    trees: OrMap<bool, crdt::Tree<Text>>,
 }
 
 libfuzzer_sys::fuzz_target!(|input: (u16, Vec<(u16, u8)>, Script)| {

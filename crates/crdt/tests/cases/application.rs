@@ -15,5 +15,6 @@ mod register;
 mod rich_text;
 mod text;
 mod text_set;
+mod tree;
 mod unread_deltas;
 mod value;

@@ -44,6 +44,7 @@ struct Book {
     by_number: RecordMap<u32, Text>,
     lines: List<Text>,
     notes: RecordList<Note>,
+    outline: crdt::Tree<Note>,
     status: Register<Status>,
     summary: Optional<Text>,
     tags: crdt::AddWinsSet<u8>,

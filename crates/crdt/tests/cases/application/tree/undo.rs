@@ -1,0 +1,141 @@
+//! Undo and redo.
+
+use crdt::OrMap;
+use crdt::laws::{Choices, Generate};
+use crdt::undo::{History, Undo};
+use crdt::view::View;
+
+use super::*;
+
+/// A makes `step`, and B makes `other`. Returns the outline after A's undo, and checks its redo.
+fn undone(start: &str, step: Change, other: Change, is_concurrent: bool) -> String {
+    let [mut a, mut b] = copies(start);
+    let mut history = History::new(&a).unwrap();
+    history.change(&mut a, step);
+    if !is_concurrent {
+        exchange(&mut a, &mut b);
+    }
+    b.change(other);
+    let done = exchange(&mut a, &mut b);
+    assert!(history.undo(&mut a));
+    let undone = exchange(&mut a, &mut b);
+    assert!(history.redo(&mut a));
+    assert_eq!(exchange(&mut a, &mut b), done);
+    undone
+}
+
+#[test]
+fn undo_of_a_move_is_skipped_if_it_would_form_a_cycle() {
+    let out: Change = |t| shift(t, 'X', '/', 0);
+    assert_eq!(
+        undone("Y(X)", out, |t| shift(t, 'Y', 'X', 0), false),
+        "X(Y)"
+    );
+}
+
+#[test]
+fn undo_of_a_move_returns_the_node_unless_another_user_has_moved_or_removed_it_or_its_parent() {
+    let after = |other| undone("F(A X B) G", |t| shift(t, 'X', 'G', 0), other, false);
+    assert_eq!(after(|t| remove(t, 'A')), "F(X B) G");
+    assert_eq!(after(|t| shift(t, 'X', 'A', 0)), "F(A(X) B) G");
+    assert_eq!(after(|t| remove(t, 'X')), "F(A B) G");
+    assert_eq!(after(|t| remove(t, 'F')), "G(X)");
+}
+
+#[test]
+fn undo_of_a_removal_restores_the_subtree_with_the_concurrent_edits_in_it() {
+    let beside = |other| undone("A F(X(Y) Z) B", |t| remove(t, 'F'), other, true);
+    assert_eq!(beside(|t| exclaim(t, 'Y')), "A F(X(Y!) Z) B");
+    assert_eq!(beside(|t| push(t, 'X', "N")), "A F(X(Y N) Z) B");
+    assert_eq!(beside(|t| shift(t, 'B', 'F', 1)), "A F(X(Y) B Z)");
+    assert_eq!(beside(|t| shift(t, 'X', 'A', 0)), "A(X(Y)) F(Z) B");
+}
+
+#[test]
+fn subtree_that_two_users_remove_and_restore_appears_once() {
+    let [mut a, mut b] = copies("A F(X Y) B");
+    for doc in [&mut a, &mut b] {
+        let mut history = History::new(doc).unwrap();
+        history.change(doc, |t| remove(t, 'F'));
+        history.undo(doc);
+    }
+    assert_eq!(exchange(&mut a, &mut b), "A F(X Y) B");
+}
+
+#[test]
+fn undo_of_an_insertion_keeps_the_nodes_that_others_put_into_it() {
+    let after = |other| undone("X P", |t| push(t, 'P', "F"), other, false);
+    assert_eq!(after(|t| exclaim(t, 'F')), "X P");
+    assert_eq!(after(|t| push(t, 'F', "N")), "X P(N)");
+    assert_eq!(after(|t| shift(t, 'X', 'F', 0)), "X P");
+}
+
+#[test]
+fn undo_of_an_update_follows_a_moved_node_and_leaves_a_removed_one() {
+    let after = |other| undone("F X", |t| exclaim(t, 'X'), other, false);
+    assert_eq!(after(|t| shift(t, 'X', 'F', 0)), "F(X)");
+    assert_eq!(after(|t| remove(t, 'X')), "F");
+}
+
+#[test]
+fn history_of_one_value_does_not_revert_a_move_of_its_node() {
+    let [mut doc] = copies("F X");
+    let id = find(&doc, 'X').unwrap();
+    let mut history = History::new(&doc)
+        .unwrap()
+        .with_scope(move |tree| tree.get(id));
+    history.change(&mut doc, |t| {
+        exclaim(t, 'X');
+        shift(t, 'X', 'F', 0);
+    });
+    history.undo(&mut doc);
+    assert_eq!(outline(&doc), "F(X)");
+}
+
+/// Two users edit, undo and merge. Between merges, each retraces its latest steps.
+fn retrace<T>(seed: u64)
+where
+    T: Generate + Undo + View + crdt::Shape + serde::Serialize + serde::de::DeserializeOwned,
+{
+    let mut choices = Choices::new(seed);
+    let open = |id| Document::<T>::new_with_random(ObjectId(1), id).with_format(Format::Compact);
+    let mut users = [1, 2]
+        .map(open)
+        .map(|doc| (History::new(&doc).unwrap(), doc));
+    for _ in 0..4 {
+        let files = users.each_ref().map(|(_, doc)| doc.save().unwrap());
+        for ((history, doc), file) in users.iter_mut().zip(files.iter().rev()) {
+            doc.merge(file).unwrap();
+            for _ in 0..choices.pick(3) {
+                history.undo(doc);
+            }
+            let (earlier, mut views) = (history.undo_len(), vec![doc.to_json()]);
+            for edits in [1, 4, 2] {
+                history.change(doc, |t| {
+                    (0..edits).for_each(|_| T::generate(t, &mut choices))
+                });
+                views.resize(1 + history.undo_len() - earlier, doc.to_json());
+            }
+            for view in views.iter().rev().skip(1) {
+                history.undo(doc);
+                assert_eq!(doc.to_json(), *view, "undo, seed {seed}");
+            }
+            for view in &views[1..] {
+                history.redo(doc);
+                assert_eq!(doc.to_json(), *view, "redo, seed {seed}");
+            }
+            let reopened = Document::<T>::open(&doc.save().unwrap()).unwrap();
+            assert_eq!(reopened.to_json(), doc.to_json(), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn undo_and_redo_retrace_the_views_after_conflicts() {
+    (0..cases(5, 5_000)).for_each(retrace::<Names>);
+}
+
+#[test]
+fn undo_and_redo_retrace_the_views_of_trees_in_removable_entries() {
+    (0..cases(5, 5_000)).for_each(retrace::<OrMap<bool, Names>>);
+}
