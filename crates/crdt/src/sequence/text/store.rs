@@ -39,7 +39,7 @@ impl Text {
     }
 
     /// Returns the part of this text that is in `events`, however many other events that has.
-    pub(super) fn touched(&self, events: &CausalContext) -> Runs {
+    pub(in crate::sequence) fn touched(&self, events: &CausalContext) -> Runs {
         self.form.only(&self.live_of(events))
     }
 

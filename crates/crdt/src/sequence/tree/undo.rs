@@ -5,9 +5,11 @@ use alloc::vec::Vec;
 
 use super::Tree;
 use super::index::{Placement, Position};
+use crate::causal::remove_observed;
+use crate::sequence::run::plus;
 use crate::undo::containers::inverse_of;
 use crate::undo::{Inverse, Undo, is_untouched};
-use crate::{CausalContext, Dot, DotStore as _, Edit};
+use crate::{CausalContext, Dot, DotStore as _, Edit, Text};
 
 /// A node that a change has moved or removed.
 struct Departure {
@@ -33,12 +35,10 @@ impl<T: Undo> Undo for Tree<T> {
             }
         }
         let mut departures = self.departures(old, dots, &ids);
-        // Slots outlive their nodes, unless the change has removed the whole tree.
-        let slots = (!old.slots().live_of(dots).is_empty())
-            .then(|| self.slots().inverse(old.slots(), dots));
+        let slots = inverse_of_slots(old.slots(), self.slots(), dots);
         Inverse::new(move |tree: &mut Edit<'_, Self>| {
             departures.retain(|it| it.is_in_effect(tree));
-            if let Some(slots) = slots {
+            if !slots.is_empty() {
                 slots.apply(&mut tree.store().first().first());
                 tree.parts().0.index.forget();
             }
@@ -101,4 +101,29 @@ impl Departure {
             );
         }
     }
+}
+
+/// Reverts the removal of slots together with the whole tree, and their restoration. Both can change
+/// the order of the other slots. A new slot cannot, so it stays.
+fn inverse_of_slots(old: &Text, new: &Text, dots: &CausalContext) -> Inverse<Text> {
+    let restored = events_and_slots(new, dots).filter(|(event, slot)| event != slot);
+    let restored: CausalContext = restored.map(|(_, slot)| slot).collect();
+    let removal = (!restored.is_empty()).then(|| {
+        Inverse::new(move |slots: &mut Edit<'_, Text>| {
+            let all = events_and_slots(slots, &slots.dot_ranges().collect());
+            let spared = all.filter(|(_, slot)| !restored.contains(*slot));
+            remove_observed(slots, &spared.map(|(event, _)| event).collect());
+        })
+    });
+    let restoration = inverse_of([Some(old), None], dots);
+    removal.into_iter().chain([restoration]).collect()
+}
+
+/// Pairs each live insertion or restoration in `dots` with the slot that it declares.
+fn events_and_slots(slots: &Text, dots: &CausalContext) -> alloc::vec::IntoIter<(Dot, Dot)> {
+    let mut pairs = Vec::new();
+    for run in slots.touched(dots).iter().filter(|run| !run.is_tombstone()) {
+        pairs.extend((0..run.len).map(|offset| (plus(run.dot, offset), plus(run.node(), offset))));
+    }
+    pairs.into_iter()
 }

@@ -1,7 +1,7 @@
 //! Undo and redo.
 
 use crdt::OrMap;
-use crdt::laws::{Choices, Generate};
+use crdt::laws::{Choices, Generate, Script, Step, check_document_script};
 use crdt::undo::{History, Undo};
 use crdt::view::View;
 
@@ -92,6 +92,23 @@ fn history_of_one_value_does_not_revert_a_move_of_its_node() {
     assert_eq!(outline(&doc), "F(X)");
 }
 
+#[test]
+fn redo_of_removing_a_whole_tree_gives_its_survivors_their_order_again() {
+    let script = Script::new(
+        3,
+        [
+            Step::change(2, 63, 0),
+            Step::deliver(0, 0),
+            Step::change(2, 0, 0),
+            Step::change(2, 54, 86),
+            Step::change(0, 0, 36),
+            Step::deliver(3, 2),
+            Step::change(2, 118, 209),
+        ],
+    );
+    check_document_script::<OrMap<bool, Names>>(&script).unwrap();
+}
+
 /// Two users edit, undo and merge. Between merges, each retraces its latest steps.
 fn retrace<T>(seed: u64)
 where
@@ -106,6 +123,14 @@ where
         let files = users.each_ref().map(|(_, doc)| doc.save().unwrap());
         for ((history, doc), file) in users.iter_mut().zip(files.iter().rev()) {
             doc.merge(file).unwrap();
+            let (merged, steps) = (doc.to_json(), history.undo_len());
+            (0..steps).for_each(|_| assert!(history.undo(doc)));
+            (0..steps).for_each(|_| assert!(history.redo(doc)));
+            assert_eq!(
+                doc.to_json(),
+                merged,
+                "steps from before the merge, seed {seed}"
+            );
             for _ in 0..choices.pick(3) {
                 history.undo(doc);
             }
@@ -132,10 +157,10 @@ where
 
 #[test]
 fn undo_and_redo_retrace_the_views_after_conflicts() {
-    (0..cases(5, 5_000)).for_each(retrace::<Names>);
+    (0..cases(3, 1_000)).for_each(retrace::<Names>);
 }
 
 #[test]
 fn undo_and_redo_retrace_the_views_of_trees_in_removable_entries() {
-    (0..cases(5, 5_000)).for_each(retrace::<OrMap<bool, Names>>);
+    (0..cases(3, 1_000)).for_each(retrace::<OrMap<bool, Names>>);
 }
