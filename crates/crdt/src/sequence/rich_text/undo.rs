@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 
 use super::RichText;
 use super::mark::Mark;
-use super::view::splices;
 use crate::sequence::{Bias, Cursor, Text};
 use crate::undo::{Inverse, Undo, is_untouched};
 use crate::{CausalContext, Edit, Knows as _};
@@ -24,13 +23,8 @@ impl Undo for RichText {
             let touched = it.marks().iter().filter(|(dot, _)| dots.knows(*dot));
             BTreeSet::from_iter(touched.map(|(_, mark)| Mark::clone(mark)))
         });
-        let hunks = splices(old, self, dots);
-        let covers_only_new_text = |mark: &&Mark| {
-            mark.range(self).is_some_and(|range| {
-                let hunk = hunks.get(hunks.partition_point(|it| it.new.end < range.end));
-                hunk.is_some_and(|it| it.new.start <= range.start)
-            })
-        };
+        let covers_only_new_text =
+            |mark: &&Mark| covered_by(mark, self).all(|it| !is_visible(old, it));
         let typed = BTreeSet::from_iter(added.iter().filter(covers_only_new_text).cloned());
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             let mut covered = Vec::new();
@@ -39,9 +33,7 @@ impl Undo for RichText {
                     // Another user's undo may have restored the mark already.
                     removed.remove(mark);
                 } else if typed.contains(mark) {
-                    let positions = mark.range(edit).unwrap_or_default();
-                    let cursors = positions.flat_map(|at| edit.cursor(at, Bias::Right));
-                    covered.push((mark.clone(), Vec::from_iter(cursors)));
+                    covered.push((mark.clone(), Vec::from_iter(covered_by(mark, edit))));
                 }
             }
             characters.apply(&mut edit.pair().first());
@@ -58,11 +50,20 @@ impl Undo for RichText {
     }
 }
 
-/// Limits `mark` to those of `characters` that are still visible. Each cursor precedes one.
-fn narrowed(mark: Mark, mut characters: Vec<Cursor>, text: &Text) -> Option<Mark> {
-    let bias = Bias::Left;
-    let after = |before: &Cursor| Cursor { bias, ..*before };
-    characters.retain(|before| text.resolve(*before) != text.resolve(after(before)));
-    let (start, end) = (*characters.first()?, after(characters.last()?));
+/// Iterates over the characters of `mark`, as the cursors before and after each.
+fn covered_by(mark: &Mark, text: &Text) -> impl Iterator<Item = [Cursor; 2]> {
+    let (positions, bias) = (mark.range(text).unwrap_or_default(), Bias::Left);
+    let cursors = positions.flat_map(|at| text.cursor(at, Bias::Right));
+    cursors.map(move |before| [before, Cursor { bias, ..before }])
+}
+
+fn is_visible(text: &Text, [before, after]: [Cursor; 2]) -> bool {
+    text.resolve(before) != text.resolve(after)
+}
+
+/// Limits `mark` to those of `characters` that are still visible.
+fn narrowed(mark: Mark, mut characters: Vec<[Cursor; 2]>, text: &Text) -> Option<Mark> {
+    characters.retain(|it| is_visible(text, *it));
+    let (start, end) = (characters.first()?[0], characters.last()?[1]);
     Some(Mark { start, end, ..mark })
 }

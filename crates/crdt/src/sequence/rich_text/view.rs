@@ -99,7 +99,7 @@ impl RichText {
 }
 
 /// Returns the splices from `old` to `new`, in characters and by ascending position.
-pub(super) fn splices(old: &Text, new: &Text, dots: &CausalContext) -> Vec<Hunk> {
+fn splices(old: &Text, new: &Text, dots: &CausalContext) -> Vec<Hunk> {
     let (mut patches, mut hunks) = (Patches::new(Unit::Char), Vec::<Hunk>::new());
     new.diff(old, dots, &mut patches).expect(CHECKED);
     for patch in patches.found {
