@@ -103,7 +103,7 @@ impl Departure {
     }
 }
 
-/// Reverts the removal of slots together with the whole tree, and their restoration. Both can change
+/// Reverts the removal of slots with the whole tree, and their restoration. Both can change
 /// the order of the other slots. A new slot cannot, so it stays.
 fn inverse_of_slots(old: &Text, new: &Text, dots: &CausalContext) -> Inverse<Text> {
     let restored = events_and_slots(new, dots).filter(|(event, slot)| event != slot);
