@@ -32,8 +32,8 @@
 //! | inserted characters | deletes them, even if another user has deleted and restored them |
 //! | deleted characters | restores them once, however many users undo; cursors stay valid |
 //! | wrote a register, flag or set element | restores the old value, unless another user has overwritten the write; a concurrent write to a register wins |
-//! | cleared a register, flag or set element | restores the old value, unless another user has written there |
-//! | added to a counter | adds the opposite amount, unless the counter has been reset |
+//! | cleared a register, flag or set element | restores the old value, unless another user has written there; a concurrent write to a register can lose |
+//! | added to a counter | adds the opposite amount, unless the counter has been reset and this user has not changed it since |
 //! | moved an item | moves it back, unless another user has moved it; a concurrent move wins |
 //! | removed an item or entry | restores it with its ID, and with the edits that were concurrent |
 //! | edited an item or entry | does nothing if the item or entry has been removed |
@@ -59,7 +59,8 @@ use crate::{CausalContext, Crdt, DotStore, Edit};
 
 /// A CRDT whose changes a [`History`] can revert.
 ///
-/// `#[derive(Crdt)]` implements this trait if all fields do. Implement it by hand only for your
+/// `#[derive(Crdt)]` implements this trait if all fields do. A field with `#[crdt(recursive)]`
+/// also needs `#[crdt(view)]`. Implement the trait by hand only for your
 /// own [`DotStore`], and test it with [`check_document`](crate::laws::check_document).
 #[diagnostic::on_unimplemented(
     message = "changes to `{Self}` cannot be undone",

@@ -28,15 +28,15 @@ impl Undo for Node {
         if head.is_empty() && contents.is_empty() {
             return Inverse::default();
         }
-        let heads = both.map(|node| node.head().cloned());
+        let (before, after) = (old.head(), self.head());
+        let is_replaced = !head.is_empty() && before.zip(after).is_some_and(|(a, b)| a != b);
+        let (container, is_removed) = (after.or(before).filter(|_| !is_replaced).cloned(), after.is_none());
         let had = [Head::Array, Head::Text].map(|kind| old.heads().contains(&&kind));
         Inverse::new(move |node: &mut NodeEdit<'_>| {
             // Another replica may have replaced the container with a value of another type.
-            let is_current = heads.iter().flatten().any(|it| node.heads().contains(&it));
-            if head.takes_effect(&mut register(node))
-                || is_current
-                || heads[1].is_none() && node.head().is_none()
-            {
+            let is_current = container.is_some_and(|it| node.heads().contains(&&it))
+                || is_removed && node.head().is_none();
+            if head.takes_effect(&mut register(node)) || is_current {
                 contents.apply(node);
                 discard_tombstones(node, had);
             }

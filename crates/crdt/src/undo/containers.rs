@@ -7,7 +7,7 @@ use core::hash::Hash;
 
 use super::{Inverse, Undo};
 use crate::causal::remove_observed;
-use crate::{CausalContext, DotMap, DotStore, Edit, Optional, RecordMap};
+use crate::{CausalContext, Dot, DotMap, DotStore, Edit, Optional, RecordMap};
 
 impl<K, T: Undo> Undo for DotMap<K, T>
 where
@@ -52,6 +52,10 @@ impl<T: Undo> Undo for Optional<T> {
             let entries = [old, self].map(|it| it.store.get(&generation));
             inverse_of(entries, dots).in_entry(generation)
         });
+        if !is_marked && before != after {
+            // The value was replaced as a whole, outside the scope of the history.
+            return Inverse::default();
+        }
         if !is_marked || before.is_some() && before == after {
             return edits.nested(move |edits, edit: &mut Edit<'_, Self>| {
                 if edit.generation() == after {
@@ -60,12 +64,17 @@ impl<T: Undo> Undo for Optional<T> {
             });
         }
         let restoration = old.restoration(dots);
-        let (creators, was_dropped) = (self.creator_count(), self.is_bottom());
+        let (creators, was_dropped) = (self.creators().count(), self.is_bottom());
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             if edit.generation() != after || edit.is_bottom() && !was_dropped {
                 return;
             }
-            if edit.creator_count() > creators {
+            // Generations start again after a removal of the enclosing entry.
+            let local = edit.parts().2.next_dot().replica;
+            if after.is_some() && edit.creators().all(|dot| dot.replica != local) {
+                return;
+            }
+            if edit.creators().count() > creators {
                 return edits.apply(&mut edit.generations());
             }
             edit.remove();
@@ -79,17 +88,18 @@ impl<T: Undo> Optional<T> {
         self.current().map(|(generation, _)| generation)
     }
 
-    /// Returns the number of replicas that created the value concurrently.
-    fn creator_count(&self) -> usize {
+    /// Iterates over the events that created the value. There are several if they were concurrent.
+    fn creators(&self) -> impl Iterator<Item = Dot> {
         let entry = self.generation().and_then(|it| self.store.get(&it));
-        entry.map_or(0, |(markers, _)| markers.values().filter(|it| **it).count())
+        let markers = entry.into_iter().flat_map(|(markers, _)| markers.iter());
+        markers.filter_map(|(dot, is_created)| is_created.then_some(dot))
     }
 
     /// Returns the edit that restores this value after its removal. The value keeps its generation,
     /// so the updates that were concurrent with the removal appear in it.
     fn restoration(&self, dots: &CausalContext) -> Inverse<Self> {
         let value = inverse_of([self.get(), None], dots);
-        let (generation, creators) = (self.generation(), self.creator_count());
+        let (generation, creators) = (self.generation(), self.creators().count());
         let last = self.last_generation();
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             if let Some(generation) = generation {

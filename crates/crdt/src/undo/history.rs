@@ -29,6 +29,9 @@ type Scope<T> = Box<dyn Fn(&T, &CausalContext) -> Option<CausalContext> + Send +
 /// Steps stay in memory and belong to one handle. If you pass another handle, such as the reopened
 /// document, the history starts again without steps.
 ///
+/// After an undo, store the state with [`Document::save`] or in chunks. Other serde formats refuse
+/// restored text and positions.
+///
 /// **Cost.** A history keeps a second copy of the state, and the content that its steps removed.
 #[doc(alias("undo manager", "undo stack"))]
 pub struct History<T> {
@@ -74,7 +77,7 @@ impl<T: Undo + Shape + Serialize + DeserializeOwned> History<T> {
     /// `|note| Some(&note.body)`.
     ///
     /// Select an item by its ID, because its index can change. A change is not recorded if `part`
-    /// returns `None` before or after it.
+    /// returns `None` before or after it, or if the change replaces an `Optional` around the value.
     #[must_use = "this returns the history"]
     pub fn with_scope<P: Crdt>(
         mut self,

@@ -31,7 +31,7 @@ impl Undo for ResettableCounter {
                 return;
             }
             // Increments that cancel each other keep the counter present in its map.
-            if was_empty && edit.value() == 0 {
+            if was_empty && edit.value() == 0 && live.replicas().all(|it| it == local) {
                 edit.reset();
             } else if has_removed && edit.live().last_counter(local) == 0 {
                 edit.add(1);
