@@ -68,6 +68,7 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// | the trait `CardEdit`, for a struct `Card` | always |
 /// | `laws::Generate` | all keys, elements and values implement `laws::Sample` |
 /// | `View` | feature `json`, and all keys, elements and values implement serde's traits |
+/// | `Undo` | feature `json`, and all keys, elements and values are `Send`, `Sync` and `'static` |
 /// | `Serialize`, `Deserialize` | feature `serde`, and all fields implement them |
 /// | `Shape`, `Enveloped` | feature `postcard`, and all fields and type parameters implement `Shape` |
 ///
@@ -157,7 +158,8 @@ use syn::{DeriveInput, Error, parse_macro_input};
 /// another struct, a type alias or a qualified path, put `#[crdt(recursive)]` on one field of the
 /// cycle. Without it, the compiler reports an overflow while evaluating a requirement. The type of
 /// a marked field must meet all conditions in the table of generated items. A struct with a marked
-/// field implements `View` only if you write `#[crdt(recursive, view)]`.
+/// field implements `View` and `Undo` only if you write `#[crdt(recursive, view)]`, which
+/// requires both of the field.
 ///
 /// Each struct counts as one level towards `MAX_ENVELOPE_DEPTH`, and so does each map.
 ///

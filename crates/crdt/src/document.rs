@@ -45,7 +45,8 @@
 //! }
 //! ```
 //!
-//! The `kanban` example adds a reorderable list, text and a lossy channel.
+//! The `kanban` example adds a reorderable list, text and a lossy channel. The `notes` example has
+//! folders, rich text, autosave and undo.
 //!
 //! # Field types
 //!
@@ -55,6 +56,8 @@
 //! | a value whose conflicts the user resolves | [`MvCell`](crate::MvCell) | all writes are kept |
 //! | a count | [`Counter`](crate::Counter) | all add up |
 //! | editable text | [`Text`](crate::Text) | all apply |
+//! | text with formats | `RichText` | all apply; of two values for one format, one wins |
+//! | folders or an outline | [`Tree`](crate::Tree) | moves never duplicate a node or form a cycle |
 //! | ordered items | [`List`](crate::List) | all apply; moves never duplicate an item |
 //! | a set | [`AddWinsSet`](crate::AddWinsSet) | an add wins over a remove |
 //! | items by key | [`OrMap`](crate::OrMap) | a remove keeps the edits that it did not observe |

@@ -35,7 +35,13 @@ fn run(package: &str, names: &[&str]) {
 fn the_examples_of_crdt_hold() {
     run(
         "crdt",
-        &["kanban", "shopping_cart", "offline_document", "presence"],
+        &[
+            "kanban",
+            "notes",
+            "shopping_cart",
+            "offline_document",
+            "presence",
+        ],
     );
 }
 

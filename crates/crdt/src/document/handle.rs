@@ -22,6 +22,7 @@ use crate::{Causal, CausalReplica, Difference as _, Edit, Knows as _, ObjectId, 
 /// | edit it | [`change`](Self::change), [`try_change`](Self::try_change) |
 /// | store it | [`save`](Self::save) or [`changes_since`](Self::changes_since), `open` |
 /// | follow it in a user interface | `view::Observer` (feature `json`) |
+/// | undo and redo | `undo::History` (feature `json`) |
 /// | sync through files | [`merge`](Self::merge) |
 /// | sync over a network | [`sync_message`](Self::sync_message), [`receive`](Self::receive) |
 ///

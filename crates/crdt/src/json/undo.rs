@@ -30,7 +30,10 @@ impl Undo for Node {
         }
         let (before, after) = (old.head(), self.head());
         let is_replaced = !head.is_empty() && before.zip(after).is_some_and(|(a, b)| a != b);
-        let (container, is_removed) = (after.or(before).filter(|_| !is_replaced).cloned(), after.is_none());
+        let (container, is_removed) = (
+            after.or(before).filter(|_| !is_replaced).cloned(),
+            after.is_none(),
+        );
         let had = [Head::Array, Head::Text].map(|kind| old.heads().contains(&&kind));
         Inverse::new(move |node: &mut NodeEdit<'_>| {
             // Another replica may have replaced the container with a value of another type.
