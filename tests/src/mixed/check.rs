@@ -22,7 +22,7 @@ pub enum Rule {
     /// conditional ones. At `Linearizable`, the order explains the other replies too.
     OneOrder,
     /// Concurrent commands on a counter, set or hash leave what some interleaving of them leaves,
-    /// except that a deadline change can survive a concurrent delete.
+    /// except that a deadline change can survive a concurrent delete of a hash.
     Merge,
 }
 
