@@ -52,7 +52,7 @@ pub(super) type Items<T> = DotMap<Dot, (DotSet, T)>;
 ///
 /// **Cost.** Access by index or ID, an edit and the join of its delta take O(log n) time for n
 /// positions. The index of positions is rebuilt in the same cases as that of a
-/// [`Text`](super::Text), and also after the undo of a move and after that item's next move.
+/// [`Text`](super::Text).
 ///
 /// **Metadata of deletions.** A removed item's value is not stored. Each removal and each move
 /// leaves one position behind, of at most about 200 bytes in memory and 5 bytes encoded.

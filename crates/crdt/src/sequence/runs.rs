@@ -109,21 +109,6 @@ impl Runs {
         }
     }
 
-    /// Replaces the live event `dot`, which reuses a node, with a tombstone, here and in `delta`.
-    pub(super) fn delete_reuse(&mut self, delta: &mut Self, events: &mut Events, dot: Dot) {
-        let run = self.get(dot).expect("deleted events are live");
-        let tombstone = Run {
-            dot: events.mint(),
-            content: Content::Deleted(run.node()),
-            ..*run
-        };
-        events.supersede(dot);
-        for runs in [self, delta] {
-            runs.remove(dot.into());
-            runs.insert_copy(&tombstone);
-        }
-    }
-
     /// Joins as [`DotStore::join`] does. If anything changes, calls `observe` with the new runs
     /// and the obsolete events, at a time when the store contains both.
     pub(super) fn join_observed(

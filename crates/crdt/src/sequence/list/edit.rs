@@ -2,12 +2,12 @@
 
 use alloc::vec::Vec;
 
-use super::index::first_owner;
 use super::{Items, List};
 use crate::sequence::PositionError;
 use crate::sequence::position::{ITEM_SIZE, check};
 use crate::sequence::run::{Content, Run};
-use crate::{Crdt, Dot, DotStore as _, Edit};
+use crate::sequence::runs::Runs;
+use crate::{CausalContext, Crdt, Dot, DotStore as _, Edit};
 
 impl<T: Crdt> Edit<'_, List<T>> {
     /// Inserts an empty item before the item at `index`, applies `change` to it, and returns the
@@ -83,33 +83,41 @@ impl<T: Crdt> Edit<'_, List<T>> {
         self.place_up_to(target.max(from + 1));
         let new = self.parts().2.next_dot();
         self.add_position(target, Some(id));
-        match self.delete_positions(id, Some(new)) {
-            true => self.parts().0.refresh(id),
-            false => self.parts().0.index.forget(),
-        }
-        Ok(())
-    }
-
-    /// Hides an item, and deletes its observed positions other than `kept`. Returns `false` if the
-    /// caller must discard the index.
-    pub(super) fn delete_positions(&mut self, id: Dot, kept: Option<Dot>) -> bool {
         let (list, delta, events) = self.parts();
         let (runs, index) = list.indexed();
-        let mut is_indexed = true;
+        let mut reused = CausalContext::default();
         for node in index.positions.of(id).collect::<Vec<Dot>>() {
             index.order.set_visible(node, false);
-            if Some(node) != kept && events.has_seen(node) && first_owner(runs, node).is_some() {
+            if index.positions.is_reused(node) {
+                let claims = index.positions.events(runs, node);
+                reused.extend(claims.filter(|dot| *dot != new && events.has_seen(*dot)));
+            } else if node != new && events.has_seen(node) {
                 runs.delete(&mut delta.store.0, events, node.into());
                 index.positions.pairs.remove(&(id, node));
             }
-            for dot in index.positions.reusing(node) {
-                is_indexed = false;
-                if events.has_seen(dot) {
-                    runs.delete_reuse(&mut delta.store.0, events, dot);
-                }
+        }
+        list.refresh(id);
+        self.replace_positions(&reused, Runs::default());
+        Ok(())
+    }
+
+    /// Replaces the live positions `obsolete` with tombstones, and adds the generated runs `new`.
+    pub(super) fn replace_positions(&mut self, obsolete: &CausalContext, mut new: Runs) {
+        let (list, delta, events) = self.parts();
+        for run in list.store.0.only(obsolete).iter() {
+            events.supersede(run.dot);
+            new.insert(Run {
+                dot: events.mint(),
+                content: Content::Deleted(run.node()),
+                ..*run
+            });
+        }
+        if !new.is_bottom() {
+            let change = List::new((new, Items::default()));
+            for list in [list, delta] {
+                list.join(&CausalContext::default(), &change, obsolete);
             }
         }
-        is_indexed
     }
 
     pub(super) fn items(&mut self) -> Edit<'_, Items<T>> {

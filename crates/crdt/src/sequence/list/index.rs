@@ -50,9 +50,10 @@ impl Positions {
         paired_with(&self.pairs, item)
     }
 
-    /// Iterates over the events that reuse `node`.
-    pub(super) fn reusing(&self, node: Dot) -> impl Iterator<Item = Dot> {
-        paired_with(&self.reused, node)
+    /// Iterates over the events that give `node` to an item, starting with the one that generated it.
+    pub(super) fn events(&self, runs: &Runs, node: Dot) -> impl Iterator<Item = Dot> {
+        let original = first_owner(runs, node).map(|_| node);
+        original.into_iter().chain(paired_with(&self.reused, node))
     }
 
     /// Returns the position that counts: the original one while it is live, otherwise the greatest.
@@ -64,24 +65,31 @@ impl Positions {
         (self.of(item)).max_by_key(|node| (!self.is_reused(*node), *node == item, *node))
     }
 
-    fn is_reused(&self, node: Dot) -> bool {
-        self.reusing(node).next().is_some()
+    pub(super) fn is_reused(&self, node: Dot) -> bool {
+        paired_with(&self.reused, node).next().is_some()
     }
 
     /// Returns the item of `node`. Only a faulty peer gives one node to several items.
-    fn owner(&self, runs: &Runs, node: Dot) -> Option<Dot> {
-        first_owner(runs, node).or_else(|| runs.get(self.reusing(node).next()?)?.item())
+    pub(super) fn owner(&self, runs: &Runs, node: Dot) -> Option<Dot> {
+        first_owner(runs, node).or_else(|| runs.get(self.events(runs, node).next()?)?.item())
     }
 }
 
 /// Returns the item for which `node` was generated, if that event is live.
-pub(super) fn first_owner(runs: &Runs, node: Dot) -> Option<Dot> {
+fn first_owner(runs: &Runs, node: Dot) -> Option<Dot> {
     runs.get(node).filter(|run| !run.is_undo())?.item()
 }
 
 fn paired_with(pairs: &BTreeSet<(Dot, Dot)>, key: Dot) -> impl Iterator<Item = Dot> {
     let from = pairs.range((key, Anchor::ROOT.parent())..);
     from.map_while(move |(first, second)| (*first == key).then_some(*second))
+}
+
+fn set_member(pairs: &mut BTreeSet<(Dot, Dot)>, pair: (Dot, Dot), is_member: bool) {
+    match is_member {
+        true => pairs.insert(pair),
+        false => pairs.remove(&pair),
+    };
 }
 
 impl Index {
@@ -166,15 +174,21 @@ impl Index {
             (new.iter().map(|run| (run, true))).chain(removed.iter().map(|run| (run, false)));
         for (run, is_live) in changes {
             let Some(item) = run.item() else { continue };
-            if run.is_undo() || self.positions.is_reused(run.dot) {
+            let node = run.node();
+            let is_rival = |dot| runs.get(dot).and_then(Run::item) != Some(item);
+            if self.positions.events(runs, node).any(is_rival) {
                 return false;
             }
             self.set_present(item, false);
             hidden.push(item);
-            match is_live {
-                true => self.positions.pairs.insert((item, run.dot)),
-                false => self.positions.pairs.remove(&(item, run.dot)),
-            };
+            let positions = &mut self.positions;
+            set_member(
+                &mut positions.reused,
+                (node, run.dot),
+                is_live && run.is_undo(),
+            );
+            let is_held = (positions.events(runs, node)).any(|dot| !obsolete.contains(dot));
+            set_member(&mut positions.pairs, (item, node), is_held);
         }
         true
     }

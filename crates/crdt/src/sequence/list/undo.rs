@@ -4,16 +4,28 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use super::List;
+use super::index::Positions;
 use crate::sequence::run::{Content, Run};
+use crate::sequence::runs::Runs;
 use crate::undo::containers::{inverse_of_entry, touched_entries};
 use crate::undo::{Inverse, Undo};
-use crate::{CausalContext, Dot, Edit, RecordList};
+use crate::{CausalContext, Dot, DotStore as _, Edit, RecordList};
 
 /// A change to the position of one item. An item can lack a position.
 struct Move {
     id: Dot,
     from: Option<Run>,
     to: Option<Dot>,
+}
+
+impl Move {
+    /// Returns `false` if a later change has replaced the position.
+    fn is_in_effect(&self, positions: &Positions) -> bool {
+        match self.to {
+            Some(to) => positions.of(self.id).any(|node| node == to),
+            None => positions.current(self.id).is_none(),
+        }
+    }
 }
 
 impl<T: Undo> Undo for List<T> {
@@ -30,9 +42,13 @@ impl<T: Undo> Undo for List<T> {
                 {
                     return;
                 }
-                match list.removal_wins && is_present && !was_present {
-                    true => list.items().remove(&id),
-                    false => content.apply(&mut list.items()),
+                let is_inserted = is_present && !was_present;
+                if !(is_inserted && list.removal_wins) {
+                    content.apply(&mut list.items());
+                }
+                if is_inserted && (list.removal_wins || !list.by_id(id).is_some_and(T::is_visible))
+                {
+                    list.items().remove(&id);
                 }
                 list.parts().0.refresh(id);
             }));
@@ -53,6 +69,9 @@ impl<T: Undo> List<T> {
     /// have no fixed order with an item that another replica inserts there concurrently.
     fn inverse_of_positions(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
         let [before, after] = [old, self].map(|list| list.store.0.touched(dots));
+        if before.is_bottom() && after.is_bottom() {
+            return Inverse::default();
+        }
         let removed: BTreeMap<Dot, &Run> = before.iter().map(|run| (run.node(), run)).collect();
         let positions = before.iter().chain(after.iter());
         let mut moves = Vec::new();
@@ -65,28 +84,30 @@ impl<T: Undo> List<T> {
         }
         // Removing the list from its container leaves no tombstones.
         let dropped = self.undeclared(&before.iter().map(Run::nodes).collect());
-        if moves.is_empty() && dropped.is_empty() {
-            return Inverse::default();
-        }
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
-            moves.retain(|it| edit.position(it.id) == it.to);
+            let (runs, positions) = (&edit.store.0, &edit.index().positions);
+            moves.retain(|it| it.is_in_effect(positions));
+            // The position of a concurrent move stays, and wins.
+            let left = moves.iter().flat_map(|it| {
+                (positions.of(it.id))
+                    .filter(|node| Some(*node) == it.to || positions.is_reused(*node))
+            });
+            let obsolete = left.flat_map(|node| positions.events(runs, node)).collect();
             let reused = moves.iter().filter_map(|it| Some(it.from.as_ref()?.node()));
             let absent = edit.undeclared(&dropped).difference(&reused.collect());
-            let mut runs = before.redeclare(&absent, false, edit.parts().2);
-            for Move { id, from, .. } in moves {
-                edit.delete_positions(id, None);
-                runs.extend(from.map(|from| Run {
-                    dot: edit.parts().2.mint(),
+            let (mut new, events) = (Runs::default(), edit.parts().2);
+            for tombstones in before.redeclare(&absent, false, events) {
+                new.insert(tombstones);
+            }
+            for (id, from) in moves.into_iter().filter_map(|it| Some((it.id, it.from?))) {
+                new.insert(Run {
+                    dot: events.mint(),
                     len: 1,
                     anchor: from.anchor,
                     content: Content::Reused((from.node(), id).into()),
-                }));
+                });
             }
-            let (store, delta, _) = edit.parts();
-            for list in [store, delta] {
-                runs.iter().for_each(|run| list.store.0.insert_copy(run));
-                list.index.forget();
-            }
+            edit.replace_positions(&obsolete, new);
         })
     }
 

@@ -65,7 +65,14 @@ impl<T: View> List<T> {
     fn touched_since(&self, old: &Self, dots: &CausalContext) -> Option<BTreeSet<Dot>> {
         let [before, after] = [old, self].map(|list| list.store.0.touched(dots));
         let nodes = before.iter().chain(after.iter()).map(Run::nodes).collect();
-        let positioned = before.iter().chain(after.iter()).filter_map(Run::item);
+        // A faulty peer's position can take the node of another item.
+        let positions = before
+            .iter()
+            .chain(after.iter())
+            .filter(|it| it.item().is_some());
+        let owners =
+            |run: &Run| [old, self].map(|it| it.index().positions.owner(&it.store.0, run.node()));
+        let positioned = positions.flat_map(owners).flatten();
         let updated = old.store.1.touched(dots).chain(self.store.1.touched(dots));
         let keeps_order = before.is_bottom() && after.is_bottom()
             || self.index().order.extends(&old.index().order, &nodes);

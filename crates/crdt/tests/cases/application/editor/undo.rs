@@ -224,12 +224,41 @@ fn item_moves_back_unless_another_user_has_moved_it() {
 }
 
 #[test]
-fn move_wins_over_a_concurrent_undo() {
-    let [mut a, mut b] = users(&json!({"lines": ["a", "b", "c"]}));
-    a.change(|book| book.lines().move_item(0, 2)).unwrap();
+fn concurrent_move_wins_over_an_undo_until_it_is_undone_too() {
+    for (syncs_first, is_swapped) in [(false, false), (true, false), (true, true)] {
+        let mut users = [1, 2].map(|id| {
+            let mut doc = Doc::new_with_random(ObjectId(7), id).with_format(Format::Compact);
+            doc.fill_template(&json!({"lines": ["a", "b", "c"]}))
+                .unwrap();
+            User {
+                history: History::new(&doc).unwrap(),
+                doc,
+            }
+        });
+        users.rotate_left(is_swapped.into());
+        let [a, b] = &mut users;
+        a.change(|book| book.lines().move_item(0, 2)).unwrap();
+        b.change(|book| book.lines().move_item(0, 1)).unwrap();
+        if syncs_first {
+            sync(a, b);
+        }
+        a.undo();
+        assert_eq!(sync(a, b)["lines"], json!(["b", "a", "c"]));
+        b.undo();
+        assert_eq!(sync(a, b)["lines"], json!(["a", "b", "c"]));
+    }
+}
+
+#[test]
+fn undo_of_an_insertion_leaves_no_empty_item_after_another_user_restored_it() {
+    let [mut a, mut b] = users(&json!({}));
+    a.change(|book| book.lines().push(|it| it.set("x")));
+    sync(&mut a, &mut b);
+    b.change(|book| book.lines().clear());
+    b.undo();
+    sync(&mut a, &mut b);
     a.undo();
-    b.change(|book| book.lines().move_item(0, 1)).unwrap();
-    assert_eq!(sync(&mut a, &mut b)["lines"], json!(["b", "a", "c"]));
+    assert_eq!(sync(&mut a, &mut b)["lines"], json!([]));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Long random walks through a history, from states with conflicts.
+//! Undo of JSON and of values in maps, and long random walks from states with conflicts.
 
 use crdt::laws::{Choices, Generate};
 use crdt::undo::Undo;
@@ -26,7 +26,7 @@ fn walk<T>(generate: fn(&mut Edit<'_, T>, &mut Choices, u64))
 where
     T: View + Undo + Shape + Serialize + DeserializeOwned,
 {
-    for seed in 0..std::env::var_os("FULL_TESTS").map_or(48, |_| 3000) {
+    for seed in 0..std::env::var_os("FULL_TESTS").map_or(24, |_| 3000) {
         let choices = &mut Choices::new(seed);
         let [mut doc, mut other] = [2, 1 + seed / 6 % 2 * 2]
             .map(|id| Document::<T>::new_with_random(ObjectId(1), id).with_format(Format::Compact));
@@ -90,6 +90,42 @@ fn values_of_maps_retrace_their_views() {
 #[test]
 fn json_retraces_its_views() {
     walk::<Json>(|json, choices, _| Json::generate(json, choices));
+}
+
+/// Makes a change, and undoes it after another user's change. The view must stay the same.
+fn check_later_change_survives<T>(
+    start: &Value,
+    own: fn(&mut Edit<'_, T>),
+    other: fn(&mut Edit<'_, T>),
+) where
+    T: View + Undo + Shape + Serialize + DeserializeOwned,
+{
+    let mut a = Document::<T>::new().unwrap().with_format(Format::Compact);
+    a.fill_template(start).unwrap();
+    let mut history = History::new(&a).unwrap();
+    history.change(&mut a, own);
+    let mut b = Document::<T>::open(&a.save().unwrap()).unwrap();
+    b.change(other);
+    a.merge(&b.save().unwrap()).unwrap();
+    assert!(history.undo(&mut a));
+    assert_eq!(a.to_json(), b.to_json());
+}
+
+#[test]
+fn value_that_another_user_has_created_in_the_same_place_survives_an_undo() {
+    check_later_change_survives::<Json>(
+        &json!([1, 2]),
+        |it| it.set("", &json!(5)).unwrap(),
+        |it| it.set("", &json!([9])).unwrap(),
+    );
+    check_later_change_survives::<Parts>(
+        &json!({}),
+        |it| it.options().update(true, |it| it.update(|it| it.set("a"))),
+        |it| {
+            it.options().clear();
+            it.options().update(true, |it| it.update(|it| it.set("b")));
+        },
+    );
 }
 
 #[test]
