@@ -5,7 +5,8 @@
 use crdt::document::{Format, SavePoint};
 use crdt::laws::{Choices, Generate as _, Script, check_document_script};
 use crdt::sequence::Unit;
-use crdt::view::Observer;
+use crdt::undo::History;
+use crdt::view::{Observer, View as _};
 use crdt::{Crdt, Document, Json, List, ObjectId, OneOf, OrMap, RecordList, RecordMap};
 use crdt::{Register, RichText, Text, Value};
 
@@ -32,6 +33,7 @@ struct Book {
     lists: OrMap<bool, List<Text>>,
     records: RecordMap<bool, Text>,
     rich: OrMap<bool, RichText>,
+    text: Text,
     trees: OrMap<bool, crdt::Tree<Text>>,
 }
 
@@ -44,13 +46,23 @@ libfuzzer_sys::fuzz_target!(|input: (u16, Vec<(u16, u8)>, Script)| {
 });
 
 /// Replaces bytes of a chunk and corrects its checksum. The chunk must be refused without a change,
-/// or leave a document that can be read and edited.
+/// or leave a document that can be read, edited, undone and reopened.
 fn merge_damaged(choices: &mut Choices, damage: &[(u16, u8)]) {
+    // A text of many runs has its own form in memory and in files.
+    let is_long_text = choices.pick(3) == 0;
     let mut edit = |document: &mut Document<Book>| {
-        document.change(|book| (0..10).for_each(|_| Book::generate(book, choices)));
+        let mut history = History::new(document).expect("it is compact");
+        for _ in 0..3 {
+            history.change(document, |book| match is_long_text {
+                true => (0..12).for_each(|_| Text::generate(&mut book.text(), choices)),
+                false => (0..5).for_each(|_| Book::generate(book, choices)),
+            });
+        }
+        history.undo(document);
+        history
     };
     let mut local = Document::<Book>::new_with_random(ObjectId(1), 1).with_format(Format::Compact);
-    edit(&mut local);
+    let mut history = edit(&mut local);
     let before = local.save().expect("it saves");
     let mut remote = Document::<Book>::open_with_random(&before, u64::MAX).expect("it opens");
     edit(&mut remote);
@@ -69,6 +81,10 @@ fn merge_damaged(choices: &mut Choices, damage: &[(u16, u8)]) {
         return assert_eq!(local.save(), Ok(before));
     }
     edit(&mut local);
+    while history.undo(&mut local) {}
+    history.redo(&mut local);
     observer.patches(&local).expect("it has a view");
-    local.save().expect("it saves");
+    let file = local.save().expect("it saves");
+    let reopened = Document::<Book>::open_with_random(&file, 0x5a5a_5a5a_5a5a_5a5a);
+    assert_eq!(reopened.expect("it opens").to_json(), local.to_json());
 }
