@@ -25,9 +25,6 @@ use crate::{CausalContext, Dot, DotRange};
 /// building the order again is then faster.
 const STEPS_PER_RUN: usize = 16;
 
-/// How often a join tries to place a run whose parent is in a later run of the same delta.
-const PASSES: usize = 4;
-
 /// The nodes in reading order. A method that returns `false` could not keep the order equal to the
 /// result of [`build`](Self::build), and the caller must discard it (S3). Until then, it still has
 /// all anchors and characters that it had before the call.
@@ -237,10 +234,12 @@ impl Order {
             0,
             (self.spans.capacity() + waiting.len()).saturating_mul(STEPS_PER_RUN),
         );
-        for _ in 0..PASSES {
-            if !waiting.is_empty() {
-                waiting.retain(|run| steps > limit || !self.declare(run, &mut steps));
-            }
+        // A run waits for another pass if its parent is in a later run.
+        let mut count = usize::MAX;
+        while (1..count).contains(&waiting.len()) {
+            count = waiting.len();
+            steps += count;
+            waiting.retain(|run| steps > limit || !self.declare(run, &mut steps));
         }
         waiting.is_empty()
     }

@@ -44,7 +44,7 @@ use crate::{Cell, Crdt, Edit, InvalidBytes, Timestamp};
 /// | an insertion, and removal of the text from its map or list | only the inserted text stays |
 ///
 /// **Order and join.** Each inserted character and each deletion of a character is an event. States
-/// are compared and joined by the rules of [`DotStore`].
+/// are compared and joined by the rules of [`DotStore`](crate::DotStore).
 ///
 /// **Invariants.** Replicas with the same live events read the same text. If a delta arrives before
 /// the one that inserted its neighbouring character, its text appears at the end until that other

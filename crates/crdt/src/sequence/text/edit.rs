@@ -35,7 +35,8 @@ impl Edit<'_, Text> {
             let (store, delta, events) = self.parts();
             let mut chain = store.form.order_mut().chain_at(position, count);
             let mut sources = SmallVec::from_buf([Head::insertion(chain.node, chain.len)]);
-            if !store.restored.is_empty() {
+            // In an irregular text, one chain can span several runs.
+            if !store.restored.is_empty() || !store.form.order().is_regular {
                 let (len, found) = store.sources(chain.node, chain.len);
                 (chain.len, sources) = (len, found.collect());
             }

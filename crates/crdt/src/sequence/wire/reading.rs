@@ -19,6 +19,9 @@
 //!
 //! A piece writes its nodes unless they are chained, then its parent if it is the root of a tree,
 //! then its dots unless it is an insertion.
+//!
+//! Equal texts give equal bytes. The decoder checks the events and their order in one pass, and
+//! also accepts other codes for the same events, so compare states and not the bytes received.
 
 mod decode;
 mod encode;

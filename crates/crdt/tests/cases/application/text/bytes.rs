@@ -209,6 +209,18 @@ fn cycles_and_conflicting_anchors_give_one_order_and_edits_land_where_asked() {
 }
 
 #[test]
+fn deletion_covers_two_runs_that_a_forged_tombstone_has_made_adjacent() {
+    let store = decode(&columns([&[20, 12, 1], &[1, 7, 1], &[0], &[28]]), "ab").unwrap();
+    let context: CausalContext = store.dots().collect();
+    let state = serde_json::from_value(json!({ "store": store, "context": context })).unwrap();
+    let mut text = replica::<Text>(1);
+    text.join(&state).unwrap();
+    let delta = splice(&mut text, 0, 2, "");
+    assert_eq!(rebuilt(&*text).to_string(), "");
+    assert_eq!(text.join(&delta), Ok(false));
+}
+
+#[test]
 fn deep_cycle_of_left_children_needs_no_recursion() {
     const DEPTH: usize = 100_000;
     // Each node is a left child of the next one, and the last is a left child of the first.
