@@ -206,6 +206,10 @@ impl<T: Generate + View + Undo + Shape + Serialize + DeserializeOwned> Device<T>
                 true => history.undo(&mut self.document),
                 false => history.redo(&mut self.document),
             };
+            // The law does not cover a step that precedes a remote change.
+            if !self.views.contains_key(&history.undo_len()) {
+                self.views.clear();
+            }
             self.check_revisited(history)?;
             self.check_patches()?;
         }
