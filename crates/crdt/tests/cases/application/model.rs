@@ -22,6 +22,7 @@ const LONG_RUN: u64 = 2_000;
 /// These histories contain every situation too. A change to the generator may need other seeds.
 const DEFAULT_SEEDS: Range<u64> = 1_679..1_715;
 
+#[expect(clippy::disallowed_methods, reason = "the caller selects the seeds")]
 fn seeds() -> Range<u64> {
     match env::var("MODEL_SEEDS") {
         Ok(range) => {
@@ -46,6 +47,7 @@ fn shrink(seed: u64, mut steps: Vec<u64>, report: String) -> String {
 }
 
 #[test]
+#[expect(clippy::disallowed_macros, reason = "a long run reports its coverage")]
 fn random_histories_agree_with_the_model() {
     let seeds = seeds();
     assert!(!seeds.is_empty(), "MODEL_SEEDS selects no history");
