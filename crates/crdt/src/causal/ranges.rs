@@ -132,7 +132,10 @@ impl Ranges {
     fn insert_apart(&mut self, new: Range) -> bool {
         // The first range that overlaps or touches `new`, and the first one behind it.
         let from = match self.0.last() {
-            Some(last) if last.last.saturating_add(1) < new.first => self.0.len(),
+            Some(last) if last.last.saturating_add(1) < new.first => {
+                self.0.push(new);
+                return true;
+            }
             _ => self
                 .0
                 .partition_point(|r| r.last.saturating_add(1) < new.first),

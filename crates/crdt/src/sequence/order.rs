@@ -164,6 +164,7 @@ impl Order {
     }
 
     /// Returns at most `most` visible nodes from `position` on, which must be less than the length.
+    #[inline]
     pub(super) fn chain_at(&mut self, position: usize, most: usize) -> Chain {
         let found = self.spans.move_to(position);
         self.blocks.note_use(self.spans.get(found.0).node);
@@ -172,6 +173,7 @@ impl Order {
 
     /// Inserts visible nodes of one block from `node` on at `position` (S5). Returns their anchor,
     /// and `false` if the caller must discard the order.
+    #[inline(always)]
     pub(super) fn insert(
         &mut self,
         position: usize,
@@ -180,6 +182,34 @@ impl Order {
         text: &str,
     ) -> (Anchor, bool) {
         let previous = position.checked_sub(1).map(|it| self.spans.move_to(it));
+        let len = size[Unit::Char as usize];
+        if let Some((at, offset)) = previous {
+            // Most often, typing continues a span.
+            let span = self.spans.get(at);
+            let id = span.node.plus(span.len);
+            if offset + 1 == span.len
+                && !span.has(HAS_RIGHT)
+                && u64::from(id.offset) < BLOCK
+                && self.blocks.dot(id) == node
+                && !self.may_have(id)
+                && !self.is_missed(node, len)
+            {
+                self.ends[id.block()] += len;
+                self.spans.extend(size, text);
+                return (Anchor::chained(node), true);
+            }
+        }
+        self.insert_after(previous, node, size, text)
+    }
+
+    fn insert_after(
+        &mut self,
+        previous: Option<(At, u16)>,
+        node: Dot,
+        size: Size<u16>,
+        text: &str,
+    ) -> (Anchor, bool) {
+        let len = size[Unit::Char as usize];
         let (at, side) = match previous {
             None if self.spans.is_empty() => return (Anchor::ROOT, false),
             None => (Spans::start(), Side::Left),
@@ -191,7 +221,6 @@ impl Order {
                 }
             }
         };
-        let len = size[Unit::Char as usize];
         let new = self.child_of(at, side, node, len, size);
         let is_new = (!self.may_have(new.node) || self.locate(node, len).err() == Some(len))
             && !self.is_missed(node, len);
@@ -256,6 +285,7 @@ impl Order {
     }
 
     /// Returns `true` if one of the `len` dots from `node` on is an undeclared parent.
+    #[inline]
     fn is_missed(&self, node: Dot, len: u16) -> bool {
         !self.missing.is_empty() && self.missing.range(node..plus(node, len)).next().is_some()
     }
@@ -334,7 +364,9 @@ impl Order {
     /// Adds `new` among the children of the span `parent`.
     #[inline]
     fn add_child(&mut self, parent: At, mut new: Span, text: &str, steps: &mut usize) {
-        self.ends.resize(self.blocks.len(), 0);
+        if self.ends.len() <= new.node.block() {
+            self.ends.resize(self.blocks.len(), 0);
+        }
         note_end(&mut self.ends, &new);
         let inner = match self.spans.set_flag(parent, has_child(new.side)) {
             true => self.skip_siblings(parent, &mut new, steps),
@@ -378,9 +410,8 @@ impl Order {
     }
 
     fn set_content(&mut self, chain: Chain, size: Size<u16>, text: &str) {
-        let at = self.spans.split(chain.at, chain.offset);
-        self.spans.split(at, chain.len);
-        self.spans.set_content(at, size, text);
+        self.spans
+            .set_content(chain.at, chain.offset, chain.len, size, text);
     }
 }
 

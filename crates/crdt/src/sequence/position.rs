@@ -75,8 +75,9 @@ pub(super) type Size<N = usize> = [N; 3];
 pub(super) const ITEM_SIZE: Size<u16> = [1, 0, 0];
 
 /// Returns the size of `text`, which must be no longer than a run.
+#[inline]
 pub(super) fn measure(text: &str) -> Size<u16> {
-    if text.is_ascii() {
+    if text.len() <= 1 || text.is_ascii() {
         return [text.len() as u16; 3];
     }
     let chars = text.chars().count();

@@ -342,10 +342,11 @@ pub(super) fn clip(own: DotRange, other: DotRange) -> (u16, u16) {
 }
 
 /// Splits `text` after `count` characters, or at its end if it is shorter.
+#[inline]
 pub(super) fn split_chars(text: &str, count: u16) -> (&str, &str) {
     let count = usize::from(count);
     let end = match text.as_bytes().get(..count) {
-        None => text.len(),
+        None => return (text, ""),
         Some(head) if head.is_ascii() => count,
         Some(_) => (text.char_indices().nth(count)).map_or(text.len(), |(at, _)| at),
     };

@@ -334,9 +334,14 @@ impl Edit<'_, Text> {
         self.splice(range, "")
     }
 
+    #[inline]
     fn replace(&mut self, Range { start, end }: Range<usize>, text: &str) {
-        self.remove_at(start, end - start);
-        self.insert_at(start, text);
+        if start < end {
+            self.remove_at(start, end - start);
+        }
+        if !text.is_empty() {
+            self.insert_at(start, text);
+        }
     }
 }
 
@@ -372,6 +377,7 @@ impl Generate for Text {
 }
 
 impl Default for Text {
+    #[inline]
     fn default() -> Self {
         Self {
             form: Form::Plain(Runs::default(), Lazy::new()),

@@ -22,7 +22,6 @@
 
 mod reading;
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -34,11 +33,15 @@ use super::list::Items;
 use super::run::{Anchor, BLOCK, Content, Run, Side, max_len, plus, split_chars};
 use super::runs::Runs;
 use super::{List, Text};
+use crate::collections::small_map::SmallMap;
 use crate::encoding::wire::has_tables;
 use crate::{Dot, DotStore, InvalidBytes, ReplicaId};
 
 /// The largest accepted counter. The margin lets the code add a run's length without overflow.
 const MAX_COUNTER: u64 = u64::MAX - 4 * BLOCK;
+
+/// Bytes that need no allocation for a keystroke.
+type Column = SmallVec<[u8; 23]>;
 
 const HEADERS: usize = 0;
 const DOTS: usize = 1;
@@ -214,14 +217,18 @@ fn encode(runs: &Runs, is_compact: bool) -> Packed {
         (end, previous) = (plus(run.dot, run.len), node);
     }
     let has_lengths = runs.iter().nth(is_compact.into()).is_some();
-    let mut bytes = Vec::with_capacity(writer.columns.iter().map(|c| c.len() + 4).sum());
+    let mut bytes = Column::new();
     // The first header has the gap flag, so a single run never starts with zero.
-    bytes.extend((is_compact && has_lengths).then_some(0));
+    if is_compact && has_lengths {
+        bytes.push(0);
+    }
     for (i, column) in writer.columns.iter().enumerate() {
         if has_lengths && i != PARENTS {
             put(&mut bytes, column.len() as u128);
         }
-        bytes.extend_from_slice(column);
+        if !column.is_empty() {
+            bytes.extend_from_slice(column);
+        }
     }
     let (firsts, bytes) = (writer.firsts, Bytes(bytes));
     Packed { firsts, bytes }
@@ -248,8 +255,8 @@ fn decode(packed: &Packed, text: Option<&str>) -> Result<Runs, InvalidBytes> {
 
 #[derive(Default)]
 struct Writer {
-    columns: [SmallVec<[u8; 32]>; 4],
-    replicas: BTreeMap<ReplicaId, usize>,
+    columns: [Column; 4],
+    replicas: SmallMap<ReplicaId, usize, 2>,
     firsts: Option<Vec<Dot>>,
 }
 
@@ -264,9 +271,10 @@ impl Writer {
             );
         }
         let count = self.replicas.len();
-        let index = *self.replicas.entry(dot.replica).or_insert(count);
+        let index = self.replicas.get(dot.replica).copied().unwrap_or(count);
         put(column, (index as u128) << 1 | 1);
         if index == count {
+            self.replicas.insert(dot.replica, index);
             if let Some(firsts) = &mut self.firsts {
                 return firsts.push(dot);
             }
@@ -276,12 +284,12 @@ impl Writer {
     }
 }
 
-fn put(bytes: &mut impl Extend<u8>, mut number: u128) {
+fn put(bytes: &mut Column, mut number: u128) {
     while number >= 0x80 {
-        bytes.extend([number as u8 | 0x80]);
+        bytes.push(number as u8 | 0x80);
         number >>= 7;
     }
-    bytes.extend([number as u8]);
+    bytes.push(number as u8);
 }
 
 /// Reads a number of at most 70 bits.
@@ -301,7 +309,7 @@ struct Reader<'a> {
     columns: [&'a [u8]; 4],
     /// Without column lengths, all numbers are read from the first column.
     has_lengths: bool,
-    replicas: Vec<ReplicaId>,
+    replicas: SmallVec<[ReplicaId; 2]>,
     firsts: Option<&'a [Dot]>,
     text: Option<&'a str>,
 }
@@ -324,7 +332,7 @@ impl<'a> Reader<'a> {
         Ok(Self {
             columns,
             has_lengths,
-            replicas: Vec::new(),
+            replicas: SmallVec::new(),
             firsts,
             text,
         })
@@ -425,7 +433,7 @@ fn checked(replica: ReplicaId, counter: i128) -> Result<Dot, InvalidBytes> {
 
 /// A byte string. Formats without byte strings, such as JSON, write a list of numbers.
 #[derive(PartialEq)]
-struct Bytes(Vec<u8>);
+struct Bytes(Column);
 
 impl Serialize for Bytes {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -435,7 +443,7 @@ impl Serialize for Bytes {
 
 impl<'de> Deserialize<'de> for Bytes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_byte_buf(Self(Vec::new()))
+        deserializer.deserialize_byte_buf(Self(Column::new()))
     }
 }
 
@@ -447,7 +455,7 @@ impl<'de> Visitor<'de> for Bytes {
     }
 
     fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<Self, E> {
-        Ok(Self(bytes.into()))
+        Ok(Self(Column::from_slice(bytes)))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut access: A) -> Result<Self, A::Error> {

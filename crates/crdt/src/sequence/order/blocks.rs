@@ -37,7 +37,7 @@ pub(in crate::sequence) struct Blocks {
     starts: SmallVec<[Dot; 2]>,
     indices: SmallMap<Dot, u32, 2>,
     /// The blocks that were used last. A deletion needs that of its node and that of its dot.
-    recent: [u32; 2],
+    recent: [Option<(Dot, u32)>; 2],
 }
 
 impl Blocks {
@@ -53,9 +53,16 @@ impl Blocks {
     #[inline]
     pub(in crate::sequence) fn find(&self, dot: Dot) -> Option<Id> {
         let start = block_start(dot);
-        let is_it = |block: &&u32| self.starts.get(**block as usize) == Some(&start);
-        let block = (self.recent.iter().find(is_it)).or_else(|| self.indices.get(start))?;
-        Some(Id::new(*block, (dot.counter % BLOCK) as u16))
+        let block = match self.recent {
+            [Some((recent, block)), _] | [_, Some((recent, block))] if recent == start => block,
+            _ => self.look_up(start)?,
+        };
+        Some(Id::new(block, (dot.counter % BLOCK) as u16))
+    }
+
+    #[inline(never)]
+    fn look_up(&self, start: Dot) -> Option<u32> {
+        self.indices.get(start).copied()
     }
 
     /// Iterates over the first dots and the indices of the blocks, in dot order.
@@ -78,16 +85,17 @@ impl Blocks {
     }
 
     /// Returns the ID of `dot`, and adds its block if necessary.
-    #[inline]
+    #[inline(always)]
     pub(in crate::sequence) fn intern(&mut self, dot: Dot) -> Id {
         let id = self.find(dot).unwrap_or_else(|| self.add(dot));
         self.note_use(id);
         id
     }
 
-    pub(super) const fn note_use(&mut self, id: Id) {
-        if self.recent[0] != id.block {
-            self.recent = [id.block, self.recent[0]];
+    #[inline]
+    pub(super) fn note_use(&mut self, id: Id) {
+        if self.recent[0].is_none_or(|(_, block)| block != id.block) {
+            self.recent = [Some((self.starts[id.block()], id.block)), self.recent[0]];
         }
     }
 

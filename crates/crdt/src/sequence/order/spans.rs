@@ -9,6 +9,7 @@ use super::blocks::Id;
 use super::leaves::Leaves;
 use super::span::Span;
 use crate::collections::lazy::Lazy;
+use crate::collections::tight::insert_at;
 use crate::sequence::position::{Size, Unit};
 use crate::sequence::run::Side;
 
@@ -20,9 +21,6 @@ const LEAF_BYTES: usize = 4096;
 
 /// The largest number of children of an inner page.
 const BRANCHING: usize = 16;
-
-/// The number of spans by which a leaf grows. Doubling would leave a quarter of the memory unused.
-const GROWTH_SPANS: usize = 4;
 
 /// The address of a span. It is valid until spans are added to or removed from its leaf.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -249,12 +247,27 @@ impl Spans {
         was_set
     }
 
+    /// Appends visible nodes to the span that [`move_to`](Self::move_to) has just returned.
+    #[inline]
+    pub(super) fn extend(&mut self, size: Size<u16>, text: &str) {
+        let at = self.finger.at;
+        let page = &mut self.pages[at.leaf];
+        let span = &mut page.spans[at.index];
+        page.text.insert_str(self.finger.bytes + span.bytes(), text);
+        span.len += size[Unit::Char as usize];
+        span.size = core::array::from_fn(|unit| span.size[unit] + size[unit]);
+        self.resize(at.leaf, [0; 3], size.map(usize::from));
+        self.split_if_full(at);
+    }
+
     /// Inserts a span of new nodes before `at`. This invalidates all addresses.
     pub(super) fn insert(&mut self, at: At, span: Span, text: &str) {
-        self.replace_text(at, [0; 3], span.size, text);
+        let start = self.focus_before(at);
+        self.pages[at.leaf].text.insert_str(start, text);
+        self.resize(at.leaf, [0; 3], span.size.map(usize::from));
         let previous = self.pages[at.leaf].spans[..at.index].last_mut();
         if !previous.is_some_and(|previous| previous.append(&span)) {
-            self.insert_in_leaf(at, span);
+            insert_at(&mut self.pages[at.leaf].spans, at.index, span);
             if let Some(leaves) = self.leaves.get_mut() {
                 leaves.set(&span, at.leaf);
             }
@@ -264,7 +277,7 @@ impl Spans {
 
     /// Makes a span start after the first `len` nodes of the span `at`, and returns its address.
     ///
-    /// The leaf may be too full until the next `insert`, `set_content` or `split_if_full` in it.
+    /// The leaf may be too full until the next `insert` or `split_if_full` in it.
     #[inline]
     pub(super) fn split(&mut self, at: At, len: u16) -> At {
         if len == 0 {
@@ -275,23 +288,61 @@ impl Spans {
             let page = &mut self.pages[at.leaf];
             let span = &mut page.spans[at.index];
             let rest = span.split_off(len, span.size_of(len, &page.text[self.finger.bytes..]));
-            self.insert_in_leaf(at.after(), rest);
+            insert_at(&mut page.spans, at.index + 1, rest);
         }
         at.after()
     }
 
-    /// Shows or hides a span. This invalidates all addresses.
-    pub(super) fn set_content(&mut self, at: At, size: Size<u16>, text: &str) {
-        self.replace_text(at, self.get(at).size, size, text);
-        let spans = &mut self.pages[at.leaf].spans;
-        spans[at.index].size = size;
-        for index in [at.index + 1, at.index] {
-            if let (Some(next), 1..) = (spans.get(index).copied(), index)
-                && spans[index - 1].append(&next)
-            {
-                spans.remove(index);
-            }
+    /// Shows or hides `len` nodes of a span from `offset` on. This invalidates all addresses.
+    pub(super) fn set_content(
+        &mut self,
+        mut at: At,
+        offset: u16,
+        len: u16,
+        size: Size<u16>,
+        text: &str,
+    ) {
+        let mut start = self.focus_before(at);
+        let Page {
+            spans, text: own, ..
+        } = &mut self.pages[at.leaf];
+        // `part` replaces `count` spans at `at`. Merging first spares most shifts of the leaf.
+        let span = &mut spans[at.index];
+        let (mut part, mut count) = (*span, 1);
+        if offset > 0 {
+            part = span.split_off(offset, span.size_of(offset, &own[start..]));
+            (start, at, count) = (start + span.bytes(), at.after(), 0);
         }
+        let rest = (len < part.len).then(|| part.split_off(len, part.size_of(len, &own[start..])));
+        own.drain(start..start + part.bytes());
+        if !text.is_empty() {
+            own.insert_str(start, text);
+        } else if own.capacity() > 2 * own.len() + 64 {
+            own.shrink_to_fit();
+        }
+        let old = core::mem::replace(&mut part.size, size);
+        if rest.is_none()
+            && spans
+                .get(at.index + count)
+                .is_some_and(|next| part.append(next))
+        {
+            count += 1;
+        }
+        let is_merged = offset == 0 && at.index > 0 && spans[at.index - 1].append(&part);
+        for span in [(!is_merged).then_some(&part), rest.as_ref()]
+            .into_iter()
+            .flatten()
+        {
+            match count {
+                0 => insert_at(spans, at.index, *span),
+                _ => (spans[at.index], count) = (*span, count - 1),
+            }
+            at = at.after();
+        }
+        if count > 0 {
+            spans.drain(at.index..at.index + count);
+        }
+        self.resize(at.leaf, old.map(usize::from), size.map(usize::from));
         self.split_if_full(at);
     }
 
@@ -342,36 +393,18 @@ impl Spans {
         }
     }
 
-    /// Replaces characters of the size `old` at the start of `at`. Leaves the finger on the
-    /// preceding span, which the caller may extend.
+    /// Returns the offset of the characters of `at` in its leaf. Leaves the finger on the preceding
+    /// span, which the caller may extend.
     #[inline]
-    fn replace_text(&mut self, at: At, old: Size<u16>, new: Size<u16>, text: &str) {
+    fn focus_before(&mut self, at: At) -> usize {
         let index = at.index.saturating_sub(1);
         self.focus(At { index, ..at });
-        self.resize(at.leaf, old.map(usize::from), new.map(usize::from));
-        let page = &mut self.pages[at.leaf];
-        let start = self.finger.bytes + page.spans[..at.index].last().map_or(0, Span::bytes);
-        let (own, removed) = (&mut page.text, usize::from(old[Unit::Utf8 as usize]));
-        if removed > 0 {
-            own.drain(start..start + removed);
-            if own.capacity() > 2 * own.len() + 64 {
-                own.shrink_to_fit();
-            }
-        }
-        if !text.is_empty() {
-            own.insert_str(start, text);
-        }
-    }
-
-    fn insert_in_leaf(&mut self, at: At, span: Span) {
-        let spans = &mut self.pages[at.leaf].spans;
-        if spans.len() == spans.capacity() {
-            spans.reserve_exact(GROWTH_SPANS);
-        }
-        spans.insert(at.index, span);
+        let previous = self.pages[at.leaf].spans[..at.index].last();
+        self.finger.bytes + previous.map_or(0, Span::bytes)
     }
 
     /// Records in `page` and its ancestors that a part of it has changed its size.
+    #[inline]
     fn resize(&mut self, page: usize, before: Size, after: Size) {
         let mut next = Some(page);
         while let Some(page) = next {
@@ -390,6 +423,7 @@ impl Spans {
         }
     }
 
+    #[cold]
     fn split_leaf(&mut self, leaf: usize) {
         self.focus(At { leaf, index: 0 });
         let Page { spans, text, .. } = &mut self.pages[leaf];

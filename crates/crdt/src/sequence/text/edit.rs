@@ -4,6 +4,7 @@ use alloc::borrow::Cow;
 use smallvec::SmallVec;
 
 use super::Text;
+use super::form::Form;
 use crate::sequence::Unit;
 use crate::sequence::position::measure;
 use crate::sequence::run::{Anchor, Head, Kind, max_len, plus, split_chars};
@@ -97,7 +98,7 @@ impl Edit<'_, Text> {
     }
 
     /// Adds new events, which the order already reflects, to the text and to the delta.
-    #[inline]
+    #[inline(always)]
     fn record(&mut self, head: Head, anchor: Anchor, text: &str) {
         let (store, delta, events) = self.parts();
         let run = || head.to_run(anchor, || text.into());
@@ -109,17 +110,16 @@ impl Edit<'_, Text> {
         } else {
             store.add(head, anchor, || Cow::Owned(run()));
         }
-        store.form.pack();
+        if let Form::Plain(..) = store.form {
+            store.form.pack();
+        }
     }
 }
 
 impl Text {
     /// Returns `true` if the event before `dot` deleted the node before `node`.
     fn follows_deletion(&self, dot: Dot, node: Dot) -> bool {
-        let previous = self
-            .form
-            .within(Anchor::chained(dot).parent().into())
-            .next();
+        let previous = self.form.get(Anchor::chained(dot).parent());
         previous.is_some_and(|head| !head.kind.has_text() && plus(head.node, head.len) == node)
     }
 }

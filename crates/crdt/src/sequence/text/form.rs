@@ -9,7 +9,7 @@ use crate::collections::lazy::Lazy;
 use crate::sequence::order::Order;
 use crate::sequence::run::{Anchor, Head, Run, clip};
 use crate::sequence::runs::Runs;
-use crate::{CausalContext, DotRange, DotStore as _};
+use crate::{CausalContext, Dot, DotRange, DotStore as _};
 
 #[derive(Clone)]
 pub(in crate::sequence) enum Form {
@@ -54,6 +54,15 @@ impl Form {
         match self {
             Self::Plain(runs, _) => Left(runs.iter().map(Run::head)),
             Self::Packed(table, order) => Right(table.heads(&order.blocks)),
+        }
+    }
+
+    /// Returns the run that contains the event `dot`.
+    #[inline]
+    pub(super) fn get(&self, dot: Dot) -> Option<Head> {
+        match self {
+            Self::Plain(runs, _) => runs.get(dot).map(Run::head),
+            Self::Packed(table, order) => table.get(&order.blocks, dot),
         }
     }
 
@@ -137,20 +146,19 @@ impl Form {
     }
 
     /// Packs a text that has many runs and a regular order.
-    #[inline]
     pub(super) fn pack(&mut self) {
         if let Self::Plain(runs, order) = self
             && runs.is_large()
             && let Some(mut order) = order.take_if(|order| order.is_regular)
         {
-            let mut table = Table::default();
+            let mut table = Table::empty();
             (runs.iter()).for_each(|run| table.insert(&mut order.blocks, run.head(), run.anchor));
             *self = Self::Packed(table, order);
         }
     }
 
     /// Adds new events that the order already reflects. Only the plain form calls `run`.
-    #[inline]
+    #[inline(always)]
     pub(super) fn insert<'a>(
         &mut self,
         head: Head,

@@ -68,7 +68,7 @@ impl Text {
     }
 
     /// Adds events like [`Form::insert`].
-    #[inline]
+    #[inline(always)]
     pub(super) fn add<'a>(
         &mut self,
         head: Head,
@@ -80,6 +80,7 @@ impl Text {
     }
 
     /// Removes events like [`Form::remove`].
+    #[inline]
     pub(super) fn discard(&mut self, head: Head) {
         self.form.remove(head);
         if head.kind == Kind::Restored {
@@ -120,9 +121,18 @@ impl Text {
 
     /// Returns the number of nodes that only `head`, which is not live, would give a character.
     #[inline]
-    fn count_without_source(&self, mut head: Head) -> usize {
+    fn count_without_source(&self, head: Head) -> usize {
+        match head.kind {
+            Kind::Deleted | Kind::Backspaced => 0,
+            Kind::Inserted if self.restored.is_empty() => head.len.into(),
+            _ => self.count_hidden(head),
+        }
+    }
+
+    #[inline(never)]
+    fn count_hidden(&self, mut head: Head) -> usize {
         let mut count = 0;
-        while head.kind.has_text() && head.len > 0 {
+        while head.len > 0 {
             let (len, has_source) = self.has_other_source(head);
             count += if has_source { 0 } else { usize::from(len) };
             head = head.slice((len, head.len));
@@ -178,7 +188,7 @@ impl DotStore for Text {
     }
 
     fn is_live(&self, dot: Dot) -> bool {
-        self.form.within(dot.into()).next().is_some()
+        self.form.get(dot).is_some()
     }
 
     fn live_of(&self, events: &CausalContext) -> CausalContext {
@@ -235,7 +245,7 @@ impl DotStore for Text {
     fn live_digest(&self) -> Option<u128> {
         match &self.form {
             Form::Plain(runs, _) => runs.live_digest(),
-            Form::Packed(table, _) => Some(table.digest()),
+            Form::Packed(table, order) => Some(table.digest(&order.blocks)),
         }
     }
 }

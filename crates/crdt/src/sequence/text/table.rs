@@ -3,12 +3,11 @@
 use alloc::vec::Vec;
 
 use crate::causal::dot_store::digest_of_range;
+use crate::collections::lazy::Lazy;
+use crate::collections::tight::{GROWTH, insert_at};
 use crate::sequence::order::blocks::{Blocks, Id, block_start};
 use crate::sequence::run::{Anchor, Head, Kind, plus, range};
 use crate::{Dot, DotRange};
-
-/// The number of runs by which a block grows. Doubling would leave a quarter of the memory unused.
-const GROWTH_RUNS: usize = 4;
 
 /// A [`Head`] in 12 bytes.
 #[derive(Clone, Copy)]
@@ -23,13 +22,21 @@ pub(in crate::sequence) struct Entry {
 }
 
 /// The runs of each block, sorted and in canonical form (S2).
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(in crate::sequence) struct Table {
     entries: Vec<Vec<Entry>>,
-    digest: u128,
+    /// Maintained from its first use on. Loading and editing a text do not need it.
+    digest: Lazy<u128>,
 }
 
 impl Table {
+    pub(super) const fn empty() -> Self {
+        Self {
+            entries: Vec::new(),
+            digest: Lazy::new(),
+        }
+    }
+
     /// Creates a table from the unsorted events of each block, unless a dot occurs twice.
     #[cfg(feature = "serde")]
     pub(in crate::sequence) fn new(blocks: &Blocks, mut entries: Vec<Vec<Entry>>) -> Option<Self> {
@@ -41,14 +48,18 @@ impl Table {
             entries.dedup_by(|next, entry| entry.append(next, blocks));
             entries.shrink_to_fit();
         }
-        let table = Self { entries, digest: 0 };
-        let digests = table.dot_ranges(blocks).map(digest_of_range);
-        let digest = digests.fold(0, u128::wrapping_add);
-        Some(Self { digest, ..table })
+        Some(Self {
+            entries,
+            ..Self::empty()
+        })
     }
 
-    pub(super) const fn digest(&self) -> u128 {
-        self.digest
+    pub(super) fn digest(&self, blocks: &Blocks) -> u128 {
+        *self.digest.get_or_make(|| {
+            self.dot_ranges(blocks)
+                .map(digest_of_range)
+                .fold(0, u128::wrapping_add)
+        })
     }
 
     pub(super) fn dot_ranges(&self, blocks: &Blocks) -> impl Iterator<Item = DotRange> {
@@ -60,6 +71,15 @@ impl Table {
         blocks.iter().flat_map(move |(start, block)| {
             self.of(block).iter().map(move |it| it.head(start, blocks))
         })
+    }
+
+    /// Returns the run that contains the event `dot`.
+    #[inline]
+    pub(super) fn get(&self, blocks: &Blocks, dot: Dot) -> Option<Head> {
+        let id = blocks.find(dot)?;
+        let entries = self.of(id.block());
+        let entry = entries.get(count_before(entries, id.offset))?;
+        (entry.offset <= id.offset).then(|| entry.head(block_start(dot), blocks))
     }
 
     /// Iterates over the runs that overlap `dots`.
@@ -80,7 +100,29 @@ impl Table {
     }
 
     /// Adds events, none of which may be live already.
+    #[inline(always)]
     pub(super) fn insert(&mut self, blocks: &mut Blocks, head: Head, anchor: Anchor) {
+        let is_chained = anchor == Anchor::chained(head.node);
+        // Most often, typing continues the last run of a block.
+        if head.kind == Kind::Inserted
+            && is_chained
+            && let Some(id) = blocks.find(head.dot)
+            && let Some(last) = self
+                .entries
+                .get_mut(id.block())
+                .and_then(|it| it.last_mut())
+            && (last.end(), last.kind) == (id.offset, head.kind)
+        {
+            last.len += head.len;
+            if let Some(digest) = self.digest.get_mut() {
+                *digest = digest.wrapping_add(share(last.dots(block_start(head.dot)), head.dots()));
+            }
+        } else {
+            self.insert_anywhere(blocks, head, is_chained);
+        }
+    }
+
+    fn insert_anywhere(&mut self, blocks: &mut Blocks, head: Head, is_chained: bool) {
         let node = blocks.intern(head.node);
         let id = if head.dot == head.node {
             node
@@ -92,17 +134,14 @@ impl Table {
             len: head.len,
             node,
             kind: head.kind,
-            is_chained: anchor == Anchor::chained(head.node),
+            is_chained,
         };
         if self.entries.len() <= id.block() {
             self.entries.resize(id.block() + 1, Vec::new());
         }
         let (entries, start) = (&mut self.entries[id.block()], block_start(head.dot));
         let mut index = count_before(entries, id.offset);
-        if let Some(old) = entries[..index].last().copied()
-            && entries[index - 1].append(&new, blocks)
-        {
-            self.digest = self.digest.wrapping_sub(old.digest(start));
+        if index > 0 && entries[index - 1].append(&new, blocks) {
             index -= 1;
         } else {
             insert_at(entries, index, new);
@@ -110,11 +149,11 @@ impl Table {
         if let [entry, next, ..] = &mut entries[index..]
             && entry.append(next, blocks)
         {
-            self.digest = self
-                .digest
-                .wrapping_sub(entries.remove(index + 1).digest(start));
+            entries.remove(index + 1);
         }
-        self.digest = self.digest.wrapping_add(entries[index].digest(start));
+        if let Some(digest) = self.digest.get_mut() {
+            *digest = digest.wrapping_add(share(entries[index].dots(start), head.dots()));
+        }
     }
 
     /// Removes the `len` events from `dot` on, which must be live and in one run.
@@ -123,12 +162,10 @@ impl Table {
         let (entries, start) = (&mut self.entries[id.block()], block_start(dot));
         let index = count_before(entries, id.offset);
         let old = entries[index];
-        self.digest = self.digest.wrapping_sub(old.digest(start));
-        let mut keep = |from, to| {
-            let part = (from < to).then(|| old.slice(from, to))?;
-            self.digest = self.digest.wrapping_add(part.digest(start));
-            Some(part)
-        };
+        if let Some(digest) = self.digest.get_mut() {
+            *digest = digest.wrapping_sub(share(old.dots(start), range(dot, len)));
+        }
+        let keep = |from, to| (from < to).then(|| old.slice(from, to));
         let from = id.offset - old.offset;
         match (keep(0, from), keep(from + len, old.len)) {
             (None, None) => drop(entries.remove(index)),
@@ -138,7 +175,7 @@ impl Table {
                 insert_at(entries, index + 1, high);
             }
         }
-        if entries.capacity() > entries.len() + 2 * GROWTH_RUNS || entries.is_empty() {
+        if entries.capacity() > entries.len() + 2 * GROWTH || entries.is_empty() {
             entries.shrink_to_fit();
         }
     }
@@ -155,10 +192,6 @@ impl Entry {
 
     const fn dots(&self, start: Dot) -> DotRange {
         range(plus(start, self.offset), self.len)
-    }
-
-    fn digest(&self, start: Dot) -> u128 {
-        digest_of_range(self.dots(start))
     }
 
     fn head(&self, start: Dot, blocks: &Blocks) -> Head {
@@ -183,7 +216,7 @@ impl Entry {
     }
 
     /// Appends `next` under the rule of `Run::append`. Returns `true` if it did.
-    #[inline]
+    #[inline(always)]
     fn append(&mut self, next: &Self, blocks: &Blocks) -> bool {
         if (next.offset, next.kind) != (self.end(), self.kind) {
             return false;
@@ -203,17 +236,19 @@ impl Entry {
     }
 }
 
+/// Returns the amount by which the digest falls if the run `whole` loses the events `part`.
+fn share(whole: DotRange, part: DotRange) -> u128 {
+    let (last, first) = (part.first - 1, part.last + 1);
+    let rest = [DotRange { last, ..whole }, DotRange { first, ..whole }].into_iter();
+    let rest = rest.filter(|it| it.first <= it.last).map(digest_of_range);
+    rest.fold(digest_of_range(whole), u128::wrapping_sub)
+}
+
 /// Returns the number of runs that end before the event at `offset`.
 fn count_before(entries: &[Entry], offset: u16) -> usize {
     match entries.last() {
-        Some(last) if last.end() > offset => entries.partition_point(|it| it.end() <= offset),
+        Some(last) if last.offset > offset => entries.partition_point(|it| it.end() <= offset),
+        Some(last) if last.end() > offset => entries.len() - 1,
         _ => entries.len(),
     }
-}
-
-fn insert_at(entries: &mut Vec<Entry>, index: usize, entry: Entry) {
-    if entries.len() == entries.capacity() {
-        entries.reserve_exact(GROWTH_RUNS);
-    }
-    entries.insert(index, entry);
 }

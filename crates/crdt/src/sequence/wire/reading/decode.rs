@@ -39,11 +39,14 @@ pub(in crate::sequence::wire) fn decode(
     // A piece uses at most three blocks.
     let limit = columns[HEADERS].len().saturating_mul(3);
     let blocks = read_blocks(firsts, &mut columns[BLOCKS], limit)?;
+    let mean_runs = columns[HEADERS].len() / blocks.len().max(1);
     let mut reader = Reader {
         columns,
         text,
         spans: Vec::with_capacity(columns[HEADERS].len()),
-        entries: vec![Vec::new(); blocks.len()],
+        entries: (0..blocks.len())
+            .map(|_| Vec::with_capacity(mean_runs))
+            .collect(),
         declared: vec![Bits::default(); blocks.len()],
         blocks,
         ..Reader::default()
@@ -61,12 +64,11 @@ pub(in crate::sequence::wire) fn decode(
     let missing = reader.missing_parents()?;
     let Reader {
         blocks,
-        mut spans,
+        spans,
         entries,
         ..
     } = reader;
     let table = Table::new(&blocks, entries).ok_or(InvalidBytes::DotTwice)?;
-    spans.dedup_by(|next, span| span.append(next));
     let form = Form::Packed(table, Order::new(blocks, &spans, text, missing).into());
     Ok(Text::with_form(form, reader.inserted, &reader.restored))
 }
@@ -157,12 +159,15 @@ impl Reader<'_> {
             self.link(&mut span, children)?;
             let is_new = self.declared[node.block()].insert(node.offset, len);
             require(is_new, InvalidBytes::Sequence("a position occurs twice"))?;
-            self.spans.push(span);
+            if !self.spans.last_mut().is_some_and(|last| last.append(&span)) {
+                self.spans.push(span);
+            }
         }
         self.events(&span, kind, header >> 4 & 1 == 1)
     }
 
     /// Reads the events that declare the nodes of `span`.
+    #[inline(always)]
     fn events(&mut self, span: &Span, kind: Kind, is_near: bool) -> Result {
         let (node, len, mut dot) = (span.node, span.len, span.node);
         if kind == Kind::Inserted {
@@ -214,6 +219,7 @@ impl Reader<'_> {
     }
 
     /// Completes the links that end at `span`, and opens those that start there.
+    #[inline(always)]
     fn link(&mut self, span: &mut Span, children: usize) -> Result {
         while self.links.len() > children
             && let Some(Link::Left(child)) = self.links.pop()
@@ -326,7 +332,7 @@ impl Reader<'_> {
     }
 
     /// Returns the first of `len` valid dots of one block, and notes them as recent.
-    #[inline]
+    #[inline(always)]
     fn dots(&mut self, number: u64, len: u16) -> Result<Id> {
         let id = self.id(number)?;
         require(u64::from(id.offset + len) <= BLOCK, CROSSES_BLOCK)?;
@@ -348,13 +354,15 @@ impl Bits {
         masks(offset, len).all(|(word, mask)| self.0[word] & mask == mask)
     }
 
-    /// Adds offsets. Returns `false`, and may stop, if one of them is present.
+    /// Adds offsets. Returns `false` if one of them was present.
     #[inline]
     fn insert(&mut self, offset: u16, len: u16) -> bool {
-        masks(offset, len).all(|(word, mask)| {
-            self.0[word] ^= mask;
-            self.0[word] & mask == mask
-        })
+        let mut present = 0;
+        for (word, mask) in masks(offset, len) {
+            present |= self.0[word] & mask;
+            self.0[word] |= mask;
+        }
+        present == 0
     }
 }
 

@@ -9,7 +9,7 @@ use crate::sequence::order::span::{IS_ROOT, Span};
 use crate::sequence::run::{
     Anchor, BLOCK, Head, Kind, Side, clip, first, key, last, max_len, offset_in, plus, range,
 };
-use crate::sequence::wire::{Bytes, Packed, TextWire, put};
+use crate::sequence::wire::{Bytes, Column, Packed, TextWire, put};
 use crate::{Dot, DotRange, DotStore as _, Text};
 
 /// Encodes `text`, unless it has few runs or irregular events.
@@ -98,7 +98,7 @@ fn parts(heads: &[Head], nodes: DotRange) -> impl Iterator<Item = Head> {
 #[derive(Default)]
 struct Writer {
     blocks: Vec<Dot>,
-    columns: [Vec<u8>; 5],
+    columns: [Column; 5],
     recent: Recent,
 }
 
@@ -180,10 +180,10 @@ impl Writer {
                 self.put(BLOCKS, (pair[1].counter - pair[0].counter) / BLOCK);
             }
         }
-        let mut bytes = START.to_vec();
+        let mut bytes = Column::from_slice(&START);
         for column in self.columns {
             put(&mut bytes, column.len() as u128);
-            bytes.extend(column);
+            bytes.extend_from_slice(&column);
         }
         let (firsts, bytes) = (Some(firsts), Bytes(bytes));
         Packed { firsts, bytes }
