@@ -84,6 +84,15 @@ impl Order {
         visible.map(|span| range(self.blocks.dot(span.node), span.len))
     }
 
+    /// Iterates in order over the nodes whose anchor is not [`Anchor::chained`].
+    pub(super) fn branches(&self) -> impl Iterator<Item = (Dot, Anchor)> {
+        let dot = |id| self.blocks.dot(id);
+        let firsts = self
+            .spans()
+            .map(move |it| (dot(it.node), Anchor::new(dot(it.parent), it.side)));
+        firsts.filter(|(node, anchor)| *anchor != Anchor::chained(*node))
+    }
+
     /// Iterates over non-empty pieces of the text.
     pub(super) fn chunks(&self) -> impl Iterator<Item = &str> {
         self.spans.chunks()

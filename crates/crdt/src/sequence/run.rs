@@ -132,7 +132,7 @@ impl Kind {
 }
 
 /// A [`Run`] without its anchor and its characters or item.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Head {
     pub(super) dot: Dot,
     pub(super) len: u16,

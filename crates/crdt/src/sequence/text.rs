@@ -390,7 +390,7 @@ impl Default for Text {
 impl PartialEq for Text {
     /// Compares the events. Two texts that read the same can have different events.
     fn eq(&self, other: &Self) -> bool {
-        live_digest(self) == live_digest(other) && self.form.runs().eq(other.form.runs())
+        live_digest(self) == live_digest(other) && self.form == other.form
     }
 }
 

@@ -2,6 +2,7 @@
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
+use alloc::string::String;
 use either::Either::{Left, Right};
 
 use super::table::Table;
@@ -180,6 +181,17 @@ impl Form {
             Self::Plain(runs, _) => drop(runs.cut(head.dot, head.len)),
             Self::Packed(table, order) => table.remove(&mut order.blocks, head.dot, head.len),
         }
+    }
+}
+
+impl PartialEq for Form {
+    fn eq(&self, other: &Self) -> bool {
+        let (Self::Packed(_, a), Self::Packed(_, b)) = (self, other) else {
+            return self.runs().eq(other.runs());
+        };
+        self.heads().eq(other.heads())
+            && a.branches().eq(b.branches())
+            && String::from_iter(a.chunks()) == String::from_iter(b.chunks())
     }
 }
 

@@ -229,6 +229,7 @@ impl DotStore for Text {
     fn conflict(&self, other: &Self) -> Option<Dot> {
         match &self.form {
             Form::Plain(runs, _) => runs.conflict(&other.form.to_runs()),
+            Form::Packed(..) if self == other => None,
             Form::Packed(..) => self.touched(&live(other)).conflict(&other.form.to_runs()),
         }
     }

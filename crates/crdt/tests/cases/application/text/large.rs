@@ -266,3 +266,60 @@ fn concurrent_deletions_keep_a_text_small_and_free_its_characters() {
     let (bytes, runs) = (a.heap_bytes(), a.dot_ranges().count());
     assert!(bytes < 60 * runs, "{bytes} bytes for {runs} runs");
 }
+
+#[test]
+fn texts_with_equal_dots_differ_if_a_character_or_an_anchor_does() {
+    let [a, b, c] = [(1, "x"), (1, "y"), (2, "x")].map(|(at, new)| {
+        let mut document = open(&sample(), 10);
+        document
+            .change(|text| text.insert(0, "xxx").and(text.insert(at, new)))
+            .unwrap();
+        document
+    });
+    for other in [b, c] {
+        assert_ne!(*a, *other);
+        assert_eq!(a.conflict(&other), Some(Dot::new(ReplicaId(10), 4)));
+    }
+}
+
+#[test]
+fn undo_and_concurrent_deletions_in_a_text_with_orphans_keep_its_order() {
+    let mut a = open(&sample(), 10);
+    a.change(|text| (0..5000).try_for_each(|at| text.insert(at, "xy")))
+        .unwrap();
+    let mut documents = [open(&a.save().unwrap(), 11), a];
+    let mut histories = documents.each_ref().map(|it| History::new(it).unwrap());
+    let mut round = |at: usize| {
+        for (document, history) in documents.iter_mut().zip(&mut histories) {
+            history
+                .change(document, |text| text.remove(at..at + 2))
+                .unwrap();
+            assert!(history.undo(document));
+        }
+        for from in [0, 1].repeat(5) {
+            if let Some(message) = documents[from].sync_message("peer").unwrap() {
+                documents[1 - from].receive("peer", &message).unwrap();
+            }
+        }
+    };
+    [10, 9000, 4000].into_iter().for_each(&mut round);
+    // Discarding the order would allocate once for each run.
+    let cost = allocation_counter::measure(|| round(11));
+    assert!(cost.count_total < 2000, "{cost:?}");
+    assert_eq!(*documents[0], *documents[1]);
+}
+
+/// These bytes are in files. They must never change.
+#[test]
+fn file_in_reading_order_has_frozen_bytes() {
+    let hex: String = sample().iter().map(|byte| format!("{byte:02x}")).collect();
+    let frozen = "\
+        435244540460010100002eb79cb22406853932000204ffb702000004000001003ade0248448c010c69cc0104\
+        8401284c0484016a48cc0104840169084c048401688c014c8c014c8c014c8c010c00ec028c010c8204810482\
+        0481042800000000000101000001000000000100000001000000000203030303030303030003000000010001\
+        0c050505374b034d1e351a2d1a2a886000f41f103a614429b82085019901b1017d3ad201811f2ae101960119\
+        09091111191904f80729b8208901c3a964646461c3a964646263616464626361646463616464c3a9626361c3\
+        a9626361c3a9626361c3a9626361c3a9626361c3a9626361c3a9626361c3a9626361c3a962636461c3a96263\
+        646422f1e1074f41010f410868fd77";
+    assert_eq!(hex, frozen);
+}
