@@ -114,7 +114,8 @@ impl Place {
 
 /// Lists. The positions are facts of the list, and each item is a child.
 impl Place {
-    /// Returns the position of `item`. A move wins over an undo, and then the greatest writer wins.
+    /// Returns the position of `item`. A move wins over an undo, then the item's first position
+    /// wins, and then that of the greatest writer.
     pub(super) fn position(&self, item: Id) -> Option<Node> {
         let all = Vec::from_iter(
             self.live()
@@ -122,7 +123,12 @@ impl Place {
                 .filter(|it| it.is_position_of(item)),
         );
         Situation::ConcurrentMoves.occurs_if(all.len() > 1);
-        let rank = |it: &&Fact| (matches!(it, Fact::Position(..)), it.node().map(|it| it.id));
+        let rank = |it: &&Fact| {
+            (
+                matches!(it, Fact::Position(..)),
+                it.node().map(|it| (it.id == item, it.id)),
+            )
+        };
         all.into_iter().max_by_key(rank)?.node()
     }
 

@@ -218,8 +218,13 @@ impl<'a> Change<'a> {
         let existing = self.old.items(wins);
         for id in self.new.children.keys().map(Key::item) {
             let [from, to, current] = [self.old, self.new, now].map(|it| it.position(id));
-            if from != to && current == to && (from.is_some() || existing.contains(&id)) {
-                now.delete(writer, |fact| fact.is_position_of(id));
+            let is_target = |fact: &Fact| fact.is_position_of(id) && fact.node() == to;
+            let stands = current == to || now.live().any(|it| is_target(it.1));
+            if from != to && stands && (from.is_some() || existing.contains(&id)) {
+                // The position of a concurrent move stays, and wins.
+                now.delete(writer, |fact| {
+                    is_target(fact) || matches!(fact, Fact::RestoredPosition(_, it) if *it == id)
+                });
                 if let Some(from) = from {
                     Situation::UndoOfMove.occurs_if(to.is_some());
                     now.state(writer, Fact::RestoredPosition(from, id));
