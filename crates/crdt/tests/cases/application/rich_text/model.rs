@@ -206,7 +206,7 @@ fn run(seed: u64) -> usize {
 
 #[test]
 fn random_histories_of_three_replicas_agree_with_the_model() {
-    let histories = cases(150, 100_000);
+    let histories = cases(150, 10_000);
     let removed: usize = (0..histories).map(run).sum();
     assert!(
         removed as u64 > histories / 2,

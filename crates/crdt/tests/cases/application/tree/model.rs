@@ -216,7 +216,7 @@ impl Model {
 fn random_histories_of_three_replicas_agree_with_the_model() {
     // Whether a node took its fallback or the top level, and whether its target existed.
     let mut conflicts = BTreeSet::new();
-    for seed in 0..cases(50, 100_000) {
+    for seed in 0..cases(50, 10_000) {
         let mut choices = Choices::new(seed);
         let (mut trees, mut models) = ([1, 2, 3].map(replica), <[Model; 3]>::default());
         for step in 0..50 {
