@@ -40,6 +40,11 @@
 //! | created a record in a `RecordList`, `RecordMap` or `Optional` | removes the record with all edits; if another user created it too, removes only the step's content |
 //! | created a value in a `List`, `OrMap` or `Json` | removes the step's content, and the value if it is then empty |
 //!
+//! A value that another user has removed and restored counts as that user's write, so your undo
+//! leaves it in place. The exceptions are characters, marks, and the items of a `RecordList` or
+//! `Tree`. If two users concurrently restore an item to different positions, one position wins.
+//! [`Tree`](crate::Tree) and [`RichText`](crate::RichText) describe their own rules.
+//!
 //! **Limit.** A restored counter can count twice. If A removes B's total of 10 from a
 //! [`Counter`](crate::Counter) and undoes, while B adds 1, the result is 21. If two users
 //! concurrently restore a count of 10, the result is 20.

@@ -100,6 +100,10 @@ pub(super) enum Content {
     Item(Dot),
     /// A node, and the list item to which an undo gives it again. The run has one event. It
     /// declares the node as a tombstone does, and the index of the list shows the node.
+    #[cfg_attr(
+        not(feature = "serde"),
+        expect(dead_code, reason = "only undo and decoding make it")
+    )]
     Reused(Box<(Dot, Dot)>),
     /// Tombstones for the nodes from this one on, in ascending order.
     Deleted(Dot),

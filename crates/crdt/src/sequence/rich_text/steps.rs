@@ -99,7 +99,7 @@ impl Edit<'_, RichText> {
 
     pub(super) const fn pair(&mut self) -> Edit<'_, (Text, DotFun<Box<Mark>>)> {
         let (store, delta, events) = self.parts();
-        Edit::new(&mut store.parts, &mut delta.parts, events)
+        Edit::nested(&mut store.parts, &mut delta.parts, events)
     }
 }
 

@@ -95,7 +95,7 @@ impl<T: Crdt> Edit<'_, Tree<T>> {
     pub(super) fn store(&mut self) -> Edit<'_, (Layout, Nodes<T>)> {
         let (tree, delta, events) = self.parts();
         delta.index.forget();
-        Edit::new(&mut tree.store, &mut delta.store, events)
+        Edit::nested(&mut tree.store, &mut delta.store, events)
     }
 
     /// Writes the placement of `id`, and makes the node present. A move must not form a cycle.
