@@ -249,6 +249,9 @@ impl<'a> Change<'a> {
                 Wins::Removal if after && !before => item.clear(),
                 _ => change.revert_entry(kind, item, writer),
             }
+            if after && !before && !item.children.values().any(has_content) {
+                item.clear();
+            }
         }
     }
 
@@ -269,6 +272,12 @@ impl<'a> Change<'a> {
             return Situation::UndoInRemovedRecord.occurs_if(after.is_some());
         }
         if let Some(key) = &after {
+            // A record that another user has restored is that user's write.
+            let is_own = (now.child(key.clone()).live())
+                .any(|(id, fact)| id.writer == writer.id && *fact == Fact::Created);
+            if before != after && !is_own {
+                return;
+            }
             let has_other_creator =
                 now.child(key.clone()).creations() > self.child(key).new.creations();
             if before == after || has_other_creator {
