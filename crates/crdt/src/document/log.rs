@@ -15,6 +15,9 @@ const MAX_DELTAS: usize = 1024;
 /// The most encoded bytes that are kept. It bounds the memory for large values.
 const MAX_BYTES: usize = 1 << 20;
 
+/// An empty log keeps the capacity for this many deltas.
+const IDLE_DELTAS: usize = 16;
+
 /// The deltas that led to the latest versions of a state. Each change of the state is one version.
 #[derive(Debug, Default)]
 pub(crate) struct Log<T> {
@@ -92,6 +95,9 @@ impl<T: DotStore + Serialize> Log<T> {
             && let Some(entry) = self.entries.pop_front()
         {
             self.bytes -= entry.bytes;
+        }
+        if self.entries.is_empty() {
+            self.entries.shrink_to(IDLE_DELTAS);
         }
     }
 
