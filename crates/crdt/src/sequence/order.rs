@@ -126,6 +126,17 @@ impl Order {
         Some((self.spans.path(at), offset))
     }
 
+    /// Returns the node, visible or not, that follows the visible node at `position`.
+    #[cfg(feature = "json")]
+    pub(super) fn node_after(&self, position: usize) -> Option<Dot> {
+        let (at, offset) = self.spans.seek(position, Unit::Char);
+        let next = match offset + 1 < self.spans.get(at).len {
+            true => (at, offset + 1),
+            false => (self.spans.neighbour(at, Side::Right)?, 0),
+        };
+        Some(self.chain(next, 1).node)
+    }
+
     /// Returns a chain of at most `most` nodes from `node` on. If `node` is not declared, the error
     /// is a number of dots from it on, at most `most`, that are not declared either.
     pub(super) fn locate(&self, node: Dot, most: u16) -> Result<Chain, u16> {

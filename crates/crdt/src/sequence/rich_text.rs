@@ -110,6 +110,10 @@ impl RichText {
         })
     }
 
+    fn latest_time(&self) -> u64 {
+        self.marks().values().map(|it| it.time).max().unwrap_or(0)
+    }
+
     const fn text(&self) -> &Text {
         &self.parts.0
     }

@@ -244,6 +244,17 @@ impl Text {
         Some(place(a)?.cmp(&place(b)?))
     }
 
+    /// Returns a cursor directly after the character at `position`. Deleted characters follow the
+    /// cursor, whatever its bias.
+    #[cfg(feature = "json")]
+    pub(super) fn cursor_after(&self, position: usize, bias: Bias) -> Cursor {
+        let character = match bias {
+            Bias::Left => Some(self.order().node_at(position)),
+            Bias::Right => self.order().node_after(position),
+        };
+        Cursor { character, bias }
+    }
+
     fn order(&self) -> &Order {
         self.form.order()
     }

@@ -137,7 +137,11 @@ impl Spans {
     }
 
     /// Returns the neighbour of a span on `side`, which must exist.
-    pub(super) fn step(&self, At { leaf, index }: At, side: Side) -> At {
+    pub(super) fn step(&self, at: At, side: Side) -> At {
+        self.neighbour(at, side).expect("each link has two ends")
+    }
+
+    pub(super) fn neighbour(&self, At { leaf, index }: At, side: Side) -> Option<At> {
         let page = &self.pages[leaf];
         let next = match side {
             Side::Left if index > 0 => Some((leaf, index - 1)),
@@ -145,8 +149,7 @@ impl Spans {
             Side::Right if index + 1 < page.spans.len() => Some((leaf, index + 1)),
             Side::Right => page.next.map(|it| (it, 0)),
         };
-        let (leaf, index) = next.expect("each link has two ends");
-        At { leaf, index }
+        next.map(|(leaf, index)| At { leaf, index })
     }
 
     /// Returns the span that contains `position`, and the offset of the position in it.

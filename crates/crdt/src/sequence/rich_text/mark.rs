@@ -89,6 +89,26 @@ pub(super) struct Mark {
 }
 
 impl Mark {
+    /// Returns a mark that covers nothing, and makes new marks later than `time`.
+    pub(super) fn clock(time: u64, author: ReplicaId) -> Self {
+        let start = Cursor {
+            character: None,
+            bias: Bias::Left,
+        };
+        let style = Style::new(Some(""), &Value::Null, Expand::After).expect("null has no levels");
+        Self {
+            time,
+            author,
+            start,
+            end: start,
+            style,
+        }
+    }
+
+    pub(super) fn is_clock(&self) -> bool {
+        self.start == self.end
+    }
+
     /// Returns the characters that the mark covers, if there are any.
     pub(super) fn range(&self, text: &Text) -> Option<Range<usize>> {
         let range = text.resolve(self.start)?..text.resolve(self.end)?;

@@ -68,13 +68,16 @@ impl Edit<'_, RichText> {
 
     /// Adds the planned marks, and removes the marks that they cover.
     fn write(&mut self, plan: Plan) {
-        let latest = self.marks().values().map(|mark| mark.time).max();
-        let time = latest.unwrap_or(0).saturating_add(1);
+        if plan.0.is_empty() {
+            return;
+        }
+        let time = self.latest_time().saturating_add(1);
         let author = self.parts().2.next_dot().replica;
         let mut marks = Vec::new();
         for (range, style) in plan.0.into_values().flatten() {
             let start = self.cursor(range.start, style.biases().0).expect(CHECKED);
-            let end = self.cursor(range.end, style.biases().1).expect(CHECKED);
+            // Deleted characters after the range keep their formats, because an undo can restore them.
+            let end = self.cursor_after(range.end - 1, style.biases().1);
             marks.push(Mark {
                 time,
                 author,
@@ -83,7 +86,7 @@ impl Edit<'_, RichText> {
                 style,
             });
         }
-        self.remove_marks(|text, _, old| is_covered(text, old, &marks));
+        self.remove_marks(|text, _, old| old.is_clock() || is_covered(text, old, &marks));
         for mark in marks {
             self.pair().second().add(Box::new(mark));
         }

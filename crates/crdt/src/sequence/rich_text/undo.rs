@@ -27,7 +27,7 @@ impl Undo for RichText {
             |mark: &&Mark| covered_by(mark, self).all(|it| !is_visible(old, it));
         let typed = BTreeSet::from_iter(added.iter().filter(covers_only_new_text).cloned());
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
-            let mut covered = Vec::new();
+            let (mut covered, latest) = (Vec::new(), edit.latest_time());
             for mark in edit.marks().values().map(Box::as_ref) {
                 if !added.contains(mark) {
                     // Another user's undo may have restored the mark already.
@@ -45,6 +45,11 @@ impl Undo for RichText {
             );
             for mark in removed {
                 edit.pair().second().add(Box::new(mark));
+            }
+            // A format that is written after this undo must win over the redo.
+            if edit.latest_time() < latest {
+                let clock = Mark::clock(latest, edit.parts().2.next_dot().replica);
+                edit.pair().second().add(Box::new(clock));
             }
         })
     }

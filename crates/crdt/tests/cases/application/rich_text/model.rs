@@ -87,11 +87,12 @@ impl Model {
     ) {
         let before = |at: usize| Edge::Before(self.at(at));
         let after = |at: usize| Edge::After(self.at(at.wrapping_sub(1)));
+        let next = Edge::Before(self.order.get(self.index(after(range.end))).copied());
         let all = match (key, value) {
             _ if range.is_empty() => vec![],
-            ("bold", _) => vec![[before(range.start), before(range.end)]],
+            ("bold", _) => vec![[before(range.start), next]],
             ("link", Some(_)) => vec![[before(range.start), after(range.end)]],
-            ("link", None) => vec![[after(range.start), before(range.end)]],
+            ("link", None) => vec![[after(range.start), next]],
             _ => range
                 .filter(|at| value.is_some() || self.value(self.at(*at), key).is_some())
                 .map(|at| [before(at), after(at + 1)])

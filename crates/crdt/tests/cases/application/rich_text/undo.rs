@@ -67,6 +67,40 @@ fn undo_of_typing_keeps_the_formats_of_text_that_continues_it() {
 }
 
 #[test]
+fn restored_text_does_not_take_the_format_of_the_text_before_it() {
+    let delete: Change = |it| it.remove(3..6).unwrap();
+    let text = undone("teapot.", delete, |it| {
+        it.format(..3, "bold", true).unwrap()
+    });
+    assert_eq!(text, "<bold:tea>pot.");
+    let text = undone("teapot.", delete, |it| {
+        let delta = json!([{"retain": 3}, {"insert": "X", "attributes": {"italic": true}}]);
+        it.apply_delta(&delta).unwrap();
+    });
+    assert_eq!(text, "tea<italic:X>pot.");
+}
+
+#[test]
+fn format_that_follows_an_undo_wins_over_the_redo() {
+    for swaps in 0..2 {
+        let mut both = copies("tea");
+        both.rotate_left(swaps);
+        let [a, b] = &mut both;
+        let mut history = History::new(a).unwrap();
+        history
+            .change(a, |it| it.format(.., "color", "red"))
+            .unwrap();
+        history.undo(a);
+        sync(a, b);
+        b.change(|it| it.format(.., "color", "blue")).unwrap();
+        assert_eq!(marks(b), 1);
+        sync(a, b);
+        history.redo(a);
+        assert_eq!(ops(a)[0]["attributes"]["color"], "blue");
+    }
+}
+
+#[test]
 fn two_users_who_delete_and_undo_restore_formats_and_embeds_once() {
     for syncs_between in [false, true] {
         let [mut a, mut b] = copies(article());
