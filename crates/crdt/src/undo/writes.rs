@@ -8,7 +8,7 @@ use super::containers::{inverse_of, touched_entries};
 use super::{Inverse, Undo, is_untouched};
 use crate::causal::remove_wins::RemoveWins;
 use crate::{
-    CausalContext, Crdt, DisableWinsFlag, Dot, DotFun, DotSet, DotStore as _, Edit, EnableWinsFlag,
+    CausalContext, Crdt, DisableWinsFlag, DotFun, DotSet, DotStore as _, Edit, EnableWinsFlag,
     Events, MvCell, Register, RemoveWinsSet, Siblings,
 };
 
@@ -18,18 +18,26 @@ pub(crate) struct Overwrite<V>(pub(crate) [DotFun<V>; 2]);
 impl<V: Clone + Ord + Debug + Hash> Overwrite<V> {
     /// Reverts the change in `now`, unless another replica has replaced its result.
     ///
-    /// Old writes are reissued in the order of their dots, so a register keeps its winner.
-    pub(crate) fn revert(&self, now: &mut DotFun<V>, events: &mut Events) {
+    /// Old writes are reissued in the order of their dots, so a register keeps its winner. A write
+    /// that another replica has reissued counts only if its payload `is_distinctive`.
+    pub(crate) fn revert(
+        &self,
+        now: &mut DotFun<V>,
+        events: &mut Events,
+        is_distinctive: fn(&V) -> bool,
+    ) {
         let ([old, new], local) = (&self.0, events.next_dot().replica);
-        let is_reissued = |dot: Dot| dot.replica == local && !new.is_live(dot);
         let mut others = now.clone();
         let mut added = Vec::new();
         for (dot, value) in new.iter() {
-            let reissued = || others.iter().find(|it| is_reissued(it.0) && it.1 == value);
-            let live = match others.is_live(dot) {
-                true => Some(dot),
-                false => reissued().map(|(dot, _)| dot),
-            };
+            let equal = others
+                .iter()
+                .filter(|it| !new.is_live(it.0) && it.1 == value);
+            let reissued = equal
+                .map(|(dot, _)| dot)
+                .filter(|dot| dot.replica == local || is_distinctive(value))
+                .min_by_key(|dot| dot.replica != local);
+            let live = others.is_live(dot).then_some(dot).or(reissued);
             others.retain(|dot, _| Some(dot) != live);
             added.extend((!old.is_live(dot)).then_some(live));
         }
@@ -54,16 +62,32 @@ fn written<V: Clone>(writes: &DotFun<V>, events: &Events) -> DotFun<V> {
 
 impl<V: Clone + Ord + Debug + Hash + Send + Sync + 'static> Undo for DotFun<V> {
     fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
-        if is_untouched([old, self], dots) {
-            return Inverse::default();
-        }
-        let change = Overwrite([old.clone(), self.clone()]);
-        Inverse::new(move |edit: &mut Edit<'_, Self>| {
-            let (store, delta, events) = edit.parts();
-            change.revert(store, events);
-            *delta = written(store, events);
-        })
+        inverse_of_writes([old, self], dots, |_| false)
     }
+}
+
+impl<V: Clone + Ord + Debug + Hash + Send + Sync + 'static> Undo for Register<V> {
+    fn inverse(&self, old: &Self, dots: &CausalContext) -> Inverse<Self> {
+        // Every first write has the time 0, also that of a user who creates the register again.
+        inverse_of_writes([&old.writes, &self.writes], dots, |(time, _)| time.0 > 0)
+            .in_field(|register: &mut Self| &mut register.writes)
+    }
+}
+
+fn inverse_of_writes<V: Clone + Ord + Debug + Hash + Send + Sync + 'static>(
+    writes: [&DotFun<V>; 2],
+    dots: &CausalContext,
+    is_distinctive: fn(&V) -> bool,
+) -> Inverse<DotFun<V>> {
+    if is_untouched(writes, dots) {
+        return Inverse::default();
+    }
+    let change = Overwrite(writes.map(DotFun::clone));
+    Inverse::new(move |edit: &mut Edit<'_, DotFun<V>>| {
+        let (store, delta, events) = edit.parts();
+        change.revert(store, events, is_distinctive);
+        *delta = written(store, events);
+    })
 }
 
 impl Crdt for RemoveWins {}
@@ -119,6 +143,5 @@ forward_undo! {
     DotSet: dots,
     EnableWinsFlag: enables,
     MvCell<V>: siblings,
-    Register<V>: writes,
     Siblings<V>: values,
 }

@@ -32,7 +32,7 @@ fn revert<E: Clone + Eq + Debug + Hash>(
     let (set, delta, events) = edit.parts();
     let before = set.adds_of(element);
     let mut after = before.clone();
-    change.revert(&mut after, events);
+    change.revert(&mut after, events, |()| false);
     for set in [set, delta] {
         for dot in before.dots().filter(|dot| !after.is_live(*dot)) {
             set.drop_add(dot);

@@ -145,6 +145,18 @@ fn write_of_another_user_survives_the_undo_of_a_register() {
 }
 
 #[test]
+fn overwrite_can_be_undone_after_another_user_has_removed_and_restored_it() {
+    let [mut a, mut b] = users(&card());
+    edit_card(&mut a, |note| note.title().set("1"));
+    sync(&mut a, &mut b);
+    b.change(|book| book.notes().clear());
+    b.undo();
+    sync(&mut a, &mut b);
+    a.undo();
+    assert_eq!(sync(&mut a, &mut b)["notes"], card()["notes"]);
+}
+
+#[test]
 fn register_that_two_users_overwrite_and_undo_has_its_old_value() {
     let [mut a, mut b] = users(&card());
     edit_card(&mut a, |note| note.title().set("1"));

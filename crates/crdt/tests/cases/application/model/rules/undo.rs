@@ -154,7 +154,14 @@ impl<'a> Change<'a> {
             let again = others
                 .iter()
                 .position(|it| it.0.writer == writer.id && is_later(it.0) && it.1 == fact);
-            let found = same.or(again).map(|index| others.remove(index).0);
+            // Another user's undo can restore an overwrite of a register too.
+            let is_overwrite = matches!(fact, Fact::Write { time: 1.., .. });
+            let restored =
+                (others.iter()).position(|it| is_overwrite && is_later(it.0) && it.1 == fact);
+            let found = same
+                .or(again)
+                .or(restored)
+                .map(|index| others.remove(index).0);
             own.extend(found.filter(|_| self.old.live().all(|it| it.0 != id)));
         }
         let stands = !own.is_empty() || (added.is_empty() && others.is_empty());
