@@ -33,21 +33,29 @@
 //! | deleted characters | restores them once, however many users undo; cursors stay valid |
 //! | wrote a register, flag or set element | restores the old value, unless another user has overwritten the write; a concurrent write to a register wins |
 //! | cleared a register, flag or set element | restores the old value, unless another user has written there; a concurrent write to a register can lose |
+//! | formatted text | restores the old formats, except where another user has formatted since |
+//! | switched the variant of a `OneOf` | restores the old variant with its fields, unless another user has switched since |
 //! | added to a counter | adds the opposite amount, unless the counter has been reset and this user has not changed it since |
 //! | moved an item | moves it back, unless another user has moved it; a concurrent move wins |
-//! | removed an item or entry | restores it with its ID, and with the edits that were concurrent |
+//! | removed an item or entry | restores it with its ID, and with the content that others added concurrently |
 //! | edited an item or entry | does nothing if the item or entry has been removed |
-//! | created a record in a `RecordList`, `RecordMap` or `Optional` | removes the record with all edits; if another user created it too, removes only the step's content |
+//! | created a record in a `RecordList`, [`Tree`](crate::Tree), `RecordMap` or `Optional` | removes the record with all edits; if another user created it too, removes only the step's content |
 //! | created a value in a `List`, `OrMap` or `Json` | removes the step's content, and the value if it is then empty |
 //!
-//! A value that another user has removed and restored counts as that user's write, so your undo
-//! leaves it in place. The exceptions are characters, marks, and the items of a `RecordList` or
-//! `Tree`. If two users concurrently restore an item to different positions, one position wins.
-//! [`Tree`](crate::Tree) and [`RichText`](crate::RichText) describe their own rules.
+//! # Limits
 //!
-//! **Limit.** A restored counter can count twice. If A removes B's total of 10 from a
-//! [`Counter`](crate::Counter) and undoes, while B adds 1, the result is 21. If two users
-//! concurrently restore a count of 10, the result is 20.
+//! A document keeps no log of operations, so an undo writes the old content again:
+//!
+//! - A restored value has the parts that another user removed from it concurrently. Only deleted
+//!   characters leave a trace, and they stay deleted if the deletion arrives before the undo.
+//! - Once another user has removed and restored your write, it can look like a new write of that
+//!   user, and your undo leaves it. This affects flags, sets, counters, `MvCell`, the first value
+//!   of a register, and the creation of an entry.
+//! - Your undo restores the value that you overwrote, even if its writer has since tried to undo it.
+//! - If two users concurrently restore an item to different positions, one position wins.
+//! - A restored counter can count twice. If A removes B's total of 10 from a
+//!   [`Counter`](crate::Counter) and undoes, while B adds 1, the result is 21. If two users
+//!   concurrently restore a count of 10, the result is 20.
 
 pub(crate) mod containers;
 mod history;

@@ -21,7 +21,8 @@ pub enum Segment {
 
 /// The location of a value inside a document. It dereferences to its segments, outermost first.
 ///
-/// `Display` prints a JSON Pointer (RFC 6901), such as `/cards/a/title`.
+/// `Display` prints a JSON Pointer (RFC 6901), such as `/cards/a/title`. The ID of an item is
+/// printed as its [`Dot`] prints, with any `~` unescaped. To select values, compare the segments.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Path(pub(crate) Vec<Segment>);
 

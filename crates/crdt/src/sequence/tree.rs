@@ -67,8 +67,9 @@ type Nodes<T> = DotMap<Dot, (DotSet, T)>;
 /// tree of its own type has a view only if that field has `#[crdt(recursive, view)]`.
 ///
 /// **Undo.** Undoing a removal restores the subtree with its IDs and with the concurrent edits in
-/// it. Undoing an insertion keeps the nodes that others put into the node. A move is not undone
-/// if the node has moved again, or if its old parent is removed or has become its descendant.
+/// it. Undoing an insertion removes the node's whole value, and keeps the nodes that others have
+/// put into the node. A move is not undone if the node has moved again, or if its old parent is
+/// removed or has become its descendant.
 ///
 /// **Cost.** For n insertions and moves so far, and k siblings:
 ///

@@ -20,6 +20,7 @@ pub struct Patch {
     /// The changed value, with list items by their IDs.
     pub path: Path,
     /// The changed value as a JSON Pointer into the view, with list items by their indices.
+    /// A `~` in the ID of a tree node is escaped, so use `path` to select a node.
     pub pointer: String,
     /// The change.
     pub action: Action,
