@@ -50,7 +50,8 @@
 //!   characters leave a trace, and they stay deleted if the deletion arrives before the undo.
 //! - Once another user has removed and restored your write, it can look like a new write of that
 //!   user, and your undo leaves it. This affects flags, sets, counters, `MvCell`, the first value
-//!   of a register, and the creation of an entry.
+//!   of a register, and the creation of an entry. Conversely, a later write to a register with the
+//!   same value and the same timestamp as your overwrite counts as yours.
 //! - Your undo restores the value that you overwrote, even if its writer has since tried to undo it.
 //! - If two users concurrently restore an item to different positions, one position wins.
 //! - A restored counter can count twice. If A removes B's total of 10 from a

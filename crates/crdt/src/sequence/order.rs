@@ -126,15 +126,23 @@ impl Order {
         Some((self.spans.path(at), offset))
     }
 
-    /// Returns the node, visible or not, that follows the visible node at `position`.
+    /// Returns the node, visible or not, on one side of the visible node at `position`.
     #[cfg(feature = "json")]
-    pub(super) fn node_after(&self, position: usize) -> Option<Dot> {
+    pub(super) fn node_beside(&self, position: usize, side: Side) -> Option<Dot> {
         let (at, offset) = self.spans.seek(position, Unit::Char);
-        let next = match offset + 1 < self.spans.get(at).len {
-            true => (at, offset + 1),
-            false => (self.spans.neighbour(at, Side::Right)?, 0),
+        let last = |at| (at, self.spans.get(at).len - 1);
+        let place = match side {
+            Side::Left if offset > 0 => (at, offset - 1),
+            Side::Left => last(self.spans.neighbour(at, side)?),
+            Side::Right if offset < last(at).1 => (at, offset + 1),
+            Side::Right => (self.spans.neighbour(at, side)?, 0),
         };
-        Some(self.chain(next, 1).node)
+        Some(self.chain(place, 1).node)
+    }
+
+    /// Returns `true` if `dot` is a node or the parent of one.
+    pub(super) fn refers_to(&self, dot: Dot) -> bool {
+        self.is_missed(dot, 1) || self.find(dot).is_some()
     }
 
     /// Returns a chain of at most `most` nodes from `node` on. If `node` is not declared, the error

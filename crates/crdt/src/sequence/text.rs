@@ -244,18 +244,25 @@ impl Text {
         Some(place(a)?.cmp(&place(b)?))
     }
 
-    /// Returns a cursor directly after the character at `position`. Deleted characters follow the
-    /// cursor, whatever its bias.
+    /// Returns the cursors at both ends of a non-empty range. Whatever their biases, the deleted
+    /// characters before and after the range are not between them.
     #[cfg(feature = "json")]
-    pub(super) fn cursor_after(&self, position: usize, bias: Bias) -> Cursor {
-        let character = match bias {
-            Bias::Left => Some(self.order().node_at(position)),
-            Bias::Right => self.order().node_after(position),
-        };
-        Cursor { character, bias }
+    pub(super) fn cursors_around(&self, range: Range<usize>, biases: (Bias, Bias)) -> [Cursor; 2] {
+        use super::run::Side;
+        let ends = [
+            (range.start, Side::Left, biases.0),
+            (range.end - 1, Side::Right, biases.1),
+        ];
+        ends.map(|(position, side, bias)| {
+            let character = match (side == Side::Left) == (bias == Bias::Left) {
+                true => self.order().node_beside(position, side),
+                false => Some(self.order().node_at(position)),
+            };
+            Cursor { character, bias }
+        })
     }
 
-    fn order(&self) -> &Order {
+    pub(super) fn order(&self) -> &Order {
         self.form.order()
     }
 }

@@ -46,6 +46,11 @@ impl<'a> Styles<'a> {
         self.0.get(&key).map_or(&Value::Null, |style| &style.value)
     }
 
+    fn has_same_marks(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|it| it.0.values().copied().map(core::ptr::from_ref));
+        own.eq(others)
+    }
+
     pub(super) fn embed(&self) -> Option<&'a Value> {
         self.0.get(&None).map(|style| &*style.value)
     }
@@ -78,10 +83,17 @@ impl<'a> Spans<'a> {
         }
         edges.sort_unstable_by_key(|(position, _)| *position);
         let mut open = BTreeMap::<_, BTreeSet<_>>::new();
-        let (mut spans, mut styles, mut start) = (Vec::new(), Styles::default(), window.start);
+        let (mut spans, mut styles, mut start) = (
+            Vec::<(Range<usize>, Styles<'a>)>::new(),
+            Styles::default(),
+            window.start,
+        );
         for (position, &Placed { dot, mark, .. }) in edges {
             if start < position {
-                spans.push((start..position, styles.clone()));
+                match spans.last_mut() {
+                    Some((last, same)) if same.has_same_marks(&styles) => last.end = position,
+                    _ => spans.push((start..position, styles.clone())),
+                }
                 start = position;
             }
             let rivals = open.entry(mark.style.key()).or_default();

@@ -75,9 +75,8 @@ impl Edit<'_, RichText> {
         let author = self.parts().2.next_dot().replica;
         let mut marks = Vec::new();
         for (range, style) in plan.0.into_values().flatten() {
-            let start = self.cursor(range.start, style.biases().0).expect(CHECKED);
-            // Deleted characters after the range keep their formats, because an undo can restore them.
-            let end = self.cursor_after(range.end - 1, style.biases().1);
+            // Deleted characters beside the range keep their formats, because an undo can restore them.
+            let [start, end] = self.cursors_around(range, style.biases());
             marks.push(Mark {
                 time,
                 author,

@@ -179,7 +179,11 @@ impl<T: Crdt> Edit<'_, Tree<T>> {
     fn new_slot(&mut self, at: usize) -> Dot {
         let (tree, _, events) = self.parts();
         // Skip the dots that a faulty peer has referred to in advance.
-        let is_claimed = |id| tree.store.1.contains_key(&id) || tree.index().awaited.contains(&id);
+        let is_claimed = |id| {
+            tree.store.1.contains_key(&id)
+                || tree.index().awaited.contains(&id)
+                || tree.slots().order().refers_to(id)
+        };
         while is_claimed(events.next_dot()) {
             let skipped = events.mint();
             events.supersede(skipped);

@@ -88,11 +88,13 @@ impl Model {
         let before = |at: usize| Edge::Before(self.at(at));
         let after = |at: usize| Edge::After(self.at(at.wrapping_sub(1)));
         let next = Edge::Before(self.order.get(self.index(after(range.end))).copied());
+        let previous = self.index(before(range.start)).checked_sub(1);
+        let previous = Edge::After(previous.map(|index| self.order[index]));
         let all = match (key, value) {
             _ if range.is_empty() => vec![],
             ("bold", _) => vec![[before(range.start), next]],
             ("link", Some(_)) => vec![[before(range.start), after(range.end)]],
-            ("link", None) => vec![[after(range.start), next]],
+            ("link", None) => vec![[previous, next]],
             _ => range
                 .filter(|at| value.is_some() || self.value(self.at(*at), key).is_some())
                 .map(|at| [before(at), after(at + 1)])

@@ -67,7 +67,7 @@ fn undo_of_typing_keeps_the_formats_of_text_that_continues_it() {
 }
 
 #[test]
-fn restored_text_does_not_take_the_format_of_the_text_before_it() {
+fn restored_text_does_not_take_the_format_of_the_text_beside_it() {
     let delete: Change = |it| it.remove(3..6).unwrap();
     let text = undone("teapot.", delete, |it| {
         it.format(..3, "bold", true).unwrap()
@@ -78,6 +78,13 @@ fn restored_text_does_not_take_the_format_of_the_text_before_it() {
         it.apply_delta(&delta).unwrap();
     });
     assert_eq!(text, "tea<italic:X>pot.");
+    let link = json!([{"insert": "teapot", "attributes": {"link": 1}}]);
+    let text = undone(
+        link,
+        |it| it.remove(..3).unwrap(),
+        |it| it.unformat(.., "link").unwrap(),
+    );
+    assert_eq!(text, "<link:tea>pot");
 }
 
 #[test]
