@@ -192,7 +192,7 @@ fn large_refused_change_is_not_resent_on_ticks() -> Outcome {
         let mut refusals = 0;
         for _ in 0..200 {
             let Some(message) = unless_refused(new.sync_message("a")) else {
-                break;
+                continue;
             };
             match stateless {
                 "old" => old = Document::open(&old.save()?)?,
@@ -201,7 +201,7 @@ fn large_refused_change_is_not_resent_on_ticks() -> Outcome {
             }
             refusals += usize::from(old.receive("b", &message).is_err());
             let Some(reply) = old.sync_message("b")? else {
-                break;
+                continue;
             };
             new.receive("a", &reply)?;
         }
