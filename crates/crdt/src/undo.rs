@@ -140,9 +140,9 @@ impl<T: DotStore + 'static> Inverse<T> {
 
     /// Makes the edit, and returns `true` if it added or removed an event.
     pub(crate) fn takes_effect(self, edit: &mut Edit<'_, T>) -> bool {
-        let before = edit.modification_count();
+        let before = Edit::modification_count(edit);
         self.apply(edit);
-        edit.modification_count() != before
+        Edit::modification_count(edit) != before
     }
 }
 

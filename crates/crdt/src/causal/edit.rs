@@ -299,8 +299,10 @@ impl<'a, S: DotStore> Edit<'a, S> {
 
     /// Returns a number that starts at 0, and rises whenever the change adds or removes an event in
     /// this store or in a store that encloses it.
-    pub fn modification_count(&self) -> usize {
-        self.events.mark()
+    ///
+    /// This is no method, because a method would hide a derived field of the same name.
+    pub fn modification_count(edit: &Self) -> usize {
+        edit.events.mark()
     }
 
     /// Returns the store, the delta built so far, and the [`Events`] of this change.

@@ -226,7 +226,7 @@ impl<S: DotStore> CausalReplica<S> {
             events.format = format;
             // In the compatible format, `Edit::parts` promises the whole delta.
             events.needs_delta = is_needed || format == crate::document::Format::Compatible;
-            (change(edit), edit.modification_count() > 0)
+            (change(edit), Edit::modification_count(edit) > 0)
         })
     }
 

@@ -179,9 +179,9 @@ impl<W: CausalWrite<Store: Clear>> Policy for ExpiringValue<W> {
             match step {
                 Step::Apply(write) => {
                     changed |= Expiring::write(edit, now, |store| {
-                        let before = store.modification_count();
+                        let before = Edit::modification_count(store);
                         has_effect = write.apply(store);
-                        is_abandoned |= !has_effect && store.modification_count() > before;
+                        is_abandoned |= !has_effect && Edit::modification_count(store) > before;
                         has_effect
                     });
                 }

@@ -388,11 +388,11 @@ fn execute<P: Policy>(
             took_effect: false,
         },
         Some(write) => {
-            let before = edit.modification_count();
+            let before = Edit::modification_count(edit);
             let took_effect = P::execute(edit, write, &mut execution);
             // The operations share one event, so only a failure of the round can undo the change.
             assert!(
-                P::IS_TRUSTED || took_effect || edit.modification_count() == before,
+                P::IS_TRUSTED || took_effect || Edit::modification_count(edit) == before,
                 "an atomic operation has modified the value and returned false"
             );
             let reply = execution.reply;

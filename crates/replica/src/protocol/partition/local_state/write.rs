@@ -123,7 +123,7 @@ impl<P: Policy> LocalState<P> {
                 let may_take_effect = false;
                 fits = Err(RequestError::ClockExhausted { may_take_effect });
             }
-            (held, is_modified) = (P::time_of(edit), edit.modification_count() > 0);
+            (held, is_modified) = (P::time_of(edit), Edit::modification_count(edit) > 0);
             fits.is_ok()
         };
         let written = caught::<P, _>(|| self.replica.edit(key.clone(), request.context, change))?;
@@ -154,7 +154,7 @@ impl<P: Policy> LocalState<P> {
         let mut is_modified = false;
         let change = |edit: &mut Edit<'_, P::Cell>| {
             let is_kept = change(edit);
-            is_modified = edit.modification_count() > 0;
+            is_modified = Edit::modification_count(edit) > 0;
             is_kept
         };
         if !P::IS_TRUSTED {
