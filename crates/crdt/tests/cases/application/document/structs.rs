@@ -201,6 +201,11 @@ fn large_refused_change_is_not_resent_on_ticks() -> Outcome {
             }
             refusals += usize::from(old.receive("b", &message).is_err());
             let Some(reply) = old.sync_message("b")? else {
+                // A stateless server sends only in response, so only its client ticks.
+                if stateless == "new" {
+                    assert!((0..200).all(|_| old.sync_message("b") == Ok(None)));
+                    break;
+                }
                 continue;
             };
             new.receive("a", &reply)?;
