@@ -2,6 +2,12 @@
 //!
 //! Run with `cargo run -p crdt --example notes`.
 
+#![expect(
+    clippy::disallowed_macros,
+    clippy::disallowed_types,
+    reason = "an application prints and saves"
+)]
+
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::PathBuf;

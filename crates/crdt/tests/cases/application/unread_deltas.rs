@@ -82,7 +82,7 @@ fn dot_that_was_not_generated_panics_without_a_reader_too() {
         *delta = store.clone();
     };
     let panic = catch_unwind(AssertUnwindSafe(|| {
-        document.change(|map| map.update(1, invent))
+        document.change(|map| map.update(1, invent));
     }));
     assert!(
         panic

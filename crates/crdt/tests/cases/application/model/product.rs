@@ -83,11 +83,11 @@ interpreter!(card(edit: Card) {
 interpreter!(cover(edit: OneOf<Cover>) {
     Op::In("Caption", op) => {
         edit.set_caption();
-        text(&mut edit.caption().unwrap(), op)
+        text(&mut edit.caption().unwrap(), op);
     },
     Op::In("Preview", op) => {
         edit.set_preview();
-        card(&mut edit.preview().unwrap(), op)
+        card(&mut edit.preview().unwrap(), op);
     },
     Op::Clear => edit.clear(),
 });

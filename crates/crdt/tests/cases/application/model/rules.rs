@@ -98,7 +98,7 @@ pub(super) fn apply(kind: Type, place: &mut Place, writer: &mut Writer, op: &Op)
                 .for_each(|it| remove(it, writer));
         }
         (Type::Optional(value), Op::Present(op)) => {
-            apply(*value, create(place, writer), writer, op)?
+            apply(*value, create(place, writer), writer, op)?;
         }
         (Type::Optional(_), Op::Clear) => remove(place, writer),
         (Type::OneOf(variants), Op::In(name, op)) => {

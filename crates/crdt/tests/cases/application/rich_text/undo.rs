@@ -70,7 +70,7 @@ fn undo_of_typing_keeps_the_formats_of_text_that_continues_it() {
 fn restored_text_does_not_take_the_format_of_the_text_beside_it() {
     let delete: Change = |it| it.remove(3..6).unwrap();
     let text = undone("teapot.", delete, |it| {
-        it.format(..3, "bold", true).unwrap()
+        it.format(..3, "bold", true).unwrap();
     });
     assert_eq!(text, "<bold:tea>pot.");
     let text = undone("teapot.", delete, |it| {

@@ -1,6 +1,8 @@
 //! Texts of many runs, which are packed in memory and saved in reading order.
 
-use std::hash::{BuildHasher as _, RandomState};
+#![expect(clippy::disallowed_macros, reason = "a failure shows its seed")]
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use crdt::document::Format;
 use crdt::laws::Choices;
@@ -62,7 +64,7 @@ fn edit(text: &mut Edit<'_, Text>, choices: &mut Choices) {
 fn check(text: &Text, plain: &Text) {
     assert_eq!(text, plain);
     assert!(text.dot_ranges().eq(plain.dot_ranges()));
-    let (defined, hasher) = (rebuilt(plain), RandomState::new());
+    let (defined, hasher) = (rebuilt(plain), BuildHasherDefault::<DefaultHasher>::new());
     assert_eq!(hasher.hash_one(text), hasher.hash_one(&defined));
     assert_eq!(
         (text.conflict(plain), text.mark_count()),

@@ -1,5 +1,7 @@
 //! Pinned bytes, and states that only a faulty peer can send.
 
+#![expect(clippy::disallowed_macros, reason = "a failure shows its seed")]
+
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use crdt::laws::Choices;
 use crdt::{Causal, InvalidBytes};

@@ -1,5 +1,7 @@
 //! Compares random histories with a naive model, and local edits with a plain tree.
 
+#![expect(clippy::disallowed_macros, reason = "a failure shows its seed")]
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use crdt::causal::Clear;
@@ -139,10 +141,10 @@ impl Model {
         parents.map(|parent| (parent, under(parent))).collect()
     }
 
-    fn key_after(&mut self, left: Option<Key>, stamp: Stamp) -> Key {
+    fn key_after(&mut self, left: Option<&Key>, stamp: Stamp) -> Key {
         let path = |key: &Key| key[..key.len() - 1].to_vec();
-        let right = self.keys.iter().find(|key| Some(*key) > left.as_ref());
-        let left = left.as_ref().map(path).unwrap_or_default();
+        let right = self.keys.iter().find(|key| Some(*key) > left);
+        let left = left.map(path).unwrap_or_default();
         let key = match right.filter(|right| right.starts_with(&left)) {
             Some(right) => [path(right), vec![(-1, stamp), END]].concat(),
             None => [left, vec![(1, stamp), END]].concat(),
@@ -207,7 +209,7 @@ impl Model {
             _ => Some(key(*others[index - 1])),
         };
         let time = nodes.values().map(|it| it.0.time).max().unwrap_or(0) + 1;
-        let key = self.key_after(left, stamp);
+        let key = self.key_after(left.as_ref(), stamp);
         self.write(&nodes, (id, stamp), time, (parent, key));
     }
 }
@@ -254,7 +256,7 @@ fn edit_never_moves_an_unrelated_node_after_reordered_deltas_or_a_cleared_tree()
             let tree = &mut trees[choices.pick(3)];
             match choices.pick(50) {
                 0 => {
-                    deltas.push(tree.change(|t| Clear::clear_except(t, &CausalContext::default())))
+                    deltas.push(tree.change(|t| Clear::clear_except(t, &CausalContext::default())));
                 }
                 1..20 => deltas.push(tree.change(|t| checked_edit(t, &mut choices))),
                 _ => drop(tree.join(&deltas[choices.pick(deltas.len())]).unwrap()),

@@ -137,7 +137,7 @@ where
             let (earlier, mut views) = (history.undo_len(), vec![doc.to_json()]);
             for edits in [1, 4, 2] {
                 history.change(doc, |t| {
-                    (0..edits).for_each(|_| T::generate(t, &mut choices))
+                    (0..edits).for_each(|_| T::generate(t, &mut choices));
                 });
                 views.resize(1 + history.undo_len() - earlier, doc.to_json());
             }

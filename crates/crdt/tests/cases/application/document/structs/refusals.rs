@@ -1,5 +1,7 @@
 //! Compact handles whose changes the peer refuses.
 
+#![expect(clippy::disallowed_macros, reason = "a failure shows its seed")]
+
 use super::older::BoardEdit as _;
 use super::*;
 

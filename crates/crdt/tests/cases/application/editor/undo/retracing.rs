@@ -10,10 +10,12 @@ use serde::de::DeserializeOwned;
 
 use super::*;
 
+type Bags = (DotFun<bool>, (MvCell<bool>, Siblings<bool>));
+
 /// In a map, the view also shows whether a value has any event left.
 #[derive(Crdt)]
 struct Parts {
-    bags: OrMap<bool, (DotFun<bool>, (MvCell<bool>, Siblings<bool>))>,
+    bags: OrMap<bool, Bags>,
     counts: OrMap<bool, (Counter, ResettableCounter)>,
     flags: OrMap<bool, (EnableWinsFlag, DisableWinsFlag)>,
     lists: OrMap<bool, RecordList<List<Text>>>,

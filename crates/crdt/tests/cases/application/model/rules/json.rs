@@ -158,12 +158,12 @@ fn apply_here(place: &mut Place, writer: &mut Writer, op: &JsonOp) -> Outcome {
         }
         JsonOp::Remove => place.clear(),
         JsonOp::Insert(index, value) => {
-            assign(insert(place, writer, *index), writer, value, &plain)?
+            assign(insert(place, writer, *index), writer, value, &plain)?;
         }
         JsonOp::Move(from, to) => {
             place
                 .child_mut(ARRAY)
-                .move_item(writer, Wins::Update, *from, *to)
+                .move_item(writer, Wins::Update, *from, *to);
         }
         JsonOp::Splice(range, text) => {
             keep(place, writer);

@@ -118,14 +118,14 @@ impl<'a> Change<'a> {
             Type::Counter => self.revert_counter(now, writer),
             Type::Text => self.revert_text(now, writer),
             Type::Set => {
-                children.for_each(|(key, it)| it.revert_writes(now.child_mut(key), writer))
+                children.for_each(|(key, it)| it.revert_writes(now.child_mut(key), writer));
             }
             Type::List(item) | Type::RecordList(item) => {
                 self.revert_moves(wins(kind), now, writer);
                 self.revert_items(*item, wins(kind), now, writer);
             }
             Type::OrMap(value) => {
-                children.for_each(|(key, it)| it.revert_entry(*value, now.child_mut(key), writer))
+                children.for_each(|(key, it)| it.revert_entry(*value, now.child_mut(key), writer));
             }
             Type::RecordMap(value) => children
                 .for_each(|(key, it)| it.revert_optional(*value, now.child_mut(key), writer)),
@@ -251,7 +251,7 @@ impl<'a> Change<'a> {
             match wins {
                 _ if !after && is_list_removed => {}
                 Wins::Removal if is_present != after => {
-                    Situation::UndoInRemovedRecord.occurs_if(after)
+                    Situation::UndoInRemovedRecord.occurs_if(after);
                 }
                 Wins::Removal if after && !before => item.clear(),
                 _ => change.revert_entry(kind, item, writer),
