@@ -46,7 +46,8 @@ impl<T: Undo> Undo for Optional<T> {
         let mut entries = touched_entries([&old.store, &self.store], dots);
         let is_marked = entries.any(|(_, entries)| {
             let mut markers = entries.into_iter().flatten().map(|(markers, _)| markers);
-            markers.any(|it| !it.live_of(dots).is_empty())
+            // A hidden update can be all that kept the enclosing entry present.
+            self.is_bottom() || markers.any(|it| !it.live_of(dots).is_empty())
         });
         let edits = after.map_or_else(Inverse::default, |generation| {
             let entries = [old, self].map(|it| it.store.get(&generation));

@@ -176,7 +176,7 @@ impl<T: Crdt> Edit<'_, Tree<T>> {
     }
 
     /// Generates a slot with the rank `at`, or the last slot if there are fewer.
-    fn new_slot(&mut self, at: usize) -> Dot {
+    pub(super) fn new_slot(&mut self, at: usize) -> Dot {
         let (tree, _, events) = self.parts();
         // Skip the dots that a faulty peer has referred to in advance.
         let is_claimed = |id| {

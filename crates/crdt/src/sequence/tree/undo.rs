@@ -36,6 +36,7 @@ impl<T: Undo> Undo for Tree<T> {
         }
         let mut departures = self.departures(old, dots, &ids);
         let slots = inverse_of_slots(old.slots(), self.slots(), dots);
+        let had_events = !old.is_bottom();
         Inverse::new(move |tree: &mut Edit<'_, Self>| {
             departures.retain(|it| it.is_in_effect(tree));
             if !slots.is_empty() {
@@ -53,6 +54,10 @@ impl<T: Undo> Undo for Tree<T> {
                 tree.pin_displaced();
             }
             inserted.into_iter().rev().for_each(|id| tree.discard(id));
+            // Hidden events can be all that kept the enclosing entry present.
+            if had_events && tree.is_bottom() {
+                tree.new_slot(0);
+            }
         })
     }
 }

@@ -164,3 +164,8 @@ fn undo_and_redo_retrace_the_views_after_conflicts() {
 fn undo_and_redo_retrace_the_views_of_trees_in_removable_entries() {
     (0..cases(3, 1_000)).for_each(retrace::<OrMap<bool, Names>>);
 }
+
+#[test]
+fn entry_with_only_hidden_events_stays_present_after_undo_and_redo() {
+    retrace::<OrMap<bool, Names>>(552);
+}

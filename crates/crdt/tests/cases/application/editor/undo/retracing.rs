@@ -131,6 +131,22 @@ fn value_that_another_user_has_created_in_the_same_place_survives_an_undo() {
 }
 
 #[test]
+fn entry_with_only_a_hidden_update_is_restored() {
+    let mut a = Document::<Parts>::new()
+        .unwrap()
+        .with_format(Format::Compact);
+    a.fill_template(&json!({"options": {"true": "a"}})).unwrap();
+    let mut b = Document::<Parts>::open(&a.save().unwrap()).unwrap();
+    a.change(|it| it.options().clear());
+    b.change(|it| it.options().update(true, |it| it.update(|it| it.set("ab"))));
+    a.merge(&b.save().unwrap()).unwrap();
+    let mut history = History::new(&a).unwrap();
+    history.change(&mut a, |it| it.options().clear());
+    history.undo(&mut a);
+    assert_eq!(a.options.to_json(), Ok(json!({"true": null})));
+}
+
+#[test]
 fn deepest_json_is_restored_on_the_stack_of_a_test_thread() {
     let wrappers: [fn(Value) -> Value; 2] = [|it| json!([it]), |it| json!({"k": it})];
     for wrap in wrappers {
