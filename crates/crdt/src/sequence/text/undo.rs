@@ -1,5 +1,7 @@
 //! Reverts insertions and deletions of characters.
 
+use alloc::vec::Vec;
+
 use super::Text;
 use crate::sequence::run::{Run, first};
 use crate::undo::{Inverse, Undo};
@@ -40,14 +42,14 @@ impl Text {
 
 impl Edit<'_, Text> {
     fn remove_nodes(&mut self, nodes: &CausalContext) {
-        for (piece, _) in alloc::vec::Vec::from_iter(self.order().pieces(nodes)) {
+        for (piece, _) in Vec::from_iter(self.order().pieces(nodes)) {
             if let Some((position, true)) = self.order().position_of(first(piece)) {
                 self.remove_at(position, (piece.last - piece.first + 1) as usize);
             }
         }
     }
 
-    fn add_runs(&mut self, runs: alloc::vec::Vec<Run>) {
+    fn add_runs(&mut self, runs: Vec<Run>) {
         let (store, delta, events) = self.parts();
         let (runs, obsolete) = (runs.into_iter().collect(), CausalContext::default());
         store.apply(&runs, &obsolete);
