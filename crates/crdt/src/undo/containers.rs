@@ -64,7 +64,7 @@ impl<T: Undo> Undo for Optional<T> {
                 }
             });
         }
-        let restoration = old.restoration(dots);
+        let restoration = old.restoration(self, dots);
         let (creators, was_dropped) = (self.creators().count(), self.is_bottom());
         Inverse::new(move |edit: &mut Edit<'_, Self>| {
             if edit.generation() != after || edit.is_bottom() && !was_dropped {
@@ -98,8 +98,10 @@ impl<T: Undo> Optional<T> {
 
     /// Returns the edit that restores this value after its removal. The value keeps its generation,
     /// so the updates that were concurrent with the removal appear in it.
-    fn restoration(&self, dots: &CausalContext) -> Inverse<Self> {
-        let value = inverse_of([self.get(), None], dots);
+    fn restoration(&self, new: &Self, dots: &CausalContext) -> Inverse<Self> {
+        // The undo of a shared creation can hide the value without clearing it.
+        let rest = self.generation().and_then(|it| new.store.get(&it));
+        let value = inverse_of([self.get(), rest.map(|(_, value)| value)], dots);
         let (generation, creators) = (self.generation(), self.creators().count());
         let last = self.last_generation();
         Inverse::new(move |edit: &mut Edit<'_, Self>| {

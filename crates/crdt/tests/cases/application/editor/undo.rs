@@ -290,6 +290,22 @@ fn undo_keeps_what_another_user_added_to_a_count_a_set_and_a_shared_new_record()
 }
 
 #[test]
+fn redo_restores_a_shared_new_record_that_its_last_creator_has_undone() {
+    let [mut a, mut b] = users(&json!({}));
+    a.change(|book| book.summary().update(|it| it.set("a")));
+    b.change(|book| book.summary().update(|it| it.set("b")));
+    sync(&mut a, &mut b);
+    a.undo();
+    a.redo();
+    b.undo();
+    sync(&mut a, &mut b);
+    a.undo();
+    assert_eq!(sync(&mut a, &mut b)["summary"], Value::Null);
+    a.redo();
+    assert_eq!(sync(&mut a, &mut b)["summary"], "a");
+}
+
+#[test]
 fn undo_of_a_reset_skips_the_total_that_its_writer_has_brought_back() {
     for (syncs_first, votes) in [(true, 11), (false, 21)] {
         let [mut a, mut b] = users(&json!({}));

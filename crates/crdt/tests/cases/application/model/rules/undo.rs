@@ -300,8 +300,8 @@ impl<'a> Change<'a> {
             remove(now, writer);
         }
         if let Some(key) = before {
-            let mut removed = self.child(&key).old.clone();
-            removed.clear();
+            let mut removed = self.child(&key).new.clone();
+            removed.retract(|_, fact| *fact == Fact::Removed);
             let removal = Change {
                 old: self.child(&key).old,
                 new: &removed,
