@@ -26,7 +26,8 @@ impl Edit<'_, Json> {
     ///
     /// - Records are not the same if they differ in any of these key fields that both have.
     /// - Items without a key, such as columns of cards, are also the same if they differ only in
-    ///   the keyed records of their arrays, share such a record, and have no other candidate.
+    ///   the keyed records of their arrays, and share such a record. If they have different
+    ///   records, no other item may differ from them only in its records.
     /// - Any other changed record without a key is replaced. A concurrent edit of it remains as a
     ///   separate item with only that edit, and two concurrent replacements both remain. To merge
     ///   them, name its key with [`set_keyed`](Self::set_keyed), or point to the item.

@@ -171,6 +171,9 @@ fn same_items(old: &[Value], new: &[Value]) -> Outcome<Vec<Pair>> {
     let mut pairs: Vec<Pair> = Vec::new();
     for (from, a) in old.iter().enumerate() {
         for (to, b) in new.iter().enumerate().filter(|(_, b)| is_same_item(a, b)) {
+            if a["id"].is_null() && has_other_candidate([a, b], [old, new]) {
+                continue;
+            }
             if pairs.iter().any(|it| it.0 == from || it.1 == to) {
                 return Err(Unspecified);
             }
@@ -179,6 +182,18 @@ fn same_items(old: &[Value], new: &[Value]) -> Outcome<Vec<Pair>> {
         }
     }
     Ok(pairs)
+}
+
+/// Returns `true` if a container has other records than before, and another item is equal to it
+/// apart from records. The records that it shares may then have moved.
+fn has_other_candidate([a, b]: [&Value; 2], arrays: [&[Value]; 2]) -> bool {
+    let split = |value: &Value| {
+        let mut ids = BTreeSet::new();
+        (without_records(value, &mut ids), ids)
+    };
+    let (rest, ids) = split(a);
+    let count = |items: &[Value]| items.iter().filter(|it| split(it).0 == rest).count();
+    ids != split(b).1 && arrays.map(count) != [1, 1]
 }
 
 fn is_same_item(old: &Value, new: &Value) -> bool {
