@@ -36,8 +36,12 @@ impl<T: Undo> Undo for Tree<T> {
         }
         let mut departures = self.departures(old, dots, &ids);
         let slots = inverse_of_slots(old.slots(), self.slots(), dots);
-        let had_events = !old.is_bottom();
+        let (had_events, was_dropped) = (!old.is_bottom(), self.is_bottom());
         Inverse::new(move |tree: &mut Edit<'_, Self>| {
+            if tree.is_bottom() && !was_dropped {
+                // Another replica has removed the whole tree.
+                return;
+            }
             departures.retain(|it| it.is_in_effect(tree));
             if !slots.is_empty() {
                 slots.apply(&mut tree.store().first().first());

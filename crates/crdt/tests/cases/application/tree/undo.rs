@@ -169,3 +169,17 @@ fn undo_and_redo_retrace_the_views_of_trees_in_removable_entries() {
 fn entry_with_only_hidden_events_stays_present_after_undo_and_redo() {
     retrace::<OrMap<bool, Names>>(552);
 }
+
+#[test]
+fn undo_writes_nothing_after_the_whole_tree_was_removed() {
+    let mut doc = Document::<Names>::new()
+        .unwrap()
+        .with_format(Format::Compact);
+    let mut history = History::new(&doc).unwrap();
+    doc.change(|t| t.push(None, |_| ())).unwrap();
+    history.change(&mut doc, |t| t.push(None, |_| ())).unwrap();
+    doc.change(|t| crdt::causal::remove_observed(t, &crdt::CausalContext::default()));
+    let before = doc.save();
+    assert!(history.undo(&mut doc));
+    assert_eq!(doc.save(), before);
+}
