@@ -55,8 +55,8 @@ impl<S: DotStore> CausalReplica<S> {
     }
 }
 
-/// A change under way. Its events are noted when it ends, by a panic too: what is in the store is known, and no dot
-/// of it is minted again.
+/// A change in progress. Dropping it records its events in the causal context, even after a panic,
+/// so that no dot in the store is generated again.
 struct Change<'a, S: DotStore> {
     events: Events,
     minted: &'a mut u64,
