@@ -90,6 +90,8 @@
 
 #[cfg(feature = "postcard")]
 mod chunks;
+#[cfg(feature = "cluster")]
+pub mod cluster;
 #[cfg(feature = "postcard")]
 mod error;
 #[cfg(feature = "json")]

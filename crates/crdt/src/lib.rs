@@ -134,6 +134,7 @@
 //! | `postcard` | a versioned binary envelope format, and `Document` |
 //! | `getrandom` | `postcard`, and constructors of `Document` that choose their own random IDs |
 //! | `json` | `postcard`, the `Json` type, and plain views and patches in `view` |
+//! | `cluster` | `postcard`, and the sync protocol that `crdt-client` and `replica-runtime` drive |
 //! | `std` | `SystemTime` as a value; serde refuses times before 1970 |
 //! | `uuid` | `serde`, and `Uuid` as a value, key or element |
 //! | `im` | persistent sets and maps as lattices, in `lattice::persistent` |

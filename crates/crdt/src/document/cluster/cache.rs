@@ -1,0 +1,356 @@
+//! A node's end of the sync of one document.
+//!
+//! # Invariant
+//!
+//! **The state is the join of the chunks up to `frontier`, those of the request in flight, and the
+//! unstored changes.** A write carries the unstored changes and depends on the frontier. Once a
+//! quorum has acknowledged it, that quorum holds the whole state as of the start of the write.
+//! Nothing else causes [`ToDevice::Stored`]. Any failed request empties the cache.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+use bytes::Bytes;
+use core::any::Any;
+use core::mem;
+
+use super::contents::{AnyContents, Contents};
+use super::presence::{Announcement, Entry, MAX_PRESENCE_BYTES, Presence};
+use super::store::{Operation, Reply, Request};
+use super::wire::{ToDevice, object_id};
+use super::{DocumentType, SyncError};
+use crate::{Digest, Dot, Edit};
+
+/// Identifies one channel of a device, or one call of server code. It is never used twice.
+pub type Member = u64;
+
+/// A task for the driver of a [`Cache`].
+#[derive(Debug)]
+pub enum Output {
+    /// Send the message. After [`ToDevice::Closed`], the member has left.
+    Send(Member, ToDevice),
+    /// Execute the operation, and then call [`Cache::handle_reply`] or [`Cache::fail`].
+    Request(Request, Operation),
+    /// Pass this to the caches of the document on the other nodes.
+    Announce(Announcement),
+    /// Report that a device has given this dot two values.
+    Conflict(Dot),
+}
+
+/// An open document on a node. After each input, call [`poll`](Self::poll) until it returns `None`.
+#[derive(Debug)]
+pub struct Cache {
+    contents: Box<dyn AnyContents>,
+    members: BTreeMap<Member, Channel>,
+    requests: Requests,
+    presence: Presence,
+    announcement: Announcement,
+    outputs: VecDeque<Output>,
+}
+
+#[derive(Debug, Default)]
+struct Channel {
+    can_write: bool,
+    /// Whether the member gets changes and presence.
+    is_watching: bool,
+    /// False until the channel is open, and after a refusal, which later changes would build on.
+    takes_changes: bool,
+    presence: Option<Entry>,
+}
+
+/// The work for the key. One request runs at a time, and takes all that waits for its kind.
+#[derive(Debug, Default)]
+struct Requests {
+    frontier: Vec<Dot>,
+    in_flight: Option<Flight>,
+    /// The members that wait for a read, with their digests.
+    opening: BTreeMap<Member, Option<Digest>>,
+    /// The number of each member's last change that waits for a write.
+    unconfirmed: BTreeMap<Member, u64>,
+    to_compact: Vec<(Dot, Bytes)>,
+    is_deleted: bool,
+    needs_read: bool,
+    needs_fetch: bool,
+    /// Reads and writes take turns.
+    has_just_read: bool,
+}
+
+#[derive(Debug, Default)]
+struct Flight {
+    opening: BTreeMap<Member, Option<Digest>>,
+    unconfirmed: BTreeMap<Member, u64>,
+    deletes: bool,
+}
+
+impl Cache {
+    /// Creates an empty cache for a document of at most `max_bytes`.
+    pub fn new<T: DocumentType + Send>(name: &str, max_bytes: usize) -> Self {
+        Self {
+            contents: Box::new(Contents::<T>::new(object_id(name), max_bytes)),
+            members: BTreeMap::new(),
+            requests: Requests::default(),
+            presence: Presence::default(),
+            announcement: Announcement::default(),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// Returns whether the cache can be freed: it has no member, and nothing left to do.
+    pub fn is_idle(&self) -> bool {
+        let is_quiet = self.outputs.is_empty() && self.announcement.entries.is_empty();
+        let is_stored = self.requests.in_flight.is_none() && self.requests.next().is_none();
+        self.members.is_empty() && is_quiet && is_stored
+    }
+
+    /// Adds an authorised member. It is served after a quorum read that starts from now on.
+    pub fn open(&mut self, member: Member, digest: Option<Digest>, can_write: bool) {
+        self.announcement.wants_reply |= digest.is_some() && !self.is_watched();
+        self.members.entry(member).or_default().can_write = can_write;
+        self.requests.opening.insert(member, digest);
+    }
+
+    /// Removes a member and its presence. Its changes are still stored.
+    pub fn leave(&mut self, member: Member) {
+        self.requests.opening.remove(&member);
+        if let Some(entry) = self.members.remove(&member).and_then(|it| it.presence) {
+            self.announce(entry.into_removal());
+        }
+    }
+
+    /// Handles a device's change.
+    pub fn change(&mut self, member: Member, number: u64, bytes: &[u8]) {
+        let Some(channel) = self.members.get_mut(&member).filter(|it| it.takes_changes) else {
+            return;
+        };
+        let is_file = !channel.is_watching;
+        match self.contents.accept(bytes, is_file, channel.can_write) {
+            Ok(news) => self.note_accepted(member, number, news),
+            Err(error) => {
+                channel.takes_changes = false;
+                self.send(member, ToDevice::Refused(number, error));
+            }
+        }
+    }
+
+    /// Returns the state for server code, unless `member` has been closed.
+    pub fn read<T: DocumentType + Send>(&mut self, member: Member) -> Option<&T> {
+        Some(&self.contents_for::<T>(member)?.state)
+    }
+
+    /// Applies an edit of server code as the change 0 of `member`, unless it has been closed. An
+    /// edit that fails, panics or is refused changes nothing.
+    ///
+    /// `writer` has the last dot of the previous edit, which no other cache may be given, and a new
+    /// random number. The edit reuses the dot's replica ID if the state has exactly its dots.
+    pub fn edit<T: DocumentType + Send, R, E>(
+        &mut self,
+        member: Member,
+        writer: (&mut Option<Dot>, u64),
+        change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
+    ) -> Option<Result<Result<R, E>, SyncError>> {
+        let edited = self.contents_for::<T>(member)?.edit(writer, change);
+        Some(edited.map(|(result, news)| result.inspect(|_| self.note_accepted(member, 0, news))))
+    }
+
+    /// Handles a device's presence. A channel has at most one entry.
+    pub fn set_presence(&mut self, member: Member, entry: Entry) -> Result<(), SyncError> {
+        let size = entry.value.as_ref().map_or(0, Bytes::len);
+        SyncError::check_limit("presence", size, MAX_PRESENCE_BYTES)?;
+        if let Some(channel) = self.members.get_mut(&member).filter(|it| it.is_watching) {
+            let previous = channel.presence.replace(entry.clone());
+            if let Some(other) = previous.filter(|it| it.handle != entry.handle) {
+                self.announce(other.into_removal());
+            }
+            self.announce(entry);
+        }
+        Ok(())
+    }
+
+    /// Handles the announcement of another node.
+    pub fn handle_announcement(&mut self, announcement: &Announcement) {
+        for entry in &announcement.entries {
+            self.update_presence(entry);
+        }
+        if announcement.wants_reply {
+            self.repeat_presence();
+        }
+    }
+
+    /// Notes that the key may have changed.
+    pub const fn handle_key_changed(&mut self) {
+        self.requests.needs_fetch = true;
+    }
+
+    /// Makes up for lost notifications and announcements. Call this every few seconds.
+    pub fn tick(&mut self) {
+        self.requests.needs_read |= self.is_watched();
+        self.repeat_presence();
+        for removal in self.presence.tick() {
+            self.update_presence(&removal);
+        }
+    }
+
+    /// Handles the reply to the request in flight. After an error, call [`fail`](Self::fail).
+    pub fn handle_reply(&mut self, reply: Reply) -> Result<(), SyncError> {
+        let flight = self.requests.in_flight.take().unwrap_or_default();
+        if flight.deletes {
+            return Err(SyncError::Deleted);
+        }
+        if reply.is_deleted {
+            // The marker may be on one replica only, and there may be chunks beside it.
+            self.requests.is_deleted = true;
+            return Ok(());
+        }
+        if let Some(news) = self
+            .contents
+            .join_chunks(&reply.chunks, self.is_watched())?
+        {
+            self.broadcast(&ToDevice::Change(news), |_, _| true);
+        }
+        self.requests.frontier = reply.frontier;
+        self.requests.to_compact = reply.to_compact;
+        for (member, number) in flight.unconfirmed {
+            self.send(member, ToDevice::Stored(number));
+        }
+        let mut opening = flight.opening.into_iter();
+        opening.try_for_each(|(member, digest)| self.serve(member, digest.as_ref()))
+    }
+
+    /// Closes all members and empties the cache. Drop the reply to any request in flight.
+    pub fn fail(&mut self, error: &SyncError) {
+        for (member, channel) in mem::take(&mut self.members) {
+            let closed = ToDevice::Closed(error.clone());
+            self.outputs.push_back(Output::Send(member, closed));
+            if let Some(entry) = channel.presence {
+                self.announce(entry.into_removal());
+            }
+        }
+        self.requests = Requests::default();
+        self.contents.clear();
+    }
+
+    /// Returns the next task for the driver. After an error, call [`fail`](Self::fail).
+    pub fn poll(&mut self) -> Result<Option<Output>, SyncError> {
+        let conflict = || self.contents.take_conflict().map(Output::Conflict);
+        if let Some(output) = self.outputs.pop_front().or_else(conflict) {
+            return Ok(Some(output));
+        }
+        if self.announcement != Announcement::default() {
+            return Ok(Some(Output::Announce(mem::take(&mut self.announcement))));
+        }
+        self.requests.start(&mut *self.contents)
+    }
+
+    fn contents_for<T: DocumentType + Send>(&mut self, member: Member) -> Option<&mut Contents<T>> {
+        self.members.get(&member).filter(|it| it.takes_changes)?;
+        (&mut *self.contents as &mut dyn Any).downcast_mut()
+    }
+
+    fn is_watched(&self) -> bool {
+        self.members.values().any(|channel| channel.is_watching)
+    }
+
+    fn serve(&mut self, member: Member, theirs: Option<&Digest>) -> Result<(), SyncError> {
+        let Some(channel) = self.members.get_mut(&member) else {
+            return Ok(());
+        };
+        let caught_up = theirs.map(|theirs| self.contents.catch_up(theirs));
+        let (digest, delta) = caught_up.transpose()?.unwrap_or_default();
+        (channel.takes_changes, channel.is_watching) = (true, theirs.is_some());
+        let opened = ToDevice::Opened {
+            can_write: channel.can_write,
+            digest,
+            delta,
+        };
+        self.send(member, opened);
+        let present = self.presence.entries().filter(|_| theirs.is_some());
+        let present = present.map(|entry| Output::Send(member, ToDevice::Presence(entry.clone())));
+        self.outputs.extend(present);
+        Ok(())
+    }
+
+    fn note_accepted(&mut self, author: Member, number: u64, news: Option<Bytes>) {
+        self.requests.unconfirmed.insert(author, number);
+        if let Some(news) = news {
+            self.broadcast(&ToDevice::Change(news), |member, _| member != author);
+        }
+    }
+
+    fn repeat_presence(&mut self) {
+        let own = self.members.values().filter_map(|it| it.presence.clone());
+        for entry in own.collect::<Vec<_>>() {
+            self.announce(entry);
+        }
+    }
+
+    fn announce(&mut self, entry: Entry) {
+        self.update_presence(&entry);
+        self.announcement.entries.push(entry);
+    }
+
+    fn update_presence(&mut self, entry: &Entry) {
+        // A dead connection must not repeat the entry of a handle that has reconnected elsewhere.
+        let is_older = |it: &mut Entry| it.handle == entry.handle && it.version < entry.version;
+        for channel in self.members.values_mut() {
+            channel.presence.take_if(is_older);
+        }
+        if self.presence.update(entry) {
+            let is_other = |_, channel: &Channel| channel.presence.as_ref() != Some(entry);
+            self.broadcast(&ToDevice::Presence(entry.clone()), is_other);
+        }
+    }
+
+    fn broadcast(&mut self, message: &ToDevice, is_recipient: impl Fn(Member, &Channel) -> bool) {
+        for (&member, channel) in &self.members {
+            if channel.is_watching && is_recipient(member, channel) {
+                self.outputs
+                    .push_back(Output::Send(member, message.clone()));
+            }
+        }
+    }
+
+    fn send(&mut self, member: Member, message: ToDevice) {
+        if self.members.contains_key(&member) {
+            self.outputs.push_back(Output::Send(member, message));
+        }
+    }
+}
+
+impl Requests {
+    fn next(&self) -> Option<Request> {
+        let writes = self.is_deleted || !self.unconfirmed.is_empty() || !self.to_compact.is_empty();
+        let reads = self.needs_read || !self.opening.is_empty();
+        if writes && (self.has_just_read || !reads) {
+            Some(Request::Write)
+        } else if reads {
+            Some(Request::Read)
+        } else {
+            self.needs_fetch.then_some(Request::Fetch)
+        }
+    }
+
+    fn start(&mut self, contents: &mut dyn AnyContents) -> Result<Option<Output>, SyncError> {
+        let Some(request) = self.next().filter(|_| self.in_flight.is_none()) else {
+            return Ok(None);
+        };
+        let flight = self.in_flight.insert(Flight::default());
+        let mut operation = Operation {
+            known: self.frontier.clone(),
+            ..Operation::default()
+        };
+        (self.needs_fetch, self.has_just_read) = (false, request == Request::Read);
+        match request {
+            Request::Write if self.is_deleted => (operation.deletes, flight.deletes) = (true, true),
+            Request::Write => {
+                let (dots, chunks): (_, Vec<_>) = self.to_compact.drain(..).unzip();
+                (operation.replaces, operation.chunks) = (dots, contents.take_chunks(&chunks)?);
+                flight.unconfirmed = mem::take(&mut self.unconfirmed);
+            }
+            Request::Read => {
+                (flight.opening, self.needs_read) = (mem::take(&mut self.opening), false)
+            }
+            Request::Fetch => {}
+        }
+        Ok(Some(Output::Request(request, operation)))
+    }
+}

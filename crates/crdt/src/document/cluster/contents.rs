@@ -1,0 +1,245 @@
+//! The state of a document on a node, and all work that needs the document's type.
+//!
+//! A stored chunk is one byte for its kind, the [`Shape`] in four little-endian bytes, and a delta
+//! in the compact format. These bytes are frozen.
+
+use alloc::vec::Vec;
+use bytes::Bytes;
+use core::any::Any;
+use core::fmt::Debug;
+use core::mem;
+
+use super::wire::{decode_delta, encode_checked, encode_delta};
+use super::{DocumentType, SyncError};
+use crate::document::chunks::load;
+use crate::document::{DocumentError, Format};
+use crate::{
+    Causal, CausalReplica, Difference as _, Digest, Dot, Edit, Knows as _, Lattice as _, ObjectId,
+    ReplicaId, Shape,
+};
+
+/// The kinds of chunk: new changes, and the join of other chunks.
+const CHANGES: u8 = 0;
+const COMPACTED: u8 = 1;
+
+/// The bytes that a removal may add to a full document, because it can leave a tombstone.
+const TOMBSTONE_BYTES: usize = 64;
+
+/// The encoded effective delta of a join, if the join changed the state.
+pub(super) type News = Result<Option<Bytes>, SyncError>;
+
+/// [`Contents`] without its type. An error of any method but `accept` calls for `clear`.
+pub(super) trait AnyContents: Any + Debug + Send {
+    /// Checks and joins a device's delta or saved file. An error changes nothing.
+    fn accept(&mut self, bytes: &[u8], is_file: bool, can_write: bool) -> News;
+
+    /// Joins stored chunks, and encodes the effect if `is_watched`.
+    fn join_chunks(&mut self, chunks: &[Bytes], is_watched: bool) -> News;
+
+    /// Returns the digest of the state, and the changes that `theirs` lacks.
+    fn catch_up(&self, theirs: &Digest) -> Result<(Digest, Bytes), SyncError>;
+
+    /// Returns a chunk with the changes that were accepted since the last call, and one with the
+    /// join of `to_compact`, unless they would be empty.
+    fn take_chunks(&mut self, to_compact: &[Bytes]) -> Result<Vec<Bytes>, SyncError>;
+
+    /// Takes a dot that has different values in two chunks.
+    fn take_conflict(&mut self) -> Option<Dot>;
+
+    fn clear(&mut self);
+}
+
+#[derive(Debug)]
+pub(super) struct Contents<T> {
+    id: ObjectId,
+    max_bytes: usize,
+    pub(super) state: Causal<T>,
+    /// The encoded size of `state` when it was last measured, plus that of all later changes.
+    estimated_bytes: usize,
+    /// The accepted changes that no request has carried yet.
+    unstored: Causal<T>,
+    /// The copy that server code edits, so that a refused or failed edit leaves no trace.
+    draft: Option<CausalReplica<T>>,
+    conflict: Option<Dot>,
+}
+
+impl<T: DocumentType + Send> Contents<T> {
+    pub(super) fn new(id: ObjectId, max_bytes: usize) -> Self {
+        Self {
+            id,
+            max_bytes,
+            state: Causal::default(),
+            estimated_bytes: 0,
+            unstored: Causal::default(),
+            draft: None,
+            conflict: None,
+        }
+    }
+
+    /// Applies an edit of server code, unless it fails or panics. See `Cache::edit`.
+    pub(super) fn edit<R, E>(
+        &mut self,
+        (last, random): (&mut Option<Dot>, u64),
+        change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
+    ) -> Result<(Result<R, E>, Option<Bytes>), SyncError> {
+        let is_current = |dot: &Dot| self.state.context().last_counter(dot.replica) == dot.counter;
+        let writer = last.filter(is_current);
+        let writer = writer.map_or(ReplicaId(random), |dot| dot.replica);
+        let mut draft = match self.draft.take().filter(|draft| draft.id() == writer) {
+            Some(draft) => draft,
+            None => CausalReplica::restore(self.id, writer, self.state.clone())
+                .map_err(SyncError::incompatible)?,
+        };
+        let (result, delta) = draft.change_returning(Format::Compact, change);
+        if result.is_err() {
+            return Ok((result, None));
+        }
+        let news = self.accept_news(delta)?;
+        *last = Some(Dot::new(writer, self.state.context().last_counter(writer)));
+        self.draft = Some(draft);
+        Ok((result, news))
+    }
+
+    fn accept_news(&mut self, news: Causal<T>) -> News {
+        if news.context().is_empty() {
+            return Ok(None);
+        }
+        let bytes = encode_checked(&news)?;
+        self.estimated_bytes = match self.estimated_bytes + bytes.len() {
+            estimate if estimate <= self.max_bytes => estimate,
+            _ => self.size_with(&news)?,
+        };
+        self.join(&news);
+        absorb(&mut self.unstored, news);
+        Ok(Some(bytes))
+    }
+
+    /// Measures the document with a change, and checks the limit. Concurrent changes through
+    /// several nodes can exceed the limit, and such a document must be able to shrink.
+    fn size_with(&self, news: &Causal<T>) -> Result<usize, SyncError> {
+        let size = encode_delta(&self.state.clone().joined(news))?.len();
+        if size <= self.max_bytes {
+            return Ok(size);
+        }
+        let removes = news.context().intersects(self.state.context());
+        let may_grow = removes && size / 2 <= self.max_bytes;
+        let growth = size.saturating_sub(encode_delta(&self.state)?.len());
+        match growth == 0 || (may_grow && growth <= TOMBSTONE_BYTES) {
+            true => Ok(size),
+            false => Err(SyncError::too_large(size, self.max_bytes)),
+        }
+    }
+
+    fn join(&mut self, delta: &Causal<T>) {
+        self.state.join(delta);
+        self.draft.take_if(|draft| draft.join(delta).is_err());
+    }
+
+    fn decode_chunks(&mut self, chunks: &[Bytes]) -> Result<Causal<T>, SyncError> {
+        let mut all = Causal::default();
+        for chunk in chunks {
+            let Some(([CHANGES | COMPACTED, shape @ ..], delta)) = chunk.split_first_chunk::<5>()
+            else {
+                return Err(SyncError::incompatible("a chunk has a newer format"));
+            };
+            if u32::from_le_bytes(*shape) != Causal::<T>::SHAPE {
+                return Err(SyncError::WrongType);
+            }
+            let delta = valid(decode_delta(delta)?)?;
+            self.conflict = self.conflict.or_else(|| conflict(&all, &delta));
+            absorb(&mut all, delta);
+        }
+        Ok(all)
+    }
+}
+
+impl<T: DocumentType + Send> AnyContents for Contents<T> {
+    fn accept(&mut self, bytes: &[u8], is_file: bool, can_write: bool) -> News {
+        let delta = match is_file {
+            true => {
+                load::<T>(bytes, Some((self.id, Default::default())))?
+                    .0
+                    .state
+            }
+            false => decode_delta(bytes)?,
+        };
+        let news = valid(delta)?.difference(&self.state);
+        if !can_write && !news.context().is_empty() {
+            return Err(SyncError::ReadOnly);
+        }
+        self.accept_news(news)
+    }
+
+    fn join_chunks(&mut self, chunks: &[Bytes], is_watched: bool) -> News {
+        if chunks.is_empty() {
+            return Ok(None);
+        }
+        // One chunk may lack the changes that it builds on, but all together do not.
+        let all = self.decode_chunks(chunks)?;
+        // A compacted chunk always repeats known dots, and its node has compared its parts.
+        if chunks.iter().all(|chunk| chunk[0] == CHANGES) {
+            self.conflict = self.conflict.or_else(|| conflict(&self.state, &all));
+        }
+        if !is_watched && self.draft.is_none() && self.state.context().is_empty() {
+            self.estimated_bytes = chunks.iter().map(Bytes::len).sum();
+            self.state = all;
+            return Ok(None);
+        }
+        let news = all.difference(&self.state);
+        if news.context().is_empty() {
+            return Ok(None);
+        }
+        let bytes = encode_delta(&news)?;
+        self.estimated_bytes += bytes.len();
+        self.join(&news);
+        Ok(Some(bytes))
+    }
+
+    fn catch_up(&self, theirs: &Digest) -> Result<(Digest, Bytes), SyncError> {
+        let delta = encode_delta(&self.state.delta_since(theirs))?;
+        Ok((self.state.digest(), delta))
+    }
+
+    fn take_chunks(&mut self, to_compact: &[Bytes]) -> Result<Vec<Bytes>, SyncError> {
+        let compacted = self.decode_chunks(to_compact)?;
+        let shape = Causal::<T>::SHAPE.to_le_bytes();
+        let mut chunks = Vec::new();
+        for (kind, delta) in [
+            (COMPACTED, compacted),
+            (CHANGES, mem::take(&mut self.unstored)),
+        ] {
+            if !delta.context().is_empty() {
+                let delta = encode_delta(&delta)?;
+                chunks.push([&[kind][..], &shape, &delta].concat().into());
+            }
+        }
+        Ok(chunks)
+    }
+
+    fn take_conflict(&mut self) -> Option<Dot> {
+        self.conflict.take()
+    }
+
+    fn clear(&mut self) {
+        *self = Self::new(self.id, self.max_bytes);
+    }
+}
+
+fn valid<T: DocumentType>(delta: Causal<T>) -> Result<Causal<T>, DocumentError> {
+    delta.validate()?;
+    Ok(delta)
+}
+
+/// Joins `delta`, without copying it into an empty state.
+fn absorb<T: DocumentType>(state: &mut Causal<T>, delta: Causal<T>) {
+    match state.context().is_empty() {
+        true => *state = delta,
+        false => drop(state.join(&delta)),
+    }
+}
+
+/// Returns a dot with two values. A delta of new events needs no pass over `state`.
+fn conflict<T: DocumentType>(state: &Causal<T>, delta: &Causal<T>) -> Option<Dot> {
+    let repeats = delta.dot_ranges().any(|it| state.context().knows_any(it));
+    repeats.then(|| state.conflict(delta)).flatten()
+}

@@ -1,0 +1,112 @@
+//! The reasons why a document does not sync. They travel in messages, so their order is frozen.
+
+use alloc::string::{String, ToString as _};
+use core::fmt::Display;
+use serde::{Deserialize, Serialize};
+
+use crate::document::DocumentError;
+use crate::encoding::compact::printable;
+
+/// The reason why a cluster does not serve a document or does not take its changes.
+///
+/// A device keeps its copy and its changes in every case.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SyncError {
+    /// No node could be reached, or the node cannot reach its cluster. The device keeps trying.
+    #[error("the cluster is unavailable: {reason}")]
+    #[non_exhaustive]
+    Unavailable {
+        /// The cause of the latest failure.
+        reason: String,
+    },
+    /// The token gives no access. The device asks again on its next connection.
+    #[error("the token gives no access to the document; reconnect with another token")]
+    Denied,
+    /// The device has changes, but may only read. It keeps receiving the changes of others.
+    #[error("the token allows only reading the document, so the changes stay on this device")]
+    ReadOnly,
+    /// Server code has deleted the document. Its name cannot be used again.
+    #[error("the document was deleted; its name cannot be used again")]
+    Deleted,
+    /// The cluster stores or serves another type under this name, or none.
+    #[error(
+        "the cluster has no document of this type under this name; check the name and the type"
+    )]
+    WrongType,
+    /// A change would take the document past its size limit. A device keeps receiving, and sends
+    /// again once its copy has shrunk.
+    #[error("the document would take {size} bytes, but the limit is {limit}; remove some content")]
+    #[non_exhaustive]
+    TooLarge {
+        /// The encoded size of the document with the change, in bytes.
+        size: u64,
+        /// The limit in bytes.
+        limit: u64,
+    },
+    /// The connection has too many open documents. The device tries again when it closes one.
+    #[error("a connection can have at most {limit} open documents; close one")]
+    #[non_exhaustive]
+    TooManyDocuments {
+        /// The number of documents that one connection can have open.
+        limit: u64,
+    },
+    /// A name, a token, a presence value, a message or the queued output is too large.
+    #[error("the {what} takes {size} bytes, but the limit is {limit}")]
+    #[non_exhaustive]
+    OverLimit {
+        /// The thing that is too large.
+        what: String,
+        /// Its size in bytes.
+        size: u64,
+        /// The limit in bytes.
+        limit: u64,
+    },
+    /// One end cannot read the data of the other, usually because its struct lacks a new field.
+    #[error("the data of the document cannot be read: {reason}")]
+    #[non_exhaustive]
+    Incompatible {
+        /// The error of decoding the data.
+        reason: String,
+    },
+}
+
+// The other crates of this project cannot construct the variants.
+#[doc(hidden)]
+impl SyncError {
+    pub fn unavailable(reason: impl Display) -> Self {
+        let reason = printable(&reason.to_string());
+        Self::Unavailable { reason }
+    }
+
+    pub fn incompatible(reason: impl Display) -> Self {
+        let reason = printable(&reason.to_string());
+        Self::Incompatible { reason }
+    }
+
+    pub const fn too_many_documents(limit: usize) -> Self {
+        let limit = limit as u64;
+        Self::TooManyDocuments { limit }
+    }
+
+    pub fn check_limit(what: &str, size: usize, limit: usize) -> Result<(), Self> {
+        if size <= limit {
+            return Ok(());
+        }
+        let (what, size, limit) = (what.into(), size as u64, limit as u64);
+        Err(Self::OverLimit { what, size, limit })
+    }
+}
+
+impl SyncError {
+    pub(super) const fn too_large(size: usize, limit: usize) -> Self {
+        let (size, limit) = (size as u64, limit as u64);
+        Self::TooLarge { size, limit }
+    }
+}
+
+impl From<DocumentError> for SyncError {
+    fn from(error: DocumentError) -> Self {
+        Self::incompatible(error)
+    }
+}

@@ -1,0 +1,414 @@
+//! A device's end of the sync of one document.
+//!
+//! # Invariant
+//!
+//! **A node that has joined a change includes the whole state that the device had when it sent that
+//! change.** The first change on a channel answers the node's digest, and each later one has all
+//! local edits since. After a refusal, only a new channel carries changes again.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::string::String;
+use bytes::Bytes;
+use core::mem;
+
+use super::outbox::Outbox;
+use super::presence::{Entry, MAX_PRESENCE_BYTES};
+use super::syncable::{Syncable, Version};
+use super::wire::{Open, ToDevice, ToNode, check_name};
+use super::{Status, SyncError};
+use crate::Digest;
+use crate::document::DocumentError;
+
+/// The most changes that wait for the node. Further edits are joined into one change.
+const MAX_UNCONFIRMED: usize = 16;
+
+/// A document with the state of its sync. Edit the document freely, and then poll its device.
+#[derive(Debug)]
+pub struct Synced<D: ?Sized> {
+    pub(super) link: Link,
+    /// The document, which must have the compact format.
+    pub document: D,
+}
+
+#[derive(Debug)]
+pub(super) struct Link {
+    name: String,
+    pub(super) stage: Stage,
+    pub(super) channel: u64,
+    /// The document's version when `edits` was last brought up to date.
+    noticed: Version,
+    /// Counts local edits. A change has this count as its number.
+    edits: u64,
+    stored: u64,
+    /// Counts the messages and the changes of the stage that may concern the application.
+    events: u64,
+    is_loaded: bool,
+    is_read_only: bool,
+    error: Option<SyncError>,
+    /// The error of a delta from the node. Later deltas would leave a gap, so they are dropped.
+    unreadable: Option<SyncError>,
+    /// The changes that the node lacked at the opening, and has not sent since.
+    missing: Option<Digest>,
+    failures: u32,
+    presence: Entry,
+    is_presence_due: bool,
+    others: BTreeMap<u64, Bytes>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Stage {
+    /// Waits for a connection and a fresh token.
+    Closed,
+    /// Waits for its turn to open with this token.
+    Queued(String),
+    Opening,
+    Open {
+        /// The version and the count of edits that the sent changes cover.
+        sent: (Version, u64),
+        unconfirmed: VecDeque<u64>,
+    },
+    /// Receives, but sends no changes until the cause of the error may be gone.
+    Refused {
+        /// The version and the count of edits that the error holds for.
+        checked: (Version, u64),
+        retry_ms: u64,
+    },
+    /// The node could not serve the document. The device tries another node at this time.
+    Failed {
+        retry_ms: u64,
+    },
+    /// Stays closed on this connection, and needs no other one.
+    Ended,
+}
+
+impl<D: Syncable> Synced<D> {
+    /// Starts to sync a document. `is_stored` is `None` if the device has never had the document,
+    /// and otherwise tells whether the cluster has confirmed all of its local edits.
+    pub fn new(name: &str, document: D, is_stored: Option<bool>) -> Result<Self, SyncError> {
+        check_name(name)?;
+        let noticed = document.version();
+        let link = Link {
+            name: name.into(),
+            stage: Stage::Closed,
+            channel: 0,
+            noticed,
+            edits: u64::from(is_stored == Some(false)),
+            stored: 0,
+            events: 0,
+            is_loaded: is_stored.is_some(),
+            is_read_only: false,
+            error: None,
+            unreadable: None,
+            missing: None,
+            failures: 0,
+            presence: Entry {
+                handle: noticed.0.0,
+                ..Entry::default()
+            },
+            is_presence_due: false,
+            others: BTreeMap::new(),
+        };
+        Ok(Self { link, document })
+    }
+}
+
+impl<D: Syncable + ?Sized> Synced<D> {
+    /// Returns the current status.
+    pub fn status(&self) -> Status {
+        let link = &self.link;
+        Status {
+            is_loaded: link.is_loaded,
+            is_online: link.is_online(),
+            is_stored: link.stored >= self.edit_count(),
+            is_read_only: link.is_read_only,
+            error: link.error.clone().or_else(|| link.unreadable.clone()),
+        }
+    }
+
+    /// Returns a number that stands for the local edits so far.
+    pub fn edit_count(&self) -> u64 {
+        self.link.edits + u64::from(self.link.noticed != self.document.version())
+    }
+
+    /// Returns a number that grows whenever the contents, the status or the presence may change.
+    pub fn revision(&self) -> u64 {
+        self.edit_count() + self.link.events
+    }
+
+    /// Returns whether a document that the application has closed needs no further sync.
+    pub fn is_finished(&self) -> bool {
+        self.link.stored >= self.edit_count() || self.link.error == Some(SyncError::Deleted)
+    }
+
+    /// Returns whether the edits up to `count` are stored or refused, or `None` if that is open.
+    pub fn stored(&self, count: u64) -> Option<Result<(), SyncError>> {
+        match self.link.stage {
+            _ if self.link.stored >= count => Some(Ok(())),
+            Stage::Refused { checked, .. } if checked.1 < count => None,
+            Stage::Refused { .. } | Stage::Ended => self.link.error.clone().map(Err),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the document has caught up with a node, or `None` if that is open.
+    pub fn synced(&self) -> Option<Result<(), SyncError>> {
+        let link = &self.link;
+        match link.stage {
+            Stage::Ended => link.error.clone().map(Err),
+            _ => (link.is_online()).then(|| link.unreadable.clone().map_or(Ok(()), Err)),
+        }
+    }
+
+    /// Returns the presence of the other handles, by their IDs. It is empty while offline.
+    pub const fn others(&self) -> &BTreeMap<u64, Bytes> {
+        &self.link.others
+    }
+
+    /// Sets or removes the presence of this handle.
+    pub fn set_presence(&mut self, value: Option<Bytes>) -> Result<(), SyncError> {
+        let size = value.as_ref().map_or(0, Bytes::len);
+        SyncError::check_limit("presence", size, MAX_PRESENCE_BYTES)?;
+        self.link.is_presence_due |= self.link.presence.value != value;
+        self.link.presence.value = value;
+        Ok(())
+    }
+
+    /// Lets a document that a node has closed for good ask again.
+    pub fn retry(&mut self) {
+        if self.link.stage == Stage::Ended {
+            self.link.stage = Stage::Closed;
+        }
+    }
+
+    pub(super) fn open(&mut self, token: String, outbox: &mut Outbox) {
+        self.notice_edits(outbox);
+        outbox.last_channel += 1;
+        (self.link.channel, self.link.stage) = (outbox.last_channel, Stage::Opening);
+        let open = Open {
+            token,
+            name: self.link.name.clone(),
+            shape: self.document.shape(),
+            digest: self.document.summary(),
+        };
+        if let Err(error) = open
+            .check()
+            .and_then(|()| self.send(&ToNode::Open(open), outbox))
+        {
+            self.link.stop(Stage::Ended, error);
+        }
+    }
+
+    /// Handles a message on the current channel. Returns whether it completes a sync.
+    pub(super) fn receive(&mut self, message: ToDevice, outbox: &mut Outbox) -> bool {
+        self.notice_edits(outbox);
+        let link = &mut self.link;
+        link.events += 1;
+        match message {
+            _ if !link.has_channel() => {}
+            ToDevice::Opened {
+                can_write,
+                digest,
+                delta,
+            } => {
+                (link.is_read_only, link.unreadable) = (!can_write, None);
+                link.is_presence_due = link.presence.value.is_some();
+                link.others.clear();
+                link.error
+                    .take_if(|it| matches!(it, SyncError::Unavailable { .. }));
+                self.join(&delta);
+                self.link.is_loaded |= self.link.unreadable.is_none();
+                return self.send_missing(&digest, outbox);
+            }
+            ToDevice::Change(delta) => self.join(&delta),
+            ToDevice::Stored(number) => {
+                link.note_stored(number);
+                return true;
+            }
+            ToDevice::Refused(number, error) => link.refuse(number, error, outbox),
+            ToDevice::Presence(Entry { handle, value, .. }) => {
+                match value.filter(|_| handle != link.presence.handle) {
+                    Some(value) => link.others.insert(handle, value),
+                    None => link.others.remove(&handle),
+                };
+            }
+            ToDevice::Expired => link.close(outbox),
+            ToDevice::Closed(error @ SyncError::Unavailable { .. }) => {
+                let retry_ms = outbox.back_off(&mut link.failures);
+                link.stop(Stage::Failed { retry_ms }, error);
+            }
+            ToDevice::Closed(error) => link.stop(Stage::Ended, error),
+            ToDevice::Ping { .. } => {}
+        }
+        false
+    }
+
+    /// Sends what is due. Returns the time of the next call, if one is needed without an input.
+    pub(super) fn advance(&mut self, outbox: &mut Outbox) -> Option<u64> {
+        self.notice_edits(outbox);
+        self.send_edits(outbox);
+        let link = &mut self.link;
+        if link.is_online() && mem::take(&mut link.is_presence_due) {
+            link.presence.version += 1;
+            outbox.send(link.channel, &ToNode::Presence(link.presence.clone()));
+        }
+        self.review_refusal(outbox)
+    }
+
+    fn notice_edits(&mut self, outbox: &mut Outbox) {
+        let version = self.document.version();
+        if version.0 != self.link.noticed.0 {
+            // The application has replaced the handle, so the digests say nothing about it.
+            self.link.close(outbox);
+        }
+        (self.link.edits, self.link.noticed) = (self.edit_count(), version);
+    }
+
+    fn join(&mut self, delta: &[u8]) {
+        if self.link.unreadable.is_none() {
+            let joined = self.document.join_delta(delta, self.link.missing.as_mut());
+            self.link.unreadable = joined.err().map(SyncError::from);
+            self.link.noticed = self.document.version();
+        }
+    }
+
+    /// Sends the first change of a channel. Returns `true` if none is needed.
+    fn send_missing(&mut self, theirs: &Digest, outbox: &mut Outbox) -> bool {
+        let (link, missing) = (&mut self.link, self.document.missing_from(theirs));
+        let digest = missing.as_ref().ok().and_then(|(_, digest)| digest.clone());
+        let is_included = digest.as_ref().is_some_and(|it| it.context().is_empty());
+        link.missing = digest.filter(|_| !is_included);
+        link.edits += u64::from(!is_included);
+        link.stage = Stage::Open {
+            sent: (link.noticed, link.edits),
+            unconfirmed: VecDeque::new(),
+        };
+        // The node may have an unconfirmed edit from one replica only, so even nothing is sent.
+        let is_stored = link.stored >= link.edits;
+        match is_stored {
+            true => link.note_stored(link.edits),
+            false => self.send_change(missing.map(|(delta, _)| delta), outbox),
+        }
+        is_stored
+    }
+
+    fn send_edits(&mut self, outbox: &mut Outbox) {
+        let Stage::Open { sent, unconfirmed } = &mut self.link.stage else {
+            return;
+        };
+        if unconfirmed.len() >= MAX_UNCONFIRMED {
+            return;
+        }
+        let (version, edits) = mem::replace(sent, (self.link.noticed, self.link.edits));
+        if edits < self.link.edits {
+            match self.document.edits_since(version) {
+                Some(delta) => self.send_change(delta, outbox),
+                None => self.link.close(outbox),
+            }
+        }
+    }
+
+    fn send_change(&mut self, delta: Result<Bytes, DocumentError>, outbox: &mut Outbox) {
+        let number = self.link.edits;
+        let send = |delta| self.send(&ToNode::Change(number, delta), outbox);
+        if let Err(error) = delta.map_err(SyncError::from).and_then(send) {
+            self.link.refuse(number, error, outbox);
+        } else if let Stage::Open { unconfirmed, .. } = &mut self.link.stage {
+            unconfirmed.push_back(number);
+        }
+    }
+
+    fn send(&self, message: &ToNode, outbox: &mut Outbox) -> Result<(), SyncError> {
+        let limit = outbox.max_document_bytes;
+        match outbox.send(self.link.channel, message) {
+            true => Ok(()),
+            false => Err(SyncError::too_large(self.document.encoded_size(), limit)),
+        }
+    }
+
+    /// Opens a new channel if the node may now take the changes. Returns when to look again.
+    fn review_refusal(&mut self, outbox: &mut Outbox) -> Option<u64> {
+        let link = &mut self.link;
+        let Stage::Refused { checked, retry_ms } = &mut link.stage else {
+            return None;
+        };
+        let current = (link.noticed, link.edits);
+        let has_caught_up = link
+            .missing
+            .as_ref()
+            .is_some_and(|it| it.context().is_empty());
+        if *checked == current && !has_caught_up {
+            return None;
+        }
+        if outbox.now_ms < *retry_ms {
+            return Some(*retry_ms);
+        }
+        let may_succeed = match link.error {
+            Some(SyncError::TooLarge { size, .. }) => (self.document.encoded_size() as u64) < size,
+            Some(SyncError::ReadOnly) => false,
+            _ => checked.1 < link.edits,
+        };
+        // Measuring the document takes linear time, so it does not follow every keystroke.
+        (*checked, *retry_ms) = (current, outbox.back_off(&mut 0));
+        link.events += 1;
+        if may_succeed || has_caught_up {
+            link.close(outbox);
+        }
+        None
+    }
+}
+
+impl Link {
+    pub(super) fn has_channel(&self) -> bool {
+        self.is_online() || self.stage == Stage::Opening
+    }
+
+    pub(super) fn lacks_capacity(&self) -> bool {
+        self.stage == Stage::Ended && matches!(self.error, Some(SyncError::TooManyDocuments { .. }))
+    }
+
+    /// Closes the channel, if there is one. The document then asks for a new one.
+    pub(super) fn close(&mut self, outbox: &mut Outbox) {
+        if self.has_channel() {
+            outbox.send(self.channel, &ToNode::Close);
+            self.events += 1;
+            self.stage = Stage::Closed;
+        }
+    }
+
+    /// Notes the end of the connection.
+    pub(super) fn disconnect(&mut self, error: Option<&SyncError>) {
+        if self.stage != Stage::Ended {
+            self.error = error.cloned().or(self.error.take());
+            self.stage = Stage::Closed;
+            self.events += 1;
+            self.others.clear();
+        }
+    }
+
+    const fn is_online(&self) -> bool {
+        matches!(self.stage, Stage::Open { .. } | Stage::Refused { .. })
+    }
+
+    fn stop(&mut self, stage: Stage, error: SyncError) {
+        (self.stage, self.error) = (stage, Some(error));
+        self.events += 1;
+        self.others.clear();
+    }
+
+    fn refuse(&mut self, number: u64, error: SyncError, outbox: &mut Outbox) {
+        self.error = Some(error);
+        self.events += 1;
+        self.stage = Stage::Refused {
+            checked: (self.noticed, number),
+            retry_ms: outbox.back_off(&mut self.failures),
+        };
+    }
+
+    fn note_stored(&mut self, number: u64) {
+        self.stored = self.stored.max(number);
+        if let Stage::Open { unconfirmed, .. } = &mut self.stage {
+            unconfirmed.retain(|waiting| *waiting > number);
+            (self.error, self.missing, self.failures) = (None, None, 0);
+        }
+    }
+}

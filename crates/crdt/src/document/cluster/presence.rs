@@ -1,0 +1,68 @@
+//! The presence of the handles that have one document open, as one node knows it.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+pub(super) const MAX_PRESENCE_BYTES: usize = 4 << 10;
+
+/// The ticks after which an entry goes, if its node has not repeated it.
+const LIFETIME_TICKS: u32 = 3;
+
+/// The presence of one handle.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// The handle's random ID.
+    pub handle: u64,
+    /// Counts the handle's messages, so that the end of an old connection removes no newer entry.
+    pub version: u64,
+    /// `None` removes the entry.
+    pub value: Option<Bytes>,
+}
+
+/// A best-effort message to the other nodes that have the document open.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Announcement {
+    /// Entries of the sender's devices.
+    pub entries: Vec<Entry>,
+    /// Whether the receivers should announce all entries of their devices.
+    pub wants_reply: bool,
+}
+
+/// The latest entry of each handle, and its age in ticks.
+#[derive(Debug, Default)]
+pub(super) struct Presence(BTreeMap<u64, (Entry, u32)>);
+
+impl Entry {
+    pub(super) fn into_removal(self) -> Self {
+        let value = None;
+        Self { value, ..self }
+    }
+}
+
+impl Presence {
+    pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.0.values().map(|(entry, _)| entry)
+    }
+
+    /// Records an entry, unless a later one is known. Returns whether the handle's value changed.
+    pub(super) fn update(&mut self, entry: &Entry) -> bool {
+        let held = self.0.get(&entry.handle);
+        if held.is_some_and(|(held, _)| held.version > entry.version) {
+            return false;
+        }
+        let before = match entry.value {
+            Some(_) => self.0.insert(entry.handle, (entry.clone(), 0)),
+            None => self.0.remove(&entry.handle),
+        };
+        before.and_then(|(before, _)| before.value) != entry.value
+    }
+
+    /// Ages the entries, and returns the removals of those that are too old.
+    pub(super) fn tick(&mut self) -> Vec<Entry> {
+        self.0.values_mut().for_each(|(_, age)| *age += 1);
+        let expired = self.0.values().filter(|(_, age)| *age >= LIFETIME_TICKS);
+        expired.map(|(it, _)| it.clone().into_removal()).collect()
+    }
+}

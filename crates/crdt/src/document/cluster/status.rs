@@ -1,0 +1,20 @@
+//! The state of a document's sync, for a user interface.
+
+use super::SyncError;
+
+/// How far a document on a device is in sync with the cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// Whether the document came from local storage or from the cluster. Until then, an empty
+    /// document means "loading". It can be edited all the same.
+    pub is_loaded: bool,
+    /// Whether a node has the document open for this device.
+    pub is_online: bool,
+    /// Whether a write quorum holds all changes of this device, and all that they build on.
+    pub is_stored: bool,
+    /// Whether the token allowed only reading when the document was last opened.
+    pub is_read_only: bool,
+    /// The reason why the document does not sync in one direction or in both.
+    pub error: Option<SyncError>,
+}

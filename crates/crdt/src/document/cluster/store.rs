@@ -1,0 +1,47 @@
+//! The requests of a cache to the key that holds its document. Their bytes are frozen.
+//!
+//! The key holds *chunks*, each under one dot of its coordinator. The document is their join.
+
+use alloc::vec::Vec;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::Dot;
+
+/// The replicas that an [`Operation`] involves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Request {
+    /// Reads from one replica.
+    Fetch,
+    /// Reads from a quorum.
+    Read,
+    /// Writes to a quorum, even if the operation changes nothing.
+    Write,
+}
+
+/// Asks for the chunks that the cache lacks, and then changes the key.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Operation {
+    /// The [frontier](Reply::frontier) of the previous reply. The request must fail unless its
+    /// coordinator has seen these dots.
+    pub known: Vec<Dot>,
+    /// The chunks to add.
+    pub chunks: Vec<Bytes>,
+    /// The chunks to remove, because the added ones include them.
+    pub replaces: Vec<Dot>,
+    /// Whether to delete the document for ever.
+    pub deletes: bool,
+}
+
+/// The result of an [`Operation`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reply {
+    /// The chunks that the cache lacked.
+    pub chunks: Vec<Bytes>,
+    /// The dot of each coordinator's last chunk, after the operation.
+    pub frontier: Vec<Dot>,
+    /// The chunks that the cache should replace with their join.
+    pub to_compact: Vec<(Dot, Bytes)>,
+    /// Whether the key has a deletion marker.
+    pub is_deleted: bool,
+}

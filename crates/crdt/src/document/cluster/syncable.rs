@@ -1,0 +1,139 @@
+//! The copies that a device can sync: an open document, and the saved bytes of a closed one.
+
+use alloc::vec::Vec;
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::wire::{decode_delta, encode_checked, encode_delta};
+use crate::document::{DocumentError, frame};
+use crate::{Causal, Crdt, Digest, Document, EnvelopeError, ReplicaId, Shape};
+
+/// The origin of the deltas from a node in a document's log.
+const NODE: ReplicaId = ReplicaId(0);
+
+/// A type that can be a document in a cluster, such as a struct with `#[derive(Crdt)]`.
+pub trait DocumentType: Crdt + Shape + Serialize + DeserializeOwned + 'static {}
+
+impl<T: Crdt + Shape + Serialize + DeserializeOwned + 'static> DocumentType for T {}
+
+/// A handle, and the number of its changes.
+pub(super) type Version = (ReplicaId, u64);
+
+/// An encoded delta and its digest. A saved file has no digest.
+pub(super) type Delta = (Bytes, Option<Digest>);
+
+/// A device's copy of a document, without its type.
+pub trait Syncable {
+    /// Returns the shape of the causal state.
+    fn shape(&self) -> u32;
+
+    /// Returns a value that changes whenever the state does.
+    fn version(&self) -> Version;
+
+    /// Returns the encoded size of the state.
+    fn encoded_size(&self) -> usize;
+
+    /// Returns the digest, unless the copy cannot join changes.
+    fn summary(&self) -> Option<Digest>;
+
+    /// Returns the changes that a node with `digest` lacks.
+    fn missing_from(&self, digest: &Digest) -> Result<Delta, DocumentError>;
+
+    /// Returns the changes after `version` that came from no node, if they are still kept.
+    fn edits_since(&self, version: Version) -> Option<Result<Bytes, DocumentError>>;
+
+    /// Joins the delta of a node, and removes its changes from `missing`.
+    fn join_delta(
+        &mut self,
+        delta: &[u8],
+        missing: Option<&mut Digest>,
+    ) -> Result<(), DocumentError>;
+}
+
+impl<T: DocumentType> Syncable for Document<T> {
+    fn shape(&self) -> u32 {
+        Causal::<T>::SHAPE
+    }
+
+    fn version(&self) -> Version {
+        (self.replica.id(), self.log.version())
+    }
+
+    fn encoded_size(&self) -> usize {
+        encode_delta(self.replica.state()).map_or(usize::MAX, |bytes| bytes.len())
+    }
+
+    fn summary(&self) -> Option<Digest> {
+        self.log.follow();
+        Some(self.replica.state().digest())
+    }
+
+    fn missing_from(&self, digest: &Digest) -> Result<Delta, DocumentError> {
+        let delta = self.replica.state().delta_since(digest);
+        Ok((encode_checked(&delta)?, Some(delta.digest())))
+    }
+
+    fn edits_since(&self, (_, version): Version) -> Option<Result<Bytes, DocumentError>> {
+        Some(encode_checked(&self.log.since(version, NODE)?))
+    }
+
+    fn join_delta(
+        &mut self,
+        delta: &[u8],
+        missing: Option<&mut Digest>,
+    ) -> Result<(), DocumentError> {
+        let delta: Causal<T> = decode_delta(delta)?;
+        self.join(Some(NODE), &delta)?;
+        if let Some(missing) = missing {
+            *missing = crate::Difference::difference(missing, &delta.digest());
+        }
+        Ok(())
+    }
+}
+
+/// The saved chunks of a closed document. A device uploads them without knowing their type.
+#[derive(Debug)]
+pub struct SavedCopy {
+    shape: u32,
+    bytes: Bytes,
+}
+
+impl SavedCopy {
+    /// Takes concatenated chunks. Fails unless the first one is intact.
+    pub fn new(bytes: Vec<u8>) -> Result<Self, DocumentError> {
+        let first = frame::read(&bytes).map_err(|_| EnvelopeError::Corrupt)?;
+        let (shape, bytes) = (first.shape, bytes.into());
+        Ok(Self { shape, bytes })
+    }
+}
+
+impl Syncable for SavedCopy {
+    fn shape(&self) -> u32 {
+        self.shape
+    }
+
+    fn version(&self) -> Version {
+        (NODE, 0)
+    }
+
+    fn encoded_size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    fn summary(&self) -> Option<Digest> {
+        None
+    }
+
+    fn missing_from(&self, _: &Digest) -> Result<Delta, DocumentError> {
+        Ok((self.bytes.clone(), None))
+    }
+
+    fn edits_since(&self, _: Version) -> Option<Result<Bytes, DocumentError>> {
+        None
+    }
+
+    fn join_delta(&mut self, _: &[u8], _: Option<&mut Digest>) -> Result<(), DocumentError> {
+        Ok(())
+    }
+}

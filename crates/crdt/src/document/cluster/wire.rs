@@ -1,0 +1,195 @@
+//! The messages between a device and a node. Their bytes are frozen for [`PROTOCOL`].
+//!
+//! A connection is a reliable byte stream. Each message is its length, a *channel* and the
+//! contents, all in postcard. A device takes a higher channel each time that it opens a document,
+//! so a late message never counts for a later attempt.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use postcard::ser_flavors::Size;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::SyncError;
+use super::presence::Entry;
+use crate::document::DocumentError;
+use crate::document::error::{refused, unreadable, unwritable};
+use crate::encoding::compact::{self, Tables};
+use crate::{Digest, EnvelopeError, ObjectId, Shape};
+
+/// The name of the WebSocket subprotocol.
+pub const PROTOCOL: &str = "crdt-sync.1";
+
+/// The channel of the messages that concern no single document.
+pub const CONNECTION: u64 = 0;
+
+/// The stream travels in frames of at most this size, so a slow transfer still shows signs of life.
+pub const MAX_FRAME_BYTES: usize = 32 << 10;
+
+/// Each end drops a connection that is silent for this many heartbeat intervals.
+pub const MISSED_HEARTBEATS: u32 = 3;
+
+const MAX_NAME_BYTES: usize = 1 << 10;
+const MAX_TOKEN_BYTES: usize = 16 << 10;
+
+/// A message from a device.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ToNode {
+    /// Replies to a heartbeat.
+    Pong,
+    /// Opens a document on a new channel.
+    Open(Open),
+    /// Brings the node up to the device's state, and asks for [`ToDevice::Stored`] with the number.
+    Change(u64, Bytes),
+    /// Sets or removes the presence of the device's handle.
+    Presence(Entry),
+    /// Closes the channel.
+    Close,
+}
+
+/// The request to open a document.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Open {
+    /// The credentials.
+    pub token: String,
+    /// The name of the document.
+    pub name: String,
+    /// The shape of the document's causal state.
+    pub shape: u32,
+    /// The digest of the device's copy. A device without one gets no changes, and sends saved files
+    /// in place of deltas.
+    pub digest: Option<Digest>,
+}
+
+/// A message from a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ToDevice {
+    /// The heartbeat, and the first message on a connection.
+    Ping {
+        /// The time between two heartbeats.
+        interval_ms: u64,
+        /// The size limit of a document.
+        max_document_bytes: u32,
+    },
+    /// The document is open.
+    Opened {
+        /// Whether the node takes changes.
+        can_write: bool,
+        /// The digest of the node's copy.
+        digest: Digest,
+        /// The changes that the device's digest lacks.
+        delta: Bytes,
+    },
+    /// Brings the device up to the node's state.
+    Change(Bytes),
+    /// A write quorum holds the state that the device had at the change with this number.
+    Stored(u64),
+    /// The node has dropped the change with this number, and drops all later ones on this channel.
+    Refused(u64, SyncError),
+    /// Sets or removes the presence of another handle.
+    Presence(Entry),
+    /// The channel is closed, because its token now gives other access.
+    Expired,
+    /// The channel or the connection is closed.
+    Closed(SyncError),
+}
+
+impl Open {
+    /// Checks the sizes of the name and the token.
+    pub fn check(&self) -> Result<(), SyncError> {
+        check_name(&self.name)?;
+        SyncError::check_limit("token", self.token.len(), MAX_TOKEN_BYTES)
+    }
+}
+
+/// Checks the size of a document's name.
+pub fn check_name(name: &str) -> Result<(), SyncError> {
+    SyncError::check_limit("document name", name.len(), MAX_NAME_BYTES)
+}
+
+/// Returns the ID of the document with this name. The function is frozen.
+pub fn object_id(name: &str) -> ObjectId {
+    ObjectId(twox_hash::XxHash3_64::oneshot(name.as_bytes()))
+}
+
+/// Returns the size limit of a device's message. A saved file can be several times its document.
+pub const fn max_message_bytes(max_document_bytes: usize) -> usize {
+    max_document_bytes
+        .saturating_mul(4)
+        .saturating_add(MAX_FRAME_BYTES)
+}
+
+/// Appends a message to a stream, and returns its size without the length.
+pub fn encode(channel: u64, message: &impl Serialize, stream: &mut Vec<u8>) -> usize {
+    let message = (channel, message);
+    let size = postcard::serialize_with_flavor(&message, Size::default());
+    let size: usize = size.expect("plain data serialises");
+    stream.reserve(size + size_of::<u64>());
+    let extended = postcard::to_extend(&(size, message), core::mem::take(stream));
+    *stream = extended.expect("plain data serialises");
+    size
+}
+
+/// Splits a stream into messages.
+#[derive(Debug, Default)]
+pub struct Decoder {
+    stream: Vec<u8>,
+    read: usize,
+}
+
+impl Decoder {
+    /// Adds the next bytes of the stream.
+    pub fn push(&mut self, frame: &[u8]) {
+        self.stream.drain(..core::mem::take(&mut self.read));
+        self.stream.extend_from_slice(frame);
+    }
+
+    /// Takes the next complete message and its channel. An error ends the stream.
+    pub fn take<M: DeserializeOwned>(
+        &mut self,
+        limit: usize,
+    ) -> Result<Option<(u64, M)>, SyncError> {
+        let malformed = |_| SyncError::incompatible("a message is malformed");
+        let (size, rest) = match postcard::take_from_bytes::<usize>(&self.stream[self.read..]) {
+            Err(postcard::Error::DeserializeUnexpectedEnd) => return Ok(None),
+            start => start.map_err(malformed)?,
+        };
+        SyncError::check_limit("message", size, limit)?;
+        let Some((message, rest)) = rest.split_at_checked(size) else {
+            return Ok(None);
+        };
+        let message = postcard::from_bytes(message).map_err(malformed)?;
+        match rest.len() {
+            // An idle connection keeps no buffer.
+            0 => *self = Self::default(),
+            unread => self.read = self.stream.len() - unread,
+        }
+        Ok(Some(message))
+    }
+}
+
+/// Encodes a delta in the compact format.
+pub(super) fn encode_delta(delta: &impl Serialize) -> Result<Bytes, DocumentError> {
+    let mut bytes = Vec::new();
+    compact::encode(delta, &mut Tables::new(0), &mut bytes).map_err(unwritable)?;
+    Ok(bytes.into())
+}
+
+/// Encodes a delta with values from the application, unless they could not be decoded again.
+pub(super) fn encode_checked<D: Shape + Serialize + DeserializeOwned>(
+    delta: &D,
+) -> Result<Bytes, DocumentError> {
+    let bytes = encode_delta(delta)?;
+    if !D::ALWAYS_DECODES {
+        decode_delta::<D>(&bytes).map_err(unreadable)?;
+    }
+    Ok(bytes)
+}
+
+pub(super) fn decode_delta<D: DeserializeOwned>(bytes: &[u8]) -> Result<D, DocumentError> {
+    match compact::decode(bytes, &mut Tables::new(0)).map_err(refused)? {
+        (delta, []) => Ok(delta),
+        (_, rest) => Err(EnvelopeError::TrailingBytes { count: rest.len() }.into()),
+    }
+}
