@@ -23,6 +23,7 @@
 //!
 //! | Type | Concurrent writes | Write with |
 //! |---|---|---|
+//! | `Documents`, for structs with `#[derive(Crdt)]` (feature `documents`) | are joined | `document` |
 //! | any [`Lattice`](crdt::Lattice), such as your own | are joined | [`update`](Node::update), [`update_as`](Node::update_as) |
 //! | [`Causal<S>`](crdt::Causal), for any causal type `S` | are joined | [`edit`](Node::edit) |
 //! | [`Edits<W>`], for your operations on a causal type | are joined | [`apply`](Node::apply) |
@@ -31,7 +32,7 @@
 //! | [`Siblings<T>`], for any serde type | are all kept | `put`, `replace` |
 //! | [`Raw<P>`], for any [`Policy`](replica::Policy) | as the policy says | [`execute`](Node::execute) |
 //!
-//! Values of `Edits`, `LastWriterWins` and `Table` can expire. Lattices and siblings cannot.
+//! Values of `Edits`, `LastWriterWins` and `Table` can expire. The others cannot.
 //!
 //! # Finding the right API
 //!
@@ -41,6 +42,7 @@
 //! | Choose peers, storage, TLS, sharding or gossip | [`Builder`] |
 //! | Set a request's level, timeout, session or idempotency key | [`Call`] |
 //! | Add, remove or replace nodes | [`Builder::join`], [`Node::plan`] |
+//! | Let browsers and other devices edit documents | `sync` (feature `websocket`) |
 //! | Watch keys for changes | [`Node::subscribe`] |
 //! | Back up and restore | [`Node::snapshot`] |
 //! | Monitor a node | [`Node::status`], and [`tracing`] events |
@@ -50,10 +52,14 @@
 
 pub mod cluster;
 pub mod disk;
+#[cfg(feature = "documents")]
+mod documents;
 pub mod host;
 pub mod net;
 mod node;
 pub mod stores;
+#[cfg(feature = "websocket")]
+pub mod sync;
 pub mod testing;
 mod value;
 
@@ -72,6 +78,11 @@ pub use node::{
 };
 pub use value::{
     Batch, Edits, LastWriterWins, Page, Pages, Raw, Scan, Siblings, SortKey, Table, Value, Versions,
+};
+#[cfg(feature = "documents")]
+pub use {
+    crdt::document::cluster::SyncError,
+    documents::{DocumentHandle, Documents},
 };
 
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};

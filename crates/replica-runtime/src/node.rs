@@ -3,6 +3,8 @@
 mod builder;
 mod call;
 mod changes;
+#[cfg(feature = "documents")]
+mod documents;
 mod engine;
 mod error;
 mod identity;

@@ -79,6 +79,15 @@ pub enum Error {
         /// Whether the request was a write that a replica may have stored.
         may_take_effect: bool,
     },
+    /// The document cannot be read or changed as asked.
+    #[cfg(feature = "documents")]
+    #[error(transparent)]
+    Document(#[from] crate::SyncError),
+    /// A change to a document was made, but no quorum has confirmed it. A replica or a device may
+    /// have it, so repeating the change can apply it twice.
+    #[cfg(feature = "documents")]
+    #[error("the change is not confirmed, but may still take effect: {0}")]
+    Unconfirmed(Box<Self>),
 }
 
 impl Error {
@@ -89,6 +98,8 @@ impl Error {
             Self::Outdated {
                 may_take_effect, ..
             } => *may_take_effect,
+            #[cfg(feature = "documents")]
+            Self::Unconfirmed(_) => true,
             _ => matches!(self, Self::InvalidReply),
         }
     }

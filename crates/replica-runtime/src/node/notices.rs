@@ -21,6 +21,7 @@ use super::identity::Stamp;
 use super::service::PACKET;
 use crate::host::{Control, Host};
 use crate::lock;
+use crate::net::Frame;
 use discovery::Discovery;
 use feeds::Feeds;
 use polls::Polls;
@@ -48,6 +49,10 @@ pub(super) enum Notice {
     /// Asks for the address of a node. The receiver replies only if it reaches that node.
     AskAddress(NodeId),
     Address(NodeId, String),
+    /// The presence of devices in the named document. A later variant must not change its index
+    /// with the feature.
+    #[cfg(feature = "documents")]
+    Presence(String, crdt::document::cluster::internal::Announcement),
 }
 
 pub(super) enum Event {
@@ -89,7 +94,7 @@ impl Notices {
         let task = Task {
             outbox: Outbox {
                 host,
-                stamp: inverted(stamp),
+                stamp,
                 understanding: BTreeSet::new(),
             },
             feeds: Feeds::new(config.node, Arc::clone(&changes.cluster)),
@@ -126,6 +131,12 @@ pub(super) fn inverted(stamp: Stamp) -> Stamp {
     stamp.map(|byte| !byte)
 }
 
+/// Returns the frame of a notice, given the stamp of packets.
+pub(super) fn encode(stamp: Stamp, notice: &Notice) -> Frame {
+    let frame = postcard::to_stdvec(&(PACKET, inverted(stamp), notice));
+    frame.expect("plain data serialises").into()
+}
+
 fn is_address(text: &str) -> bool {
     text.len() <= MAX_ADDRESS_BYTES && !text.contains(char::is_control)
 }
@@ -145,8 +156,7 @@ impl Outbox {
             false => Notice::Probe,
         };
         if let Some(host) = self.host.upgrade() {
-            let frame = postcard::to_stdvec(&(PACKET, self.stamp, notice));
-            host.send(to, frame.expect("plain data serialises").into());
+            host.send(to, encode(self.stamp, &notice));
         }
     }
 }

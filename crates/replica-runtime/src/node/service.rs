@@ -58,6 +58,8 @@ pub(crate) struct NodeService<P: Policy> {
     mismatches: Mutex<BTreeMap<NodeId, Mismatch>>,
     pub(super) changes: Arc<Changes>,
     pub(super) notices: Notices,
+    #[cfg(feature = "documents")]
+    pub(super) documents: crate::documents::Registry,
 }
 
 impl<P: Policy> NodeService<P> {
@@ -65,6 +67,8 @@ impl<P: Policy> NodeService<P> {
         Self {
             changes: Arc::new(Changes::new(config.node)),
             notices: Notices::new(),
+            #[cfg(feature = "documents")]
+            documents: crate::documents::Registry::default(),
             outdated: Outdated::new(&config),
             config,
             identity,
@@ -98,6 +102,11 @@ impl<P: Policy> NodeService<P> {
 
     pub(super) fn mailbox(&self) -> Option<&Mailbox<Single<P>>> {
         self.running.get().map(|(_, mailbox)| mailbox)
+    }
+
+    #[cfg(feature = "documents")]
+    pub(super) fn encode_notice(&self, notice: &notices::Notice) -> Option<Frame> {
+        Some(notices::encode(self.running.get()?.0, notice))
     }
 
     pub(super) fn mismatch(&self, peer: NodeId) -> Option<Mismatch> {
@@ -209,8 +218,13 @@ impl<P: Policy> Service for NodeService<P> {
             (Some((&PACKET, rest)), Some((stamp, _)))
                 if rest.starts_with(&notices::inverted(*stamp)) =>
             {
-                let notice = wire::decode_copied(&rest[stamp.len()..])?;
-                self.notices.push(Event::Received(from, notice));
+                match wire::decode_copied(&rest[stamp.len()..])? {
+                    #[cfg(feature = "documents")]
+                    notices::Notice::Presence(name, presence) => {
+                        self.documents.deliver(&name, &presence)
+                    }
+                    notice => self.notices.push(Event::Received(from, notice)),
+                }
             }
             (Some((&PACKET, _)), _) => host.announce_cluster(from),
             _ => {

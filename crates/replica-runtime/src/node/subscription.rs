@@ -104,6 +104,8 @@ struct All {
 #[derive(Debug)]
 struct Subscriber {
     keys: mpsc::Sender<Item>,
+    /// Whether only the prefix itself matches.
+    is_exact: bool,
     missed: Arc<AtomicU64>,
 }
 
@@ -123,9 +125,14 @@ impl Subscribers {
     }
 
     pub(super) fn add(self: &Arc<Self>, prefix: Bytes) -> Subscription {
+        self.add_matching(prefix, false)
+    }
+
+    pub(super) fn add_matching(self: &Arc<Self>, prefix: Bytes, is_exact: bool) -> Subscription {
         let ((sender, keys), missed) = (mpsc::channel(CAPACITY), Arc::default());
         let subscriber = Subscriber {
             keys: sender,
+            is_exact,
             missed: Arc::clone(&missed),
         };
         let all = &mut *lock(&self.all);
@@ -186,7 +193,8 @@ impl All {
         while let Some((prefix, group)) = below(end).next_back() {
             let common = prefix.iter().zip(key).take_while(|(a, b)| a == b).count();
             if common == prefix.len() {
-                group.values().for_each(&visit);
+                let matches = |it: &&Subscriber| !it.is_exact || common == key.len();
+                group.values().filter(matches).for_each(&visit);
                 end = Bound::Excluded(&key[..common]);
             } else {
                 end = Bound::Included(&key[..common]);

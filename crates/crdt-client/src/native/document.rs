@@ -1,0 +1,161 @@
+//! The handle of a document that a client syncs.
+
+use crdt::document::cluster::internal::{Bytes, Synced};
+use crdt::{Document, Edit};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use tokio::sync::{Notify, watch};
+
+use super::keeper::User;
+use super::slot::Slot;
+use super::{Client, Error};
+use crate::{DocumentType, Status, SyncError};
+
+/// A document that its [`Client`] saves and syncs in the background.
+///
+/// | To wait until | Call |
+/// |---|---|
+/// | this device has the cluster's contents | [`synced`](Self::synced) |
+/// | the edits so far are on this device's disk | [`saved_locally`](Self::saved_locally) |
+/// | the edits so far are on a write quorum's disks | [`stored`](Self::stored) |
+/// | the contents, the status or the presence change | [`changed`](Self::changed) |
+///
+/// The handle is cheap to clone. After the last one is dropped, the client still uploads the edits.
+/// A closure runs while the document is locked, so it must not call this document or its client.
+#[derive(Clone)]
+pub struct SharedDocument<T> {
+    client: Client,
+    slot: Arc<Slot<Document<T>>>,
+    revision: watch::Receiver<u64>,
+    _user: User,
+}
+
+/// Wakes the connection even after a panic, because the edits before it stay.
+struct WakeOnDrop<'a>(&'a Notify);
+
+impl<T: DocumentType> SharedDocument<T> {
+    pub(super) fn new(client: Client, slot: Arc<Slot<Document<T>>>, user: User) -> Self {
+        Self {
+            revision: slot.revision.subscribe(),
+            client,
+            slot,
+            _user: user,
+        }
+    }
+
+    /// Reads the local copy, and returns the result of the closure.
+    pub fn read<R>(&self, read: impl FnOnce(&Document<T>) -> R) -> R {
+        self.slot.with(|it| read(&it.document))
+    }
+
+    /// Edits the local copy like [`Document::change`]. This works offline.
+    pub fn change<R>(&self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
+        self.update(|document| document.change(change))
+    }
+
+    /// Gives access to the [`Document`], for example for undo, `try_change` or `fill_template`.
+    pub fn update<R>(&self, update: impl FnOnce(&mut Document<T>) -> R) -> R {
+        self.input(|it| update(&mut it.document))
+    }
+
+    /// Returns the current status of the sync.
+    pub fn status(&self) -> Status {
+        self.slot.with(|it| it.status())
+    }
+
+    /// Shows `value` to the other devices that have the document open, for example a name and a
+    /// cursor. It is never stored. An empty value removes it.
+    ///
+    /// # Errors
+    /// [`SyncError::OverLimit`] if `value` is larger than 4 KiB.
+    pub fn set_presence(&self, value: impl Into<Vec<u8>>) -> Result<(), Error> {
+        let value = Some(Bytes::from(value.into())).filter(|value| !value.is_empty());
+        Ok(self.input(|it| it.set_presence(value))?)
+    }
+
+    /// Returns the presence of the others, each under a random ID. It is empty while offline.
+    ///
+    /// Any device with access can send any value under any ID, so treat it as untrusted input.
+    pub fn presence(&self) -> BTreeMap<u64, Vec<u8>> {
+        let copy = |(id, value): (&u64, &Bytes)| (*id, value.to_vec());
+        self.slot.with(|it| it.others().iter().map(copy).collect())
+    }
+
+    /// Waits until the document is online. It then has all changes that were stored before it came
+    /// online, and later ones arrive as they happen. While offline, this waits indefinitely.
+    ///
+    /// # Errors
+    /// [`Error::Sync`] if the cluster does not serve the document, and [`Error::Closed`].
+    pub async fn synced(&self) -> Result<(), Error> {
+        self.wait_for(Synced::synced).await
+    }
+
+    /// Waits until a write quorum has stored the edits so far. While offline, this waits
+    /// indefinitely.
+    ///
+    /// # Errors
+    /// [`Error::Sync`] if the cluster refuses the edits, and [`Error::Closed`].
+    pub async fn stored(&self) -> Result<(), Error> {
+        let count = self.slot.with(|it| it.edit_count());
+        self.wait_for(|it| it.stored(count)).await
+    }
+
+    /// Waits until the edits so far are on this device's disk.
+    ///
+    /// # Errors
+    /// Fails if the client has no directory or is closed, or if its last attempt to save failed. It
+    /// tries again every second.
+    pub async fn saved_locally(&self) -> Result<(), Error> {
+        let keeper = &self.client.keeper;
+        keeper.directory.as_ref().ok_or(Error::InMemory)?;
+        let (count, mut saved) = (
+            self.slot.with(|it| it.edit_count()),
+            self.slot.saved.subscribe(),
+        );
+        tokio::select! {
+            biased;
+            Ok(saved) = saved.wait_for(|(edits, _)| *edits >= count) => saved.1.clone(),
+            () = keeper.tasks.wait() => Err(Error::Closed),
+        }
+    }
+
+    /// Waits until the contents, the status or the presence may differ from the time of this
+    /// handle's previous call. For the changes themselves, use a `crdt::view::Observer`.
+    ///
+    /// # Errors
+    /// [`Error::Closed`].
+    pub async fn changed(&mut self) -> Result<(), Error> {
+        let closing = &self.client.keeper.closing;
+        let changed = closing.run_until_cancelled(self.revision.changed()).await;
+        changed.map(drop).ok_or(Error::Closed)
+    }
+
+    fn input<R>(&self, input: impl FnOnce(&mut Synced<Document<T>>) -> R) -> R {
+        let _wake = WakeOnDrop(&self.client.keeper.connection.has_input);
+        self.slot.with(input)
+    }
+
+    async fn wait_for(
+        &self,
+        check: impl Fn(&Synced<Document<T>>) -> Option<Result<(), SyncError>>,
+    ) -> Result<(), Error> {
+        tokio::select! {
+            biased;
+            result = self.slot.wait_for(check) => Ok(result?),
+            () = self.client.keeper.closing.cancelled() => Err(Error::Closed),
+        }
+    }
+}
+
+impl Drop for WakeOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.notify_one();
+    }
+}
+
+impl<T: DocumentType> fmt::Debug for SharedDocument<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SharedDocument").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,58 @@
+//! The errors of the client.
+
+use crdt::document::DocumentError;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::SyncError;
+
+/// The reason why a call of a [`Client`](super::Client) or of one of its documents failed.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The cluster does not serve the document, or does not take its changes.
+    #[error(transparent)]
+    Sync(#[from] SyncError),
+    /// The document cannot be created or encoded.
+    #[error(transparent)]
+    Document(#[from] DocumentError),
+    /// The list of URLs is empty.
+    #[error("the client needs the URL of at least one node")]
+    NoUrl,
+    /// A URL is not that of a WebSocket server.
+    #[error("{0:?} is not a ws:// URL, or a wss:// URL with the feature `tls`")]
+    Url(String),
+    /// Another client has the directory open.
+    #[error("another client is using the directory {0:?}; close it, or choose another directory")]
+    Locked(PathBuf),
+    /// A local file cannot be read or written. Editing and sync continue.
+    #[error("cannot use {path:?}: {cause}")]
+    #[non_exhaustive]
+    Storage {
+        /// The file or directory.
+        path: PathBuf,
+        /// The error of the operating system.
+        cause: Arc<io::Error>,
+    },
+    /// The local copy of a document is corrupt or has another type. The file is unchanged.
+    #[error(
+        "cannot open {path:?}: {cause}; to load the document from the cluster, move that file away"
+    )]
+    #[non_exhaustive]
+    LocalCopy {
+        /// The file.
+        path: PathBuf,
+        /// The error of opening it.
+        cause: DocumentError,
+    },
+    /// The client has the document with this name open as another type.
+    #[error("the document {0:?} is open as another type")]
+    OpenAsOtherType(String),
+    /// The client has no directory.
+    #[error("this client keeps its documents only in memory")]
+    InMemory,
+    /// The client was closed.
+    #[error("the client was closed")]
+    Closed,
+}

@@ -1,0 +1,45 @@
+//! The credentials of a device.
+
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use std::convert::Infallible;
+use std::fmt;
+use std::future::ready;
+
+/// The source of the token that the server's authorisation hook gets. A string converts into a
+/// fixed token.
+pub struct Token(Box<dyn FnMut() -> BoxFuture<'static, Result<String, String>> + Send>);
+
+impl Token {
+    /// Takes a function that returns a valid token.
+    ///
+    /// The client calls it before it opens documents, and when a token has expired, so let it cache
+    /// its result. If it fails or takes 10 seconds, the client backs off and tries again.
+    pub fn from_fn<F, E>(mut fetch: impl FnMut() -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = Result<String, E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        Self(Box::new(move || {
+            let fetched = fetch().map_err(|error| format!("the token function failed: {error}"));
+            fetched.boxed()
+        }))
+    }
+
+    pub(super) fn fetch(&mut self) -> BoxFuture<'static, Result<String, String>> {
+        self.0()
+    }
+}
+
+impl<S: Into<String>> From<S> for Token {
+    fn from(token: S) -> Self {
+        let token = token.into();
+        Self::from_fn(move || ready(Ok::<_, Infallible>(token.clone())))
+    }
+}
+
+impl fmt::Debug for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Token").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,193 @@
+//! Documents as the values of a cluster, and their use by server code.
+
+mod registry;
+mod room;
+
+use crdt::Edit;
+use crdt::document::cluster::internal::{Operation, ToDevice, check_name};
+use crdt::document::cluster::{DocumentType, SyncError};
+use replica::policies::chunks::Chunks;
+use replica::{Command, Floor, Mode};
+use std::convert::Infallible;
+use std::marker::PhantomData;
+use tokio::sync::mpsc;
+
+pub(crate) use registry::Registry;
+pub(crate) use room::{Applicant, Membership};
+
+use crate::node::key;
+use crate::{Builder, Call, Error, Node, Value};
+
+/// A key can be this many times the size limit of its document before it is compacted.
+const CELL_FACTOR: usize = 16;
+
+/// Stores a document under each name. This is the way to replicate a struct with
+/// `#[derive(Crdt)]`. It needs the feature `documents`.
+///
+/// A write costs what it changes, a struct can gain fields, and documents can have different types.
+/// With the feature `websocket`, `Node::sync_server` lets devices edit them too, also offline.
+///
+/// ```
+/// use replica_runtime::crdt::{Counter, Crdt, Text};
+/// use replica_runtime::{Documents, testing::Cluster};
+///
+/// #[derive(Crdt)]
+/// struct Note {
+///     body: Text,
+///     likes: Counter,
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), replica_runtime::Error> {
+///     let cluster = Cluster::<Documents>::start(3).await;
+///     let note = cluster.node(1).document::<Note>("groceries");
+///     note.change(|note| note.body().push_str("milk")).await?; // now on a majority
+///     let same = cluster.node(2).document::<Note>("groceries");
+///     assert_eq!(same.read(|note| note.body.to_string()).await?, "milk");
+///     Ok(())
+/// }
+/// ```
+///
+/// A document's key is its name, so [`Node::subscribe`] and [`Node::local_keys`] report names.
+/// [`max_value_bytes`](replica::Config::max_value_bytes) limits its encoded size. Reads and writes
+/// use [`Level::Quorum`](crate::Level::Quorum), so a gossip cluster refuses them.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Documents;
+
+/// One document of a cluster, for server code. See [`Documents`].
+///
+/// The node keeps the decoded document for 10 to 20 seconds after a call. The closures run while it
+/// is locked, so keep them short.
+#[derive(Debug, Clone)]
+pub struct DocumentHandle<T> {
+    node: Node<Documents>,
+    name: String,
+    contents: PhantomData<fn() -> T>,
+}
+
+/// A call of server code that has the document open.
+struct Visit {
+    membership: Membership,
+    replies: mpsc::UnboundedReceiver<ToDevice>,
+}
+
+impl Value for Documents {
+    type Policy = Chunks;
+    const KIND: &'static str = "documents";
+
+    fn name() -> &'static str {
+        "Documents"
+    }
+
+    fn preset(builder: Builder) -> Builder {
+        builder.configure(|config| {
+            let needed = config.max_value_bytes.saturating_mul(CELL_FACTOR);
+            config.max_cell_bytes = config.max_cell_bytes.max(needed);
+        })
+    }
+}
+
+impl Node<Documents> {
+    /// Returns a handle to the document with this name. A document is empty until it is changed.
+    pub fn document<T: DocumentType + Send>(&self, name: impl Into<String>) -> DocumentHandle<T> {
+        DocumentHandle {
+            node: self.clone(),
+            name: name.into(),
+            contents: PhantomData,
+        }
+    }
+
+    /// Returns the number of documents that this node keeps decoded, for devices or server code.
+    pub fn open_documents(&self) -> usize {
+        self.engine.documents().len()
+    }
+
+    /// Deletes a document for ever, together with all concurrent and later changes to it.
+    ///
+    /// The name keeps a small marker, and then gives [`SyncError::Deleted`]. Devices keep their
+    /// copies. Repeating the call is safe, and it takes no idempotency key.
+    pub fn delete<'a>(&self, name: impl AsRef<str>) -> Call<'a, ()> {
+        let operation = Operation {
+            deletes: true,
+            ..Operation::default()
+        };
+        let command = Command::execute(key(name.as_ref()), operation, Mode::AfterRead);
+        Call::new(&self.engine, true, |mut call| async move {
+            call.execute(command, &Floor::default()).await.map(drop)
+        })
+    }
+}
+
+impl<T: DocumentType + Send> DocumentHandle<T> {
+    /// Reads the document, and returns the result of the closure.
+    ///
+    /// The closure sees every change that was confirmed before the call, and possibly others.
+    ///
+    /// # Errors
+    /// [`Error::Document`] if the document was deleted, has another type, or has a field that `T`
+    /// lacks. Also fails if no quorum replies.
+    pub async fn read<R>(&self, read: impl FnOnce(&T) -> R) -> Result<R, Error> {
+        self.visit().await?.membership.read(read)
+    }
+
+    /// Reads and edits the document, and returns once a write quorum has stored the result.
+    ///
+    /// Other nodes and devices can edit at the same time; the changes merge. If the closure panics,
+    /// nothing changes.
+    ///
+    /// # Errors
+    /// The errors of [`read`](Self::read), and [`SyncError::TooLarge`]. After
+    /// [`Error::Unconfirmed`], the change may still take effect.
+    pub async fn change<R>(&self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> Result<R, Error> {
+        let change = |edit: &mut Edit<'_, T>| Ok::<_, Infallible>(change(edit));
+        let Ok(result) = self.try_change(change).await?;
+        Ok(result)
+    }
+
+    /// Edits the document like [`change`](Self::change), but changes nothing if the closure fails.
+    ///
+    /// # Errors
+    /// The outer error is that of `change`, and the inner one is that of the closure.
+    pub async fn try_change<R, E>(
+        &self,
+        change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
+    ) -> Result<Result<R, E>, Error> {
+        let mut visit = self.visit().await?;
+        let result = visit.membership.edit(change)?;
+        if result.is_ok() {
+            visit.reply().await.map_err(|error| match error {
+                Error::Document(SyncError::Deleted) => error,
+                _ => Error::Unconfirmed(error.into()),
+            })?;
+        }
+        Ok(result)
+    }
+
+    async fn visit(&self) -> Result<Visit, Error> {
+        check_name(&self.name)?;
+        let (sender, replies) = mpsc::unbounded_channel();
+        let applicant = Applicant {
+            digest: None,
+            can_write: true,
+            deliver: Box::new(move |message| drop(sender.send(message))),
+        };
+        let membership = Registry::join::<T>(&self.node.engine, &self.name, applicant);
+        let mut visit = Visit {
+            membership,
+            replies,
+        };
+        visit.reply().await?;
+        Ok(visit)
+    }
+}
+
+impl Visit {
+    /// Waits for the one reply to opening the document or to changing it.
+    async fn reply(&mut self) -> Result<(), Error> {
+        match self.replies.recv().await {
+            Some(ToDevice::Opened { .. } | ToDevice::Stored(_)) => Ok(()),
+            _ => Err(self.membership.error()),
+        }
+    }
+}
