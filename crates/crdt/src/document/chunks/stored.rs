@@ -203,15 +203,23 @@ pub(in crate::document) fn load<T: Crdt + Shape + DeserializeOwned>(
         opened_from: chunks.latest(),
         ..Ancestry::default()
     }))?;
-    let mut state = Causal::<T>::default();
-    for (_, bytes) in &chunks.0 {
-        let chunk = decode::<Contents<Causal<T>>>(bytes)?.state;
-        chunk.validate()?;
-        state = if state.context().is_empty() {
-            chunk
-        } else {
-            state.joined(&chunk)
-        };
-    }
+    // The first chunk is usually the large one.
+    let (first, rest) = chunks.0.split_at(1);
+    let state = join_all::<T>(first)?.joined(&join_all(rest)?);
     Ok((File { document, state }, ancestry))
+}
+
+/// Joins chunks in halves. One by one, crafted chunks could take quadratic time.
+fn join_all<T: Crdt + Shape + DeserializeOwned>(
+    chunks: &[(Header, &[u8])],
+) -> Result<Causal<T>, DocumentError> {
+    match chunks.split_at(chunks.len() / 2) {
+        ([], []) => Ok(Causal::default()),
+        ([], [(_, bytes)]) => {
+            let chunk = decode::<Contents<Causal<T>>>(bytes)?.state;
+            chunk.validate()?;
+            Ok(chunk)
+        }
+        (first, second) => Ok(join_all::<T>(first)?.joined(&join_all(second)?)),
+    }
 }
