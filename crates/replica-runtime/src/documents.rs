@@ -20,6 +20,7 @@ use crate::{Builder, Call, Error, Node, Value};
 
 /// A key can be this many times the size limit of its document before it is compacted.
 const CELL_FACTOR: usize = 16;
+const MIN_CELL_BYTES: usize = 256 << 10;
 
 /// Stores a document under each name. This is the way to replicate a struct with
 /// `#[derive(Crdt)]`. It needs the feature `documents`.
@@ -28,7 +29,7 @@ const CELL_FACTOR: usize = 16;
 /// With the feature `websocket`, `Node::sync_server` lets devices edit them too, also offline.
 ///
 /// ```
-/// use replica_runtime::crdt::{Counter, Crdt, Text};
+/// use crdt::{Counter, Crdt, Text}; // with the feature `derive`
 /// use replica_runtime::{Documents, testing::Cluster};
 ///
 /// #[derive(Crdt)]
@@ -49,8 +50,9 @@ const CELL_FACTOR: usize = 16;
 /// ```
 ///
 /// A document's key is its name, so [`Node::subscribe`] and [`Node::local_keys`] report names.
-/// [`max_value_bytes`](replica::Config::max_value_bytes) limits its encoded size. Reads and writes
-/// use [`Level::Quorum`](crate::Level::Quorum), so a gossip cluster refuses them.
+/// [`max_value_bytes`](replica::Config::max_value_bytes) limits its encoded size, and the node
+/// raises `max_cell_bytes` to at least 16 times that. Reads and writes use
+/// [`Level::Quorum`](crate::Level::Quorum), so a gossip cluster refuses them.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Documents;
@@ -83,7 +85,7 @@ impl Value for Documents {
     fn preset(builder: Builder) -> Builder {
         builder.configure(|config| {
             let needed = config.max_value_bytes.saturating_mul(CELL_FACTOR);
-            config.max_cell_bytes = config.max_cell_bytes.max(needed);
+            config.max_cell_bytes = config.max_cell_bytes.max(needed).max(MIN_CELL_BYTES);
         })
     }
 }
@@ -138,7 +140,7 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
     ///
     /// # Errors
     /// The errors of [`read`](Self::read), and [`SyncError::TooLarge`]. After
-    /// [`Error::Unconfirmed`], the change may still take effect.
+    /// [`Error::Unconfirmed`], or if the future is dropped, the change may still take effect.
     pub async fn change<R>(&self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> Result<R, Error> {
         let change = |edit: &mut Edit<'_, T>| Ok::<_, Infallible>(change(edit));
         let Ok(result) = self.try_change(change).await?;

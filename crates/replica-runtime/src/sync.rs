@@ -50,6 +50,9 @@ use crate::{Documents, Node};
 /// The size of a connection's read buffer. The library's default would dominate its memory.
 const READ_BUFFER_BYTES: usize = 2 << 10;
 
+/// The most long messages that arrive at once from devices that may have no valid token.
+const MAX_UNAUTHORISED_BUFFERS: usize = 32;
+
 /// The answer of the authorisation hook.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -84,6 +87,8 @@ pub struct Server {
     types: BTreeMap<String, Served>,
     origins: Vec<String>,
     limits: Limits,
+    /// Lets connections without an open document buffer a long message.
+    unauthorised_buffers: Semaphore,
 }
 
 struct Served {
@@ -107,6 +112,7 @@ impl Node<Documents> {
             types: BTreeMap::new(),
             origins: Vec::new(),
             limits: Limits::default(),
+            unauthorised_buffers: Semaphore::new(MAX_UNAUTHORISED_BUFFERS),
         }
     }
 }
@@ -146,8 +152,11 @@ impl Server {
         Router::new().route("/", get(upgrade)).with_state(state)
     }
 
-    /// Accepts devices at `ws://ADDRESS/` until the future is dropped. Their connections end when
-    /// the node stops. For `wss://`, put a proxy in front.
+    /// Accepts devices at `ws://ADDRESS/` until the future is dropped. When the node stops, its
+    /// devices move to another one.
+    ///
+    /// On a public network, put a proxy in front. It must provide TLS, and time out connections
+    /// that never finish their HTTP request.
     ///
     /// # Errors
     /// The error of [`axum::serve()`].

@@ -2,13 +2,13 @@
 //!
 //! | File | Contents |
 //! |---|---|
-//! | `ID.crdt` | the chunks of the document whose name gives this ID, in 16 hexadecimal digits |
+//! | `ID.crdt` | the chunks of the document whose name has this SHA-256 hash, in hexadecimal |
 //! | `ID.unsent` | the name, while the chunks may have edits that the cluster has not confirmed |
 //! | `ID.new` | a file that is being replaced |
 //! | `lock` | nothing; one client has it locked |
 
 use crdt::document::Chunk;
-use crdt::document::cluster::internal::object_id;
+use sha2::{Digest as _, Sha256};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write as _};
 use std::panic::resume_unwind;
@@ -36,7 +36,10 @@ pub(super) struct Files {
 impl Directory {
     pub(super) fn open(path: PathBuf) -> Result<Self, Error> {
         let create = || {
+            let absolute = std::path::absolute(&path)?;
+            let new: Vec<_> = absolute.ancestors().take_while(|it| !it.exists()).collect();
             fs::create_dir_all(&path)?;
+            new.into_iter().try_for_each(sync_parent)?;
             File::create(path.join("lock"))
         };
         let lock = create().map_err(at(&path))?;
@@ -48,10 +51,10 @@ impl Directory {
     }
 
     pub(super) fn files(&self, name: &str) -> Files {
+        // A chosen name must not collide with that of a private document.
+        let hash = Sha256::digest(name);
         Files {
-            chunks: self
-                .path
-                .join(format!("{:016x}.{CHUNKS}", object_id(name).0)),
+            chunks: self.path.join(format!("{hash:x}.{CHUNKS}")),
             name: name.into(),
         }
     }
@@ -79,7 +82,8 @@ impl Directory {
 
     fn list(&self, extensions: &[&str]) -> Result<Vec<PathBuf>, Error> {
         let is_ours = |(id, extension): (&str, &str)| {
-            id.len() == 16 && u64::from_str_radix(id, 16).is_ok() && extensions.contains(&extension)
+            let is_hash = id.len() == 64 && id.bytes().all(|it| it.is_ascii_hexdigit());
+            is_hash && extensions.contains(&extension)
         };
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.path).map_err(at(&self.path))? {
@@ -146,6 +150,10 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     File::create(&temporary)?;
     append(&temporary, bytes)?;
     fs::rename(&temporary, path)?;
+    sync_parent(path)
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
     // Only Unix can open a directory.
     if cfg!(unix) {
         File::open(path.with_file_name("."))?.sync_all()?;

@@ -82,8 +82,8 @@ impl<T: DocumentType> SharedDocument<T> {
         self.slot.with(|it| it.others().iter().map(copy).collect())
     }
 
-    /// Waits until the document is online. It then has all changes that were stored before it came
-    /// online, and later ones arrive as they happen. While offline, this waits indefinitely.
+    /// Waits until the document is online. It then has all changes that were stored before it was
+    /// opened, and later ones arrive as they happen. While offline, this waits indefinitely.
     ///
     /// # Errors
     /// [`Error::Sync`] if the cluster does not serve the document, and [`Error::Closed`].

@@ -17,7 +17,7 @@ use super::connection::Connection;
 use super::directory::{Directory, Files, blocking};
 use super::slot::{AnySlot, Slot};
 use super::{Error, lock};
-use crate::DocumentType;
+use crate::{DocumentType, Status};
 
 /// The most closed documents that are uploaded at once.
 const MAX_UPLOADS: usize = 4;
@@ -111,8 +111,10 @@ impl Keeper {
             .input(|device| device.insert(&name, AnySlot(slot.clone())));
         drop(open);
         let uploading = async {
-            slot.wait_for(|it| it.stored(it.edit_count())).await.ok();
-            // A refused upload waits for another connection, and lets the others go first.
+            let has_result = |status: Status| status.is_stored || status.error.is_some();
+            slot.wait_for(|it| has_result(it.status()).then_some(()))
+                .await;
+            // An upload that has failed keeps trying, and lets the others go first.
             drop(turn);
             slot.wait_for(|it| it.is_finished().then_some(())).await;
         };
@@ -144,6 +146,10 @@ impl Keeper {
             }
             let is_in_use = open.is_none();
             let open = open.filter(|_| slot.with(|it| it.is_finished()));
+            if is_closing && !slot.with(|it| it.is_finished()) {
+                // The next run uploads the file, so it must not carry deleted content.
+                saved = SavePoint::default();
+            }
             let result = self.save(&name, &slot, &mut saved).await;
             if is_closing || (open.is_some() && result.is_ok()) {
                 self.connection.input(|device| device.remove(&name));
@@ -220,7 +226,7 @@ fn save<T: DocumentType>(
     let len = files.len();
     let (status, chunk) = slot.with(|it| (it.status(), it.document.changes_since(saved, len)));
     // A file would make a document that is still loading count as loaded.
-    let chunk = chunk?.filter(|_| status.is_loaded || !status.is_stored);
+    let chunk = chunk?.filter(|_| status.is_loaded || slot.with(|it| it.edit_count()) > 0);
     files.write(chunk.as_ref(), status.is_stored)?;
     Ok(chunk.map_or(saved, |chunk| chunk.saved))
 }

@@ -74,15 +74,18 @@ async fn exchange(
 /// Names the cryptography, because the library's default panics in a program with two providers.
 #[cfg(feature = "tls")]
 fn tls(url: &Uri) -> Option<tokio_tungstenite::Connector> {
+    use std::sync::{Arc, LazyLock};
     use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto::ring};
 
-    url.scheme_str().filter(|scheme| *scheme == "wss")?;
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let config = ClientConfig::builder_with_provider(ring::default_provider().into())
-        .with_safe_default_protocol_versions()
-        .expect("the default provider has the default versions")
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Some(tokio_tungstenite::Connector::Rustls(config.into()))
+    static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        let config = ClientConfig::builder_with_provider(ring::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("the default provider has the default versions")
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        config.into()
+    });
+    (url.scheme_str() == Some("wss")).then(|| tokio_tungstenite::Connector::Rustls(CONFIG.clone()))
 }

@@ -24,6 +24,7 @@ pub use syncable::DocumentType;
 #[doc(hidden)]
 pub mod internal {
     pub use super::cache::{Cache, Member, Output};
+    pub use super::contents::is_same_type;
     pub use super::device::{Action, Device, Handle};
     pub use super::link::Synced;
     pub use super::presence::{Announcement, Entry};

@@ -4,7 +4,7 @@ use axum::extract::ws::{Message, WebSocket};
 use bytes::Bytes;
 use crdt::document::cluster::SyncError;
 use crdt::document::cluster::internal::{
-    CONNECTION, Decoder, MAX_FRAME_BYTES, ToDevice, max_message_bytes,
+    CONNECTION, Decoder, MAX_FRAME_BYTES, ToDevice, ToNode, max_message_bytes,
 };
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
@@ -21,6 +21,12 @@ use super::session::Session;
 
 /// The least that a frame counts for the rate of bytes, so that empty frames are not free.
 const MIN_FRAME_BYTES: usize = 64;
+
+/// The messages that opening a document counts for, because it reads and sends the document.
+const OPEN_MESSAGES: usize = 5;
+
+/// The time that the messages of one connection may take. A small one can cost a whole pass.
+const WORK_MICROS_PER_SECOND: u32 = 250_000;
 
 pub(super) async fn run(server: &Server, socket: WebSocket) {
     let (sink, frames) = socket.split();
@@ -49,6 +55,7 @@ async fn read(
     let max_bytes = max_message_bytes(server.node.engine.config.max_value_bytes);
     let mut bytes = Rate::new(limits.bytes_per_second);
     let mut messages = Rate::new(limits.messages_per_second);
+    let (mut work, mut buffer) = (Rate::new(WORK_MICROS_PER_SECOND), None);
     let mut silence = pin!(time::sleep(limits.timeout()));
     loop {
         let frame = tokio::select! {
@@ -67,8 +74,18 @@ async fn read(
         bytes.take(frame.len().max(MIN_FRAME_BYTES)).await;
         decoder.push(&frame);
         while let Some((channel, message)) = decoder.take(max_bytes)? {
-            messages.take(1).await;
+            let is_open = matches!(message, ToNode::Open(_));
+            messages.take(if is_open { OPEN_MESSAGES } else { 1 }).await;
+            let started = Instant::now();
             session.handle(channel, message).await?;
+            if !is_open {
+                work.take(started.elapsed().as_micros() as usize).await;
+            }
+        }
+        if decoder.buffered_bytes() < MAX_FRAME_BYTES {
+            buffer = None;
+        } else if buffer.is_none() && session.count_open() == 0 {
+            buffer = server.unauthorised_buffers.acquire().await.ok();
         }
         silence.as_mut().reset(Instant::now() + limits.timeout());
     }

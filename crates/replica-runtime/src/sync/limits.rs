@@ -18,7 +18,8 @@ pub struct Limits {
     pub connections: usize,
     /// The most open documents. The default is 256.
     pub open_documents: usize,
-    /// The rate from which the server delays a device's messages. The default is 500.
+    /// The rate from which the server delays a device's messages. Opening a document counts as
+    /// five. The default is 500.
     pub messages_per_second: u32,
     /// The rate from which the server delays a device's bytes. The default is 2 MiB.
     pub bytes_per_second: u32,

@@ -102,6 +102,8 @@ impl<'a> Session<'a> {
 
     async fn open(&self, id: u64, open: Open) -> Result<(), SyncError> {
         open.check()?;
+        // Many channels of one document would multiply its output.
+        lock(&self.channels).retain(|_, it| it.request.document != open.name);
         let limit = self.server.limits.open_documents;
         if self.count_open() >= limit {
             return Err(SyncError::too_many_documents(limit));
@@ -148,7 +150,7 @@ impl<'a> Session<'a> {
     }
 
     /// Drops the channels that their rooms have closed, and counts the others.
-    fn count_open(&self) -> usize {
+    pub(super) fn count_open(&self) -> usize {
         let mut channels = lock(&self.channels);
         channels.retain(|_, channel| channel.membership.is_open());
         channels.len()

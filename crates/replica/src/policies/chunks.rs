@@ -59,14 +59,7 @@ impl Policy for Chunks {
         if has_marker(edit) {
             edit.first().clear();
         } else {
-            if !write.replaces.is_empty() {
-                let spared = edit.0.dots().filter(|dot| !write.replaces.contains(dot));
-                let spared = spared.collect();
-                remove_observed(&mut edit.first(), &spared);
-            }
-            for chunk in &write.chunks {
-                edit.first().add(chunk.clone());
-            }
+            append(&mut edit.first(), write);
         }
         Edit::modification_count(edit) > before
     }
@@ -84,7 +77,7 @@ impl Policy for Chunks {
     }
 
     fn is_removal(write: &Operation) -> bool {
-        write.deletes || !write.replaces.is_empty()
+        write.deletes || write.compaction.is_some()
     }
 
     fn is_deleted(cell: &Cell) -> bool {
@@ -105,7 +98,31 @@ impl Policy for Chunks {
     }
 
     fn size(write: &Operation) -> usize {
-        write.chunks.iter().map(Bytes::len).sum()
+        let joined = write.compaction.iter().map(|(_, joined)| joined);
+        joined.chain(&write.changes).map(Bytes::len).sum()
+    }
+}
+
+fn append(chunks: &mut Edit<'_, DotFun<Bytes>>, write: &Operation) {
+    // Caches that forward to one coordinator are all asked to compact. Only the first may.
+    if let Some((replaced, joined)) = &write.compaction
+        && replaced.iter().all(|dot| chunks.is_live(*dot))
+    {
+        let spared = chunks
+            .dots()
+            .filter(|dot| !replaced.contains(dot))
+            .collect();
+        remove_observed(chunks, &spared);
+        chunks.add(joined.clone());
+    }
+    // A cache of another type finds this type's chunks in the reply, and fails.
+    if let Some(changes) = &write.changes
+        && chunks
+            .values()
+            .take(1)
+            .all(|held| cluster::is_same_type(held, changes))
+    {
+        chunks.add(changes.clone());
     }
 }
 

@@ -71,8 +71,8 @@ struct Requests {
     is_deleted: bool,
     needs_read: bool,
     needs_fetch: bool,
-    /// Reads and writes take turns.
-    has_just_read: bool,
+    /// The latest request. Reads and writes take turns.
+    last: Option<Request>,
 }
 
 #[derive(Debug, Default)]
@@ -122,8 +122,11 @@ impl Cache {
         let Some(channel) = self.members.get_mut(&member).filter(|it| it.takes_changes) else {
             return;
         };
-        let is_file = !channel.is_watching;
-        match self.contents.accept(bytes, is_file, channel.can_write) {
+        let accepted = match channel.can_write {
+            true => self.contents.accept(bytes, !channel.is_watching),
+            false => Err(SyncError::ReadOnly),
+        };
+        match accepted {
             Ok(news) => self.note_accepted(member, number, news),
             Err(error) => {
                 channel.takes_changes = false;
@@ -177,8 +180,8 @@ impl Cache {
     }
 
     /// Notes that the key may have changed.
-    pub const fn handle_key_changed(&mut self) {
-        self.requests.needs_fetch = true;
+    pub fn handle_key_changed(&mut self) {
+        self.requests.needs_fetch |= !self.members.is_empty();
     }
 
     /// Makes up for lost notifications and announcements. Call this every few seconds.
@@ -289,10 +292,12 @@ impl Cache {
     }
 
     fn update_presence(&mut self, entry: &Entry) {
-        // A dead connection must not repeat the entry of a handle that has reconnected elsewhere.
-        let is_older = |it: &mut Entry| it.handle == entry.handle && it.version < entry.version;
-        for channel in self.members.values_mut() {
-            channel.presence.take_if(is_older);
+        if self.presence.supersedes(entry) {
+            // A dead connection must not repeat the entry of a handle that has reconnected.
+            let is_older = |it: &mut Entry| it.handle == entry.handle && it.version < entry.version;
+            for channel in self.members.values_mut() {
+                channel.presence.take_if(is_older);
+            }
         }
         if self.presence.update(entry) {
             let is_other = |_, channel: &Channel| channel.presence.as_ref() != Some(entry);
@@ -318,9 +323,11 @@ impl Cache {
 
 impl Requests {
     fn next(&self) -> Option<Request> {
-        let writes = self.is_deleted || !self.unconfirmed.is_empty() || !self.to_compact.is_empty();
+        // Readers alone cause no write, so a full disk does not stop them.
+        let compacts = self.last == Some(Request::Write) && !self.to_compact.is_empty();
+        let writes = self.is_deleted || !self.unconfirmed.is_empty() || compacts;
         let reads = self.needs_read || !self.opening.is_empty();
-        if writes && (self.has_just_read || !reads) {
+        if writes && (self.last == Some(Request::Read) || !reads) {
             Some(Request::Write)
         } else if reads {
             Some(Request::Read)
@@ -338,12 +345,13 @@ impl Requests {
             known: self.frontier.clone(),
             ..Operation::default()
         };
-        (self.needs_fetch, self.has_just_read) = (false, request == Request::Read);
+        (self.needs_fetch, self.last) = (false, Some(request));
         match request {
             Request::Write if self.is_deleted => (operation.deletes, flight.deletes) = (true, true),
             Request::Write => {
                 let (dots, chunks): (_, Vec<_>) = self.to_compact.drain(..).unzip();
-                (operation.replaces, operation.chunks) = (dots, contents.take_chunks(&chunks)?);
+                operation.compaction = contents.compact(&chunks)?.map(|joined| (dots, joined));
+                operation.changes = contents.take_changes()?;
                 flight.unconfirmed = mem::take(&mut self.unconfirmed);
             }
             Request::Read => {

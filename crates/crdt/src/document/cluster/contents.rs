@@ -3,7 +3,6 @@
 //! A stored chunk is one byte for its kind, the [`Shape`] in four little-endian bytes, and a delta
 //! in the compact format. These bytes are frozen.
 
-use alloc::vec::Vec;
 use bytes::Bytes;
 use core::any::Any;
 use core::fmt::Debug;
@@ -31,7 +30,7 @@ pub(super) type News = Result<Option<Bytes>, SyncError>;
 /// [`Contents`] without its type. An error of any method but `accept` calls for `clear`.
 pub(super) trait AnyContents: Any + Debug + Send {
     /// Checks and joins a device's delta or saved file. An error changes nothing.
-    fn accept(&mut self, bytes: &[u8], is_file: bool, can_write: bool) -> News;
+    fn accept(&mut self, bytes: &[u8], is_file: bool) -> News;
 
     /// Joins stored chunks, and encodes the effect if `is_watched`.
     fn join_chunks(&mut self, chunks: &[Bytes], is_watched: bool) -> News;
@@ -39,9 +38,11 @@ pub(super) trait AnyContents: Any + Debug + Send {
     /// Returns the digest of the state, and the changes that `theirs` lacks.
     fn catch_up(&self, theirs: &Digest) -> Result<(Digest, Bytes), SyncError>;
 
-    /// Returns a chunk with the changes that were accepted since the last call, and one with the
-    /// join of `to_compact`, unless they would be empty.
-    fn take_chunks(&mut self, to_compact: &[Bytes]) -> Result<Vec<Bytes>, SyncError>;
+    /// Returns a chunk with the changes that were accepted since the last call, if there are any.
+    fn take_changes(&mut self) -> Result<Option<Bytes>, SyncError>;
+
+    /// Returns the join of `chunks` as one chunk, unless it is empty.
+    fn compact(&mut self, chunks: &[Bytes]) -> Result<Option<Bytes>, SyncError>;
 
     /// Takes a dot that has different values in two chunks.
     fn take_conflict(&mut self) -> Option<Dot>;
@@ -121,7 +122,8 @@ impl<T: DocumentType + Send> Contents<T> {
         if size <= self.max_bytes {
             return Ok(size);
         }
-        let removes = news.context().intersects(self.state.context());
+        let removed = news.context().intersection(self.state.context());
+        let removes = removed.event_count() >= news.digest().live().event_count().max(1);
         let may_grow = removes && size / 2 <= self.max_bytes;
         let growth = size.saturating_sub(encode_delta(&self.state)?.len());
         match growth == 0 || (may_grow && growth <= TOMBSTONE_BYTES) {
@@ -154,7 +156,7 @@ impl<T: DocumentType + Send> Contents<T> {
 }
 
 impl<T: DocumentType + Send> AnyContents for Contents<T> {
-    fn accept(&mut self, bytes: &[u8], is_file: bool, can_write: bool) -> News {
+    fn accept(&mut self, bytes: &[u8], is_file: bool) -> News {
         let delta = match is_file {
             true => {
                 load::<T>(bytes, Some((self.id, Default::default())))?
@@ -163,11 +165,7 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
             }
             false => decode_delta(bytes)?,
         };
-        let news = valid(delta)?.difference(&self.state);
-        if !can_write && !news.context().is_empty() {
-            return Err(SyncError::ReadOnly);
-        }
-        self.accept_news(news)
+        self.accept_news(valid(delta)?.difference(&self.state))
     }
 
     fn join_chunks(&mut self, chunks: &[Bytes], is_watched: bool) -> News {
@@ -200,20 +198,12 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
         Ok((self.state.digest(), delta))
     }
 
-    fn take_chunks(&mut self, to_compact: &[Bytes]) -> Result<Vec<Bytes>, SyncError> {
-        let compacted = self.decode_chunks(to_compact)?;
-        let shape = Causal::<T>::SHAPE.to_le_bytes();
-        let mut chunks = Vec::new();
-        for (kind, delta) in [
-            (COMPACTED, compacted),
-            (CHANGES, mem::take(&mut self.unstored)),
-        ] {
-            if !delta.context().is_empty() {
-                let delta = encode_delta(&delta)?;
-                chunks.push([&[kind][..], &shape, &delta].concat().into());
-            }
-        }
-        Ok(chunks)
+    fn take_changes(&mut self) -> Result<Option<Bytes>, SyncError> {
+        encode_chunk(CHANGES, &mem::take(&mut self.unstored))
+    }
+
+    fn compact(&mut self, chunks: &[Bytes]) -> Result<Option<Bytes>, SyncError> {
+        encode_chunk(COMPACTED, &self.decode_chunks(chunks)?)
     }
 
     fn take_conflict(&mut self) -> Option<Dot> {
@@ -223,6 +213,19 @@ impl<T: DocumentType + Send> AnyContents for Contents<T> {
     fn clear(&mut self) {
         *self = Self::new(self.id, self.max_bytes);
     }
+}
+
+/// Returns whether two chunks belong to documents of one type.
+pub fn is_same_type(chunk: &[u8], other: &[u8]) -> bool {
+    chunk.get(1..5) == other.get(1..5)
+}
+
+fn encode_chunk<T: DocumentType>(kind: u8, delta: &Causal<T>) -> Result<Option<Bytes>, SyncError> {
+    if delta.context().is_empty() {
+        return Ok(None);
+    }
+    let (shape, delta) = (Causal::<T>::SHAPE.to_le_bytes(), encode_delta(delta)?);
+    Ok(Some([&[kind][..], &shape, &delta].concat().into()))
 }
 
 fn valid<T: DocumentType>(delta: Causal<T>) -> Result<Causal<T>, DocumentError> {

@@ -108,10 +108,6 @@ impl<H: Handle> Device<H> {
             it.link.close(&mut self.outbox);
             it.link.disconnect(None);
         });
-        let mut others = self.documents.values();
-        if let Some(waiting) = others.find(|it| it.with(|it| it.link.lacks_capacity())) {
-            waiting.with(Synced::retry);
-        }
     }
 
     /// Connects again at once, and asks again for the documents that were refused.
@@ -220,14 +216,24 @@ impl<H: Handle> Device<H> {
     /// Does what is due on a connection. Returns the next deadline.
     fn advance(&mut self) -> Option<u64> {
         let (now_ms, mut opening) = (self.outbox.now_ms, self.count(&Stage::Opening));
-        let (mut review_ms, mut move_ms) = (u64::MAX, u64::MAX);
+        let (mut review_ms, mut moves) = (u64::MAX, false);
+        let is_any_online = self
+            .documents
+            .values()
+            .any(|it| it.with(|it| it.link.is_online()));
         self.each(|it, outbox| match &mut it.link.stage {
             Stage::Queued(token) if opening < MAX_OPENING => {
                 let token = mem::take(token);
                 it.open(token, outbox);
                 opening += usize::from(it.link.has_channel());
             }
-            Stage::Failed { retry_ms } => move_ms = move_ms.min(*retry_ms),
+            Stage::Failed { retry_ms } if now_ms < *retry_ms => {
+                review_ms = review_ms.min(*retry_ms)
+            }
+            Stage::Failed { .. } => {
+                moves |= it.link.wants_other_node(is_any_online);
+                it.link.stage = Stage::Closed;
+            }
             _ => review_ms = review_ms.min(it.advance(outbox).unwrap_or(u64::MAX)),
         });
         let needs_token = self.count(&Stage::Closed) > 0;
@@ -247,12 +253,12 @@ impl<H: Handle> Device<H> {
             );
         } else if now_ms >= token_ms {
             self.handle_failure(format_args!("no token came within {TIMEOUT_MS} ms"), now_ms);
-        } else if now_ms >= move_ms {
+        } else if moves {
             // The document has had its pause.
             self.disconnect(None);
             self.connect_ms = now_ms;
         }
-        Some(review_ms.min(move_ms).min(silent_ms).min(token_ms))
+        Some(review_ms.min(silent_ms).min(token_ms))
     }
 
     fn disconnect(&mut self, error: Option<&SyncError>) {

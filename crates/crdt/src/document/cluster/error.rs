@@ -1,4 +1,5 @@
-//! The reasons why a document does not sync. They travel in messages, so their order is frozen.
+//! The reasons why a document does not sync. They travel in messages, so their order is frozen,
+//! and a node may send a new one only under a new version of the protocol.
 
 use alloc::string::{String, ToString as _};
 use core::fmt::Display;
@@ -44,7 +45,7 @@ pub enum SyncError {
         /// The limit in bytes.
         limit: u64,
     },
-    /// The connection has too many open documents. The device tries again when it closes one.
+    /// The connection has too many open documents. The device keeps trying.
     #[error("a connection can have at most {limit} open documents; close one")]
     #[non_exhaustive]
     TooManyDocuments {
@@ -99,6 +100,13 @@ impl SyncError {
 }
 
 impl SyncError {
+    pub(super) const fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Unavailable { .. } | Self::TooManyDocuments { .. }
+        )
+    }
+
     pub(super) const fn too_large(size: usize, limit: usize) -> Self {
         let (size, limit) = (size as u64, limit as u64);
         Self::TooLarge { size, limit }

@@ -22,6 +22,9 @@ use crate::document::DocumentError;
 /// The most changes that wait for the node. Further edits are joined into one change.
 const MAX_UNCONFIRMED: usize = 16;
 
+/// The least time between two messages with presence, so that they cannot crowd out the edits.
+const PRESENCE_INTERVAL_MS: u64 = 30;
+
 /// A document with the state of its sync. Edit the document freely, and then poll its device.
 #[derive(Debug)]
 pub struct Synced<D: ?Sized> {
@@ -40,6 +43,8 @@ pub(super) struct Link {
     /// Counts local edits. A change has this count as its number.
     edits: u64,
     stored: u64,
+    /// The numbers of the changes that the node has neither confirmed nor refused.
+    unconfirmed: VecDeque<u64>,
     /// Counts the messages and the changes of the stage that may concern the application.
     events: u64,
     is_loaded: bool,
@@ -47,11 +52,13 @@ pub(super) struct Link {
     error: Option<SyncError>,
     /// The error of a delta from the node. Later deltas would leave a gap, so they are dropped.
     unreadable: Option<SyncError>,
-    /// The changes that the node lacked at the opening, and has not sent since.
-    missing: Option<Digest>,
+    /// Whether the copy takes changes, which a saved file does not.
+    is_watching: bool,
     failures: u32,
     presence: Entry,
     is_presence_due: bool,
+    /// The earliest time for the next presence.
+    presence_ms: u64,
     others: BTreeMap<u64, Bytes>,
 }
 
@@ -65,7 +72,6 @@ pub(super) enum Stage {
     Open {
         /// The version and the count of edits that the sent changes cover.
         sent: (Version, u64),
-        unconfirmed: VecDeque<u64>,
     },
     /// Receives, but sends no changes until the cause of the error may be gone.
     Refused {
@@ -73,7 +79,7 @@ pub(super) enum Stage {
         checked: (Version, u64),
         retry_ms: u64,
     },
-    /// The node could not serve the document. The device tries another node at this time.
+    /// The node could not serve the document. The device tries again at this time.
     Failed {
         retry_ms: u64,
     },
@@ -94,18 +100,20 @@ impl<D: Syncable> Synced<D> {
             noticed,
             edits: u64::from(is_stored == Some(false)),
             stored: 0,
+            unconfirmed: VecDeque::new(),
             events: 0,
             is_loaded: is_stored.is_some(),
             is_read_only: false,
             error: None,
             unreadable: None,
-            missing: None,
+            is_watching: false,
             failures: 0,
             presence: Entry {
                 handle: noticed.0.0,
                 ..Entry::default()
             },
             is_presence_due: false,
+            presence_ms: 0,
             others: BTreeMap::new(),
         };
         Ok(Self { link, document })
@@ -127,7 +135,11 @@ impl<D: Syncable + ?Sized> Synced<D> {
 
     /// Returns a number that stands for the local edits so far.
     pub fn edit_count(&self) -> u64 {
-        self.link.edits + u64::from(self.link.noticed != self.document.version())
+        let ((handle, version), noticed) = (self.document.version(), self.link.noticed);
+        match handle == noticed.0 {
+            true => self.link.edits + (version - noticed.1),
+            false => self.link.edits + version + 1,
+        }
     }
 
     /// Returns a number that grows whenever the contents, the status or the presence may change.
@@ -145,17 +157,18 @@ impl<D: Syncable + ?Sized> Synced<D> {
         match self.link.stage {
             _ if self.link.stored >= count => Some(Ok(())),
             Stage::Refused { checked, .. } if checked.1 < count => None,
-            Stage::Refused { .. } | Stage::Ended => self.link.error.clone().map(Err),
-            _ => None,
+            Stage::Refused { .. } if self.link.unconfirmed.back() >= Some(&count) => None,
+            Stage::Refused { .. } => self.link.error.clone().map(Err),
+            _ => self.link.rejection().map(Err),
         }
     }
 
     /// Returns whether the document has caught up with a node, or `None` if that is open.
     pub fn synced(&self) -> Option<Result<(), SyncError>> {
         let link = &self.link;
-        match link.stage {
-            Stage::Ended => link.error.clone().map(Err),
-            _ => (link.is_online()).then(|| link.unreadable.clone().map_or(Ok(()), Err)),
+        match link.is_online() {
+            true => Some(link.unreadable.clone().map_or(Ok(()), Err)),
+            false => link.rejection().map(Err),
         }
     }
 
@@ -190,6 +203,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
             shape: self.document.shape(),
             digest: self.document.summary(),
         };
+        self.link.is_watching = open.digest.is_some();
         if let Err(error) = open
             .check()
             .and_then(|()| self.send(&ToNode::Open(open), outbox))
@@ -212,14 +226,12 @@ impl<D: Syncable + ?Sized> Synced<D> {
             } => {
                 (link.is_read_only, link.unreadable) = (!can_write, None);
                 link.is_presence_due = link.presence.value.is_some();
-                link.others.clear();
-                link.error
-                    .take_if(|it| matches!(it, SyncError::Unavailable { .. }));
-                self.join(&delta);
-                self.link.is_loaded |= self.link.unreadable.is_none();
-                return self.send_missing(&digest, outbox);
+                link.unconfirmed.clear();
+                link.error.take_if(|it| it.is_transient());
+                self.join(&delta, outbox);
+                return self.link.has_channel() && self.send_missing(&digest, outbox);
             }
-            ToDevice::Change(delta) => self.join(&delta),
+            ToDevice::Change(delta) => self.join(&delta, outbox),
             ToDevice::Stored(number) => {
                 link.note_stored(number);
                 return true;
@@ -232,7 +244,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
                 };
             }
             ToDevice::Expired => link.close(outbox),
-            ToDevice::Closed(error @ SyncError::Unavailable { .. }) => {
+            ToDevice::Closed(error) if error.is_transient() => {
                 let retry_ms = outbox.back_off(&mut link.failures);
                 link.stop(Stage::Failed { retry_ms }, error);
             }
@@ -246,12 +258,8 @@ impl<D: Syncable + ?Sized> Synced<D> {
     pub(super) fn advance(&mut self, outbox: &mut Outbox) -> Option<u64> {
         self.notice_edits(outbox);
         self.send_edits(outbox);
-        let link = &mut self.link;
-        if link.is_online() && mem::take(&mut link.is_presence_due) {
-            link.presence.version += 1;
-            outbox.send(link.channel, &ToNode::Presence(link.presence.clone()));
-        }
-        self.review_refusal(outbox)
+        let due = [self.link.send_presence(outbox), self.review_refusal(outbox)];
+        due.into_iter().flatten().min()
     }
 
     fn notice_edits(&mut self, outbox: &mut Outbox) {
@@ -263,24 +271,28 @@ impl<D: Syncable + ?Sized> Synced<D> {
         (self.link.edits, self.link.noticed) = (self.edit_count(), version);
     }
 
-    fn join(&mut self, delta: &[u8]) {
-        if self.link.unreadable.is_none() {
-            let joined = self.document.join_delta(delta, self.link.missing.as_mut());
-            self.link.unreadable = joined.err().map(SyncError::from);
-            self.link.noticed = self.document.version();
+    fn join(&mut self, delta: &[u8], outbox: &mut Outbox) {
+        if self.link.unreadable.is_some() {
+            return;
+        }
+        match self.document.join_delta(delta) {
+            Ok(()) => (self.link.noticed, self.link.is_loaded) = (self.document.version(), true),
+            // The node would confirm this handle's next edits, and discard them.
+            Err(error @ DocumentError::ReplicaIdReused { .. }) => {
+                self.link.end(error.into(), outbox)
+            }
+            Err(error) => self.link.unreadable = Some(error.into()),
         }
     }
 
     /// Sends the first change of a channel. Returns `true` if none is needed.
     fn send_missing(&mut self, theirs: &Digest, outbox: &mut Outbox) -> bool {
         let (link, missing) = (&mut self.link, self.document.missing_from(theirs));
-        let digest = missing.as_ref().ok().and_then(|(_, digest)| digest.clone());
-        let is_included = digest.as_ref().is_some_and(|it| it.context().is_empty());
-        link.missing = digest.filter(|_| !is_included);
-        link.edits += u64::from(!is_included);
+        // A writer passes on the edits of others that the node lacks. A reader only keeps them.
+        let is_included = missing.as_ref().is_ok_and(|(_, is_empty)| *is_empty);
+        link.edits += u64::from(!is_included && !link.is_read_only);
         link.stage = Stage::Open {
             sent: (link.noticed, link.edits),
-            unconfirmed: VecDeque::new(),
         };
         // The node may have an unconfirmed edit from one replica only, so even nothing is sent.
         let is_stored = link.stored >= link.edits;
@@ -292,10 +304,10 @@ impl<D: Syncable + ?Sized> Synced<D> {
     }
 
     fn send_edits(&mut self, outbox: &mut Outbox) {
-        let Stage::Open { sent, unconfirmed } = &mut self.link.stage else {
+        let Stage::Open { sent } = &mut self.link.stage else {
             return;
         };
-        if unconfirmed.len() >= MAX_UNCONFIRMED {
+        if self.link.unconfirmed.len() >= MAX_UNCONFIRMED {
             return;
         }
         let (version, edits) = mem::replace(sent, (self.link.noticed, self.link.edits));
@@ -310,10 +322,13 @@ impl<D: Syncable + ?Sized> Synced<D> {
     fn send_change(&mut self, delta: Result<Bytes, DocumentError>, outbox: &mut Outbox) {
         let number = self.link.edits;
         let send = |delta| self.send(&ToNode::Change(number, delta), outbox);
-        if let Err(error) = delta.map_err(SyncError::from).and_then(send) {
-            self.link.refuse(number, error, outbox);
-        } else if let Stage::Open { unconfirmed, .. } = &mut self.link.stage {
-            unconfirmed.push_back(number);
+        let sent = match self.link.is_read_only {
+            true => Err(SyncError::ReadOnly),
+            false => delta.map_err(SyncError::from).and_then(send),
+        };
+        match sent {
+            Ok(()) => self.link.unconfirmed.push_back(number),
+            Err(error) => self.link.refuse(number, error, outbox),
         }
     }
 
@@ -332,11 +347,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
             return None;
         };
         let current = (link.noticed, link.edits);
-        let has_caught_up = link
-            .missing
-            .as_ref()
-            .is_some_and(|it| it.context().is_empty());
-        if *checked == current && !has_caught_up {
+        if *checked == current {
             return None;
         }
         if outbox.now_ms < *retry_ms {
@@ -350,7 +361,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
         // Measuring the document takes linear time, so it does not follow every keystroke.
         (*checked, *retry_ms) = (current, outbox.back_off(&mut 0));
         link.events += 1;
-        if may_succeed || has_caught_up {
+        if may_succeed {
             link.close(outbox);
         }
         None
@@ -362,14 +373,18 @@ impl Link {
         self.is_online() || self.stage == Stage::Opening
     }
 
-    pub(super) fn lacks_capacity(&self) -> bool {
-        self.stage == Stage::Ended && matches!(self.error, Some(SyncError::TooManyDocuments { .. }))
+    /// Returns whether a document that has failed should make the device try another node. That
+    /// interrupts the documents that are online, so it then happens ever more rarely.
+    pub(super) fn wants_other_node(&self, is_any_online: bool) -> bool {
+        let is_unavailable = matches!(self.error, Some(SyncError::Unavailable { .. }));
+        is_unavailable && (!is_any_online || self.failures.is_power_of_two())
     }
 
     /// Closes the channel, if there is one. The document then asks for a new one.
     pub(super) fn close(&mut self, outbox: &mut Outbox) {
         if self.has_channel() {
             outbox.send(self.channel, &ToNode::Close);
+            self.others.clear();
             self.events += 1;
             self.stage = Stage::Closed;
         }
@@ -385,7 +400,7 @@ impl Link {
         }
     }
 
-    const fn is_online(&self) -> bool {
+    pub(super) const fn is_online(&self) -> bool {
         matches!(self.stage, Stage::Open { .. } | Stage::Refused { .. })
     }
 
@@ -395,7 +410,16 @@ impl Link {
         self.others.clear();
     }
 
+    fn end(&mut self, error: SyncError, outbox: &mut Outbox) {
+        self.close(outbox);
+        self.stop(Stage::Ended, error);
+    }
+
     fn refuse(&mut self, number: u64, error: SyncError, outbox: &mut Outbox) {
+        if !self.is_watching {
+            return self.end(error, outbox);
+        }
+        self.unconfirmed.retain(|sent| *sent < number);
         self.error = Some(error);
         self.events += 1;
         self.stage = Stage::Refused {
@@ -404,11 +428,33 @@ impl Link {
         };
     }
 
+    /// Returns the error of a document that the cluster does not open.
+    fn rejection(&self) -> Option<SyncError> {
+        // The first refusals may only have overtaken the closing of another document.
+        let is_full = matches!(self.error, Some(SyncError::TooManyDocuments { .. }));
+        let is_rejected = self.stage == Stage::Ended || (is_full && self.failures > 1);
+        self.error.clone().filter(|_| is_rejected)
+    }
+
+    /// Sends a changed presence, or returns when that is allowed.
+    fn send_presence(&mut self, outbox: &mut Outbox) -> Option<u64> {
+        if !self.is_online() || !self.is_presence_due {
+            return None;
+        }
+        if outbox.now_ms < self.presence_ms {
+            return Some(self.presence_ms);
+        }
+        (self.is_presence_due, self.presence_ms) = (false, outbox.now_ms + PRESENCE_INTERVAL_MS);
+        self.presence.version += 1;
+        outbox.send(self.channel, &ToNode::Presence(self.presence.clone()));
+        None
+    }
+
     fn note_stored(&mut self, number: u64) {
         self.stored = self.stored.max(number);
-        if let Stage::Open { unconfirmed, .. } = &mut self.stage {
-            unconfirmed.retain(|waiting| *waiting > number);
-            (self.error, self.missing, self.failures) = (None, None, 0);
+        self.unconfirmed.retain(|sent| *sent > number);
+        if matches!(self.stage, Stage::Open { .. }) {
+            (self.error, self.failures) = (None, 0);
         }
     }
 }

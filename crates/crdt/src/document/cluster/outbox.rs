@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::wire::{ToNode, encode, max_message_bytes};
 
 /// The bounds of the longest pause before a retry. It doubles with each failure.
-const FIRST_PAUSE_MS: u64 = 500;
+const FIRST_PAUSE_MS: u64 = 1_000;
 const LAST_PAUSE_MS: u64 = 16_000;
 
 #[derive(Debug, Default)]

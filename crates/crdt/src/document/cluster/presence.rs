@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 pub(super) const MAX_PRESENCE_BYTES: usize = 4 << 10;
 
+/// The most entries of one document. A newcomer gets all at once, so they must fit into its queue.
+const MAX_ENTRIES: usize = 1000;
+
 /// The ticks after which an entry goes, if its node has not repeated it.
 const LIFETIME_TICKS: u32 = 3;
 
@@ -46,10 +49,17 @@ impl Presence {
         self.0.values().map(|(entry, _)| entry)
     }
 
+    /// Returns whether an earlier entry of the same handle is known.
+    pub(super) fn supersedes(&self, entry: &Entry) -> bool {
+        let held = self.0.get(&entry.handle);
+        held.is_some_and(|(held, _)| held.version < entry.version)
+    }
+
     /// Records an entry, unless a later one is known. Returns whether the handle's value changed.
     pub(super) fn update(&mut self, entry: &Entry) -> bool {
         let held = self.0.get(&entry.handle);
-        if held.is_some_and(|(held, _)| held.version > entry.version) {
+        let is_full = self.0.len() >= MAX_ENTRIES;
+        if held.map_or(is_full, |(held, _)| held.version > entry.version) {
             return false;
         }
         let before = match entry.value {

@@ -25,10 +25,10 @@ pub struct Operation {
     /// The [frontier](Reply::frontier) of the previous reply. The request must fail unless its
     /// coordinator has seen these dots.
     pub known: Vec<Dot>,
-    /// The chunks to add.
-    pub chunks: Vec<Bytes>,
-    /// The chunks to remove, because the added ones include them.
-    pub replaces: Vec<Dot>,
+    /// A chunk to add, unless the key holds another type.
+    pub changes: Option<Bytes>,
+    /// Chunks to replace with their join, unless another cache has replaced one of them.
+    pub compaction: Option<(Vec<Dot>, Bytes)>,
     /// Whether to delete the document for ever.
     pub deletes: bool,
 }

@@ -20,8 +20,8 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned + 'static> DocumentType for 
 /// A handle, and the number of its changes.
 pub(super) type Version = (ReplicaId, u64);
 
-/// An encoded delta and its digest. A saved file has no digest.
-pub(super) type Delta = (Bytes, Option<Digest>);
+/// An encoded delta or a saved file, and whether it is known to be empty.
+pub(super) type Delta = (Bytes, bool);
 
 /// A device's copy of a document, without its type.
 pub trait Syncable {
@@ -43,12 +43,8 @@ pub trait Syncable {
     /// Returns the changes after `version` that came from no node, if they are still kept.
     fn edits_since(&self, version: Version) -> Option<Result<Bytes, DocumentError>>;
 
-    /// Joins the delta of a node, and removes its changes from `missing`.
-    fn join_delta(
-        &mut self,
-        delta: &[u8],
-        missing: Option<&mut Digest>,
-    ) -> Result<(), DocumentError>;
+    /// Joins the delta of a node.
+    fn join_delta(&mut self, delta: &[u8]) -> Result<(), DocumentError>;
 }
 
 impl<T: DocumentType> Syncable for Document<T> {
@@ -71,24 +67,15 @@ impl<T: DocumentType> Syncable for Document<T> {
 
     fn missing_from(&self, digest: &Digest) -> Result<Delta, DocumentError> {
         let delta = self.replica.state().delta_since(digest);
-        Ok((encode_checked(&delta)?, Some(delta.digest())))
+        Ok((encode_checked(&delta)?, delta.context().is_empty()))
     }
 
     fn edits_since(&self, (_, version): Version) -> Option<Result<Bytes, DocumentError>> {
         Some(encode_checked(&self.log.since(version, NODE)?))
     }
 
-    fn join_delta(
-        &mut self,
-        delta: &[u8],
-        missing: Option<&mut Digest>,
-    ) -> Result<(), DocumentError> {
-        let delta: Causal<T> = decode_delta(delta)?;
-        self.join(Some(NODE), &delta)?;
-        if let Some(missing) = missing {
-            *missing = crate::Difference::difference(missing, &delta.digest());
-        }
-        Ok(())
+    fn join_delta(&mut self, delta: &[u8]) -> Result<(), DocumentError> {
+        self.join(Some(NODE), &decode_delta(delta)?).map(drop)
     }
 }
 
@@ -126,14 +113,14 @@ impl Syncable for SavedCopy {
     }
 
     fn missing_from(&self, _: &Digest) -> Result<Delta, DocumentError> {
-        Ok((self.bytes.clone(), None))
+        Ok((self.bytes.clone(), false))
     }
 
     fn edits_since(&self, _: Version) -> Option<Result<Bytes, DocumentError>> {
         None
     }
 
-    fn join_delta(&mut self, _: &[u8], _: Option<&mut Digest>) -> Result<(), DocumentError> {
+    fn join_delta(&mut self, _: &[u8]) -> Result<(), DocumentError> {
         Ok(())
     }
 }

@@ -139,6 +139,11 @@ pub struct Decoder {
 }
 
 impl Decoder {
+    /// Returns the size of the bytes that are not taken yet.
+    pub const fn buffered_bytes(&self) -> usize {
+        self.stream.len() - self.read
+    }
+
     /// Adds the next bytes of the stream.
     pub fn push(&mut self, frame: &[u8]) {
         self.stream.drain(..core::mem::take(&mut self.read));
