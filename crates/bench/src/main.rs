@@ -1,4 +1,4 @@
-//! Ours beside the crates of others: `cargo bench-peers types|text|store|server|plots`; see `--help`.
+//! Ours beside the crates of others: `cargo bench-peers types|text|store|server|sync|plots`; see `--help`.
 
 #![cfg_attr(
     not(feature = "peers"),
@@ -22,6 +22,8 @@ mod rows;
 mod server;
 #[cfg(feature = "peers")]
 mod store;
+#[cfg(feature = "sync")]
+mod sync;
 #[cfg(feature = "documents")]
 mod text;
 
@@ -36,12 +38,13 @@ type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
 const USAGE: &str = "\
 Runs the data types or the store beside the crates of others, in this process; or our server beside others.
 
-usage: cargo bench-peers types|store|server [--quick] [--json] [--only <part of a row's name>]
+usage: cargo bench-peers types|store|server|sync [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers text --traces <folder> [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers plots [--quick] [--only <part of a file name>] [--out <folder>]
 
 `plots` measures the servers and writes latency.svg, keys.svg, nodes.svg and points.csv. It needs
 redis-server and etcd, and memory for three nodes with 10,000,000 keys each.
+`sync` needs Node.js 22, `npm ci --prefix crates/bench/hocuspocus`, ss, and `ulimit -n 16384`.
 
   --traces  the folder with automerge-paper, seph-blog1, rustcode, sveltecomponent and
             friendsforever, each as <name>.json.gz, from https://github.com/josephg/editing-traces
@@ -67,6 +70,10 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let command = arguments.subcommand()?;
+    #[cfg(feature = "sync")]
+    if command.as_deref() == Some("sync-node") {
+        return sync::run_node(arguments).map(|()| ExitCode::SUCCESS);
+    }
     let options = Options {
         quick: arguments.contains("--quick"),
         json: arguments.contains("--json"),
@@ -97,7 +104,7 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
             )?;
             json::rows(&mut report);
         }
-        (Some("types" | "store" | "server"), Some(_)) => {
+        (Some("types" | "store" | "server" | "sync"), Some(_)) => {
             return Err("only `text` takes --traces".into());
         }
         (Some("types"), None) => {
@@ -108,6 +115,8 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
         #[cfg(feature = "peers")]
         (Some("store"), None) => store::rows(&mut report),
         (Some("server"), None) => server::rows(&mut report),
+        #[cfg(feature = "sync")]
+        (Some("sync"), None) => sync::rows(&mut report)?,
         (Some(other), _) => return Err(format!("unknown command: {other}").into()),
         (None, _) => return Err("a command is missing".into()),
     }

@@ -11,8 +11,8 @@ mod outage;
 mod partitions;
 pub mod plots;
 mod preload;
-mod process;
-mod systems;
+pub mod process;
+pub mod systems;
 mod threads;
 mod throughput;
 #[cfg(feature = "engines")]

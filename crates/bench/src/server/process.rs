@@ -64,7 +64,8 @@ impl Process {
         self.0.wait().map(drop)
     }
 
-    fn file(&self, name: &str) -> String {
+    /// Returns the path of one of its files in `/proc`.
+    pub fn file(&self, name: &str) -> String {
         format!("/proc/{}/{name}", self.0.id())
     }
 }

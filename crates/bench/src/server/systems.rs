@@ -335,7 +335,7 @@ fn directory() -> Result<TempDir, String> {
 }
 
 /// Free addresses on loopback. All are held until all are known, so that they differ.
-fn ports(count: usize) -> Result<Vec<SocketAddr>, String> {
+pub fn ports(count: usize) -> Result<Vec<SocketAddr>, String> {
     let bind = |_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
     let listeners: Result<Vec<TcpListener>, _> = (0..count).map(bind).collect();
     let addresses: Result<Vec<SocketAddr>, _> =

@@ -1,0 +1,174 @@
+//! The sync server for documents beside hocuspocus with its SQLite extension.
+
+mod editors;
+mod servers;
+mod typing;
+
+use std::time::Duration;
+use tokio::time;
+
+pub use servers::run_node;
+
+use crate::Fallible;
+use crate::report::Report;
+use crate::row::{Row, Side, Target, Unit};
+use editors::{Editor, Hocuspocus, Ours};
+use servers::Servers;
+use typing::{Measured, Typists};
+
+const IDLE_CONNECTIONS: usize = 10_000;
+
+/// Enough keystrokes for the stored deltas to outweigh 500 KB, so that the value is rewritten.
+const KEYSTROKES: usize = 10_000;
+
+/// Runs all rows. One thread drives all clients.
+pub fn rows(report: &mut Report) -> Fallible<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    tokio::task::LocalSet::new().block_on(&runtime, async {
+        if report.wants("typing") {
+            typing(report).await?;
+        }
+        if report.wants("kill -9") {
+            let row = Row::new(
+                "kill -9 of all servers: acknowledged edits lost",
+                Unit::Percent,
+            );
+            let row = row
+                .target(Target::AtMost(0.0))
+                .with(Side::Ours, lost::<Ours>().await?);
+            report.add(&row.with(peer(), lost::<Hocuspocus>().await?));
+        }
+        if report.wants("one keystroke") {
+            keystrokes(report).await?;
+        }
+        if report.wants("idle connections") {
+            let row = Row::new("10,000 idle connections: memory for each", Unit::Bytes);
+            let row = row
+                .target(Target::AtMost(30e3))
+                .with(Side::Ours, idle::<Ours>().await?);
+            report.add(&row.with(peer(), idle::<Hocuspocus>().await?));
+        }
+        Ok(())
+    })
+}
+
+fn peer() -> Side {
+    Side::System("hocuspocus".into())
+}
+
+async fn typing(report: &mut Report) -> Fallible<()> {
+    let highest = (
+        type_at::<Ours>(None).await?,
+        type_at::<Hocuspocus>(None).await?,
+    );
+    let rate = Some(highest.1.edits_per_second / 2.0);
+    let half = (
+        type_at::<Ours>(rate).await?,
+        type_at::<Hocuspocus>(rate).await?,
+    );
+    for (load, (ours, theirs)) in [("highest rate", &highest), ("half the peer's rate", &half)] {
+        let row = |name: &str, unit, figure: fn(&Measured) -> f64| {
+            let row = Row::new(format!("typing, {load}: {name}"), unit);
+            row.with(Side::Ours, figure(ours))
+                .with(peer(), figure(theirs))
+        };
+        report.add(&row("edits", Unit::PerSecond, |it| it.edits_per_second));
+        let cpu = row("edits delivered per CPU second", Unit::PerSecond, |it| {
+            it.per_cpu_second
+        });
+        report.add(&cpu.target(Target::AtLeastBest(2.0)));
+        report.add(&row("median delay", Unit::Milliseconds, |it| it.median_ms));
+        let p99 = row("p99 delay", Unit::Milliseconds, |it| it.p99_ms);
+        report.add(&p99.target(Target::AtMostTimesBest(1.0)));
+    }
+    Ok(())
+}
+
+async fn type_at<E: Editor>(rate: Option<f64>) -> Fallible<Measured> {
+    let servers = Servers::start(E::SYSTEM).await?;
+    let typists = Typists::start::<E>(&servers, rate).await?;
+    time::sleep(Duration::from_secs(3)).await;
+    // The peer stores a busy document every ten seconds.
+    typists.measure(&servers, Duration::from_secs(10)).await
+}
+
+/// Returns the percentage of the acknowledged edits of 15 seconds that a restart lacks.
+async fn lost<E: Editor>() -> Fallible<f64> {
+    let mut servers = Servers::start(E::SYSTEM).await?;
+    let typists = Typists::start::<E>(&servers, Some(1000.0)).await?;
+    time::sleep(Duration::from_secs(15)).await;
+    servers.kill();
+    let confirmed = typists.stop().await?;
+    servers.restart().await?;
+    let (mut lost, mut all) = (0, 0);
+    for (name, writers) in confirmed {
+        let reader = E::open(servers.url(0), &name).await?;
+        for (writer, count) in writers {
+            lost += (1..=count).filter(|n| !reader.has(writer, *n)).count();
+            all += count;
+        }
+    }
+    Ok(100.0 * lost as f64 / all as f64)
+}
+
+async fn keystrokes(report: &mut Report) -> Fallible<()> {
+    let (small, large) = (keystroke(1_000).await?, keystroke(500_000).await?);
+    let costs = [
+        ("to peers", Unit::Bytes),
+        ("to disks", Unit::Bytes),
+        ("CPU", Unit::Microseconds),
+    ];
+    for (index, (cost, unit)) in costs.into_iter().enumerate() {
+        let row = Row::new(format!("one keystroke into 500 KB: {cost}"), unit);
+        let row = row
+            .with(Side::Ours, large[index])
+            .with(Side::Floor("into 1 KB"), small[index]);
+        report.add(&row.target(Target::AtMostTimesFloor(2.0)));
+    }
+    Ok(())
+}
+
+/// Returns the costs of one keystroke that is stored by itself, with a reader on each other node.
+async fn keystroke(bytes: usize) -> Fallible<[f64; 3]> {
+    let servers = Servers::start(Ours::SYSTEM).await?;
+    let mut editor = Ours::open(servers.url(0), "note").await?;
+    let _readers = [
+        Ours::open(servers.url(1), "note").await?,
+        Ours::open(servers.url(2), "note").await?,
+    ];
+    let mut store = async |text: &str| -> Fallible<()> {
+        editor.append(text).await?;
+        while !editor.is_confirmed() {
+            editor.receive().await?;
+        }
+        Ok(())
+    };
+    let costs = async || -> Fallible<[f64; 3]> {
+        time::sleep(Duration::from_secs(1)).await;
+        let cpu = servers.cpu().as_micros() as u64;
+        Ok([servers.peer_bytes()?, servers.disk_bytes()?, cpu].map(|it| it as f64))
+    };
+    store(&"x".repeat(bytes)).await?;
+    let before = costs().await?;
+    for _ in 0..KEYSTROKES {
+        store("x").await?;
+    }
+    let after = costs().await?;
+    Ok(std::array::from_fn(|i| {
+        (after[i] - before[i]) / KEYSTROKES as f64
+    }))
+}
+
+/// Returns one server's growth in resident memory per connection. Ten share each document.
+async fn idle<E: Editor>() -> Fallible<f64> {
+    let servers = Servers::start(E::SYSTEM).await?;
+    let mut editors = vec![E::open(servers.url(0), "first").await?];
+    let before = servers.resident_bytes();
+    for index in 0..IDLE_CONNECTIONS {
+        editors.push(E::open(servers.url(0), &format!("note {}", index / 10)).await?);
+    }
+    time::sleep(Duration::from_secs(11)).await;
+    Ok(servers.resident_bytes().saturating_sub(before) as f64 / IDLE_CONNECTIONS as f64)
+}
