@@ -10,6 +10,9 @@
 
 #[cfg(feature = "native")]
 mod native;
+#[cfg(feature = "web")]
+#[doc(hidden)]
+pub mod web;
 
 pub use crdt;
 pub use crdt::document::cluster::{DocumentType, Status, SyncError};

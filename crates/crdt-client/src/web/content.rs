@@ -1,0 +1,222 @@
+//! A document for JavaScript, with its history, its patches and its chunks.
+
+use crdt::document::cluster::internal::{Synced, object_id};
+use crdt::document::{Format, SavePoint};
+use crdt::sequence::{Bias, Unit};
+use crdt::undo::{History, Undo};
+use crdt::view::{Observer, View};
+use crdt::{Document, Edit, Text};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::ops::Range;
+use std::rc::Rc;
+use wasm_bindgen::prelude::wasm_bindgen;
+
+use super::device::Link;
+use super::texts::{Edited, inside};
+use super::{Failure, patch};
+use crate::DocumentType;
+
+type ReadText<T> = for<'a> fn(&'a T, &str) -> Option<Cow<'a, Text>>;
+type SpliceText<T> = fn(&mut Edit<'_, T>, &str, Range<usize>, &str) -> Edited;
+type NamedEdit<T> = fn(&mut Edit<'_, T>, &mut Arguments) -> Edited;
+
+/// The parts of a type that the macro names.
+pub struct Exports<T: 'static> {
+    /// The fields that lead to each value with texts, and the functions that reach it.
+    pub texts: &'static [(&'static [&'static str], ReadText<T>, SpliceText<T>)],
+    pub edits: &'static [(&'static str, NamedEdit<T>)],
+}
+
+/// The remaining arguments of a call from JavaScript.
+pub struct Arguments(std::vec::IntoIter<Value>);
+
+/// A document of any exported type.
+#[wasm_bindgen(js_name = CrdtContent)]
+pub struct Content(Box<dyn Untyped>, Link);
+
+trait Untyped {
+    fn call(&mut self, method: &str, arguments: &mut Arguments) -> Result<Value, Failure>;
+    fn merge(&mut self, chunks: &[u8], is_all: bool) -> Edited;
+    fn next_chunk(&mut self, compact: bool) -> Result<Option<Vec<u8>>, Failure>;
+}
+
+struct Typed<T: 'static> {
+    synced: Rc<RefCell<Synced<Document<T>>>>,
+    exports: Exports<T>,
+    history: History<T>,
+    observer: Observer<T>,
+    /// The save point, and the size of the chunks that it counts.
+    saved: (SavePoint, usize),
+}
+
+impl<T: DocumentType + View + Undo> Exports<T> {
+    /// Opens a document from its chunks. Without chunks, the document is still loading.
+    pub fn open(
+        self,
+        name: &str,
+        random: u64,
+        chunks: &[u8],
+        is_stored: bool,
+    ) -> Result<Content, Failure> {
+        let mut document = match chunks {
+            [] => {
+                Document::<T>::new_with_random(object_id(name), random).with_format(Format::Compact)
+            }
+            _ => Document::open_with_random(chunks, random)?,
+        };
+        if document.id() != object_id(name) {
+            return Err("the local copy belongs to another document".into());
+        }
+        let is_stored = (!chunks.is_empty()).then_some(is_stored);
+        let typed = Typed {
+            exports: self,
+            saved: (document.resume_saving(chunks)?, chunks.len()),
+            history: History::new(&document)?,
+            observer: Observer::new(&document, Unit::Utf16),
+            synced: Rc::new(RefCell::new(Synced::new(name, document, is_stored)?)),
+        };
+        let link = Link(typed.synced.clone());
+        Ok(Content(Box::new(typed), link))
+    }
+
+    fn text<'a>(&self, state: &'a T, pointer: &str) -> Result<Cow<'a, Text>, Failure> {
+        let mut texts = self.texts.iter();
+        let text = texts.find_map(|(fields, read, _)| read(state, inside(pointer, fields)?));
+        Ok(text.ok_or_else(|| format!("the document has no editable text at \"{pointer}\""))?)
+    }
+
+    fn splice(&self, edit: &mut Edit<'_, T>, arguments: &mut Arguments) -> Edited {
+        let pointer: String = arguments.take("pointer")?;
+        let text = self.text(edit, &pointer)?;
+        let range = arguments.position("from", &text)?..arguments.position("to", &text)?;
+        let inserted: String = arguments.take("text")?;
+        let mut texts = self.texts.iter();
+        let found = texts.find_map(|it| Some((it.2, inside(&pointer, it.0)?)));
+        found.map_or(Ok(()), |(splice, at)| splice(edit, at, range, &inserted))
+    }
+
+    /// Runs the edit that the next argument names. `null` stands for a splice.
+    fn edit(&self, edit: &mut Edit<'_, T>, arguments: &mut Arguments) -> Edited {
+        let name: Value = arguments.take("name")?;
+        match self.edits.iter().find(|it| name == it.0) {
+            Some((_, run)) => run(edit, arguments),
+            None => self.splice(edit, arguments),
+        }
+    }
+}
+
+impl Arguments {
+    /// Takes the next argument. A missing one is `null`.
+    pub fn take<A: DeserializeOwned>(&mut self, name: &str) -> Result<A, Failure> {
+        let value = serde_json::from_value(self.0.next().unwrap_or_default());
+        Ok(value.map_err(|error| format!("the argument `{name}` is invalid: {error}"))?)
+    }
+
+    /// Fails if an argument is left.
+    pub fn finish(&mut self) -> Edited {
+        (self.0.next()).map_or(Ok(()), |_| Err("the edit has too many arguments".into()))
+    }
+
+    fn position(&mut self, name: &str, text: &Text) -> Result<usize, Failure> {
+        Ok(text.convert(self.take(name)?, Unit::Utf16, Unit::Char)?)
+    }
+}
+
+#[wasm_bindgen(js_class = CrdtContent)]
+impl Content {
+    pub fn link(&self) -> Link {
+        self.1.clone()
+    }
+
+    /// Calls a method with a JSON array of arguments, and returns JSON.
+    pub fn call(&mut self, method: &str, arguments: &str) -> Result<String, Failure> {
+        let Value::Array(arguments) = arguments.parse()? else {
+            return Err("the arguments must be an array".into());
+        };
+        let arguments = &mut Arguments(arguments.into_iter());
+        Ok(self.0.call(method, arguments)?.to_string())
+    }
+
+    /// Merges further chunks of the store, or all of its chunks.
+    pub fn merge(&mut self, chunks: &[u8], is_all: bool) -> Result<(), Failure> {
+        self.0.merge(chunks, is_all)
+    }
+
+    /// Returns the unsaved changes, followed by the byte 1 if the chunk is whole, or else 0. If the
+    /// chunk does not reach the store, merge all chunks before the next call.
+    pub fn next_chunk(&mut self, compact: bool) -> Result<Option<Vec<u8>>, Failure> {
+        self.0.next_chunk(compact)
+    }
+}
+
+impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
+    fn call(&mut self, method: &str, arguments: &mut Arguments) -> Result<Value, Failure> {
+        let document = &mut self.synced.borrow_mut().document;
+        // One type for all three uses keeps the module small.
+        let edit: &mut dyn FnMut(&mut Edit<'_, T>) -> Edited =
+            &mut |edit| self.exports.edit(edit, arguments);
+        Ok(match method {
+            "step" => self.history.change(document, edit).map(Value::from)?,
+            "amend" => self.history.amend(document, edit).map(Value::from)?,
+            "skip" => document.change(edit).map(Value::from)?,
+            "undo" => self.history.undo(document).into(),
+            "redo" => self.history.redo(document).into(),
+            "canUndo" => (self.history.undo_len() > 0).into(),
+            "canRedo" => (self.history.redo_len() > 0).into(),
+            "edits" => self.exports.edits.iter().map(|it| it.0).collect(),
+            "value" => T::to_json(document)?,
+            "fillTemplate" => {
+                let template: Value = arguments.take("template")?;
+                document.fill_template(&template).map(Value::from)?
+            }
+            "patches" => {
+                let patches = self.observer.patches(document)?.into_iter();
+                patches.map(patch::to_json).collect::<Result<_, _>>()?
+            }
+            _ => {
+                let pointer: String = arguments.take("pointer")?;
+                read_text(&*self.exports.text(document, &pointer)?, method, arguments)?
+            }
+        })
+    }
+
+    fn merge(&mut self, chunks: &[u8], is_all: bool) -> Edited {
+        let document = &mut self.synced.borrow_mut().document;
+        match is_all {
+            true => self.saved = (document.resume_saving(chunks)?, chunks.len()),
+            false => drop(document.merge(chunks)?),
+        }
+        Ok(())
+    }
+
+    fn next_chunk(&mut self, compact: bool) -> Result<Option<Vec<u8>>, Failure> {
+        let (saved, len) = (self.saved.0, if compact { 0 } else { self.saved.1 });
+        let document = &self.synced.borrow().document;
+        Ok(document.changes_since(saved, len as u64)?.map(|mut chunk| {
+            let kept = if chunk.is_whole { 0 } else { len };
+            self.saved = (chunk.saved, kept + chunk.bytes.len());
+            chunk.bytes.push(chunk.is_whole.into());
+            chunk.bytes
+        }))
+    }
+}
+
+/// A cursor is JSON in a string, because JavaScript would round its 64-bit numbers.
+fn read_text(text: &Text, method: &str, arguments: &mut Arguments) -> Result<Value, Failure> {
+    Ok(match method {
+        "text" => text.to_string().into(),
+        "cursor" => {
+            let cursor = text.cursor(arguments.position("position", text)?, Bias::Left)?;
+            serde_json::to_value(cursor)?.to_string().into()
+        }
+        "resolve" => {
+            let cursor = serde_json::from_value(arguments.take::<String>("cursor")?.parse()?)?;
+            let to_utf16 = |at| text.convert(at, Unit::Char, Unit::Utf16).ok();
+            text.resolve(cursor).and_then(to_utf16).into()
+        }
+        _ => return Err(format!("a document has no method `{method}`").into()),
+    })
+}

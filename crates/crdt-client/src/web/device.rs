@@ -1,0 +1,160 @@
+//! The sync protocol for JavaScript, which carries out the device's actions.
+
+use crdt::document::cluster::internal::{self, Action, Handle, SavedCopy, Syncable, Synced};
+use serde_json::{Value, json};
+use std::cell::RefCell;
+use std::rc::Rc;
+use wasm_bindgen::prelude::{JsValue, wasm_bindgen};
+
+use super::{Failure, INTERFACE};
+use crate::SyncError;
+
+/// See [`internal::Device`].
+#[wasm_bindgen(js_name = CrdtDevice)]
+pub struct Device(internal::Device<Link>);
+
+/// The sync of one document. See [`Synced`].
+#[wasm_bindgen(js_name = CrdtLink)]
+#[derive(Clone)]
+pub struct Link(pub(super) Rc<RefCell<Synced<dyn Syncable>>>);
+
+#[wasm_bindgen(js_class = CrdtDevice)]
+impl Device {
+    #[wasm_bindgen(constructor)]
+    pub fn new(interface: u32, random: u64) -> Result<Self, Failure> {
+        match interface {
+            INTERFACE => Ok(Self(internal::Device::new(random))),
+            _ => Err("the module needs the same version of crdt-client as the npm package".into()),
+        }
+    }
+
+    pub fn protocol(&self) -> String {
+        internal::PROTOCOL.into()
+    }
+
+    pub fn check_name(&self, name: &str) -> Result<(), Failure> {
+        Ok(internal::check_name(name)?)
+    }
+
+    pub fn insert(&mut self, name: &str, link: &Link) {
+        self.0.insert(name, link.clone());
+    }
+
+    /// Starts to upload the chunks of a closed document.
+    pub fn upload(&mut self, name: &str, chunks: Vec<u8>) -> Result<Link, Failure> {
+        let synced = Synced::new(name, SavedCopy::new(chunks)?, Some(false))?;
+        let link = Link(Rc::new(RefCell::new(synced)));
+        self.insert(name, &link);
+        Ok(link)
+    }
+
+    pub fn remove(&mut self, name: &str) {
+        self.0.remove(name);
+    }
+
+    pub fn reconnect(&mut self) {
+        self.0.reconnect();
+    }
+
+    pub fn handle_frame(&mut self, frame: &[u8], now_ms: f64) {
+        self.0.handle_frame(frame, now_ms as u64);
+    }
+
+    pub fn handle_token(&mut self, token: &str) {
+        self.0.handle_token(token);
+    }
+
+    pub fn handle_failure(&mut self, reason: &str, now_ms: f64) {
+        self.0.handle_failure(reason, now_ms as u64);
+    }
+
+    pub fn poll(&mut self, now_ms: f64) -> JsValue {
+        match self.0.poll(now_ms as u64) {
+            Some(Action::Connect(node)) => node.into(),
+            Some(Action::Disconnect) => "disconnect".into(),
+            Some(Action::FetchToken) => "fetchToken".into(),
+            Some(Action::Send(frame)) => frame.to_vec().into(),
+            None => JsValue::UNDEFINED,
+        }
+    }
+
+    pub fn deadline(&self) -> Option<f64> {
+        self.0.deadline().map(|ms| ms as f64)
+    }
+}
+
+#[wasm_bindgen(js_class = CrdtLink)]
+impl Link {
+    pub fn revision(&self) -> f64 {
+        self.0.borrow().revision() as f64
+    }
+
+    pub fn version(&self) -> f64 {
+        self.0.borrow().document.version().1 as f64
+    }
+
+    pub fn edit_count(&self) -> f64 {
+        self.0.borrow().edit_count() as f64
+    }
+
+    pub fn is_finished(&self) -> bool {
+        self.0.borrow().is_finished()
+    }
+
+    /// After `false`, the status has the error.
+    pub fn stored(&self, count: f64) -> Option<bool> {
+        Some(self.0.borrow().stored(count as u64)?.is_ok())
+    }
+
+    /// After `false`, the status has the error.
+    pub fn synced(&self) -> Option<bool> {
+        Some(self.0.borrow().synced()?.is_ok())
+    }
+
+    pub fn status(&self) -> String {
+        let status = self.0.borrow().status();
+        let json = json!({
+            "loaded": status.is_loaded,
+            "online": status.is_online,
+            "stored": status.is_stored,
+            "readOnly": status.is_read_only,
+            "error": status.error.map(|it| json!([code(&it), it.to_string()])),
+        });
+        json.to_string()
+    }
+
+    pub fn others(&self) -> String {
+        let synced = self.0.borrow();
+        let others = synced.others().iter();
+        let pairs = others.map(|(id, it)| json!([id.to_string(), str::from_utf8(it).ok()]));
+        Value::from_iter(pairs).to_string()
+    }
+
+    pub fn set_presence(&self, json: Option<String>) -> Result<(), Failure> {
+        Ok(self.0.borrow_mut().set_presence(json.map(Into::into))?)
+    }
+
+    pub fn retry(&self) {
+        self.0.borrow_mut().retry();
+    }
+}
+
+impl Handle for Link {
+    fn with<R>(&self, access: impl FnOnce(&mut Synced<dyn Syncable>) -> R) -> R {
+        access(&mut self.0.borrow_mut())
+    }
+}
+
+const fn code(error: &SyncError) -> &'static str {
+    match error {
+        SyncError::Unavailable { .. } => "unavailable",
+        SyncError::Denied => "denied",
+        SyncError::ReadOnly => "readOnly",
+        SyncError::Deleted => "deleted",
+        SyncError::WrongType => "wrongType",
+        SyncError::TooLarge { .. } => "tooLarge",
+        SyncError::TooManyDocuments { .. } => "tooManyDocuments",
+        SyncError::OverLimit { .. } => "overLimit",
+        _ => "incompatible",
+    }
+}

@@ -1,0 +1,26 @@
+import js from "@eslint/js";
+import { defineConfig } from "eslint/config";
+import globals from "globals";
+import typescript from "typescript-eslint";
+
+const markup = ["innerHTML", "outerHTML", "insertAdjacentHTML", "cssText"];
+const testPage = { app: "readonly", client: "readonly", doc: "readonly", view: "readonly" };
+
+export default defineConfig(
+  { ignores: ["dist"] },
+  js.configs.recommended,
+  {
+    rules: {
+      "max-lines": ["error", 500],
+      "max-lines-per-function": ["error", 70],
+      "no-restricted-properties": ["error", ...markup.map((property) => ({ property }))],
+    },
+  },
+  {
+    files: ["**/*.ts"],
+    extends: [typescript.configs.recommendedTypeChecked],
+    languageOptions: { parserOptions: { projectService: true } },
+  },
+  { files: ["**/*.js"], languageOptions: { globals: globals.node } },
+  { files: ["tests/**/*.js"], languageOptions: { globals: { ...globals.browser, ...testPage } } },
+);

@@ -1,0 +1,182 @@
+import { Annotation, ChangeSet, type Text, Transaction } from "@codemirror/state";
+import { type EditorView, logException, type ViewUpdate } from "@codemirror/view";
+import type { SharedDocument } from "../document.js";
+import { wellFormed } from "../json.js";
+import type { Change, HistoryMode } from "../types.js";
+import { shareSelection, showCursors } from "./cursors.js";
+
+/** A longer pause in typing starts a new undo step. */
+const GROUP_MS = 500;
+
+/** CodeMirror reads the end of a composition within this time. */
+const COMPOSITION_END_MS = 60;
+
+const fromDocument = Annotation.define<true>();
+
+/**
+ * Keeps an editor and a text equal.
+ *
+ * The editor's changes reach the document at once. The document's changes wait in `#pending`,
+ * because an editor takes none during its own update, and one would end a composition.
+ * Invariant: `#pending` turns `#shown` into the document's text.
+ */
+export class Binding {
+  #shown: Text;
+  #pending: ChangeSet;
+  #isWriting = false;
+  #isScheduled = false;
+  #isDestroyed = false;
+  #hasShared = false;
+  /** The last edit, while the next one can continue its undo step. */
+  #last?: { time: number; kind?: string };
+  readonly #subscriptions: (() => void)[];
+
+  constructor(
+    private readonly view: EditorView,
+    private readonly document: SharedDocument,
+    private readonly pointer: string,
+  ) {
+    this.#shown = view.state.doc;
+    this.#pending = this.#compare();
+    this.#subscriptions = [
+      document.observe("change", (change) => this.#collect(change)),
+      document.observe("presence", () => this.#schedule()),
+    ];
+    this.#schedule();
+  }
+
+  update(update: ViewUpdate): void {
+    for (const transaction of update.transactions) {
+      if (transaction.annotation(fromDocument)) continue;
+      if (transaction.docChanged) this.#write(transaction);
+      else if (transaction.selection && !this.view.composing) this.#last = undefined;
+      if (transaction.docChanged || transaction.selection) this.#schedule();
+    }
+    if (update.focusChanged) this.#schedule();
+  }
+
+  destroy(): void {
+    this.#isDestroyed = true;
+    for (const unsubscribe of this.#subscriptions) unsubscribe();
+    if (this.#hasShared && !this.document.closed) {
+      this.document.updatePresence({ selection: undefined });
+    }
+  }
+
+  afterComposition(): void {
+    setTimeout(() => this.#schedule(), COMPOSITION_END_MS);
+  }
+
+  /** Undoes or redoes a step, and moves the cursor to it. */
+  travel(direction: "undo" | "redo"): void {
+    if (this.document.closed) return;
+    this.#flush();
+    this.document[direction]();
+    let anchor: number | undefined;
+    this.#pending.iterChangedRanges((_from, _to, _start, end) => (anchor = end));
+    this.#flush(anchor);
+  }
+
+  #write(transaction: Transaction): void {
+    const changes = transaction.changes.map(this.#pending, true);
+    this.#pending = this.#pending.map(transaction.changes);
+    this.#shown = transaction.newDoc;
+    let isExact = this.#pending.empty;
+    const splice = (from: number, to: number, start: number, _end: number, inserted: Text) => {
+      const text = wellFormed(inserted.toString());
+      isExact &&= text === inserted.toString();
+      this.document.splice(this.pointer, start, start + to - from, text);
+    };
+    this.#isWriting = true;
+    try {
+      this.document.change(() => changes.iterChanges(splice), this.#mode(transaction));
+    } catch (error) {
+      isExact = false;
+      logException(transaction.state, error, "the document refused an edit");
+    }
+    this.#isWriting = false;
+    if (!isExact) this.#repair();
+  }
+
+  #mode(transaction: Transaction): HistoryMode {
+    const last = this.#last;
+    const time = transaction.annotation(Transaction.time) ?? 0;
+    const kinds = ["input.type.compose", "input.type", "delete"];
+    const kind = kinds.find((it) => transaction.isUserEvent(it));
+    this.#last = { time, kind };
+    if (!last || !kind || kind !== last.kind) return "step";
+    if (transaction.isUserEvent("input.type.compose.start")) return "step";
+    return kind === "input.type.compose" || time - last.time < GROUP_MS ? "amend" : "step";
+  }
+
+  #collect({ origin, patches }: Change): void {
+    if (this.#isWriting) return;
+    if (origin !== "remote") this.#last = undefined;
+    this.#schedule();
+    // A change to a container can put another text at the pointer.
+    const relevant = patches.filter((it) => `${this.pointer}/`.startsWith(`${it.pointer}/`));
+    for (const patch of relevant) {
+      if (patch.action === "format") continue;
+      if (patch.action !== "splice" || patch.pointer !== this.pointer) return this.#repair();
+      const change = { from: patch.from, to: patch.to, insert: patch.text };
+      this.#pending = this.#pending.compose(ChangeSet.of(change, this.#pending.newLength, "\n"));
+    }
+  }
+
+  /** Restores the invariant by comparing the texts. */
+  #repair(): void {
+    const expected = this.#pending.apply(this.#shown);
+    this.#pending = this.#pending.compose(this.#compare(expected));
+  }
+
+  #compare(shown = this.#shown): ChangeSet {
+    try {
+      return difference(shown.toString(), this.document.text(this.pointer));
+    } catch {
+      // The document is closed, or another kind of value has replaced the text.
+      return difference(shown.toString(), "");
+    }
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    queueMicrotask(() => {
+      this.#isScheduled = false;
+      if (!this.#isDestroyed && !this.document.closed) this.#flush();
+    });
+  }
+
+  #flush(anchor?: number): void {
+    const { view, document, pointer } = this;
+    const changes = this.#pending;
+    const line = view.state.doc.lineAt(view.state.selection.main.head);
+    if (view.compositionStarted && changes.touchesRange(line.from, line.to)) return;
+    this.#pending = ChangeSet.empty(changes.newLength);
+    this.#shown = changes.apply(this.#shown);
+    view.dispatch({
+      changes,
+      effects: view.compositionStarted ? [] : showCursors(document, pointer),
+      annotations: [fromDocument.of(true), Transaction.remote.of(anchor === undefined)],
+      filter: false,
+      ...(anchor !== undefined && { selection: { anchor }, scrollIntoView: true }),
+    });
+    if (view.hasFocus && this.#pending.empty) {
+      shareSelection(document, pointer, view.state.selection.main);
+      this.#hasShared = true;
+    }
+  }
+}
+
+/** Returns one replacement that turns `old` into `text`, and splits no surrogate pair. */
+function difference(old: string, text: string): ChangeSet {
+  const isInsidePair = (position: number) => (text.codePointAt(position - 1) ?? 0) > 0xffff;
+  const shorter = Math.min(old.length, text.length);
+  let [from, kept] = [0, 0];
+  while (from < shorter && old[from] === text[from]) from += 1;
+  if (isInsidePair(from)) from -= 1;
+  while (from + kept < shorter && old.at(-1 - kept) === text.at(-1 - kept)) kept += 1;
+  if (isInsidePair(text.length - kept)) kept -= 1;
+  const change = { from, to: old.length - kept, insert: text.slice(from, text.length - kept) };
+  return ChangeSet.of(change, old.length, "\n");
+}

@@ -1,0 +1,212 @@
+import { checkArgument, CrdtError } from "./error.js";
+import { isRecord } from "./json.js";
+import type { Slot } from "./slot.js";
+import type { Events, HistoryMode, JsonObject, JsonValue, Status } from "./types.js";
+
+type Listeners = { [K in keyof Events]: Set<(value: Events[K]) => void> };
+
+/** The result of a wait: success, failure, or `undefined` while that is open. */
+type Outcome = true | CrdtError | undefined;
+
+/**
+ * A document that its client saves and syncs in the background. Edits apply at once, also offline.
+ * A pointer is a JSON Pointer into `value`. Positions count UTF-16 units, as in strings.
+ */
+export class SharedDocument<Value = unknown, Edits = unknown> {
+  /** The named edits of the document's type. */
+  readonly edit: Edits;
+  readonly #shared: Slot;
+  readonly #listeners: Listeners = { change: new Set(), status: new Set(), presence: new Set() };
+  readonly #waiters = new Set<() => void>();
+
+  /** @internal */
+  constructor(slot: Slot) {
+    this.#shared = slot;
+    slot.users.add(this);
+    const edits = slot.call<string[]>("edits").map((name) => {
+      return [name, (...values: unknown[]) => this.#slot.edit(name, values)];
+    });
+    this.edit = Object.fromEntries(edits) as Edits;
+  }
+
+  get name(): string {
+    return this.#shared.name;
+  }
+
+  get closed(): boolean {
+    return !this.#shared.users.has(this);
+  }
+
+  /** The contents, as frozen plain data. The object stays the same until the next change. */
+  get value(): Value {
+    return this.#slot.value as Value;
+  }
+
+  get status(): Status {
+    return this.#shared.status;
+  }
+
+  /** The values of the other clients, which are untrusted. It is empty while offline. */
+  get presence(): Events["presence"] {
+    return this.#shared.others;
+  }
+
+  get canUndo(): boolean {
+    return this.#slot.call("canUndo");
+  }
+
+  get canRedo(): boolean {
+    return this.#slot.call("canRedo");
+  }
+
+  /** Returns the characters of a text. */
+  text(pointer = ""): string {
+    return this.#slot.call("text", [pointer]);
+  }
+
+  /** Returns a position that follows the edits of a text, and is valid on every device. */
+  cursor(pointer: string, position: number): string {
+    return this.#slot.call("cursor", [pointer, position]);
+  }
+
+  /** Returns the position of a cursor, or `null` if it is malformed or its text is missing. */
+  resolve(pointer: string, cursor: unknown): number | null {
+    try {
+      return this.#slot.call("resolve", [pointer, cursor]);
+    } catch (error) {
+      if (error instanceof CrdtError && error.code === "invalidArgument") return null;
+      throw error;
+    }
+  }
+
+  /** Replaces a range of a text. In `Json`, this creates a missing text. */
+  splice(pointer: string, from: number, to: number, text = ""): void {
+    this.#slot.edit(null, [pointer, from, to, text]);
+  }
+
+  /** Makes one undo step of the edits in a synchronous function. An error reverts none of them. */
+  change<T>(edits: () => T, history: HistoryMode = "step"): T {
+    const isMode = ["step", "amend", "skip"].includes(history);
+    checkArgument(isMode, 'the history mode must be "step", "amend" or "skip"');
+    const slot = this.#slot;
+    const outer = slot.mode;
+    if (outer && history !== "skip") return edits();
+    slot.mode = history;
+    try {
+      return edits();
+    } finally {
+      slot.mode = outer;
+    }
+  }
+
+  /** Adds initial content once, however many devices do so. Never change a template in use. */
+  fillTemplate(template: unknown): void {
+    this.#slot.write("local", "fillTemplate", [template]);
+  }
+
+  /** Reverts this client's last step. Returns `false` if there is none. */
+  undo(): boolean {
+    return this.#slot.write("undo", "undo");
+  }
+
+  /** Reverts the last undo. Returns `false` if there is none. */
+  redo(): boolean {
+    return this.#slot.write("undo", "redo");
+  }
+
+  /** Shows up to 4 KiB of JSON to the other clients. It is never stored. `null` removes it. */
+  setPresence(value: JsonValue): void {
+    this.#slot.setPresence(value);
+  }
+
+  /** Sets some fields of this client's presence, and keeps the others, such as a selection. */
+  updatePresence(fields: JsonObject): void {
+    const { ownPresence } = this.#slot;
+    this.#slot.setPresence({ ...(isRecord(ownPresence) ? ownPresence : {}), ...fields });
+  }
+
+  /**
+   * Calls `listener` for each later event, in order, and returns a function that stops the calls.
+   * A listener runs in a microtask, so it can read and edit the document.
+   */
+  on<K extends keyof Events>(event: K, listener: (value: Events[K]) => void): () => void {
+    const isValid = Object.hasOwn(this.#listeners, event) && typeof listener === "function";
+    checkArgument(isValid, '`on` takes "change", "status" or "presence", and a function');
+    const defer = (value: Events[K]) => {
+      queueMicrotask(() => {
+        if (this.#listeners[event].has(defer)) listener(value);
+      });
+    };
+    return this.observe(event, defer);
+  }
+
+  /** Waits until the document has caught up with a node. Offline, this waits indefinitely. */
+  synced(): Promise<void> {
+    return this.#waitFor(() => this.#outcome(this.#slot.link.synced()));
+  }
+
+  /** Waits until a write quorum holds the edits so far. Rejects if the cluster refuses them. */
+  async stored(): Promise<void> {
+    const count = this.#slot.link.edit_count();
+    return this.#waitFor(() => this.#outcome(this.#slot.link.stored(count)));
+  }
+
+  /** Waits until IndexedDB holds the current contents. Rejects if the last save has failed. */
+  async savedLocally(): Promise<void> {
+    const { saver, link } = this.#slot;
+    const version = link.version();
+    return this.#waitFor(() => saver.error ?? (saver.version >= version || undefined));
+  }
+
+  /** Ends this handle, its listeners and its waits. The client still saves and uploads its edits. */
+  close(): void {
+    const slot = this.#shared;
+    if (!slot.users.delete(this)) return;
+    if (slot.users.size === 0) slot.setPresence(null);
+    for (const listeners of Object.values(this.#listeners)) listeners.clear();
+    this.settle();
+  }
+
+  /** @internal Calls `observer` synchronously. It must not edit or throw. */
+  observe<K extends keyof Events>(event: K, observer: (value: Events[K]) => void): () => void {
+    this.#listeners[event].add(observer);
+    return () => void this.#listeners[event].delete(observer);
+  }
+
+  /** @internal */
+  emit<K extends keyof Events>(event: K, value: Events[K]): void {
+    for (const observer of this.#listeners[event]) observer(value);
+  }
+
+  /** @internal */
+  settle(): void {
+    for (const waiter of this.#waiters) waiter();
+  }
+
+  get #slot(): Slot {
+    if (this.closed) throw this.#closedError();
+    return this.#shared;
+  }
+
+  #closedError(): CrdtError {
+    return new CrdtError("closed", `this handle of the document "${this.name}" is closed`);
+  }
+
+  #outcome(isOk: boolean | undefined): Outcome {
+    return isOk === false ? (this.status.error ?? undefined) : isOk;
+  }
+
+  #waitFor(check: () => Outcome): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const waiter = () => {
+        const outcome = this.closed ? this.#closedError() : check();
+        if (outcome === undefined) return;
+        this.#waiters.delete(waiter);
+        if (outcome === true) resolve();
+        else reject(outcome);
+      };
+      this.#waiters.add(waiter);
+      waiter();
+    });
+  }
+}

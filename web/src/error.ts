@@ -1,0 +1,42 @@
+/** The kind of a failure. The README lists the causes. */
+export type ErrorCode =
+  | "unavailable"
+  | "denied"
+  | "readOnly"
+  | "deleted"
+  | "wrongType"
+  | "tooLarge"
+  | "tooManyDocuments"
+  | "overLimit"
+  | "incompatible"
+  | "invalidArgument"
+  | "storage"
+  | "localCopy"
+  | "closed";
+
+/** The error of all calls in this package. */
+export class CrdtError extends Error {
+  override readonly name = "CrdtError";
+
+  constructor(
+    readonly code: ErrorCode,
+    message: string,
+    options?: { cause: unknown },
+  ) {
+    super(message, options);
+  }
+}
+
+/** @internal Gives `code` to an error of Rust, which arrives as a string. */
+export function withCode<T>(code: ErrorCode, call: () => T): T {
+  try {
+    return call();
+  } catch (error) {
+    throw typeof error === "string" ? new CrdtError(code, error) : error;
+  }
+}
+
+/** @internal */
+export function checkArgument(isValid: boolean, message: string): asserts isValid {
+  if (!isValid) throw new CrdtError("invalidArgument", message);
+}

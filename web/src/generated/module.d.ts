@@ -1,0 +1,6 @@
+// scripts/embed.js writes this module.
+
+import type { WasmModule } from "../types.js";
+
+export const glue: WasmModule;
+export const gzipped: string;

@@ -1,0 +1,4 @@
+export { Client, type ClientOptions } from "./client.js";
+export type { SharedDocument } from "./document.js";
+export { CrdtError, type ErrorCode } from "./error.js";
+export * from "./types.js";

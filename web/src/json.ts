@@ -1,0 +1,38 @@
+// JSON on its way to and from WebAssembly.
+
+import { checkArgument, CrdtError } from "./error.js";
+
+/** Replaces each lone surrogate, which Rust cannot hold, with U+FFFD. Positions stay the same. */
+export const wellFormed = (text: string) => text.replace(/\p{Surrogate}/gu, "\ufffd");
+
+/** Returns JSON text. Refuses the values that `JSON.stringify` would silently change. */
+export function encode(value: unknown): string {
+  try {
+    return JSON.stringify(value, checked);
+  } catch (cause) {
+    if (cause instanceof CrdtError) throw cause;
+    throw new CrdtError("invalidArgument", `a value is not JSON: ${String(cause)}`, { cause });
+  }
+}
+
+/** Parses JSON into frozen values, which several readers can share. */
+export function decode<T>(json: string): T {
+  return JSON.parse(json, (_, value: unknown) => Object.freeze(value)) as T;
+}
+
+export function isRecord(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+function checked(_key: string, value: unknown): unknown {
+  if (typeof value === "string") {
+    checkArgument(wellFormed(value) === value, "a string contains half of a surrogate pair");
+  } else if (typeof value === "number") {
+    checkArgument(Number.isFinite(value), `the number ${value} is not finite`);
+  } else {
+    const kind = Object.prototype.toString.call(value).slice("[object ".length, -1);
+    const isJson = ["Object", "Array", "Boolean", "Null", "Undefined"].includes(kind);
+    checkArgument(isJson, `a value of type ${kind} is not JSON`);
+  }
+  return value;
+}

@@ -1,0 +1,134 @@
+import type { Copy, Database, Records } from "./database.js";
+import type { CrdtError } from "./error.js";
+import type { Content, Link } from "./wasm.js";
+
+/** The pause after a failed save. */
+const RETRY_MS = 1000;
+
+/** Each save lists the document's chunks, so more than this many are compacted. */
+const MAX_CHUNKS = 200;
+
+interface Owner {
+  readonly name: string;
+  readonly content: Content;
+  readonly link: Link;
+  /** Publishes the merged changes and the state of the saver. */
+  afterSave(): void;
+}
+
+/**
+ * Saves an open document, and merges the chunks of other tabs.
+ *
+ * One transaction reads the unknown chunks and writes the next one, so compaction replaces only
+ * chunks that were read. A mark is written with its chunk, passes to a chunk that replaces it, and
+ * is removed only after the cluster has confirmed a state that includes the chunk.
+ */
+export class Saver {
+  /** The version of the document that is durable. */
+  version: number;
+  /** The current run of saves. It never rejects. */
+  running?: Promise<void>;
+  /** The chunks that the document includes. Unknown after a failure. */
+  #known?: Set<string>;
+  /** For each marked chunk, the count of edits whose confirmation covers it. */
+  #marks: Map<string, number>;
+  #isLoaded = false;
+  #isDue = true;
+  #retry?: ReturnType<typeof setTimeout>;
+
+  constructor(
+    private readonly owner: Owner,
+    private readonly database: Database,
+    copy: Copy,
+    public error: CrdtError | null,
+  ) {
+    this.version = owner.link.version();
+    this.#known = new Set(copy.ids);
+    this.#marks = new Map(copy.marked.map((id) => [id, owner.link.edit_count()]));
+  }
+
+  /** Saves if the document or its confirmation has changed. */
+  check(isLoaded: boolean): void {
+    this.#isDue ||= isLoaded !== this.#isLoaded;
+    this.#isLoaded = isLoaded;
+    if (!this.error && !this.running && this.#hasWork()) void this.save();
+  }
+
+  /** Compares the document with the store, in a transaction that starts after this call. */
+  save(): Promise<void> {
+    this.#isDue = true;
+    return (this.running ??= this.#run());
+  }
+
+  cancelRetry(): void {
+    clearTimeout(this.#retry);
+  }
+
+  #hasWork(): boolean {
+    const { link } = this.owner;
+    const hasConfirmed = () => [...this.#marks.values()].some((count) => link.stored(count));
+    return this.#isDue || this.version !== link.version() || hasConfirmed();
+  }
+
+  async #run(): Promise<void> {
+    this.cancelRetry();
+    const { name } = this.owner;
+    try {
+      while (this.#hasWork()) {
+        this.#isDue = false;
+        const { version, hasAdded } = await this.database.update(name, (it) => this.#exchange(it));
+        [this.version, this.error] = [version, null];
+        if (hasAdded) this.database.announce(name);
+        this.owner.afterSave();
+      }
+    } catch (error) {
+      [this.error, this.#known] = [error as CrdtError, undefined];
+      if (this.database.isEnabled) this.#retry = setTimeout(() => void this.save(), RETRY_MS);
+    }
+    this.running = undefined;
+    this.owner.afterSave();
+  }
+
+  async #exchange(records: Records): Promise<{ version: number; hasAdded: boolean }> {
+    const { content, link } = this.owner;
+    const { ids, marked } = await records.list();
+    const unknown = ids.filter((id) => !this.#known?.has(id));
+    const needsAll = ids.length - unknown.length !== this.#known?.size;
+    const bytes = await records.read(needsAll ? ids : unknown);
+    // An earlier confirmation says nothing about the chunks that are merged now.
+    const nextCount = link.edit_count() + 1;
+    if (needsAll || unknown.length > 0) {
+      content.merge(bytes, needsAll);
+      this.owner.afterSave();
+    }
+    this.#known = new Set(ids);
+    this.#marks = new Map(marked.map((id) => [id, this.#marks.get(id) ?? nextCount]));
+    for (const [id, count] of this.#marks) {
+      if (!link.stored(count)) continue;
+      records.unmark(id);
+      this.#marks.delete(id);
+    }
+    return { version: link.version(), hasAdded: this.#append(records, this.#known) };
+  }
+
+  #append(records: Records, known: Set<string>): boolean {
+    const { content, link } = this.owner;
+    let count = link.edit_count();
+    // A chunk would make a document that is still loading count as loaded.
+    if (!this.#isLoaded && link.stored(count)) return false;
+    const flagged = content.next_chunk(known.size > MAX_CHUNKS);
+    if (!flagged) return false;
+    const [chunk, isWhole] = [flagged.slice(0, -1), flagged.at(-1) === 1];
+    if (isWhole) {
+      count = Math.max(count, ...this.#marks.values());
+      for (const id of known) records.remove(id);
+      known.clear();
+      this.#marks.clear();
+    }
+    const isMarked = !link.stored(count);
+    const id = records.add(chunk, isMarked);
+    known.add(id);
+    if (isMarked) this.#marks.set(id, count);
+    return true;
+  }
+}

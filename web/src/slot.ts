@@ -1,0 +1,154 @@
+import type { Copy, Database } from "./database.js";
+import { CrdtError, type ErrorCode, withCode } from "./error.js";
+import { decode, encode } from "./json.js";
+import { Saver } from "./saver.js";
+import type { Change, Events, HistoryMode, Patch, Status } from "./types.js";
+import type { Content, Link } from "./wasm.js";
+
+type SyncStatus = Omit<Status, "error"> & { error: [ErrorCode, string] | null };
+
+/** A handle, as its slot sees it. No method runs the application's code before it returns. */
+export interface User {
+  emit<K extends keyof Events>(event: K, value: Events[K]): void;
+  settle(): void;
+  close(): void;
+}
+
+/** The state that all handles of one document share. */
+export class Slot {
+  readonly link: Link;
+  readonly saver: Saver;
+  readonly users = new Set<User>();
+  status: Status;
+  others: Events["presence"] = new Map();
+  ownPresence: unknown = null;
+  /** The version of the document after the last local edit. */
+  editedVersion = 0;
+  /** The mode of the next edit within `SharedDocument.change`. */
+  mode?: HistoryMode;
+  #value: unknown;
+  #viewError: CrdtError | null = null;
+  readonly #seen = { version: 0, revision: -1, others: "[]" };
+
+  constructor(
+    readonly name: string,
+    readonly type: string,
+    readonly content: Content,
+    storage: { database: Database; copy: Copy; error: CrdtError | null },
+    readonly wake: () => void,
+  ) {
+    this.link = content.link();
+    this.saver = new Saver(this, storage.database, storage.copy, storage.error);
+    this.status = this.#readStatus();
+    // Another tab may have saved since the copy was read.
+    void this.saver.save();
+  }
+
+  get value(): unknown {
+    return (this.#value ??= this.call("value", [], "incompatible"));
+  }
+
+  /** Whether the document has no handle, and nothing left to upload or save. */
+  get isFinished(): boolean {
+    return this.users.size === 0 && !this.saver.running && this.link.is_finished();
+  }
+
+  call<T>(method: string, values: unknown[] = [], code: ErrorCode = "invalidArgument"): T {
+    return decode(withCode(code, () => this.content.call(method, encode(values))));
+  }
+
+  /** Calls a method that may change the document, even if it fails. */
+  write<T>(origin: Change["origin"], method: string, values?: unknown[]): T {
+    try {
+      return this.call(method, values);
+    } finally {
+      this.#publish(origin);
+      this.wake();
+    }
+  }
+
+  /** Runs a named edit, or a splice. */
+  edit(name: string | null, values: unknown[]): void {
+    this.write("local", this.mode ?? "step", [name, ...values]);
+    if (this.mode === "step") this.mode = "amend";
+  }
+
+  setPresence(value: unknown): void {
+    const json = encode(value ?? null);
+    withCode("overLimit", () => this.link.set_presence(json === "null" ? undefined : json));
+    this.ownPresence = decode(json);
+    this.wake();
+  }
+
+  afterPoll(): void {
+    if (this.#seen.revision !== this.link.revision()) this.#publish("remote");
+  }
+
+  afterSave(): void {
+    this.#publish("remote");
+    this.wake();
+  }
+
+  free(): void {
+    this.saver.cancelRetry();
+    this.link.free();
+    this.content.free();
+  }
+
+  #publish(origin: Change["origin"]): void {
+    this.#seen.revision = this.link.revision();
+    if (this.#seen.version !== this.link.version()) this.#publishChange(origin);
+    const [status, others] = [this.#readStatus(), this.link.others()];
+    if (describe(status) !== describe(this.status)) this.#emit("status", (this.status = status));
+    if (others !== this.#seen.others) this.#emit("presence", (this.others = parseOthers(others)));
+    this.#seen.others = others;
+    for (const user of this.users) user.settle();
+    this.saver.check(status.loaded);
+  }
+
+  #publishChange(origin: Change["origin"]): void {
+    this.#seen.version = this.link.version();
+    if (origin !== "remote") this.editedVersion = this.#seen.version;
+    let patches: Patch[] = [];
+    try {
+      patches = this.call("patches", [], "incompatible");
+      this.#viewError = null;
+    } catch (error) {
+      if (!(error instanceof CrdtError)) throw error;
+      this.#viewError = error;
+    }
+    if (patches.length === 0) return;
+    this.#value = undefined;
+    this.#emit("change", { origin, patches });
+  }
+
+  #readStatus(): Status {
+    const sync = decode<SyncStatus>(this.link.status());
+    return Object.freeze({
+      ...sync,
+      savedLocally: !this.saver.error && this.saver.version >= this.editedVersion,
+      error: sync.error ? new CrdtError(...sync.error) : this.#viewError,
+      storageError: this.saver.error,
+    });
+  }
+
+  #emit<K extends keyof Events>(event: K, value: Events[K]): void {
+    for (const user of this.users) user.emit(event, value);
+  }
+}
+
+function describe(status: Status): string {
+  return JSON.stringify([status, status.error?.message, status.storageError?.message]);
+}
+
+function parseOthers(json: string): Events["presence"] {
+  const others = new Map<string, unknown>();
+  for (const [id, value] of decode<[string, string | null][]>(json)) {
+    try {
+      if (value !== null) others.set(id, decode(value));
+    } catch {
+      // Any device can send any bytes.
+    }
+  }
+  return others;
+}

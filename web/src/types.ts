@@ -1,0 +1,110 @@
+import type { CrdtError } from "./error.js";
+
+export type JsonValue = null | boolean | number | string | readonly JsonValue[] | JsonObject;
+export type JsonObject = { readonly [key: string]: JsonValue | undefined };
+
+/** A fixed token, or a function that returns a fresh one. */
+export type Token = string | (() => string | Promise<string>);
+
+/** The result of `import * as wasm` for a file that `wasm-bindgen --target web` has written. */
+export interface WasmModule {
+  default(options?: { module_or_path: ArrayBuffer }): Promise<unknown>;
+  CrdtDevice: unknown;
+}
+
+/** A type that `export_document!` has exported, with the types of its value and its edits. */
+export interface DocumentType<Value, Edits> {
+  readonly name: string;
+  /** Exists only for type inference. */
+  readonly types?: [Value, Edits];
+}
+
+/** Names a type of your own module. */
+export function documentType<Value = JsonValue, Edits = object>(
+  name: string,
+): DocumentType<Value, Edits> {
+  return { name };
+}
+
+/** The edits of `Json`. Each takes a JSON Pointer, and changes nothing if it throws. */
+export interface JsonEdits {
+  /** Writes only the parts of `value` that differ. Creates missing parents as objects. */
+  set(pointer: string, value: unknown): void;
+  /** Writes a string in which concurrent splices merge. */
+  setText(pointer: string, text: string): void;
+  remove(pointer: string): void;
+  insert(array: string, index: number, value: unknown): void;
+  push(array: string, value: unknown): void;
+  move(array: string, from: number, to: number): void;
+}
+
+/** An operation of a Quill delta. */
+export interface DeltaOp {
+  insert?: string | Record<string, unknown>;
+  retain?: number | Record<string, unknown>;
+  delete?: number;
+  attributes?: Record<string, unknown>;
+}
+
+/** The edits of `RichText`. Each changes nothing if it throws. */
+export interface RichTextEdits {
+  applyDelta(delta: { ops: DeltaOp[] } | DeltaOp[]): void;
+  /** Sets a format. The value `null` removes it. */
+  format(from: number, to: number, key: string, value: JsonValue): void;
+}
+
+/** Rust's `crdt::Json`. A new document reads as `null`. */
+export const Json = documentType<JsonValue, JsonEdits>("Json");
+
+/** Rust's `crdt::RichText`. It reads as a Quill delta, and its text has the pointer `""`. */
+export const RichText = documentType<{ ops: DeltaOp[] }, RichTextEdits>("RichText");
+
+/** The place of a node in a tree. */
+export type Place = { parent: string | null; index: number };
+
+/** A change to the value at a JSON Pointer. Its positions hold after the earlier patches. */
+export type Patch = { pointer: string } & (
+  | { action: "set"; value: JsonValue }
+  | { action: "remove" }
+  | { action: "splice"; from: number; to: number; text: string }
+  | { action: "format"; from: number; to: number; attributes: JsonObject; embed: JsonValue }
+  | { action: "insertItem"; id: string; index: number; value: JsonValue }
+  | { action: "removeItem"; id: string; index: number }
+  | { action: "moveItem"; id: string; from: number; to: number }
+  | { action: "insertNode"; id: string; to: Place; value: JsonValue }
+  | { action: "removeNode"; id: string; from: Place }
+  | { action: "moveNode"; id: string; from: Place; to: Place }
+);
+
+export interface Change {
+  /** Another tab counts as `remote`, and a redo as `undo`. */
+  readonly origin: "local" | "remote" | "undo";
+  readonly patches: readonly Patch[];
+}
+
+/** Whether edits form a new undo step, continue the last step, or stay out of the history. */
+export type HistoryMode = "step" | "amend" | "skip";
+
+export interface Status {
+  /** Whether the contents came from storage or the cluster. Until then, empty means "loading". */
+  readonly loaded: boolean;
+  /** Whether a node has the document open for this client. */
+  readonly online: boolean;
+  /** Whether a write quorum of the cluster holds all edits of this client. */
+  readonly stored: boolean;
+  /** Whether IndexedDB holds all edits of this client. */
+  readonly savedLocally: boolean;
+  /** Whether the token allows only reading. */
+  readonly readOnly: boolean;
+  /** The reason why the document does not sync. */
+  readonly error: CrdtError | null;
+  /** The reason why this device does not keep the document. */
+  readonly storageError: CrdtError | null;
+}
+
+export interface Events {
+  change: Change;
+  status: Status;
+  /** The values of the other clients, under random IDs. They are untrusted. */
+  presence: ReadonlyMap<string, unknown>;
+}

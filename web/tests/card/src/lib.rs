@@ -1,0 +1,22 @@
+//! An application's own WebAssembly module, with a type that the example `notes` serves.
+
+#[path = "../../../../crates/crdt-client/examples/notes/card.rs"]
+mod card;
+
+use card::{Card, CardEdit as _, Header, HeaderEdit as _};
+
+crdt_client::export_document!(Card {
+    texts: [body, header.title],
+    fn rate(card, stars: u8) {
+        if stars > 5 {
+            return Err("a card has at most 5 stars".into());
+        }
+        card.stars().set(stars);
+    }
+});
+
+crdt_client::export_document!(Header {
+    fn clear(header) {
+        header.title().remove(..)?;
+    }
+});

@@ -1,0 +1,256 @@
+import assert from "node:assert/strict";
+import {
+  errors,
+  eventually,
+  gives,
+  newName,
+  open,
+  rustDevice,
+  serveSite,
+  test,
+  until,
+} from "./support.js";
+
+await serveSite();
+
+test("each JSON edit gives its patch, and reaches another device", async () => {
+  const name = newName("lists");
+  const [a, b] = [await open(name), await open(name)];
+  const actions = await a.evaluate(async () => {
+    const seen = [];
+    doc.edit.set("", { items: ["tea"], old: 1 });
+    doc.on("change", ({ patches }) => seen.push(...patches));
+    doc.edit.push("/items", "jam");
+    doc.edit.insert("/items", 0, { count: 1.5 });
+    doc.edit.move("/items", 0, 2);
+    doc.edit.remove("/items/0");
+    doc.edit.remove("/old");
+    doc.edit.setText("/text", "😀b");
+    doc.splice("/text", 2, 3, "c");
+    await doc.stored();
+    return seen.map((it) => it.action).join(" ");
+  });
+  assert.equal(actions, "insertItem insertItem moveItem removeItem remove set splice");
+  await until(b, () => doc.value, { items: ["jam", { count: 1.5 }], text: "😀c" });
+});
+
+test("rich text takes deltas and formats in UTF-16, and Rust reads the same delta", async () => {
+  const name = newName();
+  const page = await open(name);
+  const patches = await page.evaluate(async () => {
+    doc.edit.applyDelta([{ insert: "😀tea" }, { insert: { image: "cup" } }]);
+    const change = new Promise((done) => doc.on("change", done));
+    doc.edit.format(2, 5, "bold", true);
+    await doc.stored();
+    return (await change).patches;
+  });
+  const attributes = { bold: true };
+  assert.deepEqual(patches, [
+    { action: "format", pointer: "", from: 2, to: 5, attributes, embed: null },
+  ]);
+  const ops = [{ insert: "😀" }, { insert: "tea", attributes }, { insert: { image: "cup" } }];
+  assert.deepEqual(await rustDevice(name).append(""), { ops });
+});
+
+test("events come after the call has returned, and name their origin", async () => {
+  const name = newName();
+  const page = await open(name);
+  await page.evaluate(() => {
+    app.seen = [];
+    doc.on("change", ({ origin }) => app.seen.push(origin));
+    doc.splice("", 0, 0, "a");
+    doc.undo();
+    doc.redo();
+    app.seen.push("returned");
+  });
+  await rustDevice(name).append("b");
+  await until(page, () => app.seen, ["returned", "local", "undo", "undo", "remote"]);
+});
+
+test("a listener that edits or throws leaves the others their events in order", async () => {
+  const page = await open(newName());
+  await page.evaluate(() => {
+    app.seen = [];
+    doc.on("change", () => {
+      if (doc.text() !== "a") return;
+      doc.splice("", 1, 1, "b");
+      throw new Error("from the listener");
+    });
+    doc.on("change", ({ patches }) => app.seen.push(patches[0].text));
+    doc.splice("", 0, 0, "a");
+  });
+  await until(page, () => app.seen, ["a", "b"]);
+  await eventually(() => errors.length, 1);
+  assert.match(errors.pop(), /from the listener/);
+});
+
+test("undo reverts grouped edits together, and keeps skipped ones", async () => {
+  const page = await open(newName("lists"));
+  await page.evaluate(() => {
+    doc.change(() => doc.edit.set("", { kept: 1 }), "skip");
+    doc.change(() => ["/a", "/b"].forEach((it) => doc.edit.set(it, 1)));
+    doc.change(() => doc.edit.set("/c", 1), "amend");
+    doc.undo();
+  });
+  await gives(page, () => [doc.value, doc.canUndo, doc.canRedo], [{ kept: 1 }, false, true]);
+});
+
+test("two offline devices that fill one template get one copy of it", async () => {
+  const name = newName("lists");
+  const pages = [await open(name, { offline: true }), await open(name, { offline: true })];
+  for (const page of pages) {
+    await page.evaluate(() => {
+      doc.fillTemplate(["tea"]);
+      doc.edit.push("", "jam");
+      client.reconnect();
+    });
+  }
+  for (const page of pages) await until(page, () => doc.value, ["tea", "jam", "jam"]);
+});
+
+test("bad arguments give a typed error, and change nothing", async () => {
+  const page = await open(newName());
+  const result = await page.evaluate(async () => {
+    const list = await app.open("lists/bad");
+    list.edit.set("", { items: [1], plain: "x" });
+    doc.splice("", 0, 0, "😀b");
+    const cycle = [];
+    cycle.push(cycle);
+    const deep = JSON.parse("[".repeat(200) + "]".repeat(200));
+    const positions = [-1, 0.5, 9, 2 ** 32 - 1, 2 ** 32, 1e30, NaN, "0", null, undefined, {}, 1n];
+    const values = [NaN, Infinity, "\ud83d", { "\udc00": 1 }, cycle, deep, new Map(), () => {}];
+    const calls = [
+      ...[...positions, 1].flatMap((at) => [
+        () => doc.splice("", at, 3),
+        () => doc.splice("", 0, at),
+        () => doc.cursor("", at),
+        () => doc.edit.format(0, at, "bold", true),
+        () => doc.edit.applyDelta([{ insert: "x" }, { delete: at }]),
+        () => list.edit.move("/items", 0, at),
+      ]),
+      ...values.flatMap((it) => [() => list.edit.set("/x", it), () => doc.splice("", 0, 0, it)]),
+      ...[7, "items", "/items", "/plain", "/items/5"].map((at) => () => list.splice(at, 0, 0, "x")),
+      () => doc.splice("", 3, 2),
+      () => doc.edit.format(3, 2, "bold", true),
+      () => doc.fillTemplate(7),
+      () => doc.text("/body"),
+      () => doc.on("typo", () => {}),
+      () => doc.change(() => {}, "undo"),
+      () => list.edit.remove("/items", 0),
+      () => client.document(app.Json, 7),
+      () => client.document(undefined, "x"),
+      ...["Card", "default", "initSync", "CrdtDevice"].map(
+        (it) => () => client.document(app.documentType(it), "x"),
+      ),
+      ...[{ urls: [] }, { urls: ["x"] }, { token: 1 }, { storage: "" }, { wasm: {} }].map(
+        (it) => () => app.connect(it),
+      ),
+    ];
+    const codes = await Promise.all(calls.map(async (it) => `${await app.codeOf(it)} in ${it}`));
+    await doc.stored();
+    return [codes.filter((it) => !it.startsWith("invalidArgument")), doc.text(), list.value];
+  });
+  assert.deepEqual(result, [[], "😀b", { items: [1], plain: "x" }]);
+});
+
+test("the deepest JSON is saved, synced and undone within the module's stack", async () => {
+  const name = newName("lists");
+  const [a, b] = [await open(name), await open(name)];
+  await a.evaluate(() => doc.edit.set("/a".repeat(128), 1));
+  await until(b, () => JSON.stringify(doc.value).length, 128 * 6 + 1);
+  await gives(a, () => doc.savedLocally().then(() => doc.undo()), true);
+  await until(b, () => doc.value, null);
+});
+
+test("a refused client has a typed error, and uploads once its token allows that", async () => {
+  const page = await open(newName(), { offline: true });
+  const codes = await page.evaluate(async () => {
+    let token;
+    const other = await app.connect({ token: async () => token, storage: "other" });
+    const note = await other.document(app.RichText, doc.name);
+    note.splice("", 0, 0, "a");
+    const seen = [];
+    for (token of ["wrong", "reader", "writer"]) {
+      other.reconnect();
+      seen.push(await app.codeOf(() => note.stored()), note.status.readOnly);
+    }
+    return seen;
+  });
+  assert.deepEqual(codes, ["denied", false, "readOnly", true, "no error", false]);
+});
+
+test("a token function that fails is reported, and asked again", async () => {
+  const page = await open(newName());
+  await page.evaluate(async () => {
+    const other = await app.connect({ token: () => app.token ?? Promise.reject("no session") });
+    app.note = await other.document(app.RichText, doc.name);
+  });
+  await until(page, () => app.note.status.error?.message.includes("no session"));
+  await page.evaluate(() => (app.token = "writer"));
+  await until(page, () => app.note.status.online);
+});
+
+test("a wrong type, a limit and a closed handle give their codes", async () => {
+  const page = await open(newName());
+  const codes = await page.evaluate(async () => {
+    const wrong = await client.document(app.Json, "notes/wrong");
+    const seen = [
+      await app.codeOf(() => wrong.synced()),
+      await app.codeOf(() => client.document(app.Json, doc.name)),
+      await app.codeOf(() => doc.setPresence("x".repeat(5000))),
+      await app.codeOf(() => app.open(`notes/${"x".repeat(5000)}`)),
+    ];
+    client.disconnect();
+    const waiting = doc.synced();
+    const calls = [() => waiting, () => client.close(), () => doc.value, () => app.open(doc.name)];
+    return [...seen, ...(await Promise.all(calls.map(app.codeOf)))].join();
+  });
+  assert.equal(codes, "wrongType,wrongType,overLimit,overLimit,closed,no error,closed,closed");
+});
+
+test("the browser's offline and online events stop and resume the sync", async () => {
+  const page = await open(newName());
+  await page.context().setOffline(true);
+  await until(page, () => doc.status.error?.code, "unavailable");
+  await page.evaluate(() => doc.splice("", 0, 0, "a"));
+  await page.context().setOffline(false);
+  await until(page, () => doc.status.stored);
+});
+
+test("presence leaves out bytes that are not JSON, and ends with the last handle", async () => {
+  const name = newName();
+  const [a, b] = [await open(name), await open(name)];
+  await rustDevice(name).append("The presence of this device is plain text.");
+  await a.evaluate(async () => {
+    doc.setPresence({ name: "A" });
+    (await app.open(doc.name)).close();
+  });
+  await until(b, () => [...doc.presence.values()], [{ name: "A" }]);
+  await a.evaluate(() => doc.close());
+  await until(b, () => doc.presence.size, 0);
+});
+
+test("an application's own struct syncs between an editor and Rust", async () => {
+  const name = newName("cards");
+  const page = await open(name);
+  await page.evaluate(() => app.bind("/body"));
+  await page.keyboard.type("green");
+  await page.evaluate(() => {
+    doc.edit.rate(4);
+    doc.splice("/header/title", 0, 0, "Tea");
+    return doc.stored();
+  });
+  await assert.rejects(
+    page.evaluate(() => doc.edit.rate(6)),
+    /at most 5 stars/,
+  );
+  await assert.rejects(
+    page.evaluate(() => doc.edit.rate("4")),
+    /argument `stars`/,
+  );
+  const card = { header: { title: "Tea" }, body: "green tea", stars: 4 };
+  assert.deepEqual(await rustDevice(name).append(" tea"), card);
+  await until(page, () => [doc.value, view.state.doc.toString()], [card, card.body]);
+  const second = async () => (await client.document(app.documentType("Header"), "header")).value;
+  await gives(page, second, { title: "" });
+});

@@ -1,0 +1,77 @@
+// The packed tarball in a scratch project, whose program is the first example of the README.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { build, createServer, preview } from "vite";
+import { target, web } from "../scripts/cluster.js";
+import { cluster, eventually, newPage, port, rustDevice, scratch, test } from "./support.js";
+
+const root = join(scratch, "project");
+const run = async (program, ...args) =>
+  (await promisify(execFile)(program, args, { cwd: root })).stdout;
+const install = (what) => run("npm", "install", "--prefer-offline", "--no-audit", what);
+const address = { host: "127.0.0.1", port, strictPort: true };
+const config = { root, configFile: false, logLevel: "error", server: address, preview: address };
+
+const example = /```ts\n(.*?)```/s.exec(readFileSync(join(web, "README.md"), "utf8"))[1];
+const program = example.replace(/ws:[^"]*/, cluster.urls[0]).replace("secret", "writer");
+const files = {
+  "package.json": '{"type": "module"}',
+  "index.html": '<link rel="icon" href="data:,"><script type="module" src="main.ts"></script>',
+  "main.ts": `${program}
+    document.title = "stored";
+    // @ts-expect-error An index is a number.
+    export const wrong = () => list.edit.move("/items", "0", 1);`,
+  "node.js": `
+    import { Client, Json } from "crdt-client";
+    const client = await Client.open({ urls: ["${cluster.urls[0]}"], token: "writer", storage: "a" });
+    const list = await client.document(Json, "lists/node");
+    list.edit.set("", 7);
+    if (globalThis.WebSocket) await list.stored();
+    console.log(JSON.stringify([list.value, list.status.stored, list.status.storageError.code]));
+    await client.close();`,
+};
+mkdirSync(root);
+for (const [name, text] of Object.entries(files)) writeFileSync(join(root, name), text);
+await install(join(target, "web/crdt-client.tgz"));
+await install("codemirror@6");
+
+async function checkPage(word) {
+  const page = await newPage();
+  await eventually(() => page.title(), "stored");
+  await page.locator(".cm-content").pressSequentially(word);
+  const rust = rustDevice("notes/today");
+  await eventually(async () => JSON.stringify(await rust.append("")).includes(word), true);
+}
+
+test("under Node.js, the package needs no browser global, and lets the process end", async () => {
+  assert.equal(
+    await run("node", "--no-experimental-websocket", "node.js"),
+    '[7,false,"storage"]\n',
+  );
+  assert.equal(await run("node", "--experimental-websocket", "node.js"), '[7,true,"storage"]\n');
+  const binding = 'import("crdt-client/codemirror").then((it) => console.log(it.sharedText.name))';
+  assert.equal(await run("node", "--eval", binding), "sharedText\n");
+});
+
+test("the example and the declarations pass a strict type check", async () => {
+  const options = ["--noEmit", "--strict", "--module", "nodenext", "--target", "es2022"];
+  assert.equal(await run(join(web, "node_modules/.bin/tsc"), ...options, "main.ts"), "");
+});
+
+test("the example syncs in Vite's development server, without plug-ins", async (context) => {
+  const server = await createServer(config);
+  context.after(() => server.close());
+  await server.listen();
+  await checkPage("development");
+});
+
+test("the example syncs in Vite's production build, without plug-ins", async (context) => {
+  await build(config);
+  const server = await preview(config);
+  context.after(() => server.close());
+  await checkPage("production");
+});

@@ -1,0 +1,61 @@
+// Gives the tests the global `app`.
+/* global NODE_URLS */
+
+import * as commands from "@codemirror/commands";
+import { Decoration } from "@codemirror/view";
+import * as cards from "card-wasm";
+import { basicSetup, EditorView } from "codemirror";
+import * as crdt from "crdt-client";
+import { sharedText } from "crdt-client/codemirror";
+
+const TYPES = { notes: crdt.RichText, lists: crdt.Json, cards: crdt.documentType("Card") };
+
+window.app = {
+  ...crdt,
+  cards,
+  commands,
+  Decoration,
+  EditorView,
+
+  /** Sets `client`, and opens `doc`. */
+  async start(name, { offline, ...options }) {
+    const wasm = name.startsWith("cards/") ? cards : undefined;
+    window.client = await this.connect({ wasm, ...options });
+    if (offline) client.disconnect();
+    window.doc = await this.open(name);
+    if (!offline) await doc.synced();
+  },
+
+  connect: (options) =>
+    crdt.Client.open({ urls: NODE_URLS, token: "writer", storage: "user", ...options }),
+
+  open: (name) => client.document(TYPES[name.split("/")[0]], name),
+
+  /** Sets `view`. */
+  bind(pointer, extension = []) {
+    const extensions = [basicSetup, extension, sharedText(doc, pointer)];
+    window.view = new EditorView({ parent: document.body, extensions });
+    view.focus();
+  },
+
+  /** Returns the code of the call's error. */
+  async codeOf(call) {
+    try {
+      await call();
+      return "no error";
+    } catch (error) {
+      return error instanceof crdt.CrdtError ? error.code : String(error);
+    }
+  },
+
+  /** Calls a method of an object store, behind the back of the client. */
+  async store(name, method, ...values) {
+    const result = (request) =>
+      new Promise((done) => (request.onsuccess = () => done(request.result)));
+    const database = await result(indexedDB.open("crdt-client/user"));
+    const store = database.transaction(name, "readwrite").objectStore(name);
+    const request = store[method](...values);
+    database.close();
+    return result(request);
+  },
+};

@@ -1,0 +1,4 @@
+//! The WebAssembly module of the npm package.
+
+crdt_client::export_document!(Json);
+crdt_client::export_document!(RichText);
