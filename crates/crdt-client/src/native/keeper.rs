@@ -17,7 +17,7 @@ use super::connection::Connection;
 use super::directory::{Directory, Files, blocking};
 use super::slot::{AnySlot, Slot};
 use super::{Error, lock};
-use crate::{DocumentType, Status};
+use crate::DocumentType;
 
 /// The most closed documents that are uploaded at once.
 const MAX_UPLOADS: usize = 4;
@@ -111,8 +111,7 @@ impl Keeper {
             .input(|device| device.insert(&name, AnySlot(slot.clone())));
         drop(open);
         let uploading = async {
-            let has_result = |status: Status| status.is_stored || status.error.is_some();
-            slot.wait_for(|it| has_result(it.status()).then_some(()))
+            slot.wait_for(|it| (it.is_finished() || it.has_failed()).then_some(()))
                 .await;
             // An upload that has failed keeps trying, and lets the others go first.
             drop(turn);

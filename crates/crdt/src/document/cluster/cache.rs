@@ -124,12 +124,14 @@ impl Cache {
         };
         let accepted = match channel.can_write {
             true => self.contents.accept(bytes, !channel.is_watching),
+            // A reader may once ask to confirm what the node already has, such as a template.
+            false if bytes.is_empty() => Ok(None),
             false => Err(SyncError::ReadOnly),
         };
+        channel.takes_changes = channel.can_write && accepted.is_ok();
         match accepted {
             Ok(news) => self.note_accepted(member, number, news),
             Err(error) => {
-                channel.takes_changes = false;
                 self.send(member, ToDevice::Refused(number, error));
             }
         }

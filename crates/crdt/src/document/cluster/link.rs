@@ -152,6 +152,11 @@ impl<D: Syncable + ?Sized> Synced<D> {
         self.link.stored >= self.edit_count() || self.link.error == Some(SyncError::Deleted)
     }
 
+    /// Returns whether a node has failed or refused this document, and not just the connection.
+    pub fn has_failed(&self) -> bool {
+        self.link.failures > 0 || self.link.stage == Stage::Ended
+    }
+
     /// Returns whether the edits up to `count` are stored or refused, or `None` if that is open.
     pub fn stored(&self, count: u64) -> Option<Result<(), SyncError>> {
         match self.link.stage {
@@ -298,6 +303,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
         let is_stored = link.stored >= link.edits;
         match is_stored {
             true => link.note_stored(link.edits),
+            false if link.is_read_only && is_included => self.send_change(Ok(Bytes::new()), outbox),
             false => self.send_change(missing.map(|(delta, _)| delta), outbox),
         }
         is_stored
@@ -322,9 +328,9 @@ impl<D: Syncable + ?Sized> Synced<D> {
     fn send_change(&mut self, delta: Result<Bytes, DocumentError>, outbox: &mut Outbox) {
         let number = self.link.edits;
         let send = |delta| self.send(&ToNode::Change(number, delta), outbox);
-        let sent = match self.link.is_read_only {
-            true => Err(SyncError::ReadOnly),
-            false => delta.map_err(SyncError::from).and_then(send),
+        let sent = match delta {
+            Ok(delta) if self.link.is_read_only && !delta.is_empty() => Err(SyncError::ReadOnly),
+            delta => delta.map_err(SyncError::from).and_then(send),
         };
         match sent {
             Ok(()) => self.link.unconfirmed.push_back(number),
