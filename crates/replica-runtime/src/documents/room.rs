@@ -258,11 +258,13 @@ impl Task {
         let mut ticks = time::interval_at(Instant::now() + TICK, TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut event = Event::Input;
-        while self.step(event) {
+        while self.step(event, changes.skip_queued()) {
+            // The inputs during a request go out together with its reply, in fewer frames.
+            let is_idle = self.request.is_none();
             event = tokio::select! {
-                () = self.room.has_input.notified() => Event::Input,
                 Some(reply) = async { Some(self.request.as_mut()?.await) } => Event::Replied(reply),
-                change = changes.recv() => change.map_or(Event::Stopped, |_| Event::KeyChanged),
+                () = self.room.has_input.notified(), if is_idle => Event::Input,
+                key = changes.recv(), if is_idle => key.map_or(Event::Stopped, |_| Event::KeyChanged),
                 Some(announcement) = announced.recv() => Event::Announced(announcement),
                 _ = ticks.tick() => Event::Tick,
             };
@@ -270,13 +272,16 @@ impl Task {
     }
 
     /// Handles an event and the cache's outputs. Returns `false` once the room is freed.
-    fn step(&mut self, event: Event) -> bool {
+    fn step(&mut self, event: Event, has_key_changed: bool) -> bool {
         let Some(engine) = self.engine.upgrade() else {
             return false;
         };
         let state = &mut *lock(&self.room.state);
         self.request.take_if(|_| matches!(event, Event::Replied(_)));
         state.handle(event);
+        if has_key_changed {
+            state.cache.handle_key_changed();
+        }
         loop {
             if mem::take(&mut state.has_failed) {
                 self.request = None;

@@ -54,6 +54,14 @@ impl Subscription {
     pub async fn recv(&mut self) -> Option<Result<Bytes, SubscriptionError>> {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
+
+    /// Drops the queued items, and returns whether there were any.
+    #[cfg(feature = "documents")]
+    pub(crate) fn skip_queued(&mut self) -> bool {
+        let queued = self.keys.len();
+        (0..queued).for_each(|_| drop(self.keys.try_recv()));
+        queued > 0
+    }
 }
 
 impl Stream for Subscription {
