@@ -179,6 +179,11 @@ fn replica_keeps_its_api() {
 }
 
 #[test]
+fn crdt_client_keeps_its_api() {
+    check("crdt-client");
+}
+
+#[test]
 fn replica_runtime_keeps_its_api() {
     check("replica-runtime");
 }

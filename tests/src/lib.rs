@@ -34,3 +34,9 @@ pub struct RuntimeGuide;
 #[doc = include_str!("../../crates/replica/README.md")]
 #[derive(Debug)]
 pub struct ReplicaReadme;
+
+/// Compiles the examples of the sync guide and of the client's README.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/sync.md")]
+#[doc = include_str!("../../crates/crdt-client/README.md")]
+struct SyncGuide;
