@@ -1,0 +1,19 @@
+//! Tests of the sync between devices and a cluster.
+//!
+//! Most tests use real nodes, sockets and clients, and wait for conditions. The tests of timing
+//! drive the state machines in virtual time.
+
+#![cfg(feature = "native")]
+
+mod authorisation;
+mod client;
+mod golden;
+mod mutation;
+mod operations;
+mod presence;
+mod scenarios;
+mod server_code;
+mod support;
+mod timing;
+mod trust;
+mod types;

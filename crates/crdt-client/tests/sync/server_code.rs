@@ -1,0 +1,166 @@
+//! Documents in the code of a server.
+
+use crdt::DotStore as _;
+use crdt_client::SyncError;
+use futures_util::future::try_join_all;
+use replica_runtime::testing::Cluster;
+use replica_runtime::{Documents, Error};
+use std::collections::BTreeSet;
+
+use crate::support::*;
+
+#[tokio::test]
+async fn confirmed_change_is_read_through_every_node() -> TestResult {
+    let cluster = cluster(3).await;
+    for (writer, count) in cluster.nodes().zip(1..) {
+        let note = writer.document::<Note>(NAME);
+        let changed = note.try_change(|it| it.body().insert(0, "!").map(|()| count));
+        assert_eq!(changed.await?, Ok(count));
+        for reader in cluster.nodes() {
+            assert_eq!(read(reader, NAME).await?, "!".repeat(count) + &page(""));
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn edit_that_fails_panics_or_is_too_large_changes_nothing() -> TestResult {
+    let cluster = small_cluster().await;
+    let node = cluster.node(1);
+    let watcher = device(&serve(node).url, "read").await?;
+    let note = node.document::<Note>(NAME);
+    let failed = note.try_change(|it| {
+        it.body().set("failed");
+        Err::<(), _>("invalid")
+    });
+    assert_eq!(failed.await?, Err("invalid"));
+    write(node, NAME, "1").await?;
+
+    let panicked = tokio::spawn(async move {
+        let change = note.change::<()>(|it| {
+            it.body().set("panicked");
+            panic!("a bug in server code");
+        });
+        change.await
+    });
+    assert!(panicked.await.is_err_and(|error| error.is_panic()));
+    write(node, NAME, "2").await?;
+
+    let refused = write(node, NAME, &letters(2 * LIMIT_BYTES)).await;
+    assert_matches!(refused, Err(Error::Document(SyncError::TooLarge { .. })));
+    write(node, NAME, "3").await?;
+    assert_eq!(read(node, NAME).await?, page("123"));
+    until(|| body(&watcher) == page("123")).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn concurrent_edits_through_all_nodes_succeed_with_one_replica_id_per_node() -> TestResult {
+    let cluster = cluster(3).await;
+    let marks = ["1", "2", "3", "4", "5", "6"];
+    let nodes = cluster.nodes().chain(cluster.nodes());
+    let writers = nodes.zip(marks).map(async |(node, mark)| {
+        for _ in 0..40 {
+            write(node, NAME, mark).await?;
+        }
+        Ok::<_, Error>(())
+    });
+    try_join_all(writers).await?;
+    let text = read(cluster.node(1), NAME).await?;
+    assert_eq!(marks.map(|mark| text.matches(mark).count()), [40; 6]);
+    for node in cluster.nodes() {
+        assert_eq!(read(node, NAME).await?, text);
+    }
+    let note = cluster.node(1).document::<Note>(NAME);
+    let ids = note.read(|it| BTreeSet::from_iter(it.dots().map(|dot| dot.replica)));
+    assert_eq!(ids.await?.len(), 3);
+    Ok(())
+}
+
+#[tokio::test]
+async fn node_without_a_quorum_fails_calls_and_confirms_no_edit_until_it_has_one() -> TestResult {
+    let directory = tempfile::tempdir()?;
+    let root = directory.path().to_owned();
+    let mut cluster = cluster_with(2, move |id, builder| {
+        let builder = builder.data_dir(root.join(id.to_string()));
+        builder.configure(move |it| {
+            if id == 2 {
+                it.request_timeout_ms = 500;
+            }
+        })
+    })
+    .await;
+    let note = device(&serve(cluster.node(2)).url, "write").await?;
+    cluster.stop(1).await;
+    push(&note, "!");
+    until(|| is_unavailable(&note, "cannot read or store")).await;
+    let node = cluster.node(2);
+    let (unread, unwritten) = tokio::join!(read(node, NAME), write(node, NAME, "?"));
+    assert_matches!(unread, Err(Error::Request(_)));
+    assert_matches!(unwritten, Err(error) if !error.may_take_effect());
+    assert!(!note.status().is_stored);
+    cluster.restart(1).await;
+    note.stored().bounded().await?;
+    assert_eq!(read(cluster.node(1), NAME).await?, page("!"));
+    cluster.shutdown().await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn subscription_and_local_keys_report_changed_names_but_not_opened_ones() -> TestResult {
+    let cluster = cluster(1).await;
+    let node = cluster.node(1);
+    let mut changes = node.subscribe("lists/");
+    let client = client(&serve(node).url, "write").await;
+    let _opened = open(&client, "lists/opened").await?;
+    assert_eq!(read(node, "lists/read").await?, "");
+    write(node, "lists/unchanged", "").await?;
+    store(&open(&client, "lists/edited").await?, &page("")).await?;
+    assert_eq!(changes.recv().bounded().await.unwrap()?, "lists/edited");
+    assert_eq!(node.local_keys("").await?, ["lists/edited", NAME]);
+    node.delete("lists/edited").await?;
+    assert_eq!(changes.recv().bounded().await.unwrap()?, "lists/edited");
+    assert_eq!(node.local_keys("").await?, [NAME]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn gossip_cluster_refuses_documents_and_says_why() {
+    let cluster = Cluster::<Documents>::start_with(1, |_, builder| builder.gossip(1)).await;
+    let node = cluster.node(1);
+    for error in [
+        read(node, NAME).await.err(),
+        write(node, NAME, "!").await.err(),
+    ] {
+        assert_matches!(error, Some(error) if error.to_string().contains("gossip"));
+    }
+}
+
+#[tokio::test]
+async fn calls_on_a_stopped_node_fail() {
+    let cluster = cluster(1).await;
+    cluster.node(1).shutdown().await;
+    for name in [NAME, "never opened"] {
+        assert_eq!(write(cluster.node(1), name, "!").await, Err(Error::Stopped));
+    }
+}
+
+#[tokio::test]
+async fn caches_that_forward_to_one_coordinator_finish_compacting() -> TestResult {
+    let (mut cluster, mut notes) = (cluster(1).await, Vec::new());
+    for _ in 0..3 {
+        let outsider = cluster.join().await;
+        notes.push(device(&serve(cluster.node(outsider)).url, "write").await?);
+    }
+    let paste = letters(1_000) + "!";
+    for _ in 0..40 {
+        try_join_all(notes.iter().map(|note| store(note, &paste))).await?;
+    }
+    drop(notes);
+    until(|| cluster.nodes().skip(1).all(|it| it.open_documents() == 0)).await;
+    let text = read(cluster.node(1), NAME).await?;
+    let chunks = read_key(cluster.node(1), NAME).await?.chunks;
+    assert_eq!(text.matches('!').count(), 120);
+    assert!(chunks.len() < 60 && chunks.concat().len() < 2 * text.len());
+    Ok(())
+}

@@ -1,0 +1,187 @@
+//! Servers, proxies and raw sockets on loopback. They run until the test's runtime ends.
+
+use crdt::document::cluster::internal::{
+    CONNECTION, Decoder, MAX_FRAME_BYTES, Open, PROTOCOL, ToDevice, ToNode,
+};
+use crdt::{Causal, Digest, Shape as _};
+use crdt_client::SyncError;
+use futures_util::{SinkExt as _, StreamExt as _};
+use replica_runtime::sync::{Server, axum};
+use std::net::{Ipv4Addr, SocketAddr};
+use tokio::io;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
+use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
+
+use super::{Bounded as _, NAME, Note, assert_matches, frame};
+
+pub(crate) struct Endpoint {
+    pub(crate) url: String,
+    pub(crate) address: SocketAddr,
+}
+
+/// The network of a device. A test can cut it, or lead it to another server.
+pub(crate) struct Proxy {
+    pub(crate) url: String,
+    target: watch::Sender<Option<SocketAddr>>,
+}
+
+/// Sends messages that the client would never send.
+#[derive(Debug)]
+pub(crate) struct RawSocket {
+    socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
+    decoder: Decoder,
+}
+
+impl Endpoint {
+    pub(crate) fn start(server: Server) -> Self {
+        let (listener, endpoint) = Self::bind();
+        tokio::spawn(server.serve(listener));
+        endpoint
+    }
+
+    pub(crate) fn start_router(router: axum::Router) -> Self {
+        let (listener, endpoint) = Self::bind();
+        tokio::spawn(axum::serve(listener, router).into_future());
+        endpoint
+    }
+
+    /// Returns a request for a WebSocket that names no subprotocol.
+    pub(crate) fn request(&self) -> ClientRequestBuilder {
+        ClientRequestBuilder::new(self.url.parse().unwrap())
+    }
+
+    fn bind() -> (TcpListener, Self) {
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let address = listener.local_addr().unwrap();
+        let url = format!("ws://{address}");
+        (listener.try_into().unwrap(), Self { url, address })
+    }
+}
+
+impl Proxy {
+    pub(crate) fn offline() -> Self {
+        let (listener, Endpoint { url, .. }) = Endpoint::bind();
+        let (target, targets) = watch::channel(None);
+        tokio::spawn(async move {
+            while let Ok((device, _)) = listener.accept().await {
+                tokio::spawn(forward(device, targets.clone()));
+            }
+        });
+        Self { url, target }
+    }
+
+    pub(crate) fn to(endpoint: &Endpoint) -> Self {
+        let proxy = Self::offline();
+        proxy.lead_to(endpoint);
+        proxy
+    }
+
+    /// Ends all connections, and forwards new ones to `endpoint`.
+    pub(crate) fn lead_to(&self, endpoint: &Endpoint) {
+        self.target.send_replace(Some(endpoint.address));
+    }
+
+    /// Ends all connections, including new ones. No further byte passes.
+    pub(crate) fn cut(&self) {
+        self.target.send_replace(None);
+    }
+}
+
+async fn forward(
+    mut device: TcpStream,
+    mut targets: watch::Receiver<Option<SocketAddr>>,
+) -> io::Result<()> {
+    let Some(target) = *targets.borrow_and_update() else {
+        return Ok(());
+    };
+    let mut node = TcpStream::connect(target).await?;
+    device.set_nodelay(true)?;
+    node.set_nodelay(true)?;
+    tokio::select! {
+        biased;
+        _ = targets.changed() => Ok(()),
+        copied = io::copy_bidirectional(&mut device, &mut node) => copied.map(drop),
+    }
+}
+
+impl RawSocket {
+    /// Connects, or returns the HTTP status of the refusal.
+    pub(crate) async fn handshake(request: ClientRequestBuilder) -> Result<Self, u16> {
+        let decoder = Decoder::default();
+        match connect_async(request).bounded().await {
+            Ok((socket, _)) => Ok(Self { socket, decoder }),
+            Err(tungstenite::Error::Http(response)) => Err(response.status().as_u16()),
+            Err(error) => panic!("cannot connect: {error}"),
+        }
+    }
+
+    pub(crate) async fn connect(endpoint: &Endpoint) -> Self {
+        let request = endpoint.request().with_sub_protocol(PROTOCOL);
+        Self::handshake(request).await.unwrap()
+    }
+
+    /// Connects, and opens the note [`NAME`] for writing on channel 1.
+    pub(crate) async fn open(endpoint: &Endpoint) -> Self {
+        let mut raw = Self::connect(endpoint).await;
+        raw.send(1, &open_request(NAME, "write")).await;
+        assert_matches!(raw.receive().await, (1, ToDevice::Opened { .. }));
+        raw
+    }
+
+    pub(crate) async fn send(&mut self, channel: u64, message: &ToNode) {
+        for part in frame(channel, message).chunks(MAX_FRAME_BYTES) {
+            self.send_frame(part.to_vec().into()).await;
+        }
+    }
+
+    pub(crate) async fn send_frame(&mut self, frame: Message) {
+        self.socket.send(frame).bounded().await.unwrap();
+    }
+
+    /// Returns the next message, which may be a heartbeat.
+    pub(crate) async fn receive_any(&mut self) -> (u64, ToDevice) {
+        loop {
+            if let Some(message) = self.decoder.take(usize::MAX).unwrap() {
+                return message;
+            }
+            let frame = self.socket.next().await.expect("the socket is open");
+            self.decoder.push(&frame.unwrap().into_data());
+        }
+    }
+
+    /// Returns the next message other than a heartbeat.
+    pub(crate) async fn receive(&mut self) -> (u64, ToDevice) {
+        let skipping = async {
+            loop {
+                match self.receive_any().await {
+                    (_, ToDevice::Ping { .. }) => {}
+                    message => return message,
+                }
+            }
+        };
+        skipping.bounded().await
+    }
+
+    /// Reads until the node closes the connection, and returns the reason.
+    pub(crate) async fn closed(mut self) -> SyncError {
+        loop {
+            if let (CONNECTION, ToDevice::Closed(error)) = self.receive().await {
+                let end = self.socket.next().bounded().await;
+                assert_matches!(end, None | Some(Ok(Message::Close(_)) | Err(_)));
+                return error;
+            }
+        }
+    }
+}
+
+pub(crate) fn open_request(name: &str, token: &str) -> ToNode {
+    ToNode::Open(Open {
+        token: token.into(),
+        name: name.into(),
+        shape: Causal::<Note>::SHAPE,
+        digest: Some(Digest::default()),
+    })
+}
