@@ -70,7 +70,7 @@ export class Client {
       const isStored = copy.marked.length === 0;
       const content = withCode("localCopy", () => open(name, random(), copy.bytes, isStored));
       const storage = { database: this.#database, copy, error };
-      slot = new Slot(name, type.name, content, storage, () => this.#connection.wake());
+      slot = new Slot(name, type.name, content, storage, this.#connection);
       this.#slots.set(name, slot);
       this.#uploads.cancel(name);
       this.#connection.device.insert(name, slot.link);
@@ -78,7 +78,7 @@ export class Client {
       throw new CrdtError("wrongType", `the document "${name}" is open as ${slot.type}`);
     }
     slot.link.retry();
-    slot.wake();
+    this.#connection.wake();
     return new SharedDocument(slot);
   }
 
@@ -110,7 +110,7 @@ export class Client {
     const slots = [...this.#slots.values()];
     this.#slots.clear();
     for (const slot of slots) slot.users.forEach((user) => user.close());
-    await Promise.all(slots.map((slot) => slot.saver.save()));
+    await Promise.all(slots.map((slot) => slot.saver.saveForLastTime()));
     const unsafe = slots.find((slot) => slot.saver.error && !slot.status.stored);
     const error = this.#database.isEnabled && unsafe?.saver.error;
     this.#database.close();

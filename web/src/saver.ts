@@ -12,7 +12,8 @@ interface Owner {
   readonly name: string;
   readonly content: Content;
   readonly link: Link;
-  /** Publishes the merged changes and the state of the saver. */
+  merge(chunks: Uint8Array, isAll: boolean): void;
+  /** Publishes the state of the saver. */
   afterSave(): void;
 }
 
@@ -34,6 +35,7 @@ export class Saver {
   #marks: Map<string, number>;
   #isLoaded = false;
   #isDue = true;
+  #isLast = false;
   #retry?: ReturnType<typeof setTimeout>;
 
   constructor(
@@ -58,6 +60,11 @@ export class Saver {
   save(): Promise<void> {
     this.#isDue = true;
     return (this.running ??= this.#run());
+  }
+
+  saveForLastTime(): Promise<void> {
+    this.#isLast = true;
+    return this.save();
   }
 
   cancelRetry(): void {
@@ -90,7 +97,7 @@ export class Saver {
   }
 
   async #exchange(records: Records): Promise<{ version: number; hasAdded: boolean }> {
-    const { content, link } = this.owner;
+    const { link } = this.owner;
     const { ids, marked } = await records.list();
     const unknown = ids.filter((id) => !this.#known?.has(id));
     const needsAll = ids.length - unknown.length !== this.#known?.size;
@@ -98,8 +105,7 @@ export class Saver {
     // An earlier confirmation says nothing about the chunks that are merged now.
     const nextCount = link.edit_count() + 1;
     if (needsAll || unknown.length > 0) {
-      content.merge(bytes, needsAll);
-      this.owner.afterSave();
+      this.owner.merge(bytes, needsAll);
     }
     this.#known = new Set(ids);
     this.#marks = new Map(marked.map((id) => [id, this.#marks.get(id) ?? nextCount]));
@@ -115,8 +121,10 @@ export class Saver {
     const { content, link } = this.owner;
     let count = link.edit_count();
     // A chunk would make a document that is still loading count as loaded.
-    if (!this.#isLoaded && link.stored(count)) return false;
-    const flagged = content.next_chunk(known.size > MAX_CHUNKS);
+    if (!this.#isLoaded && count === 0) return false;
+    // The next client uploads the chunks as they are, so they should not carry deleted content.
+    const limit = this.#isLast && !link.is_finished() ? 1 : MAX_CHUNKS;
+    const flagged = content.next_chunk(known.size > limit);
     if (!flagged) return false;
     const [chunk, isWhole] = [flagged.slice(0, -1), flagged.at(-1) === 1];
     if (isWhole) {

@@ -1,3 +1,4 @@
+import type { Connection } from "./connection.js";
 import type { Copy, Database } from "./database.js";
 import { CrdtError, type ErrorCode, withCode } from "./error.js";
 import { decode, encode } from "./json.js";
@@ -35,7 +36,7 @@ export class Slot {
     readonly type: string,
     readonly content: Content,
     storage: { database: Database; copy: Copy; error: CrdtError | null },
-    readonly wake: () => void,
+    private readonly connection: Connection,
   ) {
     this.link = content.link();
     this.saver = new Saver(this, storage.database, storage.copy, storage.error);
@@ -63,7 +64,7 @@ export class Slot {
       return this.call(method, values);
     } finally {
       this.#publish(origin);
-      this.wake();
+      this.connection.wake();
     }
   }
 
@@ -77,7 +78,16 @@ export class Slot {
     const json = encode(value ?? null);
     withCode("overLimit", () => this.link.set_presence(json === "null" ? undefined : json));
     this.ownPresence = decode(json);
-    this.wake();
+    this.connection.wake();
+  }
+
+  /** Merges the chunks of other tabs. Their new changes count as edits of this client. */
+  merge(chunks: Uint8Array, isAll: boolean): void {
+    this.content.merge(chunks, isAll);
+    // A reader may send no edits. A new channel finds out whether the node has them already.
+    const hasNews = this.#seen.version !== this.link.version();
+    if (hasNews && this.status.readOnly) this.connection.device.insert(this.name, this.link);
+    this.afterSave();
   }
 
   afterPoll(): void {
@@ -86,7 +96,7 @@ export class Slot {
 
   afterSave(): void {
     this.#publish("remote");
-    this.wake();
+    this.connection.wake();
   }
 
   free(): void {

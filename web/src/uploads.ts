@@ -42,10 +42,10 @@ export class Uploads {
     let waiting = 0;
     for (const [name, { link, marked }] of this.#active) {
       const isStored = link.stored(link.edit_count());
+      // An upload that has failed keeps trying, and lets the others go first.
       if (link.is_finished()) this.cancel(name);
+      else if (!link.has_failed()) waiting += 1;
       if (isStored) this.#confirm(name, marked).catch(() => {});
-      // A refused upload waits for another connection, and lets the others go first.
-      if (isStored === undefined) waiting += 1;
     }
     const [next] = this.#queue;
     if (next !== undefined && waiting < MAX_UPLOADS && !this.#isReading) void this.#start(next);

@@ -24,6 +24,7 @@ export interface Link {
   revision(): number;
   version(): number;
   edit_count(): number;
+  has_failed(): boolean;
   is_finished(): boolean;
   stored(count: number): boolean | undefined;
   synced(): boolean | undefined;

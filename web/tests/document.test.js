@@ -159,7 +159,7 @@ test("the deepest JSON is saved, synced and undone within the module's stack", a
   await a.evaluate(() => doc.edit.set("/a".repeat(128), 1));
   await until(b, () => JSON.stringify(doc.value).length, 128 * 6 + 1);
   await gives(a, () => doc.savedLocally().then(() => doc.undo()), true);
-  await until(b, () => doc.value, null);
+  await until(b, () => JSON.stringify(doc.value), "null");
 });
 
 test("a refused client has a typed error, and uploads once its token allows that", async () => {

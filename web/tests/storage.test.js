@@ -1,5 +1,15 @@
 import assert from "node:assert/strict";
-import { gives, newName, open, origin, reload, serveSite, test, until } from "./support.js";
+import {
+  gives,
+  newName,
+  open,
+  origin,
+  reload,
+  rustDevice,
+  serveSite,
+  test,
+  until,
+} from "./support.js";
 
 await serveSite();
 
@@ -53,7 +63,10 @@ for (const reloads of [false, true]) {
     if (reloads) await reload(page, newName());
     else await page.evaluate(() => client.reconnect());
     await until(page, () => app.store("unconfirmed", "count"), 0);
-    for (const name of names) await gives(await open(name), () => doc.text().length, 1508);
+    for (const name of names) {
+      const { ops } = await rustDevice(name).append("");
+      assert.deepEqual(ops, [{ insert: `jam tea ${"milk ".repeat(300)}` }]);
+    }
   });
 }
 
@@ -116,6 +129,23 @@ test("a confirmation in one tab does not cover the unread chunk of another", asy
   });
   await reload(a, newName());
   await hasText(await open(name), "ab");
+});
+
+test("a read-only tab that gets an edit from another tab first has no error", async () => {
+  const name = newName();
+  const prepare = () => {
+    window.WebSocket = class extends WebSocket {
+      set onmessage(receive) {
+        super.onmessage = (event) => Promise.resolve(app.delay).then(() => receive?.(event));
+      }
+    };
+  };
+  const slow = await open(name, { token: "reader", prepare });
+  await open(name, { token: "reader", beside: slow });
+  await slow.evaluate(() => void (app.delay = new Promise((done) => doc.on("change", done))));
+  await rustDevice(name).append("a");
+  await hasText(slow, "a");
+  await gives(slow, () => doc.stored().then(() => doc.status.error), null);
 });
 
 test("a store belongs to one user, and no tab refills it after it is erased", async () => {

@@ -101,6 +101,10 @@ impl Link {
         self.0.borrow().is_finished()
     }
 
+    pub fn has_failed(&self) -> bool {
+        self.0.borrow().has_failed()
+    }
+
     /// After `false`, the status has the error.
     pub fn stored(&self, count: f64) -> Option<bool> {
         Some(self.0.borrow().stored(count as u64)?.is_ok())
