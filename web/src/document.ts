@@ -158,7 +158,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     return this.#waitFor(() => saver.error ?? (saver.version >= version || undefined));
   }
 
-  /** Ends this handle, its listeners and its waits. The client still saves and uploads its edits. */
+  /** Ends this handle, its listeners and its waits. Its edits are still saved and uploaded. */
   close(): void {
     const slot = this.#shared;
     if (!slot.users.delete(this)) return;

@@ -42,7 +42,7 @@ test("without a quorum, the indicator does not say saved until the nodes return"
   assert.ok(!(await textOf(page)).includes("?"));
 });
 
-test("two pages and Rust end equal and lose nothing saved, through a reload and a wipe", async () => {
+test("two pages and Rust end equal and lose nothing through a reload and a wipe", async () => {
   const [a, b, rust] = [await newPage(), await newPage(), rustDevice("notes/0")];
   let nodeOfB;
   b.on("websocket", (it) => (nodeOfB = cluster.urls.indexOf(new URL(it.url()).origin) + 1));

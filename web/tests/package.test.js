@@ -27,7 +27,8 @@ const files = {
     export const wrong = () => list.edit.move("/items", "0", 1);`,
   "node.js": `
     import { Client, Json } from "crdt-client";
-    const client = await Client.open({ urls: ["${cluster.urls[0]}"], token: "writer", storage: "a" });
+    const urls = ["${cluster.urls[0]}"];
+    const client = await Client.open({ urls, token: "writer", storage: "a" });
     const list = await client.document(Json, "lists/node");
     list.edit.set("", 7);
     if (globalThis.WebSocket) await list.stored();

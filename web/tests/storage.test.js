@@ -48,7 +48,7 @@ test("safety on the device and on the cluster are separate, also after a reload"
 });
 
 for (const reloads of [false, true]) {
-  test(`notes that were closed offline are uploaded${reloads ? " after a reload" : ""}`, async () => {
+  test(`notes closed offline are uploaded${reloads ? " after a reload" : ""}`, async () => {
     const names = Array.from({ length: 7 }, () => newName());
     const page = await open(newName(), { offline });
     await page.evaluate(async (names) => {
@@ -92,7 +92,7 @@ test("two offline tabs show both edits, and so does a reload", async () => {
 });
 
 for (const offline of [true, false]) {
-  test(`two ${offline ? "offline" : "online"} tabs that save and compact at once lose nothing`, async () => {
+  test(`two ${offline ? "offline" : "online"} tabs that both compact lose nothing`, async () => {
     const name = newName();
     const a = await open(name, { offline });
     const b = await open(name, { beside: a, offline });
@@ -170,7 +170,7 @@ const UNAVAILABLE = {
   },
 };
 for (const [how, prepare] of Object.entries(UNAVAILABLE)) {
-  test(`with IndexedDB ${how}, sync continues and the status says that nothing is kept`, async () => {
+  test(`with IndexedDB ${how}, sync continues and the status has the error`, async () => {
     const name = newName();
     const page = await open(name, { prepare });
     assert.equal(await append(page, "a"), "storage");

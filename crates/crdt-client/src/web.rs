@@ -125,8 +125,8 @@ macro_rules! export_document {
                     texts: &[$((
                         &[$(stringify!($field)),*],
                         |it, pointer| $crate::web::Texts::text_at(&(*it)$(.$field)*, pointer),
-                        |it, pointer, range, text| {
-                            $crate::web::Texts::splice(&mut (*it)$(.$field())*, pointer, range, text)
+                        |it, at, range, text| {
+                            $crate::web::Texts::splice(&mut (*it)$(.$field())*, at, range, text)
                         },
                     )),*],
                     edits: &[$((stringify!($edit), |$target, arguments| {
