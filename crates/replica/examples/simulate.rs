@@ -40,7 +40,8 @@ struct Options {
     /// or L (clients use the linearizable level). The default is A.
     #[arg(long, value_parser = parse_system)]
     system: Option<System>,
-    /// The feature to simulate instead of a store: atomic, expiry, deltas, tables or siblings.
+    /// The feature to simulate instead of a store: atomic, expiry, deltas, tables, siblings or
+    /// documents.
     #[arg(long, conflicts_with = "system", value_parser = parse_feature)]
     feature: Option<Feature>,
     /// Change the layout during each run. Without --system and --feature, the seed selects one of

@@ -50,6 +50,11 @@ pub enum Feature {
     /// The clients of [`System::Siblings`] write values that replicate as deltas, with causal
     /// contexts and idempotency keys. The runs have the checks of that system, and keep their keys.
     Siblings,
+    /// Devices and server code edit a document through any node. No edit that was reported as
+    /// stored is lost, no reader sees a causal gap, and a deleted document stays deleted. The runs
+    /// keep their keys. This needs the Cargo feature `documents`.
+    #[cfg(feature = "documents")]
+    Documents,
 }
 
 /// Evaluates `$run` with `$clients` bound to the workload of a feature and a seed.
@@ -65,6 +70,11 @@ macro_rules! with_clients {
             Feature::Tables => with_clients!(Tables::default(), $clients, $run),
             Feature::Siblings => {
                 let $clients = Siblings::default();
+                $run
+            }
+            #[cfg(feature = "documents")]
+            Feature::Documents => {
+                let $clients = super::workload::Documents::default();
                 $run
             }
         }
@@ -84,6 +94,8 @@ impl Feature {
         Self::Deltas,
         Self::Tables,
         Self::Siblings,
+        #[cfg(feature = "documents")]
+        Self::Documents,
     ];
 
     /// Returns the feature that is displayed as `name`, or `None` for an unknown name.
@@ -118,7 +130,7 @@ impl Feature {
         let system = match self {
             Self::Atomic => System::Linearizable,
             Self::Expiry if has_registers(seed) => System::Majority,
-            Self::Expiry | Self::Deltas | Self::Tables | Self::Siblings => System::Siblings,
+            _ => System::Siblings,
         };
         let campaign = Campaign {
             system,

@@ -241,6 +241,15 @@ impl Simulated for Table {
     }
 }
 
+#[cfg(feature = "documents")]
+impl Simulated for crate::policies::chunks::Chunks {
+    type Oracle = CausalOracle;
+
+    fn shown(cell: &Self::Cell) -> Option<Bytes> {
+        encoded(cell)
+    }
+}
+
 fn encoded(cell: &(impl crdt::Cell + serde::Serialize)) -> Option<Bytes> {
     let bytes = postcard::to_stdvec(cell).expect("cells serialise into memory");
     cell.is_visible().then(|| bytes.into())

@@ -308,7 +308,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
             }
             // A node that is paused hears nothing.
             Step::Hint { .. } | Step::RaiseHorizon { .. } => {}
-            Step::Run { ms } => simulation.run_for(*ms),
+            Step::Run { ms } => workload.run_for(simulation, *ms),
             Step::Upgrade(node) => simulation.upgrade(*node),
             Step::UpgradeAll => simulation.upgrade_all(),
             Step::Boot(_)

@@ -33,6 +33,7 @@ impl Probes {
         all.extend(of_names(self.named));
         all.extend(of_course(self.course));
         all.extend(of_layouts(self.course.layouts));
+        all.extend(DOCUMENT_PATHS.into_iter().zip(self.course.documents));
         all
     }
 
@@ -190,6 +191,7 @@ fn of_course(course: Course) -> Vec<(&'static str, u64)> {
         live_retries,
         layouts: _,
         batched: _,
+        documents: _,
     } = course;
     vec![
         ("pauses", pauses),
@@ -255,11 +257,28 @@ const FAULT_PATHS: [&str; 6] = [
     "pauses",
 ];
 
+/// The paths of devices and caches.
+pub(super) const DOCUMENT_PATHS: [&str; 11] = [
+    "stored edits of devices",
+    "stored edits of servers",
+    "read-only edits refused",
+    "fail-overs of devices",
+    "devices restarted",
+    "devices gone once stored",
+    "uploads of saved copies",
+    "failed caches",
+    "compactions",
+    "concurrent compactions",
+    "documents deleted",
+];
+
 const fn paths_of(feature: Feature) -> &'static [&'static str] {
     match feature {
         Feature::Atomic => &["atomic rounds", "ballots refused", "writes below a fence"],
         Feature::Expiry => &["keys expired", "remains forgotten", "atomic rounds"],
         Feature::Deltas | Feature::Tables | Feature::Siblings => &["deltas sent", "deltas refused"],
+        #[cfg(feature = "documents")]
+        Feature::Documents => &DOCUMENT_PATHS,
     }
 }
 
@@ -268,7 +287,7 @@ fn applies(system: System, path: &str) -> bool {
     match path {
         // The nodes of a system are not upgraded.
         _ if Feature::ALL.iter().any(|f| paths_of(*f).contains(&path)) => false,
-        _ if is_of_layouts(path) => false,
+        _ if is_of_layouts(path) || DOCUMENT_PATHS.contains(&path) => false,
         // Only clients of C have sessions; those of D write above what they have read.
         "session waits" => matches!(system, System::Causal | System::Siblings),
         // Only level `Linearizable` writes back, which the callers' timestamps, sessions, siblings and gossip

@@ -4,6 +4,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::feature::Feature;
+use super::probes::DOCUMENT_PATHS;
 use super::simulation::{Lag, Round};
 use super::system::System;
 use crate::Counters;
@@ -175,13 +176,21 @@ pub struct Course {
     /// Number of writes and acknowledgements that travelled in a batch with an earlier one. Nodes
     /// batch in the [shipped mode](super::Shipped), and once upgraded from seed 1,000,000 on.
     pub batched: u64,
+    /// The count of each of the `DOCUMENT_PATHS`.
+    pub(super) documents: [u64; DOCUMENT_PATHS.len()],
 }
 
 impl Course {
     /// Returns the field-by-field sum of `self` and `other`.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
+        let (mut documents, mut path) = (self.documents, 0);
+        while path < documents.len() {
+            documents[path] += other.documents[path];
+            path += 1;
+        }
         Self {
+            documents,
             pauses: self.pauses + other.pauses,
             held: self.held + other.held,
             frozen_clocks: self.frozen_clocks + other.frozen_clocks,

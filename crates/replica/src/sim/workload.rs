@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::oracle::Simulated;
+use super::report::Course;
 use super::schedule::Schedule;
 use super::simulation::{Simulation, Ticket};
 use crate::check::{Call, History, OperationId, Version};
@@ -11,6 +12,8 @@ use crate::{Command, Level, NodeId, Outcome, RequestError};
 mod atomic;
 mod clients;
 mod deadlines;
+#[cfg(feature = "documents")]
+mod documents;
 mod elements;
 mod gossips;
 mod linearizable;
@@ -25,6 +28,8 @@ mod timestamped;
 pub(super) use atomic::Atomic;
 pub(super) use clients::Clients;
 pub(super) use deadlines::{EXTENSION, ExpiringRegisters, LEASE, LEASE_MS};
+#[cfg(feature = "documents")]
+pub(super) use documents::Documents;
 pub(super) use gossips::Gossips;
 pub(super) use linearizable::Linearizable;
 pub(super) use majority::Majority;
@@ -114,6 +119,14 @@ pub(super) trait Workload<P: Simulated> {
 
     /// Tells the history what is left of the named writes: nobody asks for them any more.
     fn close(&mut self, _: &mut Simulation<P>) {}
+
+    /// Lets time pass. Clients that act on their own do so meanwhile.
+    fn run_for(&mut self, simulation: &mut Simulation<P>, ms: u64) {
+        simulation.run_for(ms);
+    }
+
+    /// Adds the counts of the paths that only the clients see.
+    fn count_paths(&self, _: &mut Course) {}
 
     /// Takes the answers that have come.
     fn poll(&mut self, simulation: &mut Simulation<P>);

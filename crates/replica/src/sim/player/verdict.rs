@@ -152,6 +152,7 @@ impl<P: Simulated, W: Workload<P>> Player<P, W> {
         let (succeeded, asked) = self.workload.tally(simulation);
         let mut course = self.course;
         course.layouts = course.layouts.plus(simulation.layout_changes());
+        self.workload.count_paths(&mut course);
         course.held = simulation.held_inputs();
         course.batched = simulation.batched_messages();
         Report {

@@ -36,6 +36,8 @@ pub(super) struct SimNode<P: Simulated> {
     pub(super) is_damaged: bool,
     /// Whether the machine has stopped for good.
     pub(super) is_destroyed: bool,
+    /// How often a node has restarted on the machine.
+    restarts: u64,
     /// Whether a commit has failed since the node started.
     has_failed: bool,
     /// Which batches reach the disk when the node next adopts a layout.
@@ -60,6 +62,7 @@ impl<P: Simulated> SimNode<P> {
             checked: Vec::new(),
             is_damaged: false,
             is_destroyed: false,
+            restarts: 0,
             has_failed: false,
             next_adoption: None,
             layout: None,
@@ -252,6 +255,7 @@ impl<P: Simulated> Simulation<P> {
         }
         if let Some(sim_node) = self.nodes.get_mut(&node) {
             sim_node.node = Some(state);
+            sim_node.restarts += 1;
             sim_node.checked.clear();
             sim_node.counters.clear();
             (sim_node.wakes_at, sim_node.layout) = (None, None);
@@ -289,6 +293,13 @@ impl<P: Simulated> Simulation<P> {
     /// Returns whether a commit of `node` has failed since it started.
     pub(in crate::sim) fn has_failed(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|n| n.has_failed)
+    }
+
+    /// Returns a number that changes whenever `node` restarts, or `None` while it is down.
+    #[cfg(feature = "documents")]
+    pub(in crate::sim) fn process(&self, node: NodeId) -> Option<u64> {
+        let running = self.nodes.get(&node).filter(|n| n.node.is_some());
+        running.map(|n| n.restarts)
     }
 
     pub(in crate::sim) fn storage(&self, node: NodeId, id: PartitionId) -> Option<&MemoryStorage> {

@@ -1,0 +1,275 @@
+//! The cache and the connections of one process, driven as `replica-runtime` drives them.
+
+use crdt::document::cluster::SyncError;
+use crdt::document::cluster::internal::{
+    Announcement, CONNECTION, Cache, Decoder, MISSED_HEARTBEATS, Member, Output, Request, ToDevice,
+    ToNode, max_message_bytes,
+};
+use crdt::{Dot, DotStore as _, Text};
+use rand::RngExt as _;
+use std::collections::BTreeMap;
+use std::mem;
+use std::rc::Rc;
+
+use super::ledger::{Edits, Ledger};
+use super::socket::Socket;
+use super::{Cluster, DEVICE_SPEED, NAME, TICK_MS};
+use crate::NodeId;
+use crate::policies::chunks::Chunks;
+use crate::sim::Ticket;
+
+const MAX_BYTES: usize = 1 << 20;
+
+const PING: ToDevice = ToDevice::Ping {
+    interval_ms: TICK_MS * DEVICE_SPEED,
+    max_document_bytes: MAX_BYTES as u32,
+};
+
+/// The best-effort messages to each host, with their times. `None` says that the key has changed.
+pub(super) type Mail = BTreeMap<NodeId, Vec<(u64, Option<Announcement>)>>;
+
+pub(super) struct Host {
+    node: NodeId,
+    pub(super) process: u64,
+    cache: Cache,
+    /// The request in flight, and the chunks that it compacts.
+    request: Option<(Ticket, Request, Vec<Dot>)>,
+    connections: Vec<Connection>,
+    /// The calls of server code: whether each one edits, and the edits that it waits for.
+    visits: BTreeMap<Member, (bool, Edits)>,
+    last_member: Member,
+    writer: Option<Dot>,
+    /// The dots of the key on this node in the previous turn.
+    held: Vec<Dot>,
+    tick_ms: u64,
+}
+
+struct Connection {
+    socket: Rc<Socket>,
+    decoder: Decoder,
+    heard_ms: u64,
+    /// The latest channel, and its member.
+    channel: u64,
+    member: Member,
+}
+
+impl Host {
+    pub(super) fn new(node: NodeId, process: u64) -> Self {
+        Self {
+            node,
+            process,
+            cache: Cache::new::<Text>(NAME, MAX_BYTES),
+            request: None,
+            connections: Vec::new(),
+            visits: BTreeMap::new(),
+            last_member: 0,
+            writer: None,
+            held: Vec::new(),
+            tick_ms: 0,
+        }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.cache.is_idle()
+    }
+
+    pub(super) fn accept(&mut self, socket: Rc<Socket>, now_ms: u64) {
+        socket.send_to_device(CONNECTION, &PING);
+        self.connections.push(Connection {
+            socket,
+            decoder: Decoder::default(),
+            heard_ms: now_ms,
+            channel: 0,
+            member: 0,
+        });
+    }
+
+    /// Starts a call of server code, which reads the document and may then edit it.
+    pub(super) fn visit(&mut self, edits: bool, ledger: &Ledger) {
+        self.last_member += 1;
+        self.cache.open(self.last_member, None, true);
+        let visit = (edits, ledger.stored.clone());
+        self.visits.insert(self.last_member, visit);
+    }
+
+    pub(super) fn take_turn(
+        &mut self,
+        cluster: &mut Cluster,
+        mail: &mut Mail,
+        ledger: &mut Ledger,
+    ) {
+        let (now_ms, was_idle) = (cluster.now_ms(), self.is_idle());
+        let inbox = mail.entry(self.node).or_default();
+        for (_, message) in inbox.extract_if(.., |(at_ms, _)| *at_ms <= now_ms) {
+            match message {
+                _ if was_idle => {}
+                Some(announcement) => self.cache.handle_announcement(&announcement),
+                None => self.cache.handle_key_changed(),
+            }
+        }
+        if !was_idle && self.has_key_changed(cluster) && cluster.rng().random_bool(0.9) {
+            self.cache.handle_key_changed();
+        }
+        if now_ms >= self.tick_ms {
+            self.tick_ms = now_ms + TICK_MS;
+            self.cache.tick();
+            for connection in &self.connections {
+                connection.socket.send_to_device(CONNECTION, &PING);
+            }
+        }
+        for mut connection in mem::take(&mut self.connections) {
+            match self.read(&mut connection, cluster) {
+                true => self.connections.push(connection),
+                false => self.cache.leave(connection.member),
+            }
+        }
+        self.take_reply(cluster, mail, ledger);
+        while let Some(output) = self.cache.poll().expect("the chunks are sound") {
+            match output {
+                Output::Send(member, message) => self.send(member, message, cluster, ledger),
+                Output::Request(kind, operation) => {
+                    let replaced = operation.compaction.clone().unwrap_or_default().0;
+                    let request = Chunks::request(NAME.into(), kind, operation);
+                    self.request = Some((cluster.ask(self.node, request), kind, replaced));
+                }
+                Output::Announce(announcement) => self.post(Some(&announcement), cluster, mail),
+                Output::Conflict(dot) => ledger.violations.push(format!("{dot} has two values")),
+            }
+        }
+        if !was_idle && self.is_idle() {
+            self.cache = Cache::new::<Text>(NAME, MAX_BYTES);
+        }
+    }
+
+    fn has_key_changed(&mut self, cluster: &Cluster) -> bool {
+        let mut partitions = cluster
+            .node(self.node)
+            .into_iter()
+            .flat_map(|it| it.partitions());
+        let cell = partitions.find_map(|(_, it)| it.replica().map().get(&bytes::Bytes::from(NAME)));
+        let dots = cell.into_iter().flat_map(|cell| cell.dots()).collect();
+        mem::replace(&mut self.held, dots) != self.held
+    }
+
+    /// Handles the messages that have arrived. Returns whether the connection stays open.
+    fn read(&mut self, connection: &mut Connection, cluster: &mut Cluster) -> bool {
+        let Connection {
+            socket,
+            decoder,
+            heard_ms,
+            channel,
+            member,
+        } = connection;
+        let Some(frame) = socket.receive(&socket.to_node, cluster.rng()) else {
+            return false;
+        };
+        if !frame.is_empty() {
+            *heard_ms = cluster.now_ms();
+            decoder.push(&frame);
+        }
+        let limit = max_message_bytes(MAX_BYTES);
+        while let Some((id, message)) = decoder.take(limit).expect("the stream is sound") {
+            match message {
+                ToNode::Open(open) => {
+                    self.last_member += 1;
+                    (*channel, *member) = (id, self.last_member);
+                    self.cache.open(*member, open.digest, open.token == "true");
+                }
+                ToNode::Pong => {}
+                _ if id != *channel => panic!("a device uses channel {id} after {channel}"),
+                ToNode::Change(number, bytes) => self.cache.change(*member, number, &bytes),
+                ToNode::Presence(it) => assert_eq!(self.cache.set_presence(*member, it), Ok(())),
+                ToNode::Close => self.cache.leave(*member),
+            }
+        }
+        cluster.now_ms() < *heard_ms + TICK_MS * u64::from(MISSED_HEARTBEATS)
+    }
+
+    fn take_reply(&mut self, cluster: &mut Cluster, mail: &mut Mail, ledger: &mut Ledger) {
+        let Some(answer) = self
+            .request
+            .as_ref()
+            .and_then(|it| cluster.take_reply(it.0))
+        else {
+            return;
+        };
+        let (_, kind, replaced) = self.request.take().expect("the request was found above");
+        let reply = match answer {
+            Ok(outcome) => Chunks::reply(&outcome).expect("the outcome has a reply"),
+            Err(error) => {
+                ledger.count("failed caches");
+                ledger
+                    .failures
+                    .push(format!("{kind:?} through {}: {error}", self.node));
+                return self.cache.fail(&SyncError::unavailable(error));
+            }
+        };
+        ledger.succeeded += 1;
+        ledger.note_compacted(replaced);
+        if kind == Request::Write {
+            self.post(None, cluster, mail);
+        }
+        if let Err(error) = self.cache.handle_reply(reply) {
+            assert_eq!(error, SyncError::Deleted);
+            ledger.note_deleted();
+            self.cache.fail(&error);
+        }
+    }
+
+    fn post(&self, message: Option<&Announcement>, cluster: &mut Cluster, mail: &mut Mail) {
+        let network = cluster.network.clone();
+        for other in cluster.node_ids().filter(|other| *other != self.node) {
+            for delay_ms in network.arrivals(self.node, other, cluster.rng()) {
+                let inbox = mail.entry(other).or_default();
+                inbox.push((cluster.now_ms() + delay_ms, message.cloned()));
+            }
+        }
+    }
+
+    fn send(
+        &mut self,
+        member: Member,
+        mut message: ToDevice,
+        cluster: &mut Cluster,
+        ledger: &mut Ledger,
+    ) {
+        // Some read-only devices send their edits anyway, so the cache has to refuse them.
+        if let ToDevice::Opened { can_write, .. } = &mut message {
+            *can_write |= member.is_multiple_of(2);
+        }
+        if let ToDevice::Refused(_, error) = &message {
+            assert_eq!(*error, SyncError::ReadOnly);
+            ledger.count("read-only edits refused");
+        }
+        if let Some(connection) = self.connections.iter().find(|it| it.member == member) {
+            connection
+                .socket
+                .send_to_device(connection.channel, &message);
+        }
+        let Some((edits, awaited)) = self.visits.remove(&member) else {
+            return;
+        };
+        match (message, self.cache.read::<Text>(member)) {
+            (ToDevice::Opened { .. }, Some(text)) => {
+                ledger.check("server code", text, &awaited);
+                if edits {
+                    return self.edit(member, cluster, ledger);
+                }
+            }
+            (ToDevice::Stored(_), _) => ledger.note_stored("stored edits of servers", awaited),
+            _ => {}
+        }
+        self.cache.leave(member);
+    }
+
+    fn edit(&mut self, member: Member, cluster: &mut Cluster, ledger: &mut Ledger) {
+        let writer = (&mut self.writer, cluster.rng().random());
+        let edited = self.cache.edit(member, writer, |text| {
+            Ok::<_, ()>(ledger.edit(text, true, cluster.rng()))
+        });
+        let Some(Ok(Ok(edits))) = edited else {
+            panic!("the cache refuses an edit of server code: {edited:?}");
+        };
+        self.visits.insert(member, (true, edits));
+    }
+}

@@ -1,0 +1,129 @@
+//! Makes edits that can be recognised in any copy of the text, and judges the copies.
+//!
+//! An insertion adds two characters that occur nowhere else. The even one stays. A removal takes the
+//! odd one, so a text shows the removal by having only the even one.
+
+use crdt::{Dot, Edit, Text};
+use rand::RngExt as _;
+use rand::rngs::ChaCha8Rng;
+use rand::seq::IteratorRandom as _;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::sim::probes::DOCUMENT_PATHS;
+
+/// The edits that a text shows: the even character of an insertion, or the odd one of a removal.
+pub(super) type Edits = BTreeSet<u32>;
+
+const FIRST_MARK: u32 = 100_000;
+
+/// Stands for the deletion. No text shows it, so no client may be served once it is stored.
+const DELETION: u32 = 0;
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    /// The edits that were reported as stored, and those that they build on.
+    pub(super) stored: Edits,
+    /// Each edit of a writer, with the edits that all of its authors had seen.
+    causes: BTreeMap<u32, Edits>,
+    insertions: u32,
+    compacted: BTreeSet<Dot>,
+    pub(super) paste_bytes: usize,
+    pub(super) may_be_deleted: bool,
+    /// The outcomes of the requests of caches.
+    pub(super) succeeded: usize,
+    pub(super) failures: Vec<String>,
+    pub(super) paths: [u64; DOCUMENT_PATHS.len()],
+    pub(super) violations: Vec<String>,
+}
+
+pub(super) fn edits_in(text: &Text) -> Edits {
+    let marks = text.chars().map(u32::from).filter(|it| *it >= FIRST_MARK);
+    let marks: Edits = marks.collect();
+    let insertions = marks.iter().map(|mark| mark & !1);
+    let removals = marks.iter().map(|mark| mark | 1);
+    let removals = removals.filter(|odd| !marks.contains(odd));
+    insertions.chain(removals).collect()
+}
+
+impl Ledger {
+    pub(super) fn is_deleted(&self) -> bool {
+        self.stored.contains(&DELETION)
+    }
+
+    /// Makes a random insertion or removal, and returns the edits that the text then shows.
+    pub(super) fn edit(
+        &mut self,
+        text: &mut Edit<'_, Text>,
+        can_write: bool,
+        rng: &mut ChaCha8Rng,
+    ) -> Edits {
+        let mut seen = edits_in(text);
+        let all = text.chars().map(u32::from).enumerate();
+        let odd = all.filter(|(_, mark)| *mark >= FIRST_MARK && mark % 2 == 1);
+        let (mark, result) = match rng.random_bool(0.3).then(|| odd.choose(rng)).flatten() {
+            Some((at, mark)) => (mark, text.remove(at..=at)),
+            None => {
+                let mark = FIRST_MARK + 2 * self.insertions;
+                let pastes = self.insertions.is_multiple_of(50);
+                self.insertions += 1;
+                let padding = 0..if pastes { self.paste_bytes } else { 0 };
+                let mut new: String = padding.map(|_| rng.random_range('!'..='~')).collect();
+                new.extend((mark..=mark + 1).filter_map(char::from_u32));
+                (mark, text.insert(rng.random_range(0..=text.len()), &new))
+            }
+        };
+        result.expect("the position is in the text");
+        if can_write {
+            let causes = self.causes.entry(mark);
+            let causes = causes.and_modify(|causes| *causes = &*causes & &seen);
+            causes.or_insert_with(|| seen.clone());
+        }
+        seen.insert(mark);
+        seen
+    }
+
+    /// Checks that a copy has the `required` edits, and that all others come from writers and have
+    /// their causes. Returns the edits of the copy.
+    pub(super) fn check(&mut self, reader: &str, text: &Text, required: &Edits) -> Edits {
+        let seen = edits_in(text);
+        let lost = required.difference(&seen).next().map(|edit| match *edit {
+            DELETION => format!("{reader} opens a deleted document"),
+            _ => format!("{reader} lacks the edit {edit}, which was stored or shown before"),
+        });
+        let wrong = seen.difference(required).find_map(|edit| {
+            let Some(causes) = self.causes.get(edit) else {
+                return Some(format!("{reader} sees the read-only edit {edit}"));
+            };
+            let cause = causes.difference(&seen).next()?;
+            Some(format!("{reader} sees the edit {edit} without {cause}"))
+        });
+        self.violations.extend(lost.or(wrong));
+        seen
+    }
+
+    pub(super) fn note_stored(&mut self, path: &str, mut edits: Edits) {
+        self.count(path);
+        self.stored.append(&mut edits);
+    }
+
+    pub(super) fn note_deleted(&mut self) {
+        assert!(self.may_be_deleted, "no client has deleted the document");
+        if self.stored.insert(DELETION) {
+            self.count("documents deleted");
+        }
+    }
+
+    pub(super) fn note_compacted(&mut self, chunks: Vec<Dot>) {
+        if chunks.iter().any(|dot| self.compacted.contains(dot)) {
+            self.count("concurrent compactions");
+        } else if !chunks.is_empty() {
+            self.count("compactions");
+        }
+        self.compacted.extend(chunks);
+    }
+
+    pub(super) fn count(&mut self, path: &str) {
+        let index = DOCUMENT_PATHS.iter().position(|it| *it == path);
+        self.paths[index.expect("the path is listed")] += 1;
+    }
+}
