@@ -11,6 +11,7 @@ use replica::{Command, Config, NodeId};
 use std::io::Write as _;
 
 mod crashes;
+mod documents;
 mod features;
 mod found;
 mod layouts;
