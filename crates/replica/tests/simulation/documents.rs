@@ -8,7 +8,7 @@ use crdt::document::cluster::internal::{Operation, Request, ToDevice, object_id}
 use crdt::{Document, Text};
 use rand::RngExt as _;
 use replica::policies::chunks::Chunks;
-use replica::sim::{Campaign, Feature, Probes, Shipped, SimConfig};
+use replica::sim::{Campaign, Edit, Feature, Probes, Schedule, Shipped, SimConfig, Step, System};
 use replica::{Config, NodeId};
 
 use server::{Cluster, MAX_BYTES, NAME, Server};
@@ -259,8 +259,48 @@ fn keystroke_into_500_kb_sends_at_most_twice_the_bytes_of_one_into_1_kb() {
         assert!(server.compactions() >= 2);
         (cluster.bytes() - before) / KEYSTROKES
     });
-    println!("bytes per keystroke: {small} into 1 KB, {large} into 500 KB");
-    assert!(large <= 2 * small);
+    assert!(large <= 2 * small, "{large} bytes against {small}");
+}
+
+/// `docs/design/layouts.md` states this limit of a cluster that has grown from one replica per key.
+#[test]
+fn wiped_and_isolated_founder_serves_an_empty_document_only_if_its_patience_ends() {
+    for patience_ms in [1_000, u64::MAX] {
+        let (node, name) = (NodeId(1), 1);
+        let mut config = Config::new(node, 4).with_owners(1);
+        (config.partitions, config.restart_patience_ms) = (4, patience_ms);
+        let mut schedule = Schedule::new(System::Siblings, 0, config);
+        schedule.feature = Some(Feature::Documents);
+        (schedule.layouts, schedule.shipped) = (true, true);
+        let (edits, key) = (vec![Edit::ReplicationFactor(3)], "a".into());
+        let (one, other) = (vec![node], (2..=4).map(NodeId).collect());
+        // No device edits during this wait.
+        let wait = Step::AwaitLayout { ms: 3_000 };
+        let mut steps = vec![
+            Step::Run { ms: 300 },
+            Step::Plan { node, edits, name },
+            Step::Apply { node, name },
+        ];
+        steps.extend(vec![wait.clone(); 16]);
+        steps.extend([
+            Step::Part { one, other },
+            Step::Fail(node),
+            Step::Recover(node),
+            wait,
+            Step::Read { node, key },
+            Step::Run { ms: 100 },
+        ]);
+        schedule.steps = (0..).step_by(1_000).zip(steps).collect();
+        let report = schedule.run();
+        let misses_edits = report
+            .violations
+            .iter()
+            .any(|it| it.contains("lacks the edit"));
+        match patience_ms {
+            u64::MAX => assert!(report.violations.is_empty(), "{report}"),
+            _ => assert!(misses_edits, "{report}"),
+        }
+    }
 }
 
 #[test]
