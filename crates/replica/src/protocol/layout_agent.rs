@@ -36,6 +36,10 @@ use store::Store;
 /// The key in [`Table::Meta`] of the latest layout that the node knows.
 const KNOWN: &[u8] = b"layout";
 
+/// The key in [`Table::Meta`] of a marker: the node has lost its layout, and some member has yet
+/// to confirm the stored one. Only a sole replica acts on that, so other layouts have no marker.
+const UNCONFIRMED: &[u8] = b"layout unconfirmed";
+
 /// The content of a [`NodeMessage::Layout`](crate::NodeMessage::Layout). Drivers only carry it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LayoutMessage(Content);
@@ -67,6 +71,10 @@ pub(crate) struct LayoutAgent {
     config: Config,
     known: Known,
     is_unsaved: bool,
+    /// Whether a loss of data has caused the doubt, and no operator has accepted that loss.
+    is_lost: bool,
+    /// Whether the storage has the marker [`UNCONFIRMED`].
+    is_marked: bool,
     is_upgraded: bool,
     has_failed: bool,
     store: Store,
@@ -107,21 +115,21 @@ impl LayoutAgent {
         now: Now,
     ) -> Result<Self, StorageError> {
         let storage = storage.filter(|_| start != Start::Bootstrap);
-        let stored = storage
+        let (stored, is_marked) = storage
             .map(|s| read_layout(s, config))
             .transpose()?
-            .flatten();
-        let is_upgraded = stored.is_some();
+            .unwrap_or_default();
+        let (is_upgraded, is_lost) = (stored.is_some(), stored.is_none() || is_marked);
         let is_doubted = match start {
             Start::Bootstrap => false,
-            Start::Restore | Start::Copied => stored.is_none(),
+            Start::Restore | Start::Copied => is_lost,
             Start::Recover => true,
         };
         let layout = stored.unwrap_or_else(|| Layout::first(config));
         // Version 0.1.0 never replies, and needs three nodes. A sole member has no node to ask, and
         // its stored layout is old only if the cluster grew just before the crash.
         let may_be_released = layout.version() == 0 && config.nodes >= 3;
-        let is_alone = is_upgraded && layout.members().count() == 1;
+        let is_alone = !is_lost && layout.members().count() == 1;
         let patience_ms = (may_be_released || is_alone).then_some(config.restart_patience_ms);
         let doubt_ends_ms = patience_ms.map(|ms| now.elapsed_ms.saturating_add(ms));
         let mut store = Store::new(config, random);
@@ -132,6 +140,8 @@ impl LayoutAgent {
             config: config.clone(),
             known: Known::new(Arc::new(layout), is_doubted),
             is_unsaved: false,
+            is_lost,
+            is_marked,
             is_upgraded: is_upgraded || store.is_running(),
             has_failed: false,
             store,
@@ -248,6 +258,7 @@ impl LayoutAgent {
 
     /// Lets the replica of the layout key recover from fewer sources than normal.
     pub(crate) fn handle_accept_loss(&mut self, now: Now) {
+        self.is_lost = false;
         self.store.handle_accept_loss(now);
         self.collect(now);
     }
@@ -262,6 +273,18 @@ impl LayoutAgent {
     /// Takes the changes to the storage of [`PartitionId::LAYOUT`].
     pub(crate) fn take_batch(&mut self) -> Option<WriteBatch> {
         let mut batch = self.store.take_batch();
+        let layout = &self.known.layout;
+        let has_sole_replica = || layout.partitions().any(|id| layout.owners(id).len() == 1);
+        let needs_marker = self.is_lost && self.known.is_doubted && has_sole_replica();
+        let may_store = self.config.durable && self.is_upgraded && !self.has_failed;
+        if may_store && std::mem::replace(&mut self.is_marked, needs_marker) != needs_marker {
+            let row = (
+                Table::Meta,
+                UNCONFIRMED.to_vec(),
+                needs_marker.then(|| vec![1]),
+            );
+            batch.get_or_insert_default().changes.push(row);
+        }
         if std::mem::take(&mut self.is_unsaved) && self.config.durable {
             let row = (
                 Table::Meta,
@@ -352,9 +375,14 @@ fn encode(layout: &Layout) -> Vec<u8> {
     postcard::to_stdvec(layout).expect("layouts serialise into memory")
 }
 
-fn read_layout(storage: &dyn Storage, config: &Config) -> Result<Option<Layout>, StorageError> {
-    let mut stored = None;
+/// Returns the stored layout, and whether it is [unconfirmed](UNCONFIRMED).
+fn read_layout(
+    storage: &dyn Storage,
+    config: &Config,
+) -> Result<(Option<Layout>, bool), StorageError> {
+    let (mut stored, mut is_marked) = (None, false);
     storage.scan(Table::Meta, &mut |name, bytes| {
+        is_marked |= name == UNCONFIRMED;
         if name == KNOWN {
             let layout = postcard::from_bytes(bytes);
             stored = Some(layout.map_err(|e| StorageError::new("decoding the layout", e))?);
@@ -369,6 +397,6 @@ fn read_layout(storage: &dyn Storage, config: &Config) -> Result<Option<Layout>,
                 config.partitions
             ),
         )),
-        stored => Ok(stored),
+        stored => Ok((stored, is_marked)),
     }
 }

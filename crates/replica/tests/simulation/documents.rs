@@ -269,6 +269,7 @@ fn wiped_and_isolated_founder_serves_an_empty_document_only_if_its_patience_ends
         let (node, name) = (NodeId(1), 1);
         let mut config = Config::new(node, 4).with_owners(1);
         (config.partitions, config.restart_patience_ms) = (4, patience_ms);
+        config.durable = true;
         let mut schedule = Schedule::new(System::Siblings, 0, config);
         schedule.feature = Some(Feature::Documents);
         (schedule.layouts, schedule.shipped) = (true, true);
@@ -286,6 +287,9 @@ fn wiped_and_isolated_founder_serves_an_empty_document_only_if_its_patience_ends
             Step::Part { one, other },
             Step::Fail(node),
             Step::Recover(node),
+            // A restart must not end the wait.
+            Step::Fail(node),
+            Step::Restart(node),
             wait,
             Step::Read { node, key },
             Step::Run { ms: 100 },
