@@ -52,7 +52,7 @@ impl Connection {
                         socket = socket::run(url, frames, receive).boxed().fuse();
                     }
                     Action::Disconnect => {
-                        (socket, fetch) = (Fuse::terminated(), Fuse::terminated())
+                        (socket, fetch) = (Fuse::terminated(), Fuse::terminated());
                     }
                     Action::FetchToken => fetch = token.fetch().fuse(),
                     Action::Send(frame) => drop(outgoing.send(frame)),
