@@ -2,6 +2,7 @@
 
 use crdt::document::DocumentError;
 use crdt::document::cluster::internal::Device;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -76,6 +77,15 @@ impl Client {
     ) -> Result<SharedDocument<T>, Error> {
         let (slot, user) = self.keeper.open(name.as_ref()).await?;
         Ok(SharedDocument::new(self.clone(), slot, user))
+    }
+
+    /// Returns the names of the documents whose edits the cluster has not confirmed, including
+    /// closed ones. Check this before [`erase`](Self::erase).
+    ///
+    /// # Errors
+    /// Fails if the directory cannot be read.
+    pub async fn unconfirmed(&self) -> Result<BTreeSet<String>, Error> {
+        self.keeper.unconfirmed().await
     }
 
     /// Connects again without a pause, and asks again for the documents that were refused. Call

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `ID.crdt` | the chunks of the document whose name has this SHA-256 hash, in hexadecimal |
 //! | `ID.unsent` | the name, while the chunks may have edits that the cluster has not confirmed |
+//! | `ID.loading` | the name, while the chunks have never had the cluster's contents |
 //! | `ID.new` | a file that is being replaced |
 //! | `lock` | nothing; one client has it locked |
 
@@ -15,9 +16,11 @@ use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 
 use super::Error;
+use crate::Status;
 
 const CHUNKS: &str = "crdt";
-const MARKER: &str = "unsent";
+const UNSENT: &str = "unsent";
+const LOADING: &str = "loading";
 const TEMPORARY: &str = "new";
 
 /// All methods block.
@@ -61,7 +64,7 @@ impl Directory {
 
     /// Returns the names of the documents that have unconfirmed edits.
     pub(super) fn unsent(&self) -> Result<Vec<String>, Error> {
-        let markers = self.list(&[MARKER])?.into_iter();
+        let markers = self.list(&[UNSENT])?.into_iter();
         // A damaged marker still counts when its document is opened.
         Ok(markers
             .filter_map(|path| fs::read_to_string(path).ok())
@@ -71,7 +74,7 @@ impl Directory {
     /// Removes the files of all documents, and no others. The directory must be unlocked.
     pub(super) fn erase(&self) -> Result<(), Error> {
         let locked = Self::open(self.path.clone())?;
-        let all = locked.list(&[CHUNKS, MARKER, TEMPORARY])?;
+        let all = locked.list(&[CHUNKS, UNSENT, LOADING, TEMPORARY])?;
         all.iter()
             .try_for_each(|path| fs::remove_file(path).map_err(at(path)))
     }
@@ -106,24 +109,44 @@ impl Files {
         fs::metadata(&self.chunks).map_or(0, |file| file.len())
     }
 
-    pub(super) fn is_marked(&self) -> bool {
-        self.chunks.with_extension(MARKER).exists()
+    pub(super) fn is_unsent(&self) -> bool {
+        self.chunks.with_extension(UNSENT).exists()
     }
 
-    /// Stores a chunk durably. The marker exists before any unconfirmed edit does.
-    pub(super) fn write(&self, chunk: Option<&Chunk>, is_stored: bool) -> Result<(), Error> {
-        let marker = self.chunks.with_extension(MARKER);
-        if is_stored {
-            or_absent(fs::remove_file(&marker)).map_err(at(&marker))?;
-        } else if !self.is_marked() {
-            replace(&marker, self.name.as_bytes()).map_err(at(&marker))?;
+    pub(super) fn is_loading(&self) -> bool {
+        self.chunks.with_extension(LOADING).exists()
+    }
+
+    /// Stores a chunk durably. Each marker exists whenever the chunks on disk call for it.
+    pub(super) fn write(&self, chunk: Option<&Chunk>, status: &Status) -> Result<(), Error> {
+        self.set_unsent(!status.is_stored)?;
+        if !status.is_loaded && chunk.is_some() {
+            self.mark(LOADING, true)?;
         }
         let written = match chunk {
             Some(chunk) if chunk.is_whole => replace(&self.chunks, &chunk.bytes),
             Some(chunk) => append(&self.chunks, &chunk.bytes),
             None => Ok(()),
         };
-        written.map_err(at(&self.chunks))
+        written.map_err(at(&self.chunks))?;
+        if status.is_loaded {
+            self.mark(LOADING, false)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn set_unsent(&self, is_unsent: bool) -> Result<(), Error> {
+        self.mark(UNSENT, is_unsent)
+    }
+
+    fn mark(&self, extension: &str, is_set: bool) -> Result<(), Error> {
+        let marker = self.chunks.with_extension(extension);
+        let result = match (marker.exists(), is_set) {
+            (true, false) => fs::remove_file(&marker),
+            (false, true) => replace(&marker, self.name.as_bytes()),
+            _ => Ok(()),
+        };
+        result.map_err(at(&marker))
     }
 }
 

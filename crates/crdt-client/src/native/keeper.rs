@@ -5,7 +5,7 @@ use crdt::document::cluster::internal::{SavedCopy, Synced, object_id};
 use crdt::document::{DocumentError, Format, SavePoint};
 use futures_util::future::OptionFuture;
 use std::any::Any;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
@@ -94,6 +94,22 @@ impl Keeper {
         Ok((slot, user))
     }
 
+    pub(super) async fn unconfirmed(self: &Arc<Self>) -> Result<BTreeSet<String>, Error> {
+        let (_no_document_closes, keeper) = (self.open.lock().await, Arc::clone(self));
+        let marked = blocking(move || keeper.directory.as_ref().map(Directory::unsent).transpose());
+        let mut names = BTreeSet::from_iter(marked.await?.unwrap_or_default());
+        // The markers lag behind the documents that are being synced.
+        self.connection.input(|device| {
+            for (name, slot) in device.documents() {
+                match slot.0.with(|it| it.status().is_stored) {
+                    true => names.remove(name),
+                    false => names.insert(name.clone()),
+                };
+            }
+        });
+        Ok(names)
+    }
+
     /// Uploads a document that an earlier client left unconfirmed, until the application opens it.
     pub(super) async fn upload(self: Arc<Self>, name: String) -> Option<()> {
         let turn = self
@@ -122,7 +138,7 @@ impl Keeper {
         let _open = Some(self.open.lock().await).filter(|_| !slot.removed.is_cancelled())?;
         self.connection.input(|device| device.remove(&name));
         let (files, is_stored) = (self.files(&name)?, slot.with(|it| it.status().is_stored));
-        blocking(move || files.write(None, is_stored)).await.ok()
+        blocking(move || files.set_unsent(!is_stored)).await.ok()
     }
 
     /// Saves a document after each change. Closes it once it has no user and no unconfirmed edit.
@@ -213,7 +229,10 @@ fn load<T: DocumentType>(name: &str, files: Option<&Files>) -> Result<(Open<T>, 
         return Err(unreadable(DocumentError::WrongDocument { expected, found }));
     }
     let saved = document.resume_saving(&stored).map_err(unreadable)?;
-    let synced = Synced::new(name, document, Some(!files.is_marked()))?;
+    let mut synced = Synced::new(name, document, Some(!files.is_unsent()))?;
+    if files.is_loading() {
+        synced.set_loading();
+    }
     Ok((Slot::new(synced), saved))
 }
 
@@ -224,8 +243,8 @@ fn save<T: DocumentType>(
 ) -> Result<SavePoint, Error> {
     let len = files.len();
     let (status, chunk) = slot.with(|it| (it.status(), it.document.changes_since(saved, len)));
-    // A file would make a document that is still loading count as loaded.
+    // A document that was only asked for needs no file.
     let chunk = chunk?.filter(|_| status.is_loaded || slot.with(|it| it.edit_count()) > 0);
-    files.write(chunk.as_ref(), status.is_stored)?;
+    files.write(chunk.as_ref(), &status)?;
     Ok(chunk.map_or(saved, |chunk| chunk.saved))
 }

@@ -324,3 +324,22 @@ async fn upload_omits_removed_content_and_is_not_blocked_by_a_refused_upload() -
     assert!(laptop.file("large", "unsent").exists());
     Ok(())
 }
+
+#[tokio::test]
+async fn document_edited_before_its_first_sync_is_loading_and_unconfirmed_after_a_restart()
+-> TestResult {
+    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    laptop.edit(NAME, &page("")).await?;
+    let client = laptop.start().await?;
+    assert_eq!(client.unconfirmed().await?, [NAME.to_owned()].into());
+    let note = client.document::<Note>(NAME).await?;
+    assert_eq!((note.status().is_loaded, body(&note)), (false, page("")));
+    laptop.network.lead_to(&serve(cluster.node(1)));
+    note.stored().bounded().await?;
+    assert_eq!(client.unconfirmed().await?, [].into());
+    client.close().await?;
+    laptop.network.cut();
+    let note = laptop.start().await?.document::<Note>(NAME).await?;
+    assert!(note.status().is_loaded);
+    Ok(())
+}

@@ -23,12 +23,12 @@ const ENTRY: Entry = Entry {
 #[test]
 fn messages_to_a_node_have_frozen_bytes() {
     let open = |digest| {
-        ToNode::Open(Open {
+        ToNode::Open(Box::new(Open {
             token: "t".into(),
             name: "n".into(),
             shape: 300,
             digest,
-        })
+        }))
     };
     assert_eq!(PROTOCOL, "crdt-sync.1");
     assert_message(&ToNode::Pong, "02 09 00");
@@ -46,7 +46,7 @@ fn messages_to_a_node_have_frozen_bytes() {
 fn messages_to_a_device_have_frozen_bytes() {
     let opened = ToDevice::Opened {
         can_write: true,
-        digest: digest(),
+        digest: digest().into(),
         delta: AB,
     };
     assert_message(&PING, "07 09 00 904e 808040");

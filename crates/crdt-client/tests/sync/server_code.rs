@@ -4,8 +4,10 @@ use crdt::DotStore as _;
 use crdt_client::SyncError;
 use futures_util::future::try_join_all;
 use replica_runtime::testing::Cluster;
-use replica_runtime::{Documents, Error};
+use replica_runtime::{Builder, Documents, Error};
 use std::collections::BTreeSet;
+use tokio::runtime::Handle;
+use tokio::task::block_in_place;
 
 use crate::support::*;
 
@@ -163,4 +165,16 @@ async fn caches_that_forward_to_one_coordinator_finish_compacting() -> TestResul
     assert_eq!(text.matches('!').count(), 120);
     assert!(chunks.len() < 60 && chunks.concat().len() < 2 * text.len());
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn change_that_loses_its_quorum_after_the_closure_is_unconfirmed() {
+    let impatient = |_, builder: Builder| builder.configure(|it| it.request_timeout_ms = 5_000);
+    let cluster = cluster_with(2, impatient).await;
+    let note = cluster.node(1).document::<Note>(NAME);
+    let changed = note.change(|it| {
+        it.body().push_str("!");
+        block_in_place(|| Handle::current().block_on(cluster.node(2).shutdown()));
+    });
+    assert_matches!(changed.await, Err(error @ Error::Unconfirmed(_)) if error.may_take_effect());
 }

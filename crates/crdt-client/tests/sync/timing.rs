@@ -39,7 +39,7 @@ fn device_gives_up_on_a_connection_or_a_token_after_ten_seconds() {
 #[tokio::test]
 async fn node_keeps_a_device_that_answers_heartbeats_and_drops_a_silent_or_unused_one() {
     let cluster = cluster(1).await;
-    let heartbeat = Duration::from_millis(300);
+    let heartbeat = Duration::from_secs(1);
     let endpoint = Endpoint::start(server(cluster.node(1)).limits(|it| it.heartbeat = heartbeat));
     let answer = async |mut raw: RawSocket| {
         for _ in 0..7 {

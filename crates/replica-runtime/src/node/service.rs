@@ -221,7 +221,7 @@ impl<P: Policy> Service for NodeService<P> {
                 match wire::decode_copied(&rest[stamp.len()..])? {
                     #[cfg(feature = "documents")]
                     notices::Notice::Presence(name, presence) => {
-                        self.documents.deliver(&name, &presence)
+                        self.documents.deliver(&name, &presence);
                     }
                     notice => self.notices.push(Event::Received(from, notice)),
                 }

@@ -43,7 +43,7 @@ impl<'a> Session<'a> {
             ToNode::Pong => {}
             ToNode::Open(open) => {
                 // The box keeps the future of an idle connection small.
-                if let Err(error) = Box::pin(self.open(id, open)).await {
+                if let Err(error) = Box::pin(self.open(id, *open)).await {
                     self.output.push(id, &ToDevice::Closed(error));
                 }
             }

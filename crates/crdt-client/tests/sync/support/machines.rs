@@ -215,7 +215,7 @@ pub(crate) fn delta(random: u64, text: &str) -> Bytes {
 pub(crate) fn opened() -> ToDevice {
     ToDevice::Opened {
         can_write: true,
-        digest: Digest::default(),
+        digest: Box::default(),
         delta: delta(1, ""),
     }
 }

@@ -178,10 +178,10 @@ impl RawSocket {
 }
 
 pub(crate) fn open_request(name: &str, token: &str) -> ToNode {
-    ToNode::Open(Open {
+    ToNode::Open(Box::new(Open {
         token: token.into(),
         name: name.into(),
         shape: Causal::<Note>::SHAPE,
         digest: Some(Digest::default()),
-    })
+    }))
 }

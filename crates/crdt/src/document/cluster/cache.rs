@@ -264,7 +264,7 @@ impl Cache {
         (channel.takes_changes, channel.is_watching) = (true, theirs.is_some());
         let opened = ToDevice::Opened {
             can_write: channel.can_write,
-            digest,
+            digest: digest.into(),
             delta,
         };
         self.send(member, opened);
@@ -357,7 +357,7 @@ impl Requests {
                 flight.unconfirmed = mem::take(&mut self.unconfirmed);
             }
             Request::Read => {
-                (flight.opening, self.needs_read) = (mem::take(&mut self.opening), false)
+                (flight.opening, self.needs_read) = (mem::take(&mut self.opening), false);
             }
             Request::Fetch => {}
         }

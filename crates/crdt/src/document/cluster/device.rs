@@ -228,7 +228,7 @@ impl<H: Handle> Device<H> {
                 opening += usize::from(it.link.has_channel());
             }
             Stage::Failed { retry_ms } if now_ms < *retry_ms => {
-                review_ms = review_ms.min(*retry_ms)
+                review_ms = review_ms.min(*retry_ms);
             }
             Stage::Failed { .. } => {
                 moves |= it.link.wants_other_node(is_any_online);

@@ -191,6 +191,23 @@ impl<D: Syncable + ?Sized> Synced<D> {
         Ok(())
     }
 
+    /// Notes that the saved copy has only local edits, and never had the cluster's contents.
+    pub const fn set_loading(&mut self) {
+        self.link.is_loaded = false;
+    }
+
+    /// Merges changes that another handle on this device got from the cluster. A writer must pass
+    /// them on, because its edits build on them. For a reader they are no edit.
+    pub fn merge_received<R>(&mut self, merge: impl FnOnce(&mut D) -> R) -> R {
+        let edits = self.edit_count();
+        let result = merge(&mut self.document);
+        if self.link.is_read_only {
+            (self.link.edits, self.link.noticed) = (edits, self.document.version());
+            self.link.events += 1;
+        }
+        result
+    }
+
     /// Lets a document that a node has closed for good ask again.
     pub fn retry(&mut self) {
         if self.link.stage == Stage::Ended {
@@ -211,7 +228,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
         self.link.is_watching = open.digest.is_some();
         if let Err(error) = open
             .check()
-            .and_then(|()| self.send(&ToNode::Open(open), outbox))
+            .and_then(|()| self.send(&ToNode::Open(open.into()), outbox))
         {
             self.link.stop(Stage::Ended, error);
         }
@@ -284,7 +301,7 @@ impl<D: Syncable + ?Sized> Synced<D> {
             Ok(()) => (self.link.noticed, self.link.is_loaded) = (self.document.version(), true),
             // The node would confirm this handle's next edits, and discard them.
             Err(error @ DocumentError::ReplicaIdReused { .. }) => {
-                self.link.end(error.into(), outbox)
+                self.link.end(error.into(), outbox);
             }
             Err(error) => self.link.unreadable = Some(error.into()),
         }

@@ -6,8 +6,8 @@ use super::SyncError;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// Whether the document came from local storage or from the cluster. Until then, an empty
-    /// document means "loading". It can be edited all the same.
+    /// Whether this device has ever had the cluster's contents. Until then, the document is
+    /// "loading", which differs from empty. It can be edited all the same.
     pub is_loaded: bool,
     /// Whether a node has the document open for this device.
     pub is_online: bool,

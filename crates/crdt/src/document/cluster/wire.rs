@@ -4,6 +4,7 @@
 //! contents, all in postcard. A device takes a higher channel each time that it opens a document,
 //! so a late message never counts for a later attempt.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -39,7 +40,7 @@ pub enum ToNode {
     /// Replies to a heartbeat.
     Pong,
     /// Opens a document on a new channel.
-    Open(Open),
+    Open(Box<Open>),
     /// Brings the node up to the device's state, and asks for [`ToDevice::Stored`] with the number.
     Change(u64, Bytes),
     /// Sets or removes the presence of the device's handle.
@@ -77,7 +78,7 @@ pub enum ToDevice {
         /// Whether the node takes changes.
         can_write: bool,
         /// The digest of the node's copy.
-        digest: Digest,
+        digest: Box<Digest>,
         /// The changes that the device's digest lacks.
         delta: Bytes,
     },
