@@ -18,7 +18,8 @@ use typing::{Measured, Typists};
 
 const IDLE_CONNECTIONS: usize = 10_000;
 
-/// Enough keystrokes for the stored deltas to outweigh 500 KB, so that the value is rewritten.
+/// Enough for 300 compactions, and for each replica to rewrite the key on disk. The large chunk is
+/// compacted only once the text has doubled, which would add about two bytes per keystroke.
 const KEYSTROKES: usize = 10_000;
 
 /// Runs all rows. One thread drives all clients.
@@ -138,27 +139,31 @@ async fn keystroke(bytes: usize) -> Fallible<[f64; 3]> {
         Ours::open(servers.url(1), "note").await?,
         Ours::open(servers.url(2), "note").await?,
     ];
-    let mut store = async |text: &str| -> Fallible<()> {
-        editor.append(text).await?;
-        while !editor.is_confirmed() {
-            editor.receive().await?;
-        }
-        Ok(())
-    };
     let costs = async || -> Fallible<[f64; 3]> {
         time::sleep(Duration::from_secs(1)).await;
         let cpu = servers.cpu().as_micros() as u64;
         Ok([servers.peer_bytes()?, servers.disk_bytes()?, cpu].map(|it| it as f64))
     };
-    store(&"x".repeat(bytes)).await?;
+    store(&mut editor, &"x".repeat(bytes)).await?;
     let before = costs().await?;
     for _ in 0..KEYSTROKES {
-        store("x").await?;
+        store(&mut editor, "x").await?;
     }
     let after = costs().await?;
+    if after[1] == before[1] {
+        return Err("nothing reached a disk; set TMPDIR to a directory on one".into());
+    }
     Ok(std::array::from_fn(|i| {
         (after[i] - before[i]) / KEYSTROKES as f64
     }))
+}
+
+async fn store(editor: &mut impl Editor, text: &str) -> Fallible<()> {
+    editor.append(text).await?;
+    while !editor.is_confirmed() {
+        editor.receive().await?;
+    }
+    Ok(())
 }
 
 /// Returns one server's growth in resident memory per connection. Ten share each document.
@@ -170,5 +175,10 @@ async fn idle<E: Editor>() -> Fallible<f64> {
         editors.push(E::open(servers.url(0), &format!("note {}", index / 10)).await?);
     }
     time::sleep(Duration::from_secs(11)).await;
-    Ok(servers.resident_bytes().saturating_sub(before) as f64 / IDLE_CONNECTIONS as f64)
+    let growth = servers.resident_bytes().saturating_sub(before);
+    // This fails if the server has dropped a connection.
+    for editor in &mut editors {
+        store(editor, "x").await?;
+    }
+    Ok(growth as f64 / IDLE_CONNECTIONS as f64)
 }
