@@ -1,9 +1,9 @@
 import type { Status } from "crdt-client";
 
 /** Returns the state and the label of the indicator for several documents together. */
-export function indicate(all: Status[]): [state: string, label: string] {
+export function indicate(all: Status[], failure: string): [state: string, label: string] {
   const are = (field: keyof Status) => all.every((status) => status[field]);
-  if (refusal(all)) return ["refused", "Not syncing"];
+  if (failure || refusal(all)) return ["refused", "Not syncing"];
   if (are("online")) {
     return are("stored") ? ["saved", "Saved on the cluster"] : ["syncing", "Syncing…"];
   }

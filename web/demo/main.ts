@@ -37,6 +37,8 @@ titles.fillTemplate({ [FIRST_NOTE]: "Welcome" });
 let current: { note: SharedDocument; editor: EditorView } | undefined;
 /** The notes that the user has left before they were stored. The indicator covers them too. */
 const leaving = new Set<SharedDocument>();
+/** The reasons why the selected note, or an unconfirmed one of an earlier visit, did not open. */
+const failures = { selected: "", earlier: "" };
 
 /** Reads a string from another client's data, which can have any shape. */
 function stringAt(value: unknown, key: string): string {
@@ -49,14 +51,47 @@ function selectedId(): string {
   return NOTE_ID.test(id) ? id : FIRST_NOTE;
 }
 
+async function openUnconfirmed(): Promise<void> {
+  // The status of each document reports a storage that fails.
+  const names = await client.unconfirmed().catch(() => []);
+  for (const name of names.filter((it) => it !== titles.name)) {
+    try {
+      const note = await client.document(RichText, name);
+      note.on("status", showStatus);
+      leaving.add(note);
+    } catch (error) {
+      failures.earlier = `${name}: ${(error as Error).message}`;
+    }
+  }
+}
+
 async function openSelected(): Promise<void> {
   const id = selectedId();
-  const note = await client.document(RichText, `notes/${id}`);
-  if (id !== selectedId()) return note.close();
-  if (id === FIRST_NOTE) note.fillTemplate(WELCOME);
+  try {
+    const note = await client.document(RichText, `notes/${id}`);
+    if (id !== selectedId()) return note.close();
+    if (id === FIRST_NOTE) note.fillTemplate(WELCOME);
+    leaveNote();
+    showNote(note);
+    failures.selected = "";
+  } catch (error) {
+    if (id !== selectedId()) return;
+    leaveNote();
+    failures.selected = (error as Error).message;
+  }
+  showTitles();
+  showPeople();
+  showStatus();
+}
+
+function leaveNote(): void {
   current?.editor.destroy();
   current?.note.setPresence(null);
   if (current) leaving.add(current.note);
+  current = undefined;
+}
+
+function showNote(note: SharedDocument): void {
   const extensions = [
     sharedText(note),
     keymap.of(defaultKeymap),
@@ -69,9 +104,6 @@ async function openSelected(): Promise<void> {
   note.on("status", showStatus);
   note.on("presence", showPeople);
   shareName();
-  showTitles();
-  showPeople();
-  showStatus();
 }
 
 function shareName(): void {
@@ -105,19 +137,20 @@ function showPeople(): void {
 }
 
 function showStatus(): void {
-  if (!current) return;
-  const { note } = current;
+  const note = current?.note;
+  const failure = failures.selected || failures.earlier;
+  if (!note && !failure) return;
   for (const left of leaving) {
     if (!left.status.stored) continue;
     left.close();
     leaving.delete(left);
   }
-  const all = [titles, note, ...leaving].map((it) => it.status);
-  [element("status").dataset.state, element("status").textContent] = indicate(all);
-  element("problem").textContent = problem(all);
-  element<HTMLButtonElement>("undo").disabled = !note.canUndo;
-  element<HTMLButtonElement>("redo").disabled = !note.canRedo;
-  hint.textContent = note.status.loaded ? "Start writing" : "Not loaded yet. You can still write.";
+  const all = [titles, note, ...leaving].flatMap((it) => it?.status ?? []);
+  [element("status").dataset.state, element("status").textContent] = indicate(all, failure);
+  element("problem").textContent = failure || problem(all);
+  element<HTMLButtonElement>("undo").disabled = !note?.canUndo;
+  element<HTMLButtonElement>("redo").disabled = !note?.canRedo;
+  hint.textContent = note?.status.loaded ? "Start writing" : "Not loaded yet. You can still write.";
 }
 
 name.oninput = shareName;
@@ -144,6 +177,7 @@ for (const [id, command] of Object.entries({ undo, redo })) {
     current?.editor.focus();
   };
 }
+await openUnconfirmed();
 addEventListener("hashchange", () => void openSelected());
 titles.on("change", showTitles);
 titles.on("status", showStatus);

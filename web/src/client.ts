@@ -24,6 +24,7 @@ export class Client {
   readonly #connection: Connection;
   readonly #database: Database;
   readonly #uploads: Uploads;
+  readonly #hasStorage: boolean;
   readonly #slots = new Map<string, Slot>();
   readonly #listening = new AbortController();
   #closing?: Promise<void>;
@@ -37,6 +38,7 @@ export class Client {
   private constructor(wasm: Exports, { urls, token, storage }: ClientOptions) {
     const device = withCode("incompatible", () => new wasm.CrdtDevice(INTERFACE, random()));
     this.#wasm = wasm;
+    this.#hasStorage = storage !== undefined;
     this.#connection = new Connection(device, [...urls], token, () => this.#afterPoll());
     this.#database = new Database(storage, (name) => this.#afterOtherTab(name));
     this.#uploads = new Uploads(this.#database, this.#connection, (it) => this.#slots.has(it));
@@ -54,9 +56,7 @@ export class Client {
     name: string,
   ): Promise<SharedDocument<Value, Edits>> {
     const open = opener(this.#wasm, type?.name);
-    const isText = typeof name === "string" && wellFormed(name) === name;
-    checkArgument(isText, "the name of a document must be a well-formed string");
-    withCode("overLimit", () => this.#connection.device.check_name(name));
+    this.#checkName(name);
     let copy: Copy = { bytes: new Uint8Array(), ids: [], marked: [] };
     let error = null;
     try {
@@ -64,7 +64,7 @@ export class Client {
     } catch (failure) {
       error = failure as CrdtError;
     }
-    if (this.#closing) throw new CrdtError("closed", "the client is closed");
+    this.#checkOpen();
     let slot = this.#slots.get(name);
     if (!slot) {
       const isStored = copy.marked.length === 0;
@@ -80,6 +80,37 @@ export class Client {
     slot.link.retry();
     this.#connection.wake();
     return new SharedDocument(slot);
+  }
+
+  /** Returns the names of the documents with edits that the cluster lacks, also closed ones. */
+  async unconfirmed(): Promise<string[]> {
+    const marks = this.#database.isEnabled ? await this.#database.unconfirmed() : undefined;
+    this.#checkOpen();
+    const names = new Set(marks?.keys());
+    // The marks lag behind the documents that are being synced.
+    for (const { name, status } of this.#slots.values()) {
+      if (status.stored) names.delete(name);
+      else names.add(name);
+    }
+    return [...names].sort();
+  }
+
+  /**
+   * Closes a document and deletes its local copy, even unconfirmed edits. The cluster keeps its
+   * copy. Another tab that has the document open saves it again.
+   */
+  async forget(name: string): Promise<void> {
+    this.#checkName(name);
+    this.#checkOpen();
+    const slot = this.#slots.get(name);
+    if (slot) {
+      slot.saver.stop();
+      slot.users.forEach((user) => user.close());
+      this.#release(slot);
+    }
+    if (this.#database.isEnabled) await this.#database.update(name, (records) => records.clear());
+    this.#uploads.cancel(name);
+    this.#database.announce(name);
   }
 
   /** Works offline until `reconnect`. */
@@ -104,15 +135,25 @@ export class Client {
     await this.#database.erase();
   }
 
+  #checkName(name: string): void {
+    const isText = typeof name === "string" && wellFormed(name) === name;
+    checkArgument(isText, "the name of a document must be a well-formed string");
+    withCode("overLimit", () => this.#connection.device.check_name(name));
+  }
+
+  #checkOpen(): void {
+    if (this.#closing) throw new CrdtError("closed", "the client is closed");
+  }
+
   async #close(): Promise<void> {
     this.#listening.abort();
     this.#connection.close();
     const slots = [...this.#slots.values()];
     this.#slots.clear();
     for (const slot of slots) slot.users.forEach((user) => user.close());
-    await Promise.all(slots.map((slot) => slot.saver.saveForLastTime()));
+    await Promise.all(slots.map(({ saver }) => saver.saveForUpload().then(() => saver.stop())));
     const unsafe = slots.find((slot) => slot.saver.error && !slot.status.stored);
-    const error = this.#database.isEnabled && unsafe?.saver.error;
+    const error = this.#hasStorage && unsafe?.saver.error;
     this.#database.close();
     this.#uploads.close();
     for (const slot of slots) this.#release(slot);
@@ -141,7 +182,7 @@ export class Client {
     this.#slots.delete(slot.name);
     this.#connection.device.remove(slot.name);
     this.#connection.wake();
-    slot.free();
+    void slot.free();
   }
 }
 

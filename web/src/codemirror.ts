@@ -28,7 +28,8 @@ export function sharedText(document: SharedDocument, pointer = ""): Extension {
       },
     },
   });
-  return [plugin, plugins.of(plugin), remoteCursors, Prec.highest([lineEnds, history])];
+  const whileOpen = EditorState.changeFilter.of(() => !document.closed);
+  return [plugin, plugins.of(plugin), whileOpen, remoteCursors, Prec.highest([lineEnds, history])];
 }
 
 function travel(view: EditorView, direction: "undo" | "redo"): boolean {

@@ -9,6 +9,12 @@ const [CHUNKS, MARKS] = ["chunks", "unconfirmed"];
 /** A browser can leave a request to open a database unanswered. */
 const OPEN_TIMEOUT_MS = 10_000;
 
+/** Starts the ID of a chunk that was saved before the device had the cluster's contents. */
+const LOADING = "loading-";
+
+/** Returns whether none of these chunks has the cluster's contents. */
+export const areLoading = (ids: Iterable<string>) => [...ids].every((id) => id.startsWith(LOADING));
+
 type Key = [document: string, id: string];
 
 /** All chunks of a document, concatenated, with their IDs and the IDs of the marked ones. */
@@ -61,11 +67,13 @@ export class Database {
     });
   }
 
-  /** Returns the documents that have marked chunks. */
-  unconfirmed(): Promise<Set<string>> {
+  /** Returns the IDs of the marked chunks, by document. */
+  unconfirmed(): Promise<Map<string, string[]>> {
     return this.#transact("readonly", async (transaction) => {
       const keys = (await result(transaction.objectStore(MARKS).getAllKeys())) as Key[];
-      return new Set(keys.map(([document]) => document));
+      const marks = new Map<string, string[]>();
+      for (const [document, id] of keys) marks.set(document, [...(marks.get(document) ?? []), id]);
+      return marks;
     });
   }
 
@@ -177,8 +185,8 @@ export class Records {
   }
 
   /** Returns the new ID. It is random, because a counter would start again in a cleared store. */
-  add(chunk: Uint8Array, isMarked: boolean): string {
-    const id = random().toString(36);
+  add(chunk: Uint8Array, isMarked: boolean, isLoading: boolean): string {
+    const id = (isLoading ? LOADING : "") + random().toString(36);
     this.#chunks.add(chunk, [this.document, id]);
     if (isMarked) this.#marks.add(true, [this.document, id]);
     return id;
@@ -187,6 +195,11 @@ export class Records {
   remove(id: string): void {
     this.#chunks.delete([this.document, id]);
     this.unmark(id);
+  }
+
+  async clear(): Promise<void> {
+    const { ids, marked } = await this.list();
+    for (const id of new Set([...ids, ...marked])) this.remove(id);
   }
 
   unmark(id: string): void {

@@ -18,6 +18,7 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
   readonly #shared: Slot;
   readonly #listeners: Listeners = { change: new Set(), status: new Set(), presence: new Set() };
   readonly #waiters = new Set<() => void>();
+  #closedStatus?: Status;
 
   /** @internal */
   constructor(slot: Slot) {
@@ -42,8 +43,9 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
     return this.#slot.value as Value;
   }
 
+  /** A closed handle keeps its last status, but is offline with the error `closed`. */
   get status(): Status {
-    return this.#shared.status;
+    return this.#closedStatus ?? this.#shared.status;
   }
 
   /** The values of the other clients, which are untrusted. It is empty while offline. */
@@ -162,7 +164,12 @@ export class SharedDocument<Value = unknown, Edits = unknown> {
   close(): void {
     const slot = this.#shared;
     if (!slot.users.delete(this)) return;
-    if (slot.users.size === 0) slot.setPresence(null);
+    const error = this.#closedError();
+    this.#closedStatus = Object.freeze({ ...slot.status, online: false, error });
+    if (slot.users.size === 0) {
+      slot.setPresence(null);
+      if (!slot.link.is_finished()) void slot.saver.saveForUpload();
+    }
     for (const listeners of Object.values(this.#listeners)) listeners.clear();
     this.settle();
   }

@@ -1,4 +1,4 @@
-import type { Copy, Database, Records } from "./database.js";
+import { areLoading, type Copy, type Database, type Records } from "./database.js";
 import type { CrdtError } from "./error.js";
 import type { Content, Link } from "./wasm.js";
 
@@ -12,7 +12,7 @@ interface Owner {
   readonly name: string;
   readonly content: Content;
   readonly link: Link;
-  merge(chunks: Uint8Array, isAll: boolean): void;
+  merge(chunks: Uint8Array, isAll: boolean, hasEdits: boolean): void;
   /** Publishes the state of the saver. */
   afterSave(): void;
 }
@@ -35,7 +35,8 @@ export class Saver {
   #marks: Map<string, number>;
   #isLoaded = false;
   #isDue = true;
-  #isLast = false;
+  #isClosing = false;
+  #isStopped = false;
   #retry?: ReturnType<typeof setTimeout>;
 
   constructor(
@@ -62,23 +63,27 @@ export class Saver {
     return (this.running ??= this.#run());
   }
 
-  saveForLastTime(): Promise<void> {
-    this.#isLast = true;
+  /** Saves unconfirmed edits as one chunk, so that a later upload carries no deleted content. */
+  saveForUpload(): Promise<void> {
+    this.#isClosing = true;
     return this.save();
   }
 
-  cancelRetry(): void {
+  /** Starts no further save. Wait for `running` before freeing the document. */
+  stop(): void {
+    this.#isStopped = true;
     clearTimeout(this.#retry);
   }
 
   #hasWork(): boolean {
+    if (this.#isStopped) return false;
     const { link } = this.owner;
     const hasConfirmed = () => [...this.#marks.values()].some((count) => link.stored(count));
     return this.#isDue || this.version !== link.version() || hasConfirmed();
   }
 
   async #run(): Promise<void> {
-    this.cancelRetry();
+    clearTimeout(this.#retry);
     const { name } = this.owner;
     try {
       while (this.#hasWork()) {
@@ -90,7 +95,8 @@ export class Saver {
       }
     } catch (error) {
       [this.error, this.#known] = [error as CrdtError, undefined];
-      if (this.database.isEnabled) this.#retry = setTimeout(() => void this.save(), RETRY_MS);
+      const canRetry = this.database.isEnabled && !this.#isStopped;
+      if (canRetry) this.#retry = setTimeout(() => void this.save(), RETRY_MS);
     }
     this.running = undefined;
     this.owner.afterSave();
@@ -102,13 +108,12 @@ export class Saver {
     const unknown = ids.filter((id) => !this.#known?.has(id));
     const needsAll = ids.length - unknown.length !== this.#known?.size;
     const bytes = await records.read(needsAll ? ids : unknown);
-    // An earlier confirmation says nothing about the chunks that are merged now.
-    const nextCount = link.edit_count() + 1;
-    if (needsAll || unknown.length > 0) {
-      this.owner.merge(bytes, needsAll);
-    }
+    if (this.#isStopped) return { version: this.version, hasAdded: false };
+    // A new mark counts as an edit, because an earlier confirmation says nothing about its chunk.
+    const hasEdits = marked.some((id) => !this.#marks.has(id));
+    if (needsAll || unknown.length > 0) this.owner.merge(bytes, needsAll, hasEdits);
     this.#known = new Set(ids);
-    this.#marks = new Map(marked.map((id) => [id, this.#marks.get(id) ?? nextCount]));
+    this.#marks = new Map(marked.map((id) => [id, this.#marks.get(id) ?? link.edit_count()]));
     for (const [id, count] of this.#marks) {
       if (!link.stored(count)) continue;
       records.unmark(id);
@@ -120,11 +125,15 @@ export class Saver {
   #append(records: Records, known: Set<string>): boolean {
     const { content, link } = this.owner;
     let count = link.edit_count();
-    // A chunk would make a document that is still loading count as loaded.
+    const isForUpload = this.#isClosing && !link.is_finished();
+    this.#isClosing = false;
+    // A document that was only asked for needs no chunk.
     if (!this.#isLoaded && count === 0) return false;
-    // The next client uploads the chunks as they are, so they should not carry deleted content.
-    const limit = this.#isLast && !link.is_finished() ? 1 : MAX_CHUNKS;
-    const flagged = content.next_chunk(known.size > limit);
+    const total = known.size + Number(this.version !== link.version());
+    const hasTooMany = total > (isForUpload ? 1 : MAX_CHUNKS);
+    // A chunk records the end of loading, even if the cluster had nothing new.
+    const wasLoading = areLoading(known);
+    const flagged = content.next_chunk(hasTooMany || (wasLoading && this.#isLoaded));
     if (!flagged) return false;
     const [chunk, isWhole] = [flagged.slice(0, -1), flagged.at(-1) === 1];
     if (isWhole) {
@@ -134,7 +143,7 @@ export class Saver {
       this.#marks.clear();
     }
     const isMarked = !link.stored(count);
-    const id = records.add(chunk, isMarked);
+    const id = records.add(chunk, isMarked, wasLoading && !this.#isLoaded);
     known.add(id);
     if (isMarked) this.#marks.set(id, count);
     return true;

@@ -1,9 +1,9 @@
 import type { Connection } from "./connection.js";
-import type { Copy, Database } from "./database.js";
+import { areLoading, type Copy, type Database } from "./database.js";
 import { CrdtError, type ErrorCode, withCode } from "./error.js";
 import { decode, encode } from "./json.js";
 import { Saver } from "./saver.js";
-import type { Change, Events, HistoryMode, Patch, Status } from "./types.js";
+import type { Change, Events, HistoryMode, JsonValue, Patch, Status } from "./types.js";
 import type { Content, Link } from "./wasm.js";
 
 type SyncStatus = Omit<Status, "error"> & { error: [ErrorCode, string] | null };
@@ -39,6 +39,7 @@ export class Slot {
     private readonly connection: Connection,
   ) {
     this.link = content.link();
+    if (areLoading(storage.copy.ids)) this.link.set_loading();
     this.saver = new Saver(this, storage.database, storage.copy, storage.error);
     this.status = this.#readStatus();
     // Another tab may have saved since the copy was read.
@@ -81,12 +82,11 @@ export class Slot {
     this.connection.wake();
   }
 
-  /** Merges the chunks of other tabs. Their new changes count as edits of this client. */
-  merge(chunks: Uint8Array, isAll: boolean): void {
-    this.content.merge(chunks, isAll);
+  /** Merges the chunks of other tabs. Their unconfirmed edits count as edits of this client. */
+  merge(chunks: Uint8Array, isAll: boolean, hasEdits: boolean): void {
+    this.content.merge(chunks, isAll, hasEdits);
     // A reader may send no edits. A new channel finds out whether the node has them already.
-    const hasNews = this.#seen.version !== this.link.version();
-    if (hasNews && this.status.readOnly) this.connection.device.insert(this.name, this.link);
+    if (hasEdits && this.status.readOnly) this.connection.device.insert(this.name, this.link);
     this.afterSave();
   }
 
@@ -99,8 +99,9 @@ export class Slot {
     this.connection.wake();
   }
 
-  free(): void {
-    this.saver.cancelRetry();
+  async free(): Promise<void> {
+    this.saver.stop();
+    await this.saver.running;
     this.link.free();
     this.content.free();
   }
@@ -121,13 +122,16 @@ export class Slot {
     if (origin !== "remote") this.editedVersion = this.#seen.version;
     let patches: Patch[] = [];
     try {
-      patches = this.call("patches", [], "incompatible");
+      const found = this.call<Patch[]>("patches", [], "incompatible");
+      if (found.length === 0 && !this.#viewError) return;
+      // After an error, the patches repeat changes that a listener may have read as text.
+      const read = () => this.call<JsonValue>("value", [], "incompatible");
+      patches = this.#viewError ? [{ action: "set", pointer: "", value: read() }] : found;
       this.#viewError = null;
     } catch (error) {
       if (!(error instanceof CrdtError)) throw error;
       this.#viewError = error;
     }
-    if (patches.length === 0) return;
     this.#value = undefined;
     this.#emit("change", { origin, patches });
   }

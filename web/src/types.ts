@@ -79,6 +79,7 @@ export type Patch = { pointer: string } & (
 export interface Change {
   /** Another tab counts as `remote`, and a redo as `undo`. */
   readonly origin: "local" | "remote" | "undo";
+  /** Empty if the new value cannot be read; `status.error` then has the reason. */
   readonly patches: readonly Patch[];
 }
 
@@ -86,7 +87,7 @@ export interface Change {
 export type HistoryMode = "step" | "amend" | "skip";
 
 export interface Status {
-  /** Whether the contents came from storage or the cluster. Until then, empty means "loading". */
+  /** Whether this device has ever had the cluster's contents. Until then, it is "loading". */
   readonly loaded: boolean;
   /** Whether a node has the document open for this client. */
   readonly online: boolean;

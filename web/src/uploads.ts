@@ -11,7 +11,9 @@ const GRACE_MS = 2000;
 /** Uploads the documents that have unconfirmed chunks and are not open in this client. */
 export class Uploads {
   readonly #active = new Map<string, { link: Link; marked: string[] }>();
-  #queue = new Set<string>();
+  /** A deletion is final, so these documents are not read again. */
+  readonly #deleted = new Set<string>();
+  #queue = new Map<string, string[]>();
   #isReading = false;
   #timer?: ReturnType<typeof setTimeout>;
 
@@ -24,8 +26,9 @@ export class Uploads {
   /** Looks for unconfirmed documents, until the database answers. */
   scan(): void {
     this.database.unconfirmed().then(
-      (names) => {
-        this.#queue = names;
+      (marks) => {
+        for (const name of this.#active.keys()) if (!marks.has(name)) this.cancel(name);
+        this.#queue = marks;
         this.advance();
       },
       () => this.scanLater(),
@@ -42,13 +45,18 @@ export class Uploads {
     let waiting = 0;
     for (const [name, { link, marked }] of this.#active) {
       const isStored = link.stored(link.edit_count());
+      if (link.is_finished() && !isStored) this.#deleted.add(name);
       // An upload that has failed keeps trying, and lets the others go first.
       if (link.is_finished()) this.cancel(name);
       else if (!link.has_failed()) waiting += 1;
       if (isStored) this.#confirm(name, marked).catch(() => {});
     }
-    const [next] = this.#queue;
-    if (next !== undefined && waiting < MAX_UPLOADS && !this.#isReading) void this.#start(next);
+    for (const [name, marked] of this.#queue) {
+      if (waiting >= MAX_UPLOADS || this.#isReading) return;
+      this.#queue.delete(name);
+      const isActive = marked.every((id) => this.#active.get(name)?.marked.includes(id));
+      if (!isActive && !this.#deleted.has(name) && !this.isOpen(name)) void this.#start(name);
+    }
   }
 
   cancel(name: string): void {
@@ -66,7 +74,6 @@ export class Uploads {
   }
 
   async #start(name: string): Promise<void> {
-    this.#queue.delete(name);
     this.#isReading = true;
     try {
       const { bytes, marked } = await this.database.read(name);

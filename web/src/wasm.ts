@@ -31,6 +31,7 @@ export interface Link {
   status(): string;
   others(): string;
   set_presence(json?: string): void;
+  set_loading(): void;
   retry(): void;
   free(): void;
 }
@@ -38,7 +39,7 @@ export interface Link {
 export interface Content {
   link(): Link;
   call(method: string, json: string): string;
-  merge(chunks: Uint8Array, isAll: boolean): void;
+  merge(chunks: Uint8Array, isAll: boolean, hasEdits: boolean): void;
   next_chunk(compact: boolean): Uint8Array | undefined;
   free(): void;
 }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
-import { cluster, eventually, newPage, rustDevice, serveSite, test, until } from "./support.js";
+import { cluster, eventually, newPage, rustDevice, serveSite, test } from "./support.js";
 
 await serveSite("demo");
 
@@ -35,11 +35,44 @@ test("without a quorum, the indicator does not say saved until the nodes return"
   await indicates(page, SAVED);
   await cluster.kill([1, 2]);
   await type(page, "?");
-  await until(page, () => document.getElementById("status").dataset.state, "offline");
+  await indicates(page, "Offline, kept on this device");
   await cluster.start([1, 2]);
   await indicates(page, SAVED);
   await page.click("#undo");
   assert.ok(!(await textOf(page)).includes("?"));
+});
+
+test("after a reload, the indicator covers an unconfirmed note that is not shown", async () => {
+  const page = await newPage();
+  await indicates(page, SAVED);
+  await page.check("#offline");
+  await page.evaluate(() => (location.hash = "1"));
+  await eventually(() => page.inputValue("#title"), "");
+  await type(page, "x");
+  await indicates(page, "Offline, kept on this device");
+  await page.evaluate(() => (location.hash = "2"));
+  await page.reload();
+  await indicates(page, "Offline, kept on this device");
+  await page.uncheck("#offline");
+  await indicates(page, SAVED);
+  assert.equal(plain(await rustDevice("notes/1").append("")), "x");
+});
+
+test("a note that does not open shows its error in place of the editor", async () => {
+  const page = await newPage();
+  await indicates(page, SAVED);
+  await page.evaluate(() => {
+    indexedDB.open("crdt-client/demo").onsuccess = ({ target }) => {
+      const chunks = target.result.transaction("chunks", "readwrite").objectStore("chunks");
+      chunks.put(new Uint8Array(40).fill(7), ["notes/3", "1"]);
+      location.hash = "3";
+    };
+  });
+  await indicates(page, "Not syncing");
+  assert.notEqual(await page.textContent("#problem"), "");
+  assert.equal(await page.locator(".cm-content").count(), 0);
+  await page.goBack();
+  await indicates(page, SAVED);
 });
 
 test("two pages and Rust end equal and lose nothing through a reload and a wipe", async () => {

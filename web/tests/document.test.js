@@ -213,7 +213,16 @@ test("the browser's offline and online events stop and resume the sync", async (
   await page.context().setOffline(true);
   await until(page, () => doc.status.error?.code, "unavailable");
   await page.evaluate(() => doc.splice("", 0, 0, "a"));
+  await page.evaluate(() => {
+    window.WebSocket = class extends WebSocket {
+      constructor(...values) {
+        super(...values);
+        app.hasSkippedBackOff ||= window.event?.type === "online";
+      }
+    };
+  });
   await page.context().setOffline(false);
+  await until(page, () => app.hasSkippedBackOff);
   await until(page, () => doc.status.stored);
 });
 

@@ -196,3 +196,53 @@ test("malformed presence breaks no editor, and a colour cannot carry CSS", async
   assert.equal(await a.textContent(".cm-remoteSelection"), "te");
   assert.equal(await a.locator('.cm-content [style*="fixed"]').count(), 0);
 });
+
+test("an edit that replaces one half of a surrogate pair reaches the document", async () => {
+  const [a, b] = await editors();
+  await a.keyboard.insertText("😀");
+  await a.evaluate(() => view.dispatch({ changes: { from: 1, to: 2, insert: "\ude01" } }));
+  await show([a, b], "😁");
+  await a.evaluate(() => view.dispatch({ changes: { from: 0, to: 1, insert: "\ud83c" } }));
+  await show([a, b], "🈁");
+});
+
+test("a closed handle reports that it is closed, and its editor takes no typing", async () => {
+  const page = await open(newName());
+  await page.evaluate(() => app.bind(""));
+  await page.keyboard.type("a");
+  await page.evaluate(() => client.close());
+  await page.keyboard.type("b");
+  await gives(page, () => view.state.doc.toString(), "a");
+  await gives(page, () => [doc.status.online, doc.status.error.code], [false, "closed"]);
+});
+
+test("an editor shows a plain JSON string, and reports that edits need setText", async () => {
+  const [a, b] = await editors(newName("lists"), "/body");
+  await b.evaluate(() => doc.edit.set("/body", "😀 hello"));
+  await show([a, b], "😀 hello");
+  await a.keyboard.press("End");
+  await a.keyboard.type("!");
+  await eventually(() => errors.length, 1);
+  assert.match(errors.pop(), /write it with setText/);
+  await show([a, b], "😀 hello");
+});
+
+test("the value and an editor stay current while patches fail, and afterwards", async () => {
+  const page = await open(newName("cards"));
+  await page.evaluate(() => {
+    app.bind((app.pointer = "/body"));
+    const { prototype } = app.cards.CrdtContent;
+    const { call } = prototype;
+    prototype.call = function (method, json) {
+      if (method !== "patches") return call.call(this, method, json);
+      prototype.call = call;
+      throw "a value has no JSON form";
+    };
+    doc.splice("/body", 0, doc.value.body.length, "a");
+  });
+  await show([page], "a");
+  await gives(page, () => [doc.value.body, doc.status.error.code], ["a", "incompatible"]);
+  await page.evaluate(() => doc.splice("/body", 1, 1, "b"));
+  await show([page], "ab");
+  await gives(page, () => doc.status.error, null);
+});

@@ -33,7 +33,7 @@ const files = {
     list.edit.set("", 7);
     if (globalThis.WebSocket) await list.stored();
     console.log(JSON.stringify([list.value, list.status.stored, list.status.storageError.code]));
-    await client.close();`,
+    await client.close().catch((error) => console.log(error.code));`,
 };
 mkdirSync(root);
 for (const [name, text] of Object.entries(files)) writeFileSync(join(root, name), text);
@@ -51,7 +51,7 @@ async function checkPage(word) {
 test("under Node.js, the package needs no browser global, and lets the process end", async () => {
   assert.equal(
     await run("node", "--no-experimental-websocket", "node.js"),
-    '[7,false,"storage"]\n',
+    '[7,false,"storage"]\nstorage\n',
   );
   assert.equal(await run("node", "--experimental-websocket", "node.js"), '[7,true,"storage"]\n');
   const binding = 'import("crdt-client/codemirror").then((it) => console.log(it.sharedText.name))';

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import {
+  eventually,
   gives,
   newName,
   open,
@@ -102,10 +103,12 @@ for (const offline of [true, false]) {
         doc.splice("", 0, 1);
         await doc.savedLocally();
       }
+      const chunks = await app.store("chunks", "count");
       await client.close();
+      return chunks;
     };
-    await Promise.all([a.evaluate(type, "a"), b.evaluate(type, "b")]);
-    assert.ok((await a.evaluate(() => app.store("chunks", "count"))) <= 201);
+    const counts = await Promise.all([a.evaluate(type, "a"), b.evaluate(type, "b")]);
+    assert.ok(Math.max(...counts) <= 201);
     await reload(a, newName());
     const letters = () => [...doc.text()].sort().join("");
     await until(await open(name), letters, "a".repeat(150) + "b".repeat(150));
@@ -131,7 +134,7 @@ test("a confirmation in one tab does not cover the unread chunk of another", asy
   await hasText(await open(name), "ab");
 });
 
-test("a read-only tab that gets an edit from another tab first has no error", async () => {
+test("a read-only tab that gets an edit from another tab first keeps its status", async () => {
   const name = newName();
   const prepare = () => {
     window.WebSocket = class extends WebSocket {
@@ -142,10 +145,14 @@ test("a read-only tab that gets an edit from another tab first has no error", as
   };
   const slow = await open(name, { token: "reader", prepare });
   await open(name, { token: "reader", beside: slow });
-  await slow.evaluate(() => void (app.delay = new Promise((done) => doc.on("change", done))));
+  await slow.evaluate(() => {
+    app.delay = new Promise((done) => doc.on("change", done));
+    app.statuses = [];
+    doc.on("status", (status) => app.statuses.push(status));
+  });
   await rustDevice(name).append("a");
   await hasText(slow, "a");
-  await gives(slow, () => doc.stored().then(() => doc.status.error), null);
+  await gives(slow, () => doc.stored().then(() => app.statuses), []);
 });
 
 test("a store belongs to one user, and no tab refills it after it is erased", async () => {
@@ -170,7 +177,7 @@ const UNAVAILABLE = {
   },
 };
 for (const [how, prepare] of Object.entries(UNAVAILABLE)) {
-  test(`with IndexedDB ${how}, sync continues and the status has the error`, async () => {
+  test(`with IndexedDB ${how}, sync continues, and the status and close report it`, async () => {
     const name = newName();
     const page = await open(name, { prepare });
     assert.equal(await append(page, "a"), "storage");
@@ -179,6 +186,9 @@ for (const [how, prepare] of Object.entries(UNAVAILABLE)) {
       "storage",
     ]);
     await hasText(await open(name), "a");
+    await page.evaluate(() => client.disconnect());
+    await append(page, "b");
+    await gives(page, () => app.codeOf(() => client.close()), "storage");
   });
 }
 
@@ -212,10 +222,128 @@ test("a database that the browser closes and clears is reported, and written aga
   await hasText(await open(name), "ab");
 });
 
-test("a damaged local copy gives a typed error", async () => {
+test("a damaged local copy gives a typed error until it is forgotten", async () => {
   const page = await open(newName());
   await page.evaluate(() =>
     app.store("chunks", "put", new Uint8Array(40).fill(7), ["notes/x", "1"]),
   );
   await gives(page, () => app.codeOf(() => app.open("notes/x")), "localCopy");
+  await page.evaluate(() => client.forget("notes/x"));
+  await gives(page, () => app.codeOf(() => app.open("notes/x")), "no error");
+});
+
+test("forgetting an open document of the wrong type keeps the edits of the others", async () => {
+  const name = newName();
+  const page = await open(name, { offline });
+  await append(page, "a");
+  const result = await page.evaluate(async () => {
+    const wrong = await client.document(app.Json, "notes/mistake");
+    wrong.edit.set("", 1);
+    await wrong.savedLocally();
+    wrong.edit.set("", 2);
+    const [, note] = await Promise.all([client.forget(wrong.name), app.open(wrong.name)]);
+    return [wrong.closed, note.text(), await client.unconfirmed()];
+  });
+  assert.deepEqual(result, [true, "", [name]]);
+  await reload(page, newName(), { offline });
+  await gives(page, () => client.unconfirmed(), [name]);
+  await page.evaluate(() => client.reconnect());
+  await until(page, () => client.unconfirmed(), []);
+  await hasText(await open(name), "a");
+});
+
+test("without storage, unconfirmed names an edited document, and close succeeds", async () => {
+  const name = newName();
+  const page = await open(name, { offline, storage: undefined });
+  await append(page, "a");
+  await gives(page, () => client.unconfirmed(), [name]);
+  await gives(page, () => app.codeOf(() => client.close()), "no error");
+});
+
+test("an unseen document with edits is loading after a reload, until it has synced", async () => {
+  const name = newName();
+  const page = await open(name, { offline });
+  await append(page, "a");
+  await reload(page, name, { offline });
+  await gives(page, () => [doc.status.loaded, doc.text()], [false, "a"]);
+  await page.evaluate(() => client.reconnect());
+  await until(page, () => app.store("unconfirmed", "count"), 0);
+  await reload(page, name, { offline });
+  await gives(page, () => [doc.status.loaded, doc.text()], [true, "a"]);
+});
+
+test("a last save that fails is not retried while close waits for another", async () => {
+  const page = await open(newName(), { offline });
+  await page.clock.install();
+  await page.evaluate(async () => {
+    const other = await app.open("notes/other");
+    app.attempts = 0;
+    IDBObjectStore.prototype.add = function (_, [name]) {
+      app.failing ??= name;
+      if (name === app.failing) throw new Error(`attempt ${(app.attempts += 1)}`);
+      const hold = () => app.isReleased || (this.count().onsuccess = hold);
+      app.isHeld = Boolean(hold());
+    };
+    for (const note of [doc, other]) note.splice("", 0, 0, "a");
+    app.closing = app.codeOf(() => client.close());
+  });
+  await until(page, () => app.isHeld && app.attempts, 1);
+  await page.clock.runFor(2000);
+  await page.evaluate(() => (app.isReleased = true));
+  await gives(page, () => app.closing, "storage");
+  await page.evaluate(() => app.store("chunks", "count"));
+  await gives(page, () => app.attempts, 1);
+});
+
+test("closing an unconfirmed note removes its deleted content from the store", async () => {
+  const name = newName();
+  const page = await open(name, { offline });
+  await append(page, Array.from({ length: 20_000 }, (_, index) => index).join());
+  const size = async () => new Blob(await app.store("chunks", "getAll")).size;
+  const before = await page.evaluate(size);
+  await page.evaluate(() => {
+    doc.splice("", 0, doc.text().length, "a");
+    doc.close();
+  });
+  await eventually(async () => (await page.evaluate(size)) < before / 10, true);
+  await reload(page, newName());
+  await hasText(await open(name), "a");
+});
+
+for (const state of ["under way", "refused as deleted"]) {
+  test(`a scan does not restart an upload that is ${state}`, async () => {
+    const [first, second] = ["cards/first", "cards/second"];
+    const page = await open(newName("cards"), { offline });
+    await page.evaluate((isDeleted) => {
+      const { prototype } = app.cards.CrdtDevice;
+      const { upload } = prototype;
+      app.uploads = [];
+      prototype.upload = function (name, chunks) {
+        app.uploads.push(name);
+        return Object.assign(upload.call(this, name, chunks), { is_finished: () => isDeleted });
+      };
+    }, state !== "under way");
+    for (const name of [first, second]) {
+      const tab = await open(name, { beside: page, offline });
+      await tab.evaluate(() => doc.edit.rate(1) ?? client.close());
+      await until(page, () => app.uploads.at(-1), name);
+    }
+    await gives(page, () => app.uploads, [first, second]);
+  });
+}
+
+test("a tab gets a confirmation for a marked chunk whose edits it already has", async () => {
+  const name = newName();
+  const page = await open(name);
+  await append(page, "a");
+  await until(page, () => app.store("unconfirmed", "count"), 0);
+  await page.evaluate(async () => {
+    const [chunk] = await app.store("chunks", "getAll");
+    await app.store("chunks", "put", chunk, [doc.name, "other"]);
+    await app.store("unconfirmed", "put", true, [doc.name, "other"]);
+    new BroadcastChannel("crdt-client/user").postMessage(doc.name);
+  });
+  await until(page, () => app.store("unconfirmed", "count"), 0);
+  await reload(page, name, { offline });
+  await gives(page, () => doc.status.stored, true);
 });

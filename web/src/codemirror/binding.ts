@@ -1,4 +1,4 @@
-import { Annotation, ChangeSet, type Text, Transaction } from "@codemirror/state";
+import { Annotation, ChangeSet, type ChangeSpec, type Text, Transaction } from "@codemirror/state";
 import { type EditorView, logException, type ViewUpdate } from "@codemirror/view";
 import type { SharedDocument } from "../document.js";
 import { wellFormed } from "../json.js";
@@ -78,8 +78,9 @@ export class Binding {
   }
 
   #write(transaction: Transaction): void {
-    const changes = transaction.changes.map(this.#pending, true);
-    this.#pending = this.#pending.map(transaction.changes);
+    const typed = widen(transaction.changes, this.#shown);
+    const changes = typed.map(this.#pending, true);
+    this.#pending = this.#pending.map(typed);
     this.#shown = transaction.newDoc;
     let isExact = this.#pending.empty;
     const splice = (from: number, to: number, start: number, _end: number, inserted: Text) => {
@@ -113,6 +114,7 @@ export class Binding {
     if (this.#isWriting) return;
     if (origin !== "remote") this.#last = undefined;
     this.#schedule();
+    if (patches.length === 0) return this.#repair();
     // A change to a container can put another text at the pointer.
     const relevant = patches.filter((it) => `${this.pointer}/`.startsWith(`${it.pointer}/`));
     for (const patch of relevant) {
@@ -166,6 +168,20 @@ export class Binding {
       this.#hasShared = true;
     }
   }
+}
+
+/** Extends each change that replaces half of a surrogate pair to the whole pair. */
+function widen(changes: ChangeSet, old: Text): ChangeSet {
+  const isInsidePair = (at: number) =>
+    (old.sliceString(at - 1, at + 1).codePointAt(0) ?? 0) > 0xffff;
+  const widened: ChangeSpec[] = [];
+  changes.iterChanges((from, to, _start, _end, inserted) => {
+    const [start, end] = [from - Number(isInsidePair(from)), to + Number(isInsidePair(to))];
+    const insert = old.sliceString(start, from) + inserted.toString() + old.sliceString(to, end);
+    const isValid = wellFormed(insert) === insert;
+    widened.push(isValid ? { from: start, to: end, insert } : { from, to, insert: inserted });
+  });
+  return ChangeSet.of(widened, old.length, "\n");
 }
 
 /** Returns one replacement that turns `old` into `text`, and splits no surrogate pair. */

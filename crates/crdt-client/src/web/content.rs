@@ -39,7 +39,7 @@ pub struct Content(Box<dyn Untyped>, Link);
 
 trait Untyped {
     fn call(&mut self, method: &str, arguments: &mut Arguments) -> Result<Value, Failure>;
-    fn merge(&mut self, chunks: &[u8], is_all: bool) -> Edited;
+    fn merge(&mut self, chunks: &[u8], is_all: bool, has_edits: bool) -> Edited;
     fn next_chunk(&mut self, compact: bool) -> Result<Option<Vec<u8>>, Failure>;
 }
 
@@ -140,9 +140,10 @@ impl Content {
         Ok(self.0.call(method, arguments)?.to_string())
     }
 
-    /// Merges further chunks of the store, or all of its chunks.
-    pub fn merge(&mut self, chunks: &[u8], is_all: bool) -> Result<(), Failure> {
-        self.0.merge(chunks, is_all)
+    /// Merges further chunks of the store, or all of its chunks. `has_edits` tells whether a new
+    /// chunk is unconfirmed.
+    pub fn merge(&mut self, chunks: &[u8], is_all: bool, has_edits: bool) -> Result<(), Failure> {
+        self.0.merge(chunks, is_all, has_edits)
     }
 
     /// Returns the unsaved changes, followed by the byte 1 if the chunk is whole, or else 0. If the
@@ -183,12 +184,21 @@ impl<T: DocumentType + View + Undo> Untyped for Typed<T> {
         })
     }
 
-    fn merge(&mut self, chunks: &[u8], is_all: bool) -> Edited {
-        let document = &mut self.synced.borrow_mut().document;
-        match is_all {
-            true => self.saved = (document.resume_saving(chunks)?, chunks.len()),
-            false => drop(document.merge(chunks)?),
+    fn merge(&mut self, chunks: &[u8], is_all: bool, has_edits: bool) -> Edited {
+        let mut merge = |document: &mut Document<T>| {
+            match is_all {
+                true => self.saved = (document.resume_saving(chunks)?, chunks.len()),
+                false => drop(document.merge(chunks)?),
+            }
+            Ok(())
+        };
+        let mut synced = self.synced.borrow_mut();
+        if !has_edits {
+            return synced.merge_received(merge);
         }
+        merge(&mut synced.document)?;
+        // The edits need a confirmation even if a node has already passed them on.
+        synced.count_edit();
         Ok(())
     }
 

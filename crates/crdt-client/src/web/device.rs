@@ -138,6 +138,10 @@ impl Link {
         Ok(self.0.borrow_mut().set_presence(json.map(Into::into))?)
     }
 
+    pub fn set_loading(&self) {
+        self.0.borrow_mut().set_loading();
+    }
+
     pub fn retry(&self) {
         self.0.borrow_mut().retry();
     }

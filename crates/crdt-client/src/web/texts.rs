@@ -1,6 +1,8 @@
 //! The values that contain texts for an editor.
 
-use crdt::{Edit, Json, RichText, Text};
+use crdt::document::cluster::internal::object_id;
+use crdt::{Document, Edit, Json, RichText, Text};
+use serde_json::Value;
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -37,19 +39,36 @@ impl Texts for RichText {
     }
 }
 
-/// A missing value, `null` and `""` count as an empty text, which the first splice creates.
+/// The first splice turns a missing value, `null` or `""` into a text. Another plain string can
+/// only be read: two devices that converted it at once would each add a copy.
 impl Texts for Json {
     fn text_at(&self, pointer: &str) -> Option<Cow<'_, Text>> {
-        let is_vacant = || self.get(pointer).is_none_or(|it| it.is_null() || it == "");
-        let text = self.text(pointer).map(Cow::Borrowed);
-        text.or_else(|| is_vacant().then(Cow::default))
+        if let Some(text) = self.text(pointer) {
+            return Some(Cow::Borrowed(text));
+        }
+        let plain = plain_string(self, pointer)?;
+        let mut scratch = Document::<Self>::new_with_random(object_id(""), 0);
+        scratch.change(|it| it.set_text("", &plain)).ok()?;
+        Some(Cow::Owned(scratch.text("").cloned().unwrap_or_default()))
     }
 
     fn splice(edit: &mut Edit<'_, Self>, at: &str, range: Range<usize>, text: &str) -> Edited {
-        match edit.text(at) {
-            Some(_) => Ok(edit.splice(at, range, text)?),
-            None => Ok(edit.set_text(at, text)?),
+        // A reversed range must fail before anything changes.
+        if edit.text(at).is_none() && range.start <= range.end {
+            if plain_string(edit, at).is_some_and(|plain| !plain.is_empty()) {
+                return Err("a plain string cannot be spliced; write it with setText".into());
+            }
+            edit.set_text(at, "")?;
         }
+        Ok(edit.splice(at, range, text)?)
+    }
+}
+
+fn plain_string(json: &Json, pointer: &str) -> Option<String> {
+    match json.get(pointer).unwrap_or_default() {
+        Value::Null => Some(String::new()),
+        Value::String(plain) => Some(plain),
+        _ => None,
     }
 }
 

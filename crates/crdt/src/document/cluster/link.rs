@@ -208,6 +208,11 @@ impl<D: Syncable + ?Sized> Synced<D> {
         result
     }
 
+    /// Counts an edit that the document already includes, so that the cluster confirms it.
+    pub const fn count_edit(&mut self) {
+        self.link.edits += 1;
+    }
+
     /// Lets a document that a node has closed for good ask again.
     pub fn retry(&mut self) {
         if self.link.stage == Stage::Ended {
