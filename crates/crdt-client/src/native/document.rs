@@ -51,12 +51,19 @@ impl<T: DocumentType> SharedDocument<T> {
 
     /// Edits the local copy like [`Document::change`]. This works offline.
     pub fn change<R>(&self, change: impl FnOnce(&mut Edit<'_, T>) -> R) -> R {
-        self.update(|document| document.change(change))
+        self.input(|it| it.document.change(change))
     }
 
     /// Gives access to the [`Document`], for example for undo, `try_change` or `fill_template`.
+    ///
+    /// To import a saved file, replace the document with the opened file. Its contents merge with
+    /// the cluster's. That discards the edits of the replaced copy that no node has received.
     pub fn update<R>(&self, update: impl FnOnce(&mut Document<T>) -> R) -> R {
-        self.input(|it| update(&mut it.document))
+        self.input(|it| {
+            let result = update(&mut it.document);
+            it.rebind();
+            result
+        })
     }
 
     /// Returns the current status of the sync.

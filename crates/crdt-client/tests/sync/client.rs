@@ -343,3 +343,32 @@ async fn document_edited_before_its_first_sync_is_loading_and_unconfirmed_after_
     assert!(note.status().is_loaded);
     Ok(())
 }
+
+#[tokio::test]
+async fn file_of_another_id_and_format_is_imported_offline_and_only_once() -> TestResult {
+    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let mut old = Document::<Note>::new()?;
+    old.change(|it| it.body().push_str(&page("")));
+    let import = async |client: &Client| -> TestResult<_> {
+        let (note, opened) = (
+            client.document::<Note>("old").await?,
+            Document::open(&old.save()?)?,
+        );
+        note.update(|document| *document = opened);
+        Ok(note)
+    };
+    let client = laptop.start().await?;
+    push(&import(&client).await?, "1");
+    client.close().await?;
+    assert_eq!(laptop.edit("old", "2").await?, page("12"));
+    laptop.network.lead_to(&serve(cluster.node(1)));
+    let client = laptop.start().await?;
+    let note = open(&client, "old").await?;
+    note.stored().bounded().await?;
+    import(&client).await?.stored().bounded().await?;
+    assert_eq!(
+        [body(&note), read(cluster.node(1), "old").await?],
+        [page("12"), page("12")]
+    );
+    Ok(())
+}

@@ -244,6 +244,13 @@ impl<T: Crdt + Shape + Serialize + DeserializeOwned> Document<T> {
         Ok(paths)
     }
 
+    /// Makes this handle a compact copy of the document `id`, with the same contents.
+    #[cfg(feature = "cluster")]
+    pub(super) const fn rebind(&mut self, id: ObjectId) {
+        self.replica.set_object(id);
+        self.format = Format::Compact;
+    }
+
     fn from_replica(replica: CausalReplica<T>) -> Self {
         Self {
             replica,

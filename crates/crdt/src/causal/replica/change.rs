@@ -16,6 +16,11 @@ impl<S: DotStore> CausalReplica<S> {
         (result, delta)
     }
 
+    #[cfg(feature = "cluster")]
+    pub(crate) const fn set_object(&mut self, object: crate::ObjectId) {
+        self.object = object;
+    }
+
     /// Copies this handle with its ID. The caller must discard one of the two, with its deltas.
     #[cfg(feature = "postcard")]
     pub(crate) fn draft(&self) -> Self {

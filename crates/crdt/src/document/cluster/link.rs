@@ -14,10 +14,10 @@ use core::mem;
 use super::outbox::Outbox;
 use super::presence::{Entry, MAX_PRESENCE_BYTES};
 use super::syncable::{Syncable, Version};
-use super::wire::{Open, ToDevice, ToNode, check_name};
-use super::{Status, SyncError};
-use crate::Digest;
+use super::wire::{Open, ToDevice, ToNode, check_name, object_id};
+use super::{DocumentType, Status, SyncError};
 use crate::document::DocumentError;
+use crate::{Digest, Document};
 
 /// The most changes that wait for the node. Further edits are joined into one change.
 const MAX_UNCONFIRMED: usize = 16;
@@ -117,6 +117,13 @@ impl<D: Syncable> Synced<D> {
             others: BTreeMap::new(),
         };
         Ok(Self { link, document })
+    }
+}
+
+impl<T: DocumentType> Synced<Document<T>> {
+    /// Gives the document its name's ID and the compact format, in case it has been replaced.
+    pub fn rebind(&mut self) {
+        self.document.rebind(object_id(&self.link.name));
     }
 }
 
