@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use twox_hash::XxHash3_64;
 
 use super::format::File;
@@ -15,6 +16,7 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// Equal content gets equal dots on every device. Devices that create a document from one
     /// template therefore get one copy of it, and a part that was deleted stays deleted. Different
     /// templates merge like concurrent edits, so never change the template of existing documents.
+    /// `1.0` counts as `1`, as it does in JavaScript.
     ///
     /// ```
     /// use crdt::{Document, ObjectId, Text};
@@ -34,6 +36,7 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
         let mut json = crate::view::to_json(plain)?;
         // Another crate can make `serde_json` keep the order of a hash map.
         json.sort_all_objects();
+        make_whole_floats_integers(&mut json);
         let (document, format) = (self.id(), self.format());
         let written_by = |id| {
             let mut writer = CausalReplica::<T>::new(document, ReplicaId(id));
@@ -45,5 +48,20 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
         let events = Format::Compact.encode::<File<Causal<T>>>(&File { document, state })?;
         self.join(None, &written_by(XxHash3_64::oneshot(&events))?)
             .map(drop)
+    }
+}
+
+fn make_whole_floats_integers(json: &mut Value) {
+    /// Up to here, a float holds every integer.
+    const MAX_EXACT: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
+    let is_whole = |float: &f64| float.abs() < MAX_EXACT && float % 1.0 == 0.0;
+    match json {
+        Value::Array(items) => items.iter_mut().for_each(make_whole_floats_integers),
+        Value::Object(entries) => entries.values_mut().for_each(make_whole_floats_integers),
+        _ => {
+            if let Some(whole) = json.as_f64().filter(is_whole) {
+                *json = (whole as i64).into();
+            }
+        }
     }
 }
