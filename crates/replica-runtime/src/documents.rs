@@ -3,11 +3,14 @@
 mod registry;
 mod room;
 
-use crdt::Edit;
-use crdt::document::cluster::internal::{Operation, ToDevice, check_name};
+use crdt::document::Format;
+use crdt::document::cluster::internal::{Operation, ToDevice, check_name, object_id};
 use crdt::document::cluster::{DocumentType, SyncError};
+use crdt::view::View;
+use crdt::{Document, Edit};
 use replica::policies::chunks::Chunks;
 use replica::{Command, Floor, Mode};
+use serde::Serialize;
 use std::convert::Infallible;
 use std::marker::PhantomData;
 use tokio::sync::mpsc;
@@ -16,7 +19,7 @@ pub(crate) use registry::Registry;
 pub(crate) use room::{Applicant, Membership};
 
 use crate::node::key;
-use crate::{Builder, Call, Error, Node, Value};
+use crate::{Builder, Call, Error, Node, Value, random};
 
 /// A key can be this many times the size limit of its document before it is compacted.
 const CELL_FACTOR: usize = 16;
@@ -158,38 +161,60 @@ impl<T: DocumentType + Send> DocumentHandle<T> {
         let mut visit = self.visit().await?;
         let result = visit.membership.edit(change)?;
         if result.is_ok() {
-            visit.reply().await.map_err(|error| match error {
-                Error::Document(SyncError::Deleted) => error,
-                _ => Error::Unconfirmed(error.into()),
-            })?;
+            visit.stored().await?;
         }
         Ok(result)
     }
 
+    /// Adds initial content like [`Document::fill_template`], and returns once it is stored. Server
+    /// code and devices that use one template get one copy of it.
+    ///
+    /// # Errors
+    /// The errors of [`change`](Self::change), and [`SyncError::Incompatible`] if `plain` does not
+    /// fit `T`. Repeating the call is safe.
+    pub async fn fill_template(&self, plain: &impl Serialize) -> Result<(), Error>
+    where
+        T: View,
+    {
+        let empty = Document::<T>::new_with_random(object_id(&self.name), random());
+        let mut template = empty.with_format(Format::Compact);
+        let file = template.fill_template(plain).and_then(|()| template.save());
+        let file = file.map_err(SyncError::from)?;
+        let mut visit = self.visit().await?;
+        visit
+            .membership
+            .input(|cache, member| cache.change(member, 0, &file));
+        visit.stored().await
+    }
+
     async fn visit(&self) -> Result<Visit, Error> {
         check_name(&self.name)?;
-        let (sender, replies) = mpsc::unbounded_channel();
+        let (sender, mut replies) = mpsc::unbounded_channel();
         let applicant = Applicant {
             digest: None,
             can_write: true,
             deliver: Box::new(move |message| drop(sender.send(message))),
         };
         let membership = Registry::join::<T>(&self.node.engine, &self.name, applicant);
-        let mut visit = Visit {
-            membership,
-            replies,
-        };
-        visit.reply().await?;
-        Ok(visit)
+        match replies.recv().await {
+            Some(ToDevice::Opened { .. }) => Ok(Visit {
+                membership,
+                replies,
+            }),
+            _ => Err(membership.error()),
+        }
     }
 }
 
 impl Visit {
-    /// Waits for the one reply to opening the document or to changing it.
-    async fn reply(&mut self) -> Result<(), Error> {
+    /// Waits for the reply to a change.
+    async fn stored(&mut self) -> Result<(), Error> {
         match self.replies.recv().await {
-            Some(ToDevice::Opened { .. } | ToDevice::Stored(_)) => Ok(()),
-            _ => Err(self.membership.error()),
+            Some(ToDevice::Stored(_)) => Ok(()),
+            Some(ToDevice::Refused(_, error) | ToDevice::Closed(error @ SyncError::Deleted)) => {
+                Err(error.into())
+            }
+            _ => Err(Error::Unconfirmed(self.membership.error().into())),
         }
     }
 }

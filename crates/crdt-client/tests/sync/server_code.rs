@@ -1,10 +1,11 @@
 //! Documents in the code of a server.
 
-use crdt::DotStore as _;
+use crdt::{DotStore as _, Json};
 use crdt_client::SyncError;
 use futures_util::future::try_join_all;
 use replica_runtime::testing::Cluster;
 use replica_runtime::{Builder, Documents, Error};
+use serde_json::json;
 use std::collections::BTreeSet;
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
@@ -177,4 +178,22 @@ async fn change_that_loses_its_quorum_after_the_closure_is_unconfirmed() {
         block_in_place(|| Handle::current().block_on(cluster.node(2).shutdown()));
     });
     assert_matches!(changed.await, Err(error @ Error::Unconfirmed(_)) if error.may_take_effect());
+}
+
+#[tokio::test]
+async fn template_of_server_code_and_of_a_device_with_whole_numbers_applies_once() -> TestResult {
+    let cluster = small_cluster().await;
+    let list = cluster.node(1).document::<Json>("list");
+    let refused = list.fill_template(&letters(2 * LIMIT_BYTES)).await;
+    assert_matches!(refused, Err(Error::Document(SyncError::TooLarge { .. })));
+    list.fill_template(&json!({"zooms": [1.0, 1.5, u64::MAX]}))
+        .await?;
+    let expected = json!({"zooms": [1, 1.5, u64::MAX]});
+    assert_eq!(list.read(Json::to_value).await?, expected);
+    let url = Endpoint::start(server(cluster.node(1)).documents::<Json>("list")).url;
+    let copy = client(&url, "write").await.document::<Json>("list").await?;
+    copy.update(|it| it.fill_template(&expected))?;
+    copy.stored().bounded().await?;
+    assert_eq!(list.read(Json::to_value).await?, expected);
+    Ok(())
 }

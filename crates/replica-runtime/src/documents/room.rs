@@ -172,15 +172,13 @@ impl Membership {
             Ok(edited.ok_or_else(|| state.error.clone())??)
         })
     }
-}
 
-#[cfg(feature = "websocket")]
-impl Membership {
+    #[cfg(feature = "websocket")]
     pub(crate) fn is_open(&self) -> bool {
         lock(&self.room.state).recipients.contains_key(&self.member)
     }
 
-    /// Gives a device's input to the cache. Returns `None` after a panic, which closes all members.
+    /// Gives the member's input to the cache. Returns `None` after a panic, which closes all members.
     pub(crate) fn input<R>(&self, input: impl FnOnce(&mut Cache, Member) -> R) -> Option<R> {
         let input = |cache: &mut Cache| Ok(input(cache, self.member));
         self.room.input(|state| state.guarded(input))
