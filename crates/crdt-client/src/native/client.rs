@@ -88,6 +88,21 @@ impl Client {
         self.keeper.unconfirmed().await
     }
 
+    /// Removes the local copy of a document, including edits that the cluster lacks. Use this for a
+    /// copy that is damaged, has the wrong type, or has edits that the cluster refuses.
+    ///
+    /// # Errors
+    /// Fails if the document has a handle, if a file cannot be removed, or if the client is closed.
+    pub async fn forget(&self, name: impl Into<String>) -> Result<(), Error> {
+        // The task finishes even if this future is dropped.
+        let task = Arc::clone(&self.keeper).forget(name.into());
+        self.keeper
+            .tasks
+            .spawn(task)
+            .await
+            .unwrap_or(Err(Error::Closed))
+    }
+
     /// Connects again without a pause, and asks again for the documents that were refused. Call
     /// this when the network has returned, or when the user has signed in again.
     pub fn reconnect(&self) {

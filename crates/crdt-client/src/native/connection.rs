@@ -29,9 +29,10 @@ impl Connection {
         }
     }
 
-    pub(super) fn input(&self, input: impl FnOnce(&mut Device<AnySlot>)) {
-        input(&mut lock(&self.device));
+    pub(super) fn input<R>(&self, input: impl FnOnce(&mut Device<AnySlot>) -> R) -> R {
+        let result = input(&mut lock(&self.device));
         self.has_input.notify_one();
+        result
     }
 
     /// Runs until it is dropped.

@@ -139,6 +139,15 @@ impl Files {
         self.mark(UNSENT, is_unsent)
     }
 
+    pub(super) fn remove(&self) -> Result<(), Error> {
+        [CHUNKS, TEMPORARY, UNSENT, LOADING]
+            .into_iter()
+            .try_for_each(|extension| {
+                let path = self.chunks.with_extension(extension);
+                or_absent(fs::remove_file(&path)).map_err(at(&path))
+            })
+    }
+
     fn mark(&self, extension: &str, is_set: bool) -> Result<(), Error> {
         let marker = self.chunks.with_extension(extension);
         let result = match (marker.exists(), is_set) {

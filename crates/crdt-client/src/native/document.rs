@@ -71,6 +71,15 @@ impl<T: DocumentType> SharedDocument<T> {
         self.slot.with(|it| it.status())
     }
 
+    /// Returns the reason why edits are not being saved on this device, if there is one.
+    pub fn storage_error(&self) -> Option<Error> {
+        match &self.client.keeper {
+            keeper if keeper.closing.is_cancelled() => Some(Error::Closed),
+            keeper if keeper.directory.is_none() => Some(Error::InMemory),
+            _ => self.slot.saved.borrow().1.clone().err(),
+        }
+    }
+
     /// Shows `value` to the other devices that have the document open, for example a name and a
     /// cursor. It is never stored. An empty value removes it.
     ///

@@ -37,7 +37,7 @@ pub enum Error {
     },
     /// The local copy of a document is corrupt or has another type. The file is unchanged.
     #[error(
-        "cannot open {path:?}: {cause}; to load the document from the cluster, move that file away"
+        "cannot open {path:?}: {cause}; to load the document from the cluster, call `Client::forget`"
     )]
     #[non_exhaustive]
     LocalCopy {
@@ -49,6 +49,9 @@ pub enum Error {
     /// The client has the document with this name open as another type.
     #[error("the document {0:?} is open as another type")]
     OpenAsOtherType(String),
+    /// The document with this name cannot be forgotten, because it has a handle.
+    #[error("the document {0:?} is open; drop its handles first")]
+    InUse(String),
     /// The client has no directory.
     #[error("this client keeps its documents only in memory")]
     InMemory,

@@ -110,6 +110,27 @@ impl Keeper {
         Ok(names)
     }
 
+    pub(super) async fn forget(self: Arc<Self>, name: String) -> Result<(), Error> {
+        let mut open = self.open.lock().await;
+        if self.closing.is_cancelled() {
+            return Err(Error::Closed);
+        }
+        if open.get(&name).is_some_and(|it| !it.users.is_closed()) {
+            return Err(Error::InUse(name));
+        }
+        open.remove(&name);
+        let slot = self.connection.input(|device| {
+            let slot = Arc::clone(&device.documents().get(&name)?.0);
+            device.remove(&name);
+            Some(slot)
+        });
+        if let Some(slot) = slot {
+            drop(slot.saving.lock().await);
+        }
+        let files = self.files(&name);
+        blocking(move || files.iter().try_for_each(Files::remove)).await
+    }
+
     /// Uploads a document that an earlier client left unconfirmed, until the application opens it.
     pub(super) async fn upload(self: Arc<Self>, name: String) -> Option<()> {
         let turn = self
@@ -155,6 +176,10 @@ impl Keeper {
             // No user can return during the last save.
             let open = OptionFuture::from(is_unused.then(|| self.open.lock())).await;
             let open = open.filter(|_| users.is_closed());
+            let saving = slot.saving.lock().await;
+            if slot.removed.is_cancelled() {
+                return;
+            }
             if open.is_some() {
                 self.connection
                     .input(|_| drop(slot.with(|it| it.set_presence(None))));
@@ -171,8 +196,9 @@ impl Keeper {
                 open.map(|mut open| open.remove(&name));
                 return result.unwrap_or_else(|error| *lock(&self.failure) = Some(error));
             }
-            drop(open);
+            drop((open, saving));
             tokio::select! {
+                () = slot.removed.cancelled() => return,
                 _ = revision.changed() => {}
                 () = users.closed(), if is_in_use => {}
                 () = time::sleep(RETRY), if result.is_err() => {}
@@ -196,7 +222,10 @@ impl Keeper {
         // After a failed fsync, only a new file is sure to reach the disk.
         *saved = result.clone().unwrap_or_default();
         let result = result.map(drop);
-        slot.saved.send_modify(|it| *it = (edits, result.clone()));
+        let (_, previous) = slot.saved.send_replace((edits, result.clone()));
+        if previous.is_ok() != result.is_ok() {
+            slot.revision.send_modify(|_| ());
+        }
         result
     }
 

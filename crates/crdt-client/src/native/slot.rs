@@ -14,6 +14,8 @@ pub(super) struct Slot<D: ?Sized> {
     pub(super) saved: watch::Sender<(u64, Result<(), Error>)>,
     /// Cancelled when the connection drops the document.
     pub(super) removed: CancellationToken,
+    /// Locked while the document's task uses its files.
+    pub(super) saving: tokio::sync::Mutex<()>,
     synced: Mutex<Synced<D>>,
 }
 
@@ -26,6 +28,7 @@ impl<D: Syncable> Slot<D> {
             revision: watch::Sender::new(synced.revision()),
             saved: watch::Sender::new((synced.edit_count(), Ok(()))),
             removed: CancellationToken::new(),
+            saving: tokio::sync::Mutex::default(),
             synced: Mutex::new(synced),
         })
     }

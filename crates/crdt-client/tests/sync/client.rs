@@ -372,3 +372,44 @@ async fn file_of_another_id_and_format_is_imported_offline_and_only_once() -> Te
     );
     Ok(())
 }
+
+#[tokio::test]
+async fn forgotten_copy_of_the_wrong_type_frees_its_name_and_spares_the_others() -> TestResult {
+    let laptop = Laptop::new();
+    for name in ["kept", "closed"] {
+        laptop.edit(name, "!").await?;
+    }
+    let client = laptop.start().await?;
+    let wrong = client.document::<crdt::Json>(NAME).await?;
+    wrong.change(|it| it.set("", &page("").into()))?;
+    wrong.saved_locally().bounded().await?;
+    assert_matches!(client.forget(NAME).await, Err(Error::InUse(_)));
+    drop(wrong);
+    for name in [NAME, "closed"] {
+        client.forget(name).bounded().await?;
+        assert_eq!(body(&client.document(name).await?), "");
+    }
+    client.close().bounded().await?;
+    assert_eq!(
+        laptop.start().await?.unconfirmed().await?,
+        ["kept".to_owned()].into()
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn failed_save_and_its_recovery_are_reported() -> TestResult {
+    let laptop = Laptop::new();
+    let mut note = laptop.start().await?.document(NAME).await?;
+    fs::remove_dir_all(&laptop.directory)?;
+    push(&note, "!");
+    while !matches!(note.storage_error(), Some(Error::Storage { .. })) {
+        note.changed().bounded().await?;
+    }
+    fs::create_dir(&laptop.directory)?;
+    while note.storage_error().is_some() {
+        note.changed().bounded().await?;
+    }
+    assert!(laptop.file(NAME, "crdt").exists());
+    Ok(())
+}
