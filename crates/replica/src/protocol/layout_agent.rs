@@ -274,7 +274,12 @@ impl LayoutAgent {
     pub(crate) fn take_batch(&mut self) -> Option<WriteBatch> {
         let mut batch = self.store.take_batch();
         let layout = &self.known.layout;
-        let has_sole_replica = || layout.partitions().any(|id| layout.owners(id).len() == 1);
+        let has_sole_replica = || {
+            layout
+                .partitions()
+                .filter_map(|id| layout.quorums_of(id))
+                .any(|it| it.replication_factor == 1)
+        };
         let needs_marker = self.is_lost && self.known.is_doubted && has_sole_replica();
         let may_store = self.config.durable && self.is_upgraded && !self.has_failed;
         if may_store && std::mem::replace(&mut self.is_marked, needs_marker) != needs_marker {

@@ -205,16 +205,18 @@ pub(in crate::document) fn load<T: Crdt + Shape + DeserializeOwned>(
     }))?;
     // The first chunk is usually the large one.
     let (first, rest) = chunks.0.split_at(1);
-    let state = join_all::<T>(first)?.joined(&join_all(rest)?);
+    let mut state = join_all::<T>(first)?;
+    if !rest.is_empty() {
+        state.join(&join_all(rest)?);
+    }
     Ok((File { document, state }, ancestry))
 }
 
-/// Joins chunks in halves. One by one, crafted chunks could take quadratic time.
+/// Joins one or more chunks in halves. One by one, crafted chunks could take quadratic time.
 fn join_all<T: Crdt + Shape + DeserializeOwned>(
     chunks: &[(Header, &[u8])],
 ) -> Result<Causal<T>, DocumentError> {
     match chunks.split_at(chunks.len() / 2) {
-        ([], []) => Ok(Causal::default()),
         ([], [(_, bytes)]) => {
             let chunk = decode::<Contents<Causal<T>>>(bytes)?.state;
             chunk.validate()?;
