@@ -86,3 +86,16 @@ impl Rate {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+
+    #[tokio::test]
+    async fn rate_passes_a_burst_and_delays_all_work_after_an_excess() {
+        let mut rate = Rate::new(10);
+        let passes = [10, 1_000_000, 1].map(|amount| rate.take(amount).now_or_never().is_some());
+        assert_eq!(passes, [true, false, false]);
+    }
+}
