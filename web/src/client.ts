@@ -55,8 +55,8 @@ export class Client {
     type: DocumentType<Value, Edits>,
     name: string,
   ): Promise<SharedDocument<Value, Edits>> {
-    const open = opener(this.#wasm, type?.name);
     this.#checkName(name);
+    const open = opener(this.#wasm, type?.name);
     let copy: Copy = { bytes: new Uint8Array(), ids: [], marked: [] };
     let error = null;
     try {

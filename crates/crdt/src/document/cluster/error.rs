@@ -32,7 +32,7 @@ pub enum SyncError {
     Deleted,
     /// The cluster stores or serves another type under this name, or none.
     #[error(
-        "the cluster has no document of this type under this name; check the name and the type"
+        "this name holds another type, or the server does not serve this type under its prefix"
     )]
     WrongType,
     /// A change would take the document past its size limit. A device keeps receiving, and sends
