@@ -59,11 +59,7 @@ impl<T: DocumentType> SharedDocument<T> {
     /// To import a saved file, replace the document with the opened file. Its contents merge with
     /// the cluster's. That discards the edits of the replaced copy that no node has received.
     pub fn update<R>(&self, update: impl FnOnce(&mut Document<T>) -> R) -> R {
-        self.input(|it| {
-            let result = update(&mut it.document);
-            it.rebind();
-            result
-        })
+        self.input(|it| it.update(update))
     }
 
     /// Returns the current status of the sync.

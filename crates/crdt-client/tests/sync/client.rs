@@ -1,6 +1,7 @@
 //! The client: offline work, its directory, and fail-over.
 
 use crdt::Document;
+use crdt::document::cluster::internal::Synced;
 use crdt_client::{Client, Error, SyncError};
 use sha2::{Digest as _, Sha256};
 use std::fs;
@@ -411,5 +412,17 @@ async fn failed_save_and_its_recovery_are_reported() -> TestResult {
         note.changed().bounded().await?;
     }
     assert!(laptop.file(NAME, "crdt").exists());
+    Ok(())
+}
+
+#[test]
+fn replacing_a_document_counts_beyond_its_unnoticed_edits() -> TestResult {
+    let mut synced = Synced::new(NAME, Document::<Note>::new()?, None)?;
+    for _ in 0..2 {
+        synced.document.change(|it| it.body().push_str("!"));
+        let (before, other) = (synced.edit_count(), Document::new()?);
+        synced.update(|document| *document = other);
+        assert!(synced.edit_count() > before);
+    }
     Ok(())
 }

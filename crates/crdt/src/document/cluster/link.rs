@@ -17,7 +17,7 @@ use super::syncable::{Syncable, Version};
 use super::wire::{Open, ToDevice, ToNode, check_name, object_id};
 use super::{DocumentType, Status, SyncError};
 use crate::document::DocumentError;
-use crate::{Digest, Document};
+use crate::{Digest, Document, ReplicaId};
 
 /// The most changes that wait for the node. Further edits are joined into one change.
 const MAX_UNCONFIRMED: usize = 16;
@@ -121,9 +121,32 @@ impl<D: Syncable> Synced<D> {
 }
 
 impl<T: DocumentType> Synced<Document<T>> {
-    /// Gives the document its name's ID and the compact format, in case it has been replaced.
-    pub fn rebind(&mut self) {
-        self.document.rebind(object_id(&self.link.name));
+    /// Lets the application edit the document, or replace it with a copy of any other.
+    pub fn update<R>(&mut self, update: impl FnOnce(&mut Document<T>) -> R) -> R {
+        let guard = Rebind {
+            handle: self.document.replica.id(),
+            edits: self.edit_count(),
+            synced: self,
+        };
+        update(&mut guard.synced.document)
+    }
+}
+
+/// Gives a replaced document its name's ID and the compact format, even after a panic.
+struct Rebind<'a, T: DocumentType> {
+    handle: ReplicaId,
+    edits: u64,
+    synced: &'a mut Synced<Document<T>>,
+}
+
+impl<T: DocumentType> Drop for Rebind<'_, T> {
+    fn drop(&mut self) {
+        let Synced { link, document } = self.synced;
+        document.rebind(object_id(&link.name));
+        if document.replica.id() != self.handle {
+            // The count must keep the edits of the previous handle that were not noticed.
+            link.edits = self.edits;
+        }
     }
 }
 
