@@ -349,13 +349,15 @@ async fn document_edited_before_its_first_sync_is_loading_and_unconfirmed_after_
 async fn file_of_another_id_and_format_is_imported_offline_and_only_once() -> TestResult {
     let (cluster, laptop) = (cluster(1).await, Laptop::new());
     let mut old = Document::<Note>::new()?;
-    old.change(|it| it.body().push_str(&page("")));
+    let template = serde_json::json!({"body": page("")});
+    old.fill_template(&template)?;
     let import = async |client: &Client| -> TestResult<_> {
         let (note, opened) = (
             client.document::<Note>("old").await?,
             Document::open(&old.save()?)?,
         );
         note.update(|document| *document = opened);
+        note.update(|document| document.fill_template(&template))?;
         Ok(note)
     };
     let client = laptop.start().await?;

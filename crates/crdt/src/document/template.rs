@@ -8,7 +8,7 @@ use twox_hash::XxHash3_64;
 use super::format::File;
 use super::{Document, DocumentError, Format};
 use crate::view::View;
-use crate::{Causal, CausalReplica, ReplicaId, Shape};
+use crate::{Causal, CausalReplica, ObjectId, ReplicaId, Shape};
 
 impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// Adds initial content from plain data, as [`View::fill`] does, but only once per document.
@@ -16,7 +16,7 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// Equal content gets equal dots on every device. Devices that create a document from one
     /// template therefore get one copy of it, and a part that was deleted stays deleted. Different
     /// templates merge like concurrent edits, so never change the template of existing documents.
-    /// `1.0` counts as `1`, as it does in JavaScript.
+    /// A whole float below 2^53 counts as an integer, as it does in JavaScript.
     ///
     /// ```
     /// use crdt::{Document, ObjectId, Text};
@@ -37,7 +37,8 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
         // Another crate can make `serde_json` keep the order of a hash map.
         json.sort_all_objects();
         make_whole_floats_integers(&mut json);
-        let (document, format) = (self.id(), self.format());
+        // The dots must not depend on the ID, which changes when a cluster imports the document.
+        let (document, format) = (ObjectId(0), self.format());
         let written_by = |id| {
             let mut writer = CausalReplica::<T>::new(document, ReplicaId(id));
             let (result, state) = writer.change_returning(format, |edit| T::fill(edit, &json));
