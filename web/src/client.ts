@@ -28,6 +28,8 @@ export class Client {
   readonly #slots = new Map<string, Slot>();
   readonly #listening = new AbortController();
   #closing?: Promise<void>;
+  /** Counts the calls of `forget`, which outdate a copy that is being read. */
+  #forgotten = 0;
 
   /** Creates a client, also offline. It uploads the edits that earlier clients have left. */
   static async open(options: ClientOptions): Promise<Client> {
@@ -59,12 +61,14 @@ export class Client {
     const open = opener(this.#wasm, type?.name);
     let copy: Copy = { bytes: new Uint8Array(), ids: [], marked: [] };
     let error = null;
+    const forgotten = this.#forgotten;
     try {
       if (!this.#slots.has(name)) copy = await this.#database.read(name);
     } catch (failure) {
       error = failure as CrdtError;
     }
     this.#checkOpen();
+    if (forgotten !== this.#forgotten) return this.document(type, name);
     let slot = this.#slots.get(name);
     if (!slot) {
       const isStored = copy.marked.length === 0;
@@ -102,6 +106,8 @@ export class Client {
   async forget(name: string): Promise<void> {
     this.#checkName(name);
     this.#checkOpen();
+    this.#forgotten += 1;
+    this.#uploads.cancel(name);
     const slot = this.#slots.get(name);
     if (slot) {
       slot.saver.stop();

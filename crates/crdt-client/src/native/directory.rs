@@ -140,12 +140,11 @@ impl Files {
     }
 
     pub(super) fn remove(&self) -> Result<(), Error> {
-        [CHUNKS, TEMPORARY, UNSENT, LOADING]
-            .into_iter()
-            .try_for_each(|extension| {
-                let path = self.chunks.with_extension(extension);
-                or_absent(fs::remove_file(&path)).map_err(at(&path))
-            })
+        for extension in [CHUNKS, TEMPORARY, UNSENT, LOADING] {
+            let path = self.chunks.with_extension(extension);
+            or_absent(fs::remove_file(&path)).map_err(at(&path))?;
+        }
+        sync_parent(&self.chunks).map_err(at(&self.chunks))
     }
 
     fn mark(&self, extension: &str, is_set: bool) -> Result<(), Error> {
