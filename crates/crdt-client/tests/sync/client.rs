@@ -402,8 +402,16 @@ async fn forgotten_copy_of_the_wrong_type_frees_its_name_and_spares_the_others()
 
 #[tokio::test]
 async fn failed_save_and_its_recovery_are_reported() -> TestResult {
-    let laptop = Laptop::new();
-    let mut note = laptop.start().await?.document(NAME).await?;
+    // A denied document has no other event that could start a save or end a wait.
+    let (cluster, laptop) = (cluster(1).await, Laptop::new());
+    let client = Client::open(
+        laptop.directory.path(),
+        [serve(cluster.node(1)).url],
+        "none",
+    )
+    .await?;
+    let mut note = client.document(NAME).await?;
+    assert_eq!(verdict(note.synced()).await, Err(SyncError::Denied));
     fs::remove_dir_all(&laptop.directory)?;
     push(&note, "!");
     while !matches!(note.storage_error(), Some(Error::Storage { .. })) {
