@@ -347,3 +347,16 @@ test("a tab gets a confirmation for a marked chunk whose edits it already has", 
   await reload(page, name, { offline });
   await gives(page, () => doc.status.stored, true);
 });
+
+test("a copy that is forgotten while it is being opened does not return", async () => {
+  const name = newName();
+  const page = await open(name, { offline });
+  await append(page, "a");
+  await page.evaluate(() => doc.savedLocally());
+  await reload(page, newName(), { offline });
+  const text = await page.evaluate(async (name) => {
+    const [note] = await Promise.all([client.document(app.RichText, name), client.forget(name)]);
+    return note.text();
+  }, name);
+  assert.equal(text, "");
+});

@@ -1,8 +1,10 @@
 //! Layout changes under faults, with the clients of every store and feature.
 
 use replica::sim::{
-    Campaign, Feature, Probes, Report, Schedule, Shipped, System, record_layout_seed, shrink,
+    Campaign, Feature, Probes, Report, Schedule, Shipped, SimConfig, Simulation, System,
+    record_layout_seed, shrink,
 };
+use replica::{Command, Config, NodeId};
 
 /// The clients of a store, or those of a feature.
 type Workload = (System, Option<Feature>);
@@ -123,4 +125,27 @@ fn partition_whose_commit_has_failed_stores_nothing_when_it_learns_of_the_upgrad
 #[ignore = "slow without optimisation: tests/full runs it"]
 fn repeated_sloppy_write_below_the_horizon_may_have_an_unknown_outcome() {
     run((System::Timestamped, None), 1_001_209);
+}
+
+#[test]
+fn wiped_sole_node_waits_across_restarts_until_its_loss_is_accepted_once() {
+    let node = NodeId(1);
+    let mut config = Config::new(node, 1);
+    config.durable = true;
+    let wait_ms = 2 * config.restart_patience_ms;
+    let mut simulation = Simulation::shipped(SimConfig::new(config, 1));
+    let serves = |simulation: &mut Simulation| {
+        simulation.run_for(wait_ms);
+        let read = simulation.request(node, Command::get("k".into()));
+        simulation.wait(read).is_ok()
+    };
+    simulation.recover(node);
+    assert!(!serves(&mut simulation));
+    simulation.restart(node);
+    assert!(!serves(&mut simulation));
+    simulation.accept_loss(node);
+    assert!(serves(&mut simulation));
+    simulation.fail(node);
+    simulation.recover_with(node).expect("the disk is intact");
+    assert!(serves(&mut simulation));
 }
