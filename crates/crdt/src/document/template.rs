@@ -10,6 +10,10 @@ use super::{Document, DocumentError, Format};
 use crate::view::View;
 use crate::{Causal, CausalReplica, ObjectId, ReplicaId, Shape};
 
+/// Stands for every document in the hash of a template, because a cluster that imports a document
+/// changes its ID. The value is arbitrary, and frozen.
+const ANY_DOCUMENT: ObjectId = ObjectId(7);
+
 impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// Adds initial content from plain data, as [`View::fill`] does, but only once per document.
     ///
@@ -37,8 +41,7 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
         // Another crate can make `serde_json` keep the order of a hash map.
         json.sort_all_objects();
         make_whole_floats_integers(&mut json);
-        // The dots must not depend on the ID, which changes when a cluster imports the document.
-        let (document, format) = (ObjectId(0), self.format());
+        let (document, format) = (ANY_DOCUMENT, self.format());
         let written_by = |id| {
             let mut writer = CausalReplica::<T>::new(document, ReplicaId(id));
             let (result, state) = writer.change_returning(format, |edit| T::fill(edit, &json));
