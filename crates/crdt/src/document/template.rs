@@ -2,7 +2,6 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use twox_hash::XxHash3_64;
 
 use super::format::File;
@@ -20,7 +19,7 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
     /// Equal content gets equal dots on every device. Devices that create a document from one
     /// template therefore get one copy of it, and a part that was deleted stays deleted. Different
     /// templates merge like concurrent edits, so never change the template of existing documents.
-    /// A whole float below 2^53 counts as an integer, as it does in JavaScript.
+    /// In JSON, `1.0` and `1` are different content, and JavaScript can write only the second.
     ///
     /// ```
     /// use crdt::{Document, ObjectId, Text};
@@ -40,7 +39,6 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
         let mut json = crate::view::to_json(plain)?;
         // Another crate can make `serde_json` keep the order of a hash map.
         json.sort_all_objects();
-        make_whole_floats_integers(&mut json);
         let (document, format) = (ANY_DOCUMENT, self.format());
         let written_by = |id| {
             let mut writer = CausalReplica::<T>::new(document, ReplicaId(id));
@@ -52,20 +50,5 @@ impl<T: View + Shape + Serialize + DeserializeOwned> Document<T> {
         let events = Format::Compact.encode::<File<Causal<T>>>(&File { document, state })?;
         self.join(None, &written_by(XxHash3_64::oneshot(&events))?)
             .map(drop)
-    }
-}
-
-fn make_whole_floats_integers(json: &mut Value) {
-    /// Up to here, a float holds every integer.
-    const MAX_EXACT: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
-    let is_whole = |float: &f64| float.abs() < MAX_EXACT && float % 1.0 == 0.0;
-    match json {
-        Value::Array(items) => items.iter_mut().for_each(make_whole_floats_integers),
-        Value::Object(entries) => entries.values_mut().for_each(make_whole_floats_integers),
-        _ => {
-            if let Some(whole) = json.as_f64().filter(is_whole) {
-                *json = (whole as i64).into();
-            }
-        }
     }
 }
