@@ -14,7 +14,8 @@ use crate::row::{Row, Target, Unit};
 /// Operations in one repetition of a row about single operations.
 const OPERATIONS: usize = 1_000;
 
-const SINGLE_OPERATION: Target = Target::TimesLess(3.0, "crdts");
+const SINGLE_OPERATION: Target = Target::TimesLess(4.0, "crdts");
+const DELTA_JOIN: Target = Target::TimesLess(3.0, "crdts");
 
 type Measure<E> = fn(&mut Report, String, &Sets<E>);
 
@@ -117,7 +118,7 @@ fn delta<E: Element>(report: &mut Report, name: String, sets: &Sets<E>) {
     };
     let operations: Vec<_> = new.iter().map(add).collect();
     let row = report
-        .contest(Row::new(name, Unit::Nanoseconds).target(SINGLE_OPERATION))
+        .contest(Row::new(name, Unit::Nanoseconds).target(DELTA_JOIN))
         .time(
             OURS,
             OPERATIONS,

@@ -30,7 +30,7 @@ fn measure(report: &mut Report, program: &Path) -> Result<(), String> {
     };
     let ours = System::ours(program, Setup::IN_MEMORY)?;
     let empty = ours.resident_bytes();
-    let row = |name| Row::new(name, Unit::Bytes).target(Target::AtMostTimesBest(1.5));
+    let row = |name| Row::new(name, Unit::Bytes).target(Target::AtMostTimesBest(1.3));
     let mut at_once = row(format!("{PER_KEY}, {keys} keys"));
     let mut settled = row(format!("{PER_KEY}, {keys} keys, {:?} later", wait / 4));
     let redis = System::redis();

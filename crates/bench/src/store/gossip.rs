@@ -24,7 +24,7 @@ pub fn rows(report: &mut Report) {
         let row = Row::new(name, Unit::Rounds)
             .with(OURS, rounds_p99(NODES, seeds))
             .with(Side::Floor("the logarithm of 1000 to base 6"), 4.0)
-            .target(Target::AtMost(7.0));
+            .target(Target::AtMost(5.0));
         report.add(&row);
     }
     let name = "gossip: bytes of a quiet exchange";

@@ -16,7 +16,7 @@ const VALUE_BYTES: usize = 64;
 const FEW_KEYS: usize = 1_000;
 const AHEAD: NodeId = NodeId(1);
 const BEHIND: NodeId = NodeId(2);
-const OVERHEAD_BYTES: f64 = 300.0;
+const OVERHEAD_BYTES: f64 = 107.0;
 /// Comparisons in one repetition: one alone is shorter than the clock can tell.
 const COMPARISONS: usize = 1_000;
 const RIBLT: Side = Side::Peer("riblt", "");
