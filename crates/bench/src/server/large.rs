@@ -51,6 +51,7 @@ fn beside(
         warm_up: Duration::from_secs(2),
         counted,
         period,
+        requests: None,
         prelude: &[],
     };
     let small = Load {

@@ -9,9 +9,9 @@ use tokio::net::TcpStream;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{self, Instant};
 
-use super::wire::{Replies, Wire, Work, command, key};
+use super::wire::{Replies, Wire, Work, command, key, prefixed_key};
 
-/// How long a request may take before the run is given up.
+/// How long a request may take before the run is given up, unless the run itself is longer.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What clients do.
@@ -27,6 +27,8 @@ pub struct Load {
     /// Time before anything is counted, and time that is.
     pub warm_up: Duration,
     pub counted: Duration,
+    /// The exact number of requests over all connections. If set, `counted` is only a time limit.
+    pub requests: Option<u64>,
     /// One request of each client in this time, whatever the answers take; as fast as answers come if none.
     pub period: Option<Duration>,
     /// Commands that each connection begins with.
@@ -41,15 +43,30 @@ pub struct Outcome {
     pub seconds: f64,
     /// Microseconds from the sending of requests to the last of their answers, ascending.
     pub latencies: Vec<u32>,
+    /// Successful replies from each address, including those outside the counted time.
+    pub all_successes: Vec<u64>,
+    /// Error replies, including those outside the counted time.
+    pub all_errors: u64,
+    pub first_error: Option<String>,
 }
 
 impl Outcome {
+    fn new(addresses: usize) -> Self {
+        Self {
+            all_successes: vec![0; addresses],
+            ..Self::default()
+        }
+    }
+
     /// Returns the outcome if at least one request completed and none failed.
     pub fn checked(self) -> Result<Self, String> {
         match (self.errors, self.operations) {
             (0, 0) => Err("no request completed".into()),
             (0, _) => Ok(self),
-            (errors, operations) => Err(format!("{errors} of {operations} requests failed")),
+            (errors, operations) => Err(format!(
+                "{errors} of {operations} requests failed: {}",
+                self.first_error.as_deref().unwrap_or("no error text")
+            )),
         }
     }
 
@@ -93,17 +110,29 @@ pub fn run(
             }
             let start = Instant::now();
             for client in ready {
-                clients.spawn_local(client.run(start));
+                clients.spawn_local(client.run(start, addresses.len()));
             }
             scope.spawn(during);
-            let mut sum = Outcome::default();
+            let mut sum = Outcome::new(addresses.len());
             while let Some(ended) = clients.join_next().await {
                 let outcome = ended.map_err(|error| error.to_string())??;
                 sum.operations += outcome.operations;
                 sum.errors += outcome.errors;
                 sum.latencies.extend(outcome.latencies);
+                for (sum, count) in sum.all_successes.iter_mut().zip(outcome.all_successes) {
+                    *sum += count;
+                }
+                sum.all_errors += outcome.all_errors;
+                sum.first_error = sum.first_error.or(outcome.first_error);
             }
-            sum.seconds = load.counted.as_secs_f64();
+            sum.seconds = match load.requests {
+                None => load.counted.as_secs_f64(),
+                Some(requests) if requests == sum.operations => start.elapsed().as_secs_f64(),
+                Some(requests) => {
+                    let (done, limit) = (sum.operations, load.counted);
+                    return Err(format!("{done} of {requests} replies within {limit:?}"));
+                }
+            };
             sum.latencies.sort_unstable();
             Ok(sum)
         })
@@ -192,10 +221,12 @@ impl Client {
         }
     }
 
-    async fn run(mut self, start: Instant) -> Result<Outcome, String> {
+    async fn run(mut self, start: Instant, addresses: usize) -> Result<Outcome, String> {
         let begin = start + self.load.warm_up;
         let end = begin + self.load.counted;
-        let mut outcome = Outcome::default();
+        let mut outcome = Outcome::new(addresses);
+        let quota = self.load.requests.unwrap_or(u64::MAX) / self.load.connections as u64;
+        let mut answered: u64 = 0;
         let mut due = self.load.period.map(|period| {
             start + period.mul_f64(self.number as f64 / self.load.connections as f64)
         });
@@ -209,11 +240,16 @@ impl Client {
                 (Some(at), Some(period)) => at - period,
                 _ => Instant::now(),
             };
-            if sent >= end {
+            if sent >= end || answered >= quota {
+                outcome.all_errors = self.replies.errors;
+                outcome.all_successes[self.number as usize % addresses] =
+                    answered.saturating_sub(outcome.all_errors);
+                outcome.first_error = self.replies.first_error;
                 return Ok(outcome);
             }
             let errors = self.replies.errors;
             self.request().await?;
+            answered += self.load.together as u64;
             let now = Instant::now();
             if now >= begin && now < end {
                 outcome.operations += self.load.together as u64;
@@ -238,6 +274,12 @@ impl Client {
                 Work::Put => true,
                 Work::Get | Work::Miss => false,
                 Work::Both => random >> 63 == 0,
+                Work::Command(name, prefix, arguments) => {
+                    let key = prefixed_key(prefix, random % self.load.keys);
+                    self.out
+                        .extend(command(&[&[name, &key], arguments].concat()));
+                    continue;
+                }
             };
             let first = match self.load.work {
                 Work::Miss => self.load.keys,
@@ -256,6 +298,7 @@ impl Client {
 
     /// Writes what is in the buffer and takes so many replies.
     async fn exchange(&mut self, replies: usize, sends_value: bool) -> Result<(), String> {
+        let timeout = PATIENCE.max(self.load.counted);
         let exchanged = async {
             self.stream.write_all(&self.out).await?;
             if sends_value {
@@ -272,10 +315,10 @@ impl Client {
             }
             Ok::<_, std::io::Error>(())
         };
-        match time::timeout(PATIENCE, exchanged).await {
+        match time::timeout(timeout, exchanged).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => Err(format!("a connection was lost: {error}")),
-            Err(_) => Err(format!("no answer within {PATIENCE:?}")),
+            Err(_) => Err(format!("no answer within {timeout:?}")),
         }
     }
 

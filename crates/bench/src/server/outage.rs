@@ -91,6 +91,7 @@ fn longest_stall(ours: &mut System) -> Result<f64, String> {
         warm_up: Duration::from_millis(500),
         counted: Duration::from_secs(5),
         period: None,
+        requests: None,
         prelude: &[],
     };
     let addresses = ours.addresses[..LOST].to_vec();

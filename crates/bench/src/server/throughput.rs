@@ -11,7 +11,8 @@ use crate::row::{Row, Target, Unit};
 
 /// Keys of the rows whose number of keys is not in their name.
 pub const KEYS: u64 = 100_000;
-pub const VALUE_BYTES: usize = 64;
+pub const VALUE_BYTES: usize = VALUE.len();
+pub const VALUE: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
 const ONE: &[&[&str]] = &[&["R.LEVEL", "ONE"]];
 pub const LINEARIZABLE: &[&[&str]] = &[&["R.LEVEL", "LINEARIZABLE"]];
@@ -27,6 +28,7 @@ pub const fn small_requests(work: Work, connections: usize, together: usize) -> 
         warm_up: Duration::ZERO,
         counted: Duration::ZERO,
         period: None,
+        requests: None,
         prelude: &[],
     }
 }
@@ -92,7 +94,7 @@ pub fn in_memory(report: &mut Report, program: &Path) {
             Get,
             50,
             16,
-            1.0,
+            1.2,
         )
         .ours(ONE),
     ];
@@ -104,7 +106,7 @@ pub fn durable(report: &mut Report, program: &Path) {
     use Work::Put;
     let ours = || System::ours(program, Setup::ON_DISK);
     let quorum = [
-        Scene::new("SET, quorum, on disk, 64 connections", Put, 64, 1, 1.0),
+        Scene::new("SET, quorum, on disk, 64 connections", Put, 64, 1, 1.2),
         Scene::new("SET, quorum, on disk, 1 connection", Put, 1, 1, 1.0),
     ];
     compare_all(report, &quorum, ours, || System::redis_replicated(true));

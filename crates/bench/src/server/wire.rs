@@ -28,6 +28,8 @@ pub enum Work {
     Miss,
     /// One of both in turn.
     Both,
+    /// A Redis command: its name, the prefix of its key, and the arguments after the key.
+    Command(&'static str, &'static str, &'static [&'static str]),
 }
 
 /// A command of the Redis protocol.
@@ -41,7 +43,12 @@ pub fn command(words: &[&str]) -> Vec<u8> {
 
 /// The name of a key, 16 bytes.
 pub fn key(number: u64) -> String {
-    format!("key:{number:012}")
+    prefixed_key("key", number)
+}
+
+/// Returns the name of a key, which has 16 bytes if the prefix has three.
+pub fn prefixed_key(prefix: &str, number: u64) -> String {
+    format!("{prefix}:{number:012}")
 }
 
 impl Wire {
@@ -112,6 +119,8 @@ pub struct Replies {
     skip: usize,
     /// Replies that were errors.
     pub errors: u64,
+    /// The text of the first error in the Redis protocol.
+    pub first_error: Option<String>,
 }
 
 impl Replies {
@@ -146,6 +155,9 @@ impl Replies {
         let end = buffer.iter().position(|byte| *byte == b'\n')?;
         let line = buffer.split_to(end + 1);
         self.errors += u64::from(line[0] == b'-');
+        if line[0] == b'-' && self.first_error.is_none() {
+            self.first_error = Some(String::from_utf8_lossy(&line[1..]).trim_end().into());
+        }
         if line[0] != b'$' {
             return Some(0);
         }
