@@ -1,4 +1,4 @@
-//! Ours beside the crates of others: `cargo bench-peers types|text|store|server|sync|plots`; see `--help`.
+//! Ours beside the crates of others: `cargo bench-peers types|text|store|server|counts|sync|plots`; see `--help`.
 
 #![cfg_attr(
     not(feature = "peers"),
@@ -38,12 +38,15 @@ type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
 const USAGE: &str = "\
 Runs the data types or the store beside the crates of others, in this process; or our server beside others.
 
-usage: cargo bench-peers types|store|server|sync [--quick] [--json] [--only <part of a row's name>]
+usage: cargo bench-peers types|store|server|counts|sync [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers text --traces <folder> [--quick] [--json] [--only <part of a row's name>]
        cargo bench-peers plots [--quick] [--only <part of a file name>] [--out <folder>]
 
 `plots` measures the servers and writes latency.svg, keys.svg, nodes.svg and points.csv. It needs
 redis-server and etcd, and memory for three nodes with 10,000,000 keys each.
+`counts` runs three nodes under valgrind and reports their work per request. It keeps the profiles
+for callgrind_annotate as callgrind/<set|get>/node-<1|2|3>.out in CARGO_TARGET_DIR, by default
+crates/bench/target. `server`, `counts` and `plots` build replicad unless REPLICAD_PROGRAM is set.
 `sync` needs Node.js 22, `npm ci --prefix crates/bench/hocuspocus`, ss, and `ulimit -n 16384`.
 
   --traces  the folder with automerge-paper, seph-blog1, rustcode, sveltecomponent and
@@ -104,7 +107,7 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
             )?;
             json::rows(&mut report);
         }
-        (Some("types" | "store" | "server" | "sync"), Some(_)) => {
+        (Some("types" | "store" | "server" | "counts" | "sync"), Some(_)) => {
             return Err("only `text` takes --traces".into());
         }
         (Some("types"), None) => {
@@ -115,6 +118,12 @@ fn run(mut arguments: Arguments) -> Fallible<ExitCode> {
         #[cfg(feature = "peers")]
         (Some("store"), None) => store::rows(&mut report),
         (Some("server"), None) => server::rows(&mut report),
+        (Some("counts"), None) => {
+            if let Err(error) = server::counts::rows(&mut report) {
+                eprintln!("{error}");
+                return Ok(ExitCode::FAILURE);
+            }
+        }
         #[cfg(feature = "sync")]
         (Some("sync"), None) => sync::rows(&mut report)?,
         (Some(other), _) => return Err(format!("unknown command: {other}").into()),

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 use std::cmp::Ordering;
 
-/// What a figure counts. Less is better, but for what is done per second.
+/// What a figure counts. Less is better, except for rates and shares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
     Nanoseconds,
@@ -11,7 +11,11 @@ pub enum Unit {
     Milliseconds,
     Bytes,
     Allocations,
+    /// A number of the things that the row's name gives.
+    Count,
     Percent,
+    /// A percentage of which more is better.
+    Share,
     Rounds,
     Seconds,
     /// What is done in a second: more is better.
@@ -28,7 +32,8 @@ impl Unit {
             Self::Milliseconds => "ms",
             Self::Bytes => "B",
             Self::Allocations => "allocations",
-            Self::Percent => "%",
+            Self::Count => "",
+            Self::Percent | Self::Share => "%",
             Self::Rounds => "rounds",
             Self::Seconds => "s",
             Self::PerSecond => "/s",
@@ -37,7 +42,7 @@ impl Unit {
     }
 
     const fn more_is_better(self) -> bool {
-        matches!(self, Self::PerSecond)
+        matches!(self, Self::PerSecond | Self::Share)
     }
 
     /// The better ones first.
@@ -77,6 +82,8 @@ pub enum Side {
 pub enum Target {
     /// At most this figure. Only for counts that do not depend on the machine, such as bytes.
     AtMost(f64),
+    /// At least this figure, in a unit of which more is better.
+    AtLeast(f64),
     /// At most this many times the figure of the best peer in the same run.
     AtMostTimesBest(f64),
     /// At least this many times the figure of the best peer in the same run.
@@ -141,7 +148,7 @@ impl Row {
     /// The figure to reach, the hardest of several; none if the row has no target, or its peer did not run.
     pub fn target_figure(&self) -> Option<f64> {
         let figures = self.targets.iter().filter_map(|target| match *target {
-            Target::AtMost(figure) => Some(figure),
+            Target::AtMost(figure) | Target::AtLeast(figure) => Some(figure),
             Target::AtLeastBest(times) | Target::AtMostTimesBest(times) => {
                 Some(self.best(None)? * times)
             }
@@ -252,6 +259,7 @@ impl Row {
     fn reason(&self, target: Target) -> String {
         match target {
             Target::AtMost(figure) => format!("target <= {} {}", short(figure), self.unit.name()),
+            Target::AtLeast(figure) => format!("target >= {} {}", short(figure), self.unit.name()),
             Target::AtMostTimesBest(times) => format!("target <= {times}x the best peer"),
             Target::AtLeastBest(times) => {
                 let figure = self.best(None).map_or("-".into(), |b| short(b * times));

@@ -1,14 +1,19 @@
 //! The rows of "Server": three processes of ours beside redis-server and etcd on loopback, under the same load.
 
+mod callgrind;
+mod commands;
 #[cfg(feature = "engines")]
 mod commits;
+mod contention;
 mod control;
+pub mod counts;
 mod large;
 mod load;
 mod memory;
 mod outage;
 #[cfg(feature = "partitions")]
 mod partitions;
+mod pipeline;
 pub mod plots;
 mod preload;
 pub mod process;
@@ -29,6 +34,9 @@ pub fn rows(report: &mut Report) {
     };
     throughput::in_memory(report, &program);
     throughput::durable(report, &program);
+    contention::rows(report, &program);
+    pipeline::rows(report, &program);
+    commands::rows(report, &program);
     memory::rows(report, &program);
     #[cfg(feature = "partitions")]
     partitions::rows(report);

@@ -1,7 +1,7 @@
 //! A process that is measured: its processor time, its memory, and its end.
 
 use std::io;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 /// Ticks in a second of the times in `/proc`. Linux shows them in this unit on all machines.
@@ -58,10 +58,14 @@ impl Process {
     }
 
     /// Asks it to end, and waits until it has.
-    pub fn stop(&mut self) -> io::Result<()> {
+    pub fn stop(&mut self) -> io::Result<ExitStatus> {
         let id = self.0.id().to_string();
         Command::new("kill").args(["-TERM", &id]).status()?;
-        self.0.wait().map(drop)
+        self.0.wait()
+    }
+
+    pub fn id(&self) -> u32 {
+        self.0.id()
     }
 
     /// Returns the path of one of its files in `/proc`.

@@ -161,11 +161,15 @@ impl System {
         Ok(system)
     }
 
+    /// Returns the path of the configuration file of the node with index `i`.
+    pub fn config_file(&self, i: usize) -> PathBuf {
+        self.directory.path().join(format!("node-{i}.toml"))
+    }
+
     /// Starts one node of ours.
     fn node(&self, i: usize) -> Result<Process, String> {
-        let config = self.directory.path().join(format!("node-{i}.toml"));
         let mut start = Command::new(&self.program);
-        start.arg("start").arg("--config").arg(config);
+        start.arg("start").arg("--config").arg(self.config_file(i));
         Process::start(&mut start).map_err(|error| error.to_string())
     }
 
