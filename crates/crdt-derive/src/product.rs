@@ -46,6 +46,10 @@ pub(crate) fn derive(syntax: &DeriveInput) -> Result<TokenStream> {
             fn join(&mut self, other: &Self) -> bool {
                 #krate::derived::product::join(self, other)
             }
+
+            fn join_owned(&mut self, mut other: Self) -> bool {
+                #krate::derived::product::join_owned(self, &mut other)
+            }
         }
 
         // With `for`, a false bound is no compile error; the struct only lacks the trait.

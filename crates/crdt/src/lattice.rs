@@ -49,6 +49,14 @@ pub trait Lattice: Clone + Debug + Default + Eq + PartialOrd {
     #[doc(alias = "merge")]
     fn join(&mut self, other: &Self) -> bool;
 
+    /// Merges `other` into `self` like [`join`](Self::join), and consumes it.
+    ///
+    /// Override this method if your type can move its contents instead of cloning them. The
+    /// [law kit](crate::laws::check_lattice) checks that both methods agree.
+    fn join_owned(&mut self, other: Self) -> bool {
+        self.join(&other)
+    }
+
     /// Consumes `self` and returns the join of `self` and `other`.
     #[must_use]
     fn joined(mut self, other: &Self) -> Self {

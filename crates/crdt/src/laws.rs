@@ -127,7 +127,7 @@ fn check_merge<T: PartialEq + Debug>(
 ///
 /// The join must be idempotent, commutative and associative. It must return `true` exactly when it
 /// changes the state, and it must be the least upper bound under `PartialOrd`. `Default` must be
-/// bottom.
+/// bottom, and [`Lattice::join_owned`] must agree with the join.
 ///
 /// # Errors
 /// The first violated law.
@@ -151,6 +151,16 @@ pub fn check_lattice<L: Lattice>(a: &L, b: &L, c: &L) -> Result<(), LawViolation
         joined,
         ("a.join(b)", &grew),
         ("(join(a, b) != a)", &(ab != *a)),
+    )?;
+    let mut owned = a.clone();
+    check_equal(
+        "join_owned agrees with join",
+        both,
+        (
+            "(a.join_owned(b), a)",
+            &(owned.join_owned(b.clone()), &owned),
+        ),
+        ("(a.join(b), a)", &(grew, &ab)),
     )?;
     let law = "join is an upper bound";
     check_below(law, &[("b", b)], ("a", a), ("join(a, b)", &ab))?;

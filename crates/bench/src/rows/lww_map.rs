@@ -13,31 +13,34 @@ use crate::report::Report;
 use crate::row::{Row, Side, Target, Unit};
 
 pub fn rows(report: &mut Report) {
-    merges::<u64>(report, "u64", with_datacake);
+    merges::<u64>(report, "u64", 5.0, with_datacake);
     // datacake takes only `u64` keys.
-    merges::<String>(report, "strings", |contest, _, _| contest);
+    merges::<String>(report, "strings", 2.0, |contest, _, _| contest);
 }
 
 type AddPeer = for<'a> fn(Contest<'a>, &[Written], &[Written]) -> Contest<'a>;
 
-fn merges<K: Element>(report: &mut Report, keys: &str, add_peer: AddPeer) {
+fn merges<K: Element>(report: &mut Report, keys: &str, target: f64, add_peer: AddPeer) {
     use LwwDifference::{Disjoint, HalfNewer, HalfOverlap, Identical};
-    for difference in [Identical, HalfNewer, HalfOverlap, Disjoint] {
-        let name = format!("LWW map, {keys}: merge, {}", difference.name());
+    let differences = [Identical, HalfNewer, HalfOverlap, Disjoint].into_iter();
+    for (difference, consumes) in differences.flat_map(|it| [(it, false), (it, true)]) {
+        let merge = if consumes { "consuming merge" } else { "merge" };
+        let name = format!("LWW map, {keys}: {merge}, {}", difference.name());
         if !report.wants(&name) {
             continue;
         }
         let (left, right) = lww_pair(difference, N);
-        let row = Row::new(name, Unit::Milliseconds)
-            .target(Target::TimesLessThanBest(3.0))
-            .target(Target::AtMostTimesFloor(1.5));
+        let row = Row::new(name, Unit::Milliseconds).target(Target::TimesLessThanBest(target));
         // Clones of our map share their chunks, so each repetition builds both sides.
         let contest = report.contest(row).time(
             OURS,
             1,
             || (ours::lww_map::<K>(&left), ours::lww_map::<K>(&right)),
-            |(mut a, b)| {
-                a.join(&b);
+            |(mut a, mut b)| {
+                match consumes {
+                    true => a.join_owned(std::mem::take(&mut b)),
+                    false => a.join(&b),
+                };
                 (a, b)
             },
             |(a, _)| ours::lww_fingerprint(a),

@@ -165,6 +165,17 @@ impl<K: Ord + Clone + fmt::Debug, L: Lattice> Lattice for MapOf<K, L> {
         }
         grew
     }
+
+    fn join_owned(&mut self, other: Self) -> bool {
+        let mut grew = false;
+        for (key, theirs) in other.entries {
+            grew |= match self.entries.get_mut(&key) {
+                Some(mine) => mine.join_owned(theirs),
+                None => self.entries.insert(key, theirs).is_none(),
+            };
+        }
+        grew
+    }
 }
 
 impl<K: Ord + Clone + fmt::Debug, L: Difference> Difference for MapOf<K, L> {

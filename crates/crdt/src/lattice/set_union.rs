@@ -124,6 +124,12 @@ impl<T: Ord + Clone + fmt::Debug> Lattice for SetUnion<T> {
         }
         grew
     }
+
+    fn join_owned(&mut self, other: Self) -> bool {
+        let before = self.elements.len();
+        self.elements.extend(other.elements);
+        self.elements.len() > before
+    }
 }
 
 impl<T: Ord + Clone + fmt::Debug> Difference for SetUnion<T> {

@@ -264,6 +264,10 @@ where
             entries.merge_with(&other.entries, winners)
         })
     }
+
+    fn join_owned(&mut self, other: Self) -> bool {
+        Self::join_owned(self, other)
+    }
 }
 
 impl<K, V> Difference for LwwMap<K, V>

@@ -183,6 +183,10 @@ impl<T: Ord + Clone + Debug> Lattice for LwwSet<T> {
     fn join(&mut self, other: &Self) -> bool {
         self.elements.join(&other.elements)
     }
+
+    fn join_owned(&mut self, other: Self) -> bool {
+        Self::join_owned(self, other)
+    }
 }
 
 impl<T: Ord + Clone + Debug> Difference for LwwSet<T> {
