@@ -204,6 +204,16 @@ impl<P: Policy> Partition<P> {
         }
     }
 
+    /// Returns until when `request` should wait before it starts, so that a ballot can complete.
+    pub(crate) fn yields_until_ms(&self, request: &Request<P::Write>) -> Option<u64> {
+        self.coordinator.yields_until_ms(request)
+    }
+
+    /// Returns whether such a wait has ended early since the previous call.
+    pub(crate) fn take_released(&mut self) -> bool {
+        self.coordinator.take_released()
+    }
+
     /// Raises this node's garbage-collection watermark (the *horizon*) in a store whose clients
     /// supply the timestamps.
     ///

@@ -1,6 +1,7 @@
 //! The register policy: its compatibility with `Lww`, its steps, and how its entries merge.
 
 mod cluster;
+mod contention;
 mod encoding;
 mod merging;
 mod steps;

@@ -27,7 +27,8 @@ impl<P: Policy> Node<P> {
         let agrees = is_hint || self.layouts.is_none() || partition.agrees_with(from, header.epoch);
         let before = partition.state();
         partition.handle_message_in(header.epoch, from, envelope, now);
-        let may_release = partition.state() != before || before == State::Leaving;
+        let may_release =
+            partition.take_released() || partition.state() != before || before == State::Leaving;
         if let Some(bytes) = partition.take_copied_bytes()
             && let Some(layouts) = &mut self.layouts
         {

@@ -1,7 +1,8 @@
 //! Deciding where a request goes: to a local partition, to another node, or into a short wait.
 //!
-//! A request waits only during a layout change. Requests for one key keep their order even when the
-//! node's role changes between them, because clients pipeline their writes to a replica.
+//! A request waits during a layout change, or while plain writes of its key yield to a ballot.
+//! Requests for one key keep their order even when the node's role changes between them, because
+//! clients pipeline their writes to a replica.
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -12,11 +13,16 @@ use crate::{Config, NodeId, Now, PartitionId, Policy, Request, RequestError, Req
 /// A request that every replica has refused waits for this part of the retransmission timeout.
 const PAUSE_DIVISOR: u64 = 16;
 
-/// The requests that wait for a layout change, in the order of their arrival.
+/// A request waits for a ballot for at most this part of its timeout.
+const YIELD_DIVISOR: u64 = 4;
+
+/// The requests that wait, in the order of their arrival.
 pub(super) struct Waiting<P: Policy> {
     queue: VecDeque<Waiter<P>>,
     /// The keys of the waiting requests.
     keys: BTreeSet<Bytes>,
+    /// When the writes of each key stop yielding, so that no request behind them runs out of time.
+    yield_limits: BTreeMap<Bytes, u64>,
     /// Until when the driver may still assume the node's previous role in each partition.
     new_roles: BTreeMap<PartitionId, u64>,
     /// No waiting request times out or ends its pause before this time.
@@ -46,6 +52,7 @@ impl<P: Policy> Default for Waiting<P> {
         Self {
             queue: VecDeque::new(),
             keys: BTreeSet::new(),
+            yield_limits: BTreeMap::new(),
             new_roles: BTreeMap::new(),
             due_ms: None,
         }
@@ -78,6 +85,10 @@ impl<P: Policy> Waiting<P> {
             true => waiter.paused_until_ms.min(waiter.deadline_ms),
             false => waiter.deadline_ms,
         };
+        self.wake_at(due_ms);
+    }
+
+    fn wake_at(&mut self, due_ms: u64) {
         self.due_ms = Some(self.due_ms.map_or(due_ms, |held| held.min(due_ms)));
     }
 }
@@ -89,7 +100,8 @@ impl<P: Policy> Node<P> {
         let partition = self.placement.partition_of(key);
         let follows_forwards = self.waiting.has_new_role(partition, now);
         let route = self.route(origin, partition, key, follows_forwards);
-        if !matches!(route, Route::Wait) {
+        let yields_until_ms = self.yields_until_ms(partition, &request, now);
+        if !matches!(route, Route::Wait) && yields_until_ms.is_none() {
             return self.send_along(route, origin, partition, request, now);
         }
         let (pending, limit) = (self.waiting.queue.len(), self.config.max_pending);
@@ -97,6 +109,13 @@ impl<P: Policy> Node<P> {
             return self.reply_to(origin, Err(RequestError::Overloaded { pending, limit }));
         }
         let waiter = self.waiter(origin, request, follows_forwards, now);
+        let (key, limits) = (waiter.request.command.key(), &mut self.waiting.yield_limits);
+        if let Some(until_ms) = limits.get(key).copied().or(yields_until_ms) {
+            let patience_ms = (waiter.deadline_ms - now.elapsed_ms) / YIELD_DIVISOR;
+            let until_ms = until_ms.min(now.elapsed_ms + patience_ms);
+            limits.insert(key.clone(), until_ms);
+            self.waiting.wake_at(until_ms);
+        }
         self.waiting.note(&waiter, now);
         self.waiting.queue.push_back(waiter);
     }
@@ -114,6 +133,7 @@ impl<P: Policy> Node<P> {
     pub(super) fn release_waiting(&mut self, now: Now) {
         self.waiting.keys.clear();
         self.waiting.due_ms = None;
+        let limits = std::mem::take(&mut self.waiting.yield_limits);
         for mut waiter in std::mem::take(&mut self.waiting.queue) {
             let (origin, partition) = (waiter.origin, waiter.partition);
             let Some(left_ms @ 1..) = waiter.deadline_ms.checked_sub(now.elapsed_ms) else {
@@ -121,9 +141,17 @@ impl<P: Policy> Node<P> {
                 continue;
             };
             let key = waiter.request.command.key();
+            let limit_ms = limits.get(key).copied().filter(|ms| *ms > now.elapsed_ms);
+            let yields_until_ms =
+                limit_ms.min(self.yields_until_ms(partition, &waiter.request, now));
+            if let Some(until_ms) = yields_until_ms {
+                self.waiting.yield_limits.insert(key.clone(), until_ms);
+                self.waiting.wake_at(until_ms);
+            }
             match self.route(origin, partition, key, waiter.follows_forwards) {
                 route
                     if !matches!(route, Route::Wait)
+                        && yields_until_ms.is_none()
                         && waiter.paused_until_ms <= now.elapsed_ms =>
                 {
                     waiter.request.timeout_ms = Some(left_ms);
@@ -135,6 +163,16 @@ impl<P: Policy> Node<P> {
                 }
             }
         }
+    }
+
+    fn yields_until_ms(
+        &self,
+        id: PartitionId,
+        request: &Request<P::Write>,
+        now: Now,
+    ) -> Option<u64> {
+        let until_ms = self.partitions.get(&id)?.yields_until_ms(request);
+        until_ms.filter(|ms| *ms > now.elapsed_ms)
     }
 
     fn route(&self, origin: Origin, partition: PartitionId, key: &Bytes, follows: bool) -> Route {

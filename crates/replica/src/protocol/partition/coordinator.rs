@@ -26,6 +26,7 @@ mod sloppy;
 mod tests;
 mod timeouts;
 mod timer;
+mod turns;
 mod write_backs;
 mod writes;
 
@@ -42,6 +43,7 @@ use pending_writes::PendingWrites;
 pub(super) use responder::{Query, answer_write};
 use sending::CatchUps;
 use timer::{ResponseTime, Timer};
+use turns::Yielding;
 pub(super) use write_backs::answer_write_back;
 use writes::NewWrite;
 
@@ -51,6 +53,7 @@ pub(super) struct Coordinator<P: Policy> {
     writes: PendingWrites<P::Write, P::Cell>,
     reads: PendingReads<P>,
     jobs: Jobs<P>,
+    yielding: Yielding,
     catch_ups: CatchUps,
     sweep: Sweep,
     operations: Operations,
@@ -68,6 +71,7 @@ impl<P: Policy> Coordinator<P> {
             writes: PendingWrites::new(random),
             reads: PendingReads::new(random),
             jobs: Jobs::default(),
+            yielding: Yielding::default(),
             catch_ups: CatchUps::default(),
             sweep: Sweep::default(),
             operations: Operations::new(remembered, config.durable),
@@ -90,6 +94,19 @@ impl<P: Policy> Coordinator<P> {
             self.sweep.due_ms,
         ];
         due.into_iter().flatten().min()
+    }
+
+    /// Returns until when `request` should wait before it starts, so that a ballot can complete.
+    pub(super) fn yields_until_ms(&self, request: &Request<P::Write>) -> Option<u64> {
+        let until_ms = self.yielding.until_ms(request.command.key())?;
+        let is_atomic = matches!(request.command, Command::Execute { mode, .. } if mode.is_atomic_at(request.level));
+        let yields = request.command.is_write() && !is_atomic && request.level != Level::One;
+        yields.then_some(until_ms)
+    }
+
+    /// Returns whether such a wait has ended early since the previous call.
+    pub(super) fn take_released(&mut self) -> bool {
+        self.yielding.take_released()
     }
 
     pub(super) const fn operations(&self) -> &Operations {

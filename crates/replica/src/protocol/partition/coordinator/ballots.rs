@@ -43,7 +43,8 @@ impl<P: Policy> Coordinator<P> {
     ) -> Option<Timestamp> {
         let (owner, now_ms) = (cx.local.id(), cx.now.elapsed_ms);
         let queue = self.jobs.get(key)?;
-        let (paused_until_ms, reported) = (queue.paused_until_ms, queue.fence);
+        let paused_until_ms = queue.paused_until_ms.max(queue.turns.waits_until_ms());
+        let reported = queue.fence;
         if paused_until_ms > now_ms {
             self.jobs.wake_at(paused_until_ms);
             return None;
@@ -91,7 +92,7 @@ impl<P: Policy> Coordinator<P> {
             return;
         }
         if let Some(queue) = self.jobs.get_mut(key) {
-            queue.is_contended = true;
+            queue.turns.note_rival(from);
         }
         // The clock has not adopted a ballot beyond the drift bound. Its fence would stop writes.
         let is_acceptable = P::OFFERS_ATOMIC && ballot <= cx.local.clock().last();
@@ -131,19 +132,27 @@ impl<P: Policy> Coordinator<P> {
             let waiting = cx.fences.log.issue(ballot, event, covered, is_named);
             answer_waiting(cx, key, waiting);
             self.review_writes(cx, key, cx.local.id());
-            self.resume_if_overdue(cx, key);
+            self.pass_turn(cx, key, crate::node_of(event.replica));
         }
     }
 
-    /// Ends the pause of a queue that has waited for long, because the key has just become free. A
-    /// random pause would mostly end while another coordinator has reserved the key again.
-    fn resume_if_overdue(&mut self, cx: &mut Context<P>, key: &Bytes) {
-        if let Some(queue) = self.jobs.get_mut(key)
-            && let Some(first) = queue.jobs().front()
-            && first.timer.elapsed_ms(cx.now) >= cx.config.resend_ms
-        {
+    /// Ends the waits for `key`, which the write-back of `from` has freed.
+    fn pass_turn(&mut self, cx: &mut Context<P>, key: &Bytes, from: NodeId) {
+        self.yielding.end(key);
+        if let Some(queue) = self.jobs.get_mut(key).filter(|_| from != cx.config.node) {
+            let turn_ms = self.response_time.turn_ms(&cx.config);
+            queue.turns.end_other(from, cx.now.elapsed_ms, turn_ms);
             (queue.paused_until_ms, queue.refusals) = (0, 0);
             self.advance(cx, key);
+        }
+    }
+
+    /// Lets plain writes wait for the next ballot, if one has overtaken the withdrawn `ballot`.
+    pub(super) fn yield_if_overtaken(&mut self, cx: &Context<P>, key: &Bytes, ballot: Timestamp) {
+        let time = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
+        if time >= ballot {
+            let patience_ms = self.response_time.resend_after_ms(&cx.config);
+            self.yielding.begin(key, cx.now.elapsed_ms + patience_ms);
         }
     }
 
@@ -151,6 +160,7 @@ impl<P: Policy> Coordinator<P> {
     pub(crate) fn note_withdrawn(&mut self, cx: &mut Context<P>, ballot: &Ballot) {
         let waiting = cx.fences.log.withdraw(ballot);
         answer_waiting(cx, &ballot.0, waiting);
+        self.yield_if_overtaken(cx, &ballot.0, ballot.1);
         self.review_writes(cx, &ballot.0, cx.local.id());
     }
 
@@ -313,10 +323,8 @@ impl<P: Policy> Coordinator<P> {
         self.end_round(cx, key);
         if let Some(queue) = self.jobs.get_mut(key) {
             queue.refusals = 0;
-            // A busy coordinator would otherwise keep the key to itself.
-            if std::mem::take(&mut queue.is_contended) {
-                self.pause(cx, key);
-            }
+            let turn_ms = self.response_time.turn_ms(&cx.config);
+            queue.turns.end_own(cx.now.elapsed_ms, turn_ms);
         }
         self.advance(cx, key);
     }

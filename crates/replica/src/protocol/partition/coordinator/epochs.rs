@@ -18,7 +18,7 @@ impl<P: Policy> Coordinator<P> {
     pub(crate) fn is_busy_with(&self, key: &Bytes) -> bool {
         let is_open = |read: &PendingRead<P>| read.purpose.is_some() && read.key == key;
         self.writes.requests(key).next().is_some()
-            || self.jobs.get(key).is_some()
+            || self.jobs.get(key).is_some_and(|queue| !queue.is_idle())
             || !self.reads.select(is_open).is_empty()
     }
 

@@ -41,7 +41,7 @@ impl<P: Policy> Coordinator<P> {
                 queue.escalate();
             }
             let Some(job) = self.jobs.get(key).and_then(|queue| queue.jobs().front()) else {
-                return self.jobs.remove_if_idle(key);
+                return self.jobs.remove_if_idle(key, cx.now.elapsed_ms);
             };
             match self.next(cx, key, job) {
                 Next::Start => self.start_first(cx, key, P::BY_TIME),
@@ -69,11 +69,16 @@ impl<P: Policy> Coordinator<P> {
         self.advance(cx, key);
     }
 
-    /// Fails the operations of the current round of `key`.
+    /// Fails the operations of the current round of `key`. Its plain reads go on by themselves.
     pub(super) fn fail_round(&mut self, cx: &mut Context<P>, key: &Bytes, error: &RequestError) {
         let round = self.jobs.get(key).and_then(|queue| queue.round.as_ref());
+        let mut kept = 0;
         for _ in 0..round.map_or(0, |round| round.size) {
-            self.fail_job(cx, key, 0, error.clone());
+            let job = self.jobs.get(key).and_then(|queue| queue.jobs().get(kept));
+            match job.is_some_and(Job::is_plain_read) {
+                true => kept += 1,
+                false => self.fail_job(cx, key, kept, error.clone()),
+            }
         }
         self.end_round(cx, key);
         // The caller may be aborting all requests, so the next round starts from the timer.
@@ -119,7 +124,7 @@ impl<P: Policy> Coordinator<P> {
             while self.jobs.get(&key).is_some_and(|q| !q.jobs().is_empty()) {
                 self.fail_job(cx, &key, 0, error.clone());
             }
-            self.jobs.remove_if_idle(&key);
+            self.jobs.remove_if_idle(&key, u64::MAX);
         }
     }
 
@@ -128,6 +133,7 @@ impl<P: Policy> Coordinator<P> {
         let round = self.jobs.get_mut(key).and_then(|queue| queue.round.take());
         if let Some(ballot) = round.and_then(|round| round.ballot) {
             ballots::withdraw(cx, key, ballot);
+            self.yield_if_overtaken(cx, key, ballot);
             // The caller may be aborting all requests, so its own writes go on from the timer.
             self.jobs.wake_at(cx.now.elapsed_ms);
         }
@@ -163,7 +169,7 @@ impl<P: Policy> Coordinator<P> {
             return Next::Fail(error);
         }
         let (config, level) = (&cx.config, job.met.level);
-        if job.mode == Mode::Read && !job.is_atomic {
+        if job.is_plain_read() {
             return Next::Start;
         }
         // An earlier write that is reissued or repeated would overtake this operation.
@@ -232,17 +238,7 @@ impl<P: Policy> Coordinator<P> {
             return;
         };
         let Some(first) = jobs.front() else { return };
-        // A session's dependencies may never arrive, so no other request waits for them.
-        let joins = |job: &&Job<P::Write>| {
-            let is_alike =
-                job.is_atomic == first.is_atomic && (job.is_atomic || job.mode == first.mode);
-            is_alike
-                && (job.met.level == Level::All) == (first.met.level == Level::All)
-                && (job.is_atomic || job.met.level == first.met.level)
-                && job.floor.context.is_empty()
-                && first.floor.context.is_empty()
-        };
-        let size = 1 + jobs.iter().skip(1).take_while(joins).count();
+        let size = round_size(cx, key, jobs);
         let in_round = || jobs.iter().take(size);
         let deadline_ms = in_round().map(|job| job.timer.deadline_ms()).max();
         let above = in_round().map(|job| job.floor.time).max();
@@ -272,6 +268,27 @@ impl<P: Policy> Coordinator<P> {
         );
         self.query(cx, purpose, key.clone(), needed, (floor, met), timer);
     }
+}
+
+/// Returns how many operations share the round of the first one.
+///
+/// A read between two atomic operations takes part, so that it does not split their round.
+fn round_size<P: Policy>(cx: &Context<P>, key: &Bytes, jobs: &VecDeque<Job<P::Write>>) -> usize {
+    let first = &jobs[0];
+    let joins = |job: &&Job<P::Write>| {
+        let is_alike = match first.is_atomic {
+            true => {
+                (job.is_atomic || job.is_plain_read())
+                    && (job.met.level == Level::All) == (first.met.level == Level::All)
+            }
+            false => !job.is_atomic && job.mode == first.mode && job.met.level == first.met.level,
+        };
+        // A session's dependencies may never arrive, so no other request waits for them.
+        is_alike && (job.floor.context.is_empty() || sessions::is_satisfied(cx, key, &job.floor))
+    };
+    let alike = jobs.iter().take_while(joins).count();
+    let last = jobs.range(..alike).rposition(|job| !job.is_plain_read());
+    last.map_or(1, |last| last + 1)
 }
 
 /// Returns whether an operation that is not atomic could amend an entry below this node's fence.

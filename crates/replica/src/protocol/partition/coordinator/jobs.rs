@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::pending_reads::Reader;
 use super::pending_writes::PendingWrite;
+use super::turns::Turns;
 use super::{NewWrite, Timer};
 use crate::{Floor, Met, Mode, Policy, RequestId};
 
@@ -45,8 +46,7 @@ pub(super) struct Queue<P: Policy> {
     pub(super) paused_until_ms: u64,
     /// How often the first operation's ballot was refused.
     pub(super) refusals: u32,
-    /// Whether another coordinator wants the key too.
-    pub(super) is_contended: bool,
+    pub(super) turns: Turns,
     /// The highest fence that a replica has reported.
     pub(super) fence: Timestamp,
 }
@@ -76,6 +76,11 @@ type Removed<P> = (
 );
 
 impl<W: Clone> Job<W> {
+    /// Returns whether the operation is a read that needs no round.
+    pub(super) fn is_plain_read(&self) -> bool {
+        self.mode == Mode::Read && !self.is_atomic
+    }
+
     /// Creates the atomic repetition of a linearizable read.
     pub(super) fn of_read(reader: Reader<W>, met: Met, timer: Timer) -> Self {
         Self {
@@ -123,6 +128,10 @@ impl<P: Policy> Queue<P> {
         &self.jobs
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        self.jobs.is_empty() && self.round.is_none()
+    }
+
     /// Iterates over the operations of the current round.
     pub(super) fn in_round(&mut self) -> impl Iterator<Item = &mut Job<P::Write>> {
         let size = self.round.as_ref().map_or(0, |round| round.size);
@@ -144,7 +153,7 @@ impl<P: Policy> Default for Queue<P> {
             round: None,
             paused_until_ms: 0,
             refusals: 0,
-            is_contended: false,
+            turns: Turns::default(),
             fence: Timestamp::default(),
         }
     }
@@ -201,10 +210,13 @@ impl<P: Policy> Jobs<P> {
         Some((job, result))
     }
 
-    /// Removes the queue of `key` if it has neither operations nor a round.
-    pub(super) fn remove_if_idle(&mut self, key: &Bytes) {
-        if (self.get(key)).is_some_and(|queue| queue.jobs.is_empty() && queue.round.is_none()) {
-            self.queues.remove(key);
+    /// Removes the queue of `key` if it is idle and has no place in a cycle of turns.
+    pub(super) fn remove_if_idle(&mut self, key: &Bytes, now_ms: u64) {
+        let idle = self.get(key).filter(|queue| queue.is_idle());
+        match idle.map(|queue| queue.turns.kept_until_ms()) {
+            Some(until_ms) if until_ms > now_ms => self.wake_at(until_ms),
+            Some(_) => drop(self.queues.remove(key)),
+            None => {}
         }
     }
 

@@ -26,6 +26,7 @@ impl<P: Policy> Coordinator<P> {
             self.sweep(cx);
         }
         self.catch_ups.forget_old(now_ms);
+        self.yielding.forget_old(now_ms);
     }
 
     /// Fails the requests that can no longer reach enough nodes.

@@ -98,6 +98,11 @@ impl ResponseTime {
             .max(config.resend_ms)
     }
 
+    /// Returns how long to wait for another coordinator's round: two round trips.
+    pub(super) fn turn_ms(self, config: &Config) -> u64 {
+        (2 * (self.average_ms() + 1)).min(config.resend_ms)
+    }
+
     pub(super) const fn record(&mut self, elapsed_ms: u64) {
         self.scaled = (self.scaled - self.scaled / WEIGHT).saturating_add(elapsed_ms);
     }
