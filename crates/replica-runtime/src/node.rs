@@ -30,8 +30,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use tokio::time::{self, Instant};
 
 pub use builder::Builder;
-pub(crate) use call::Context;
 pub use call::{Call, IdempotencyKey};
+pub(crate) use call::{Context, timed_out};
 pub(crate) use engine::Engine;
 pub use error::{Error, StartError};
 pub use identity::Mismatch;

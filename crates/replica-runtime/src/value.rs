@@ -6,6 +6,7 @@ mod last_writer_wins;
 mod lattice;
 mod siblings;
 mod table;
+pub(crate) mod updates;
 mod writers;
 
 use bytes::Bytes;

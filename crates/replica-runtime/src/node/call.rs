@@ -186,7 +186,7 @@ impl<T> fmt::Debug for Call<'_, T> {
     }
 }
 
-fn timed_out(may_take_effect: bool) -> Error {
+pub(crate) fn timed_out(may_take_effect: bool) -> Error {
     RequestError::Deadline {
         answered: 0,
         needed: 1,
@@ -215,6 +215,26 @@ impl<P: Policy> Context<'_, P> {
         match Instant::now() < self.deadline {
             true => Ok(()),
             false => Err(timed_out(false)),
+        }
+    }
+
+    /// Returns the call's level, unless a session or an idempotency key needs requests of its own.
+    pub(crate) fn shared_level(&self) -> Option<Level> {
+        let is_plain = self.options.session.is_none() && !self.has_idempotency_key();
+        is_plain.then_some(self.options.level)
+    }
+
+    /// Returns a call with the same level and deadline that borrows nothing.
+    pub(crate) fn detached(&self) -> Context<'static, P> {
+        Context {
+            engine: Arc::clone(&self.engine),
+            deadline: self.deadline,
+            options: Options {
+                level: self.options.level,
+                timeout: self.options.timeout,
+                session: None,
+                idempotency_key: None,
+            },
         }
     }
 

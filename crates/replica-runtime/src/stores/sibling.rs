@@ -6,12 +6,13 @@
 
 use bytes::Bytes;
 use crdt::{Dot, MvCell};
-use replica::{Command, Floor, Level, MAX_NODES, RequestError, SiblingWrite, node_of};
+use replica::{Command, Floor, Level, MAX_NODES, MultiValue, RequestError, SiblingWrite, node_of};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Sibling;
-use crate::node::key as to_key;
+use crate::node::{Context, key as to_key};
+use crate::value::updates::{Draft, Turn, update};
 use crate::{Builder, Call, Error, Node};
 
 /// The non-zero entries of a vector clock, by node ID.
@@ -60,29 +61,59 @@ impl Node<Sibling> {
 
     fn overwrite<'a>(&self, key: impl AsRef<[u8]>, value: Option<Bytes>) -> Call<'a, ()> {
         let key = to_key(key);
-        let overwrite = Call::new(&self.engine, true, |mut call| async move {
-            let engine = Arc::clone(&call.engine);
+        let overwrite = Call::new(&self.engine, true, |call| async move {
             let size = value.as_ref().map_or(0, Bytes::len);
-            let limit = engine.config.max_value_bytes - CLOCK_BYTES;
+            let limit = call.engine.config.max_value_bytes - CLOCK_BYTES;
             if size > limit {
                 return Err(RequestError::ValueTooLarge { size, limit }.into());
             }
             // A vector clock cannot show two writes of one node as concurrent.
-            let _lock = call.wait_for(engine.writers.lock(&key)).await?;
-            let (cell, seen) = call.read(key.clone(), &Floor::default()).await?;
-            let write = match value {
-                Some(value) => SiblingWrite::Put(successor(&cell, &value)?),
-                None => SiblingWrite::Delete,
+            let change = |draft: &mut Overwrite| {
+                draft.value.clone_from(&value);
+                Ok(())
             };
-            let context = Some(seen.context.clone());
-            let command = Command::Write {
-                key,
-                write,
-                context,
-            };
-            call.execute(command, &seen).await.map(drop)
+            update(call, key, value.is_some(), change).await
         });
         overwrite.level(Level::One)
+    }
+}
+
+/// What a read has found, and the value that replaces it.
+struct Overwrite {
+    key: Bytes,
+    cell: MvCell<Bytes>,
+    seen: Floor,
+    value: Option<Bytes>,
+}
+
+impl Draft for Overwrite {
+    type Policy = MultiValue;
+
+    async fn read(call: &mut Context<'_, MultiValue>, key: Bytes) -> Result<Self, Error> {
+        let (cell, seen) = call.read(key.clone(), &Floor::default()).await?;
+        Ok(Self {
+            key,
+            cell,
+            seen,
+            value: None,
+        })
+    }
+
+    async fn write(
+        self,
+        call: &mut Context<'_, MultiValue>,
+        _turn: Arc<Turn>,
+    ) -> Result<Option<Self>, Error> {
+        let write = match self.value {
+            Some(value) => SiblingWrite::Put(successor(&self.cell, &value)?),
+            None => SiblingWrite::Delete,
+        };
+        let command = Command::Write {
+            key: self.key,
+            write,
+            context: Some(self.seen.context.clone()),
+        };
+        call.execute(command, &self.seen).await.map(|_| None)
     }
 }
 

@@ -15,7 +15,8 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
 use super::Value;
-use crate::node::{Context, key as to_key};
+use super::updates::{Draft, Turn, update};
+use crate::node::{Context, key as to_key, timed_out};
 use crate::{Call, Error, Node};
 use state::{LatticeWrite, Plan, Read};
 
@@ -44,7 +45,9 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
     ///
     /// The node reads the key at the call's level, passes the value to `change`, and writes the whole
     /// new value at that level. An absent key starts as `L::default()`. Concurrent updates through
-    /// other nodes are joined. The updates of one key through one node run one at a time.
+    /// other nodes are joined. The updates of one key through one node run one at a time. Those
+    /// that wait together share one read and one write, unless their levels differ or they have a
+    /// session or an idempotency key.
     ///
     /// `change` may only move the value up in the lattice order. Otherwise the call fails with
     /// [`Error::NotMonotonic`]. If it changes nothing, the call creates no key and notifies no
@@ -54,7 +57,7 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
         key: impl AsRef<[u8]>,
         change: impl FnOnce(&mut L) -> R + Send + 'a,
     ) -> Call<'a, R> {
-        self.modify(key, |read| read.update(|value| Ok(change(value))))
+        self.modify(key, true, |read| read.update(|value| Ok(change(value))))
     }
 
     /// Changes the value of a key like [`update`](Self::update), for a type that needs a replica ID.
@@ -79,7 +82,7 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
         key: impl AsRef<[u8]>,
         change: impl FnOnce(&mut L, ReplicaId) -> R + Send + 'a,
     ) -> Call<'a, R> {
-        self.modify(key, |read| {
+        self.modify(key, true, |read| {
             read.update_as(|_, _| false, |value, id| Ok(change(value, id)))
         })
     }
@@ -89,16 +92,25 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
     /// A concurrent update that changes the value wins, and keeps the whole value that it was based
     /// on. Once no such update is left, the key takes no space.
     pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
-        self.modify(key, |read| Ok((read.delete(), ())))
+        self.modify(key, false, |read| {
+            read.delete();
+            Ok(())
+        })
     }
 
     fn modify<'a, R: Send + 'a>(
         &self,
         key: impl AsRef<[u8]>,
-        plan: impl FnOnce(Read) -> Result<(Plan, R), Error> + Send + 'a,
+        may_share: bool,
+        change: impl FnOnce(&mut Read) -> Result<R, Error> + Send + 'a,
     ) -> Call<'a, R> {
-        let key = to_key(key);
-        Call::new(&self.engine, true, |call| read_and_write(call, key, plan))
+        let (key, mut change) = (to_key(key), Some(change));
+        let change = move |draft: &mut LatticeDraft| {
+            change.take().expect("a lattice's write never starts again")(&mut draft.read)
+        };
+        Call::new(&self.engine, true, move |call| {
+            update(call, key, may_share, change)
+        })
     }
 }
 
@@ -125,7 +137,7 @@ where
         key: impl AsRef<[u8]>,
         change: impl FnOnce(&mut Edit<'_, S>) -> R + Send + 'a,
     ) -> Call<'a, R> {
-        self.modify(key, |read| {
+        self.modify(key, true, |read| {
             read.update_as(is_removal, |value: &mut Causal<S>, id| {
                 // The replica lives for one change and never syncs, so its object ID is irrelevant.
                 let replica = CausalReplica::restore(ObjectId(0), id, std::mem::take(value));
@@ -149,68 +161,81 @@ fn is_removal<S: DotStore>(before: &Causal<S>, after: &Causal<S>) -> bool {
     visible(&added) == 0 && visible(after.store()) < visible(before.store())
 }
 
-/// Reads a key and executes the write that `plan` derives from it, under the key's lock.
-async fn read_and_write<R>(
-    mut call: Context<'_, LatticePolicy>,
-    key: Bytes,
-    plan: impl FnOnce(Read) -> Result<(Plan, R), Error>,
-) -> Result<R, Error> {
-    let (engine, deadline) = (Arc::clone(&call.engine), call.deadline);
-    let lock = call.wait_for(engine.writers.lock(&key)).await?;
-    let remote = (!engine.replicates(&key)).then(|| engine.writers.remote(&key));
-    let floor = remote
-        .as_ref()
-        .map(|(_, floor)| floor.clone())
-        .unwrap_or_default();
-    let remote = remote.map(|(epoch, _)| epoch);
-    let (cell, seen) = call.read(key.clone(), &floor).await.inspect_err(|error| {
-        if let (
-            Some(epoch),
-            Error::Request(RequestError::SessionUnmet { .. } | RequestError::SessionLost { .. }),
-        ) = (remote, error)
-        {
-            engine.writers.end_epoch(epoch);
-        }
-    })?;
-    // Taken after the read: a writer of this incarnation is only in a read that this incarnation made.
-    let incarnation = || {
-        engine
-            .mailbox()
-            .ok()?
-            .read()
-            .node
-            .partition_for(&key)?
-            .incarnation()
-    };
-    let epoch = remote
-        .or_else(|| incarnation().map(|id| engine.writers.local(id)))
-        .unwrap_or_else(crate::random);
-    let (Plan { command, floor }, result) = plan(Read {
-        max_value_bytes: engine.config.max_value_bytes,
-        drops_unknown_fields: engine.drops_unknown_fields,
-        key: key.clone(),
-        cell,
-        seen,
-        epoch,
-    })?;
-    let runtime = engine.runtime.clone();
-    // The task holds the lock until the write has ended, even if the caller drops this future.
-    let execute = |request| async move {
-        let write = runtime.spawn(async move {
-            let result = engine.execute(&request, deadline).await;
-            if let Some(epoch) = remote {
-                engine.writers.record(epoch, &key, &result);
+struct LatticeDraft {
+    read: Read,
+    /// The epoch of the node's forwarded writes, if the node does not replicate the key.
+    remote: Option<u64>,
+}
+
+impl Draft for LatticeDraft {
+    type Policy = LatticePolicy;
+
+    async fn read(call: &mut Context<'_, LatticePolicy>, key: Bytes) -> Result<Self, Error> {
+        let engine = Arc::clone(&call.engine);
+        let remote = (!engine.replicates(&key)).then(|| engine.writers.remote(&key));
+        let floor = remote
+            .as_ref()
+            .map(|(_, floor)| floor.clone())
+            .unwrap_or_default();
+        let remote = remote.map(|(epoch, _)| epoch);
+        let (cell, seen) = call.read(key.clone(), &floor).await.inspect_err(|error| {
+            if let (
+                Some(epoch),
+                Error::Request(
+                    RequestError::SessionUnmet { .. } | RequestError::SessionLost { .. },
+                ),
+            ) = (remote, error)
+            {
+                engine.writers.end_epoch(epoch);
             }
-            drop(lock);
-            result
-        });
-        let stopped = RequestError::Deadline {
-            answered: 0,
-            needed: 1,
-            may_take_effect: true,
+        })?;
+        // Taken after the read: a writer of this incarnation is only in a read that this incarnation made.
+        let incarnation = || {
+            engine
+                .mailbox()
+                .ok()?
+                .read()
+                .node
+                .partition_for(&key)?
+                .incarnation()
         };
-        write.await.map_err(|_| stopped)?
-    };
-    call.execute_with(command, &floor, execute).await?;
-    Ok(result)
+        let epoch = remote
+            .or_else(|| incarnation().map(|id| engine.writers.local(id)))
+            .unwrap_or_else(crate::random);
+        let read = Read {
+            max_value_bytes: engine.config.max_value_bytes,
+            drops_unknown_fields: engine.drops_unknown_fields,
+            key,
+            cell,
+            seen,
+            epoch,
+            write: None,
+        };
+        Ok(Self { read, remote })
+    }
+
+    async fn write(
+        self,
+        call: &mut Context<'_, LatticePolicy>,
+        turn: Arc<Turn>,
+    ) -> Result<Option<Self>, Error> {
+        let (engine, deadline) = (Arc::clone(&call.engine), call.deadline);
+        let (key, remote) = (self.read.key.clone(), self.remote);
+        let Plan { command, floor } = self.read.into_plan();
+        let runtime = engine.runtime.clone();
+        // The task holds the lock until the write has ended, even if the caller drops this future.
+        let execute = |request| async move {
+            let write = runtime.spawn(async move {
+                let result = engine.execute(&request, deadline).await;
+                if let Some(epoch) = remote {
+                    engine.writers.record(epoch, &key, &result);
+                }
+                drop(turn);
+                result
+            });
+            write.await.map_err(|_| timed_out(true))?
+        };
+        call.execute_with(command, &floor, execute).await?;
+        Ok(None)
+    }
 }

@@ -5,8 +5,8 @@ use crdt::ReplicaId;
 use replica::{Floor, Guarantees, Outcome, Placement, Session};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
-use tokio::sync::OwnedMutexGuard;
 
+use super::updates::Queue;
 use crate::{Error, lock, random};
 
 /// The number of entries above which the locks that nobody holds are removed.
@@ -23,7 +23,7 @@ pub(crate) struct Writers {
 
 #[derive(Default)]
 struct Locks {
-    keys: HashMap<Bytes, Weak<tokio::sync::Mutex<()>>>,
+    keys: HashMap<Bytes, Weak<Queue>>,
     /// The number of entries at which the next sweep happens.
     sweep_at: usize,
 }
@@ -45,10 +45,8 @@ impl Writers {
         }
     }
 
-    /// Waits until no other update of the key runs on this node.
-    pub(crate) async fn lock(&self, key: &Bytes) -> OwnedMutexGuard<()> {
-        let mutex = lock(&self.locks).mutex_of(key);
-        mutex.lock_owned().await
+    pub(super) fn queue(&self, key: &Bytes) -> Arc<Queue> {
+        lock(&self.locks).queue_of(key)
     }
 
     /// Returns the epoch of the keys that this node replicates as `incarnation`.
@@ -83,17 +81,17 @@ impl Writers {
 }
 
 impl Locks {
-    fn mutex_of(&mut self, key: &Bytes) -> Arc<tokio::sync::Mutex<()>> {
-        if let Some(mutex) = self.keys.get(key).and_then(Weak::upgrade) {
-            return mutex;
+    fn queue_of(&mut self, key: &Bytes) -> Arc<Queue> {
+        if let Some(queue) = self.keys.get(key).and_then(Weak::upgrade) {
+            return queue;
         }
         if self.keys.len() >= self.sweep_at {
-            self.keys.retain(|_, mutex| mutex.strong_count() > 0);
+            self.keys.retain(|_, queue| queue.strong_count() > 0);
             self.sweep_at = MIN_SWEPT.max(2 * self.keys.len());
         }
-        let mutex = Arc::default();
-        self.keys.insert(key.clone(), Arc::downgrade(&mutex));
-        mutex
+        let queue = Arc::default();
+        self.keys.insert(key.clone(), Arc::downgrade(&queue));
+        queue
     }
 }
 

@@ -14,6 +14,7 @@ mod requests;
 mod restores;
 mod rows;
 mod scenarios;
+mod sharing;
 mod sizes;
 mod starting;
 mod stores;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use replica::policies::register::{Condition, Expiry, Register, Step};
-use replica::{Command, Floor, Level, Outcome, Request};
+use replica::{Command, Floor, Level, Outcome, Request, RequestError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::LastWriterWins;
 use crate::node::{Context, key as to_key};
 use crate::value::fields::check_kept;
+use crate::value::updates::{Draft, Turn, update};
 use crate::value::{decode, encode, encode_checked, ttl_ms};
 use crate::{Call, Error, Node};
 
@@ -94,6 +95,9 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
     /// deadline. If another write comes between the read and the compare-and-set, `change` runs again
     /// on the newer value, until the call's timeout. Only its last run takes effect.
     ///
+    /// Updates of one key that wait together at one node share one compare-and-set, unless their
+    /// levels differ or they have a session.
+    ///
     /// ```
     /// # use replica_runtime::{LastWriterWins, testing::Cluster};
     /// # #[tokio::main] async fn main() -> Result<(), replica_runtime::Error> {
@@ -109,35 +113,78 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Node<LastWriterWins<T>> {
         key: impl AsRef<[u8]>,
         mut change: impl FnMut(&mut Option<T>) -> R + Send + 'a,
     ) -> Call<'a, R> {
-        let key = to_key(key);
-        Call::new(&self.engine, true, |mut call| async move {
-            // The updates through one node would otherwise make each other start again.
-            let engine = Arc::clone(&call.engine);
-            let _lock = call.wait_for(engine.writers.lock(&key)).await?;
-            let (cell, _) = call.read(key.clone(), &Floor::default()).await?;
-            let mut expected = cell.value().cloned();
-            loop {
-                let mut value = expected.as_ref().map(decode).transpose()?;
-                let before = value.as_ref().map(encode).transpose()?;
-                let result = change(&mut value);
-                let value = value.map(|value| encode_checked(&value)).transpose()?;
-                let value = value.map(|(bytes, _)| bytes);
-                if let (Some(stored), Some(kept), Some(new)) = (&expected, &before, &value)
-                    && new != kept
-                    && !engine.drops_unknown_fields
-                {
-                    check_kept(stored, kept)?;
-                }
-                let found = match value == before {
-                    true => latest(&mut call, &key).await?,
-                    false => swap(&mut call, &key, expected.clone(), value, Expiry::Keep).await?,
-                };
-                if found == expected {
-                    return Ok(result);
-                }
-                expected = found;
+        let (key, keeps_fields) = (to_key(key), !self.engine.drops_unknown_fields);
+        let limit = self.engine.config.max_value_bytes;
+        let change = move |swap: &mut Swap| {
+            let held = swap.value.as_ref();
+            let mut value = held.map(decode).transpose()?;
+            let before = value.as_ref().map(encode).transpose()?;
+            let result = change(&mut value);
+            let value = value.map(|value| encode_checked(&value)).transpose()?;
+            let value = value.map(|(bytes, _)| bytes);
+            if value == before {
+                return Ok(result);
             }
-        })
+            if let (Some(held), Some(kept), Some(_)) = (held, &before, &value)
+                && keeps_fields
+            {
+                check_kept(held, kept)?;
+            }
+            // The protocol would refuse all updates that share the write.
+            let size = value.iter().chain(&swap.expected).map(Bytes::len).sum();
+            if size > limit {
+                return Err(RequestError::ValueTooLarge { size, limit }.into());
+            }
+            (swap.value, swap.has_changed) = (value, true);
+            Ok(result)
+        };
+        Call::new(&self.engine, true, |call| update(call, key, true, change))
+    }
+}
+
+/// The compare-and-set of one or more updates.
+struct Swap {
+    key: Bytes,
+    expected: Option<Bytes>,
+    value: Option<Bytes>,
+    has_changed: bool,
+}
+
+impl Swap {
+    fn new(key: Bytes, expected: Option<Bytes>) -> Self {
+        Self {
+            key,
+            value: expected.clone(),
+            expected,
+            has_changed: false,
+        }
+    }
+}
+
+impl Draft for Swap {
+    type Policy = Register;
+
+    async fn read(call: &mut Context<'_, Register>, key: Bytes) -> Result<Self, Error> {
+        let (cell, _) = call.read(key.clone(), &Floor::default()).await?;
+        Ok(Self::new(key, cell.value().cloned()))
+    }
+
+    /// A value that follows a delete must not keep the old deadline.
+    fn is_open(&self) -> bool {
+        self.value.is_some() || self.expected.is_none()
+    }
+
+    async fn write(
+        self,
+        call: &mut Context<'_, Register>,
+        _turn: Arc<Turn>,
+    ) -> Result<Option<Self>, Error> {
+        let (key, expected) = (self.key, self.expected);
+        let found = match self.has_changed {
+            true => swap(call, &key, expected.clone(), self.value, Expiry::Keep).await?,
+            false => latest(call, &key).await?,
+        };
+        Ok((found != expected).then(|| Self::new(key, found)))
     }
 }
 

@@ -56,6 +56,7 @@ impl World {
             cell,
             seen,
             epoch,
+            write: None,
         })
     }
 
@@ -70,7 +71,7 @@ impl World {
     }
 
     fn increment(&mut self, node: NodeId, level: Level) {
-        let Some(read) = self.read(node, level) else {
+        let Some(mut read) = self.read(node, level) else {
             return;
         };
         let increment = |counter: &mut GCounter, id| {
@@ -78,7 +79,7 @@ impl World {
             counter.increment(id, 1).expect("no overflow");
             Ok((id, before))
         };
-        let (plan, (id, before)) = read
+        let (id, before) = read
             .update_as(|_, _| false, increment)
             .expect("a valid update");
         assert_eq!(
@@ -87,14 +88,15 @@ impl World {
             "{node} reuses {id} without all its changes"
         );
         self.reuses += usize::from(before > 0);
-        if self.write(node, level, plan) {
+        if self.write(node, level, read.into_plan()) {
             self.counts.insert(id, before + 1);
         }
     }
 
     fn delete(&mut self, node: NodeId, level: Level) {
-        if let Some(read) = self.read(node, level) {
-            self.write(node, level, read.delete());
+        if let Some(mut read) = self.read(node, level) {
+            read.delete();
+            self.write(node, level, read.into_plan());
         }
     }
 

@@ -95,7 +95,7 @@ pub(super) fn value<L: Lattice + DeserializeOwned>((states, _): &Cell) -> Result
         .transpose()
 }
 
-/// The result of the read that precedes a write.
+/// The result of the read that precedes a write, and that write so far.
 pub(super) struct Read {
     pub(super) max_value_bytes: usize,
     pub(super) drops_unknown_fields: bool,
@@ -103,6 +103,7 @@ pub(super) struct Read {
     pub(super) cell: Cell,
     pub(super) seen: Floor,
     pub(super) epoch: u64,
+    pub(super) write: Option<LatticeWrite>,
 }
 
 /// A write, and the writes that its coordinator must have received first.
@@ -113,23 +114,28 @@ pub(super) struct Plan {
 
 impl Read {
     pub(super) fn update<L: Lattice + Serialize + DeserializeOwned, R>(
-        self,
+        &mut self,
         change: impl FnOnce(&mut L) -> Result<R, Error>,
-    ) -> Result<(Plan, R), Error> {
+    ) -> Result<R, Error> {
         self.put(None, |_, _| false, change)
     }
 
     /// `is_removal` gets the old and the new value, and exempts the update from the size limit.
     pub(super) fn update_as<L: Lattice + Serialize + DeserializeOwned, R>(
-        self,
+        &mut self,
         is_removal: fn(&L, &L) -> bool,
         change: impl FnOnce(&mut L, ReplicaId) -> Result<R, Error>,
-    ) -> Result<(Plan, R), Error> {
+    ) -> Result<R, Error> {
         let epoch = self.epoch;
+        let added = match &self.write {
+            Some(LatticeWrite::Put(_, writer)) => writer.as_ref(),
+            _ => None,
+        };
         let stored = self
             .cell
             .1
             .values()
+            .chain(added)
             .find(|writer| writer.epoch == epoch)
             .copied();
         let writer = stored.unwrap_or_else(|| Writer {
@@ -141,28 +147,44 @@ impl Read {
         })
     }
 
-    pub(super) fn delete(self) -> Plan {
-        // The whole context also covers writers that another delete has removed from the read.
-        plan(self.key, LatticeWrite::Delete, self.seen.context)
+    /// Deletes what the read has found. No update may precede or follow this.
+    pub(super) fn delete(&mut self) {
+        self.write = Some(LatticeWrite::Delete);
+    }
+
+    pub(super) fn into_plan(self) -> Plan {
+        let found = self.cell.dots().collect();
+        match self.write {
+            // The whole context also covers writers that another delete has removed from the read.
+            Some(LatticeWrite::Delete) => plan(self.key, LatticeWrite::Delete, self.seen.context),
+            Some(put) => plan(self.key, put, found),
+            None => {
+                // A delete that has seen nothing changes nothing. Like any write, it completes once
+                // enough replicas have the states in its floor.
+                let mut confirm = plan(self.key, LatticeWrite::Delete, CausalContext::default());
+                confirm.floor.context = found;
+                confirm
+            }
+        }
     }
 
     fn put<L: Lattice + Serialize + DeserializeOwned, R>(
-        self,
+        &mut self,
         writer: Option<Writer>,
         is_removal: fn(&L, &L) -> bool,
         change: impl FnOnce(&mut L) -> Result<R, Error>,
-    ) -> Result<(Plan, R), Error> {
-        let before: L = value(&self.cell)?.unwrap_or_default();
+    ) -> Result<R, Error> {
+        let (before, writer): (L, _) = match &self.write {
+            Some(LatticeWrite::Put(state, added)) => (decode(state)?, writer.or(*added)),
+            _ => (value(&self.cell)?.unwrap_or_default(), writer),
+        };
         let mut after = before.clone();
         let result = change(&mut after)?;
         if after == before {
-            // A delete that has seen nothing changes nothing. Like any write, it completes once
-            // enough replicas have the states in its floor.
-            let mut confirm = plan(self.key, LatticeWrite::Delete, CausalContext::default());
-            confirm.floor.context = self.cell.dots().collect();
-            return Ok((confirm, result));
+            return Ok(result);
         }
-        for state in self.cell.0.values().filter(|_| !self.drops_unknown_fields) {
+        let checks_fields = self.write.is_none() && !self.drops_unknown_fields;
+        for state in self.cell.0.values().filter(|_| checks_fields) {
             match self.cell.0.sibling_count() {
                 1 => check_kept(state, &encode(&before)?)?,
                 _ => check_kept(state, &encode(&decode::<L>(state)?)?)?,
@@ -180,14 +202,8 @@ impl Read {
         if size > limit && !is_removal(&before, &after) && size > encode(&before)?.len() {
             return Err(RequestError::ValueTooLarge { size, limit }.into());
         }
-        Ok((
-            plan(
-                self.key,
-                LatticeWrite::Put(state, writer),
-                self.cell.dots().collect(),
-            ),
-            result,
-        ))
+        self.write = Some(LatticeWrite::Put(state, writer));
+        Ok(result)
     }
 }
 
