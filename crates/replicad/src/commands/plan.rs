@@ -20,7 +20,8 @@ use crate::backend::BoxFuture;
 use crate::model::policies::{RecordReply, RecordStep};
 use crate::resp::reply::Reply;
 
-pub(super) use batch::{Budget, start};
+pub(super) use batch::{Budget, start, start_pipelined};
+pub(super) use route::may_have_passed;
 pub(super) use run::detached;
 
 /// One operation on a key.
@@ -100,6 +101,14 @@ impl Plan {
         Self::new(key, [Op::Collection(step)], Outcome::into_collection)
     }
 
+    /// Returns the operation of a plan that has exactly one.
+    pub(super) fn only_op(&self) -> Option<&Op> {
+        match &self.ops[..] {
+            [(_, op)] => Some(op),
+            _ => None,
+        }
+    }
+
     /// Creates a plan without operations.
     pub(super) fn known(reply: Reply) -> Self {
         Self::many([], |_| reply)
@@ -141,7 +150,7 @@ impl Op {
     }
 
     /// Returns whether the operation is meant for a counter, a set or a hash.
-    const fn is_for_record(&self) -> bool {
+    pub(super) const fn is_for_record(&self) -> bool {
         matches!(
             self,
             Self::Collection(_) | Self::String(Step::Increment { .. })

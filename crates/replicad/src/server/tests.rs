@@ -1,5 +1,6 @@
 mod hostile;
 mod patterns;
+mod pipelines;
 mod removals;
 mod secured;
 

@@ -373,7 +373,7 @@ fn holds(condition: &Condition, value: &Bytes) -> bool {
     }
 }
 
-fn may_have_passed(expiry: Expiry) -> bool {
+pub(in crate::commands) fn may_have_passed(expiry: Expiry) -> bool {
     match expiry {
         Expiry::After(ttl_ms) => ttl_ms == 0,
         Expiry::At(deadline_ms) => deadline_ms.saturating_sub(CLOCK_MARGIN_MS) <= expiry::now_ms(),

@@ -84,6 +84,7 @@ impl Subject for Server {
             assert_eq!(run(&mut session, &level).await, Reply::OK);
             let replies = match &lines[..] {
                 [line] => vec![run(&mut session, line).await],
+                [_, _] if id.0.is_multiple_of(2) => pipeline(&mut session, &lines).await,
                 _ => transact(&mut session, &lines).await,
             };
             response(replies)
@@ -122,9 +123,28 @@ impl Subject for Server {
     }
 }
 
+fn words(line: &str) -> Vec<Bytes> {
+    line.split(' ').map(|it| it.to_owned().into()).collect()
+}
+
 async fn run(session: &mut Session, line: &str) -> Reply {
-    let words: Vec<Bytes> = line.split(' ').map(|it| it.to_owned().into()).collect();
-    let mut started = commands::start(session, &words);
+    let started = commands::start(session, &words(line));
+    complete(session, started).await
+}
+
+/// Sends two commands without a transaction if they run as one plan anyway.
+async fn pipeline(session: &mut Session, lines: &[String]) -> Vec<Reply> {
+    let pair: Vec<_> = lines.iter().map(|line| words(line)).collect();
+    match <[_; 2]>::try_from(commands::start_together(session, &pair)) {
+        Ok([first, second]) => vec![
+            complete(session, first).await,
+            complete(session, second).await,
+        ],
+        Err(_) => transact(session, lines).await,
+    }
+}
+
+async fn complete(session: &mut Session, mut started: Started) -> Reply {
     loop {
         started = match started {
             Started::Ready(reply) | Started::Last(reply) => return reply,

@@ -29,6 +29,9 @@ const SHORT_BYTES: usize = 1024;
 /// How much is encoded before it is handed to the writing half.
 const ENCODED_BYTES: usize = 16 * 1024;
 
+/// The most consecutive commands on one key that are examined together.
+const MAX_RUN: usize = 32;
+
 /// The half that reads commands and starts them.
 pub(super) struct Reading<R> {
     reader: R,
@@ -189,6 +192,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
 
     async fn start_each(&mut self, buffer: &mut BytesMut) -> bool {
         let mut was_stranger = self.session.is_stranger();
+        let mut run: Vec<Vec<Bytes>> = Vec::new();
         loop {
             let is_stranger = self.session.is_stranger();
             if is_stranger && !was_stranger {
@@ -197,12 +201,22 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                 self.introduction = Instant::now().checked_add(patience);
             }
             was_stranger = is_stranger;
-            self.is_short = false;
             self.admitter.set_stranger(is_stranger);
-            match self.admitter.next(buffer) {
+            let next = self.admitter.next(buffer);
+            let continues = matches!((&next, run.first()), (Ok(Some(Admitted::Command(words))), Some(first))
+                if run.len() < MAX_RUN && words.get(1) == first.get(1));
+            if !continues && !self.start_run(&mut run).await {
+                return false;
+            }
+            self.is_short = false;
+            match next {
                 Ok(None) => return true,
+                // Only RESET, which has no argument, makes an authenticated client a stranger.
+                Ok(Some(Admitted::Command(words))) if !is_stranger && words.len() > 1 => {
+                    run.push(words)
+                }
                 Ok(Some(Admitted::Command(words))) => {
-                    if !self.start(&words).await {
+                    if !self.start(&words, None).await {
                         return false;
                     }
                 }
@@ -222,8 +236,40 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         }
     }
 
-    /// Starts a command, and waits until the next one may start. False if no more are to be read.
-    async fn start(&mut self, words: &[Bytes]) -> bool {
+    /// Starts and removes commands that have the same first argument. Returns `false` if no more
+    /// are to be read.
+    async fn start_run(&mut self, run: &mut Vec<Vec<Bytes>>) -> bool {
+        let is_mixed = run.windows(2).any(|pair| pair[0][0] != pair[1][0]);
+        let mut started = Vec::new().into_iter();
+        for (at, words) in run.iter().enumerate() {
+            if is_mixed && started.len() == 0 {
+                let commands = self.within_limits(&run[at..]);
+                started = commands::start_together(&mut self.session, commands).into_iter();
+            }
+            if !self.start(words, started.next()).await {
+                return false;
+            }
+        }
+        run.clear();
+        true
+    }
+
+    /// Returns the leading commands that may be in flight now, and are small even together.
+    fn within_limits<'c>(&self, commands: &'c [Vec<Bytes>]) -> &'c [Vec<Bytes>] {
+        let (limit, mut bytes) = (self.pipeline.available_permits().min(LONG_BYTES), 0);
+        let fitting = commands
+            .iter()
+            .take(self.queue.capacity())
+            .take_while(|words| {
+                bytes += size_of_command(words);
+                bytes < limit
+            });
+        &commands[..fitting.count()]
+    }
+
+    /// Starts a command unless it has `started` with others, and waits until the next one may
+    /// start. Returns `false` if no more are to be read.
+    async fn start(&mut self, words: &[Bytes], started: Option<Started>) -> bool {
         let watch = commands::watch(words.first().map_or(b"", |name| name));
         let size = size_of_command(words);
         let of_keys = commands::many_keys(words).saturating_mul(self.key_bytes);
@@ -239,7 +285,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
         }
         self.session
             .set_behind(self.unanswered.load(Ordering::Relaxed) > 0);
-        let mut started = commands::start(&mut self.session, words);
+        let mut started = started.unwrap_or_else(|| commands::start(&mut self.session, words));
         loop {
             match started {
                 Started::Ready(reply) => {

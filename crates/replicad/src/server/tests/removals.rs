@@ -4,7 +4,12 @@ use super::*;
 use proptest::prelude::*;
 
 /// Sends a pipeline, and returns the requests that the node gets in each round trip.
-async fn rounds(mode: ClusterMode, limits: Limits, setup: &str, pipeline: &str) -> Vec<usize> {
+pub(super) async fn rounds(
+    mode: ClusterMode,
+    limits: Limits,
+    setup: &str,
+    pipeline: &str,
+) -> Vec<usize> {
     let fake = Arc::new(Fake::new(limits));
     fake.state().mode = mode;
     converse(&fake, setup).await;
@@ -38,7 +43,7 @@ pub(super) async fn converse(fake: &Arc<Fake>, commands: &str) -> String {
     String::from_utf8(replies).expect("text")
 }
 
-fn repeated(template: &str) -> String {
+pub(super) fn repeated(template: &str) -> String {
     let lines = (0..100).map(|n| template.replace('#', &n.to_string()) + "\n");
     lines.collect()
 }
@@ -219,7 +224,9 @@ proptest! {
         mode in prop_oneof![3 => Just(Upgraded), 1 => Just(Legacy)],
     ) {
         let lines = commands.iter().map(|(n, key)| COMMANDS[*n].replace('#', key));
-        let lines: Vec<String> = lines.collect();
+        // Without PING, DEL and a write to the same set would be one request.
+        let separated = |line: String| if line.starts_with("DEL") { line + "\nPING" } else { line };
+        let lines: Vec<String> = lines.map(separated).collect();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         let runtime = runtime.expect("a runtime");
         let [pipelined, serial] = [4096, 1].map(|max_pipeline| {
