@@ -17,10 +17,22 @@ pub const ALLOCATORS: [&str; 6] = [
     "posix_memalign",
 ];
 
+/// Builds the library that makes a program's clock as slow as the program is under callgrind.
+pub fn build_slow_clock(library: &Path) -> Fallible<()> {
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/slow_clock.rs");
+    let mut rustc = Command::new("rustc");
+    rustc.args(["-O", "--edition=2024", "--crate-type=cdylib", source, "-o"]);
+    match rustc.arg(library).status()?.success() {
+        true => Ok(()),
+        false => Err(format!("cannot build {source}").into()),
+    }
+}
+
 /// Returns a command that runs `program` under callgrind, which waits for [`set_counting`].
-pub fn command(program: &Path, profile: &Path) -> Command {
+pub fn command(program: &Path, profile: &Path, clock: &Path) -> Command {
     let mut command = Command::new("valgrind");
     command
+        .env("LD_PRELOAD", clock)
         .args(["--tool=callgrind", "--fair-sched=yes"])
         .args(["--collect-systime=yes", "--instr-atstart=no"])
         .arg(format!("--callgrind-out-file={}", profile.display()))

@@ -32,13 +32,6 @@ const FIGURES: [(&str, Unit); 6] = [
     ("bytes to disk", Unit::Bytes),
 ];
 
-// Callgrind slows a node down about 50 times. The intervals are 50 times their defaults, so that
-// periodic work keeps its share, and the timeouts are too long to expire.
-const STORAGE: &str = "[storage]\ninterval_ms = 5000\n";
-const TIMEOUTS: &str = "[timeouts]\nresend_ms = 10000\nsync_interval_ms = 25000\n\
-    heartbeat_ms = 12500\naudit_interval_ms = 30000000\nrequest_ms = 600000\ndead_ms = 600000\n\
-    suspect_pause_ms = 600000\nclient_stall_ms = 600000\nconnect_ms = 60000\nhandshake_ms = 60000\n";
-
 /// Runs the selected workloads, and stops at the first one that fails.
 pub fn rows(report: &mut Report) -> Fallible<()> {
     let program = program()?;
@@ -124,13 +117,15 @@ fn restart_under_callgrind(
     profiles: &[PathBuf],
 ) -> Fallible<Vec<SocketAddr>> {
     let metrics = ports(profiles.len())?;
+    let clock = profiles[0].with_file_name("slow_clock.so");
+    callgrind::build_slow_clock(&clock)?;
     stop(system)?;
     for (i, (profile, address)) in profiles.iter().zip(&metrics).enumerate() {
         let file = system.config_file(i);
-        let config = fs::read_to_string(&file)?.replace("[storage]\n", STORAGE);
-        let config = format!("{config}{TIMEOUTS}[metrics]\nlisten = \"{address}\"\n");
+        let config = fs::read_to_string(&file)?;
+        let config = format!("{config}[metrics]\nlisten = \"{address}\"\n");
         fs::write(&file, config)?;
-        let mut command = callgrind::command(program, profile);
+        let mut command = callgrind::command(program, profile, &clock);
         system.processes[i] = Process::start(command.args(["start", "--config"]).arg(file))
             .map_err(|error| format!("cannot run valgrind: {error}; install it"))?;
     }
