@@ -12,7 +12,6 @@ use crdt::{
     CausalContext, Change, Closed, Dot, DotRange, DotStore as _, Horizon, Interval, Knowledge,
     Listing, MapReplica, ReplicaId, Timestamp,
 };
-use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use twox_hash::XxHash3_128;
@@ -162,7 +161,7 @@ impl<P: Policy> LocalState<P> {
     ) -> bool {
         let exceptions = self.knowledge().exception_count();
         let step = self.step_of(listing);
-        let (mut untracked, mut changed) = (Vec::new(), SmallVec::<[Bytes; 1]>::new());
+        let (mut untracked, mut changed, mut has_changed) = (Vec::new(), Vec::new(), false);
         let joined = self.replica.join_and_see(listing, |key, change, cell| {
             if let Some(timestamp) = P::time_of(cell) {
                 counters.times_ahead += u64::from(self.clock.observe(timestamp, now).is_err());
@@ -174,7 +173,10 @@ impl<P: Policy> LocalState<P> {
                 if step.is_none() {
                     self.journal.note_key(key);
                 }
-                changed.extend(self.is_packing.then(|| key.clone()));
+                match listing {
+                    Listing::Key(_) => has_changed = true,
+                    Listing::Interval(_) => changed.extend(self.is_packing.then(|| key.clone())),
+                }
                 self.deadlines
                     .update::<P>(key, (!cell.is_bottom()).then_some(cell));
                 if change != Change::Hidden {
@@ -188,7 +190,10 @@ impl<P: Policy> LocalState<P> {
         let Ok(joined) = joined else {
             return false;
         };
-        changed.iter().for_each(|key| self.pack(key));
+        match listing {
+            Listing::Key(listing) if has_changed => self.pack(listing.key()),
+            _ => changed.iter().for_each(|key| self.pack(key)),
+        }
         if let (Some(step), Listing::Key(listing)) = (step, listing) {
             self.record_step(listing.key(), step);
         }
@@ -332,18 +337,28 @@ impl<P: Policy> LocalState<P> {
     }
 
     /// Adds a stored range of events to the restored log, unless it has more than `limit` events.
+    /// Each of its `runs` is the last counter of one key's events, and that key.
     ///
     /// Version 0.1.1 ignores such rows, so a row is stale if that version has reset the partition.
-    pub(super) fn restore_log_range(&mut self, range: DotRange, key: &Bytes, limit: usize) {
+    pub(super) fn restore_log_range(&mut self, first: Dot, runs: &[(u64, Bytes)], limit: usize) {
+        let last = runs.last().map_or(0, |(last, _)| *last);
+        let range = DotRange {
+            last,
+            ..first.into()
+        };
         let dots = (range.first..=range.last).map(|counter| Dot::new(range.replica, counter));
         let is_logged = (1..range.last).contains(&range.first)
+            && runs.is_sorted_by_key(|(last, _)| *last)
             && range.last - range.first < limit as u64
             && self.knowledge().base().contains_range(range)
             && dots
                 .clone()
                 .all(|dot| self.replica.log().key(dot).is_none());
         if is_logged {
-            dots.for_each(|dot| self.replica.log_mut().note(dot, key.clone()));
+            for dot in dots {
+                let (_, key) = &runs[runs.partition_point(|(last, _)| *last < dot.counter)];
+                self.replica.log_mut().note(dot, key.clone());
+            }
         }
         self.journal.note_stored_range(range, is_logged);
     }
@@ -370,18 +385,8 @@ impl<P: Policy> LocalState<P> {
     }
 
     fn note_logged(&mut self, events: impl IntoIterator<Item = (Dot, Bytes)>) {
-        let mut events = events.into_iter().peekable();
-        while let Some((dot, key)) = events.next() {
-            let mut range = DotRange::from(dot);
-            while self.is_upgraded
-                && let Some(next) = range.last.checked_add(1)
-                && events
-                    .next_if(|it| it.0 == Dot::new(dot.replica, next) && it.1 == key)
-                    .is_some()
-            {
-                range.last = next;
-            }
-            self.journal.note_events(range, key);
+        for (dot, key) in events {
+            self.journal.note_event(dot, key, self.is_upgraded);
         }
     }
 

@@ -3,9 +3,7 @@
 mod deltas;
 
 use bytes::Bytes;
-use crdt::{
-    Closed, Dot, DotRange, Knowledge, MapReplica, OwnerView, Promises, ReplicaId, Timestamp,
-};
+use crdt::{Closed, Dot, Knowledge, MapReplica, OwnerView, Promises, ReplicaId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -34,7 +32,8 @@ const COPIED_ID: &[u8] = b"copied id";
 const OPERATION: &[u8] = b"operation ";
 
 /// The prefix of the keys in [`Table::Meta`] of the event log's ranges. The first dot follows, and
-/// the row has the last counter and the key. Version 0.1.1 would reject them in [`Table::Log`].
+/// the row has pairs of a last counter and a key.
+/// Version 0.1.1 would reject them in [`Table::Log`].
 const EVENTS: &[u8] = b"events ";
 
 /// The encoded size of most cells, without their values.
@@ -96,7 +95,8 @@ impl<P: Policy> Partition<P> {
         }
         let has_new_seat = self.lifecycle.is_unsaved();
         let (unsaved, operations) = self.take_unsaved();
-        let mut changes = Vec::with_capacity(unsaved.keys.len() + unsaved.events.len());
+        let rows = unsaved.keys.len() + unsaved.events.len() + unsaved.ranges.len();
+        let mut changes = Vec::with_capacity(rows + usize::from(unsaved.metadata));
         // Weighing an application's value may cost as much as encoding it.
         let hint = |cell| if P::IS_TRUSTED { P::weight(cell) } else { 0 };
         for key in unsaved.keys {
@@ -112,7 +112,7 @@ impl<P: Policy> Partition<P> {
         }
         for (first, row) in unsaved.ranges {
             let name = [EVENTS, &dot_to_bytes(first)].concat();
-            changes.push((Table::Meta, name, row.map(|row| encode(&row, 0))));
+            changes.push((Table::Meta, name, row));
         }
         for id in operations {
             let stored = self.coordinator.operations().stored(id);
@@ -224,9 +224,7 @@ impl<P: Policy> Partition<P> {
             } else if let Some(number) = deltas::number_of(name) {
                 deltas.push(number, decode("delta", bytes)?);
             } else if let Some(first) = name.strip_prefix(EVENTS) {
-                let (last, key) = decode("events", bytes)?;
-                let first = dot_from_bytes(first)?.into();
-                ranges.push((DotRange { last, ..first }, key));
+                ranges.push((dot_from_bytes(first)?, decode_runs(bytes)?));
             }
             Ok(())
         })?;
@@ -255,9 +253,9 @@ impl<P: Policy> Partition<P> {
         for (key, numbers) in rows {
             cx.local.note_restored_deltas(&key, numbers);
         }
-        for (range, key) in ranges {
+        for (first, runs) in ranges {
             cx.local
-                .restore_log_range(range, &key, cx.config.max_log_events);
+                .restore_log_range(first, &runs, cx.config.max_log_events);
         }
         if stored.format == FORMAT_UPGRADED {
             cx.local.upgrade();
@@ -382,6 +380,17 @@ fn decode<T: for<'de> Deserialize<'de>>(
         ));
     }
     Ok(value)
+}
+
+fn decode_runs(mut bytes: &[u8]) -> Result<Vec<(u64, Bytes)>, StorageError> {
+    let mut runs = Vec::new();
+    while !bytes.is_empty() {
+        let (run, rest) = postcard::take_from_bytes(bytes)
+            .map_err(|e| StorageError::new("decoding", format!("events: {e}")))?;
+        runs.push(run);
+        bytes = rest;
+    }
+    Ok(runs)
 }
 
 fn operation_key(id: OperationId) -> Vec<u8> {

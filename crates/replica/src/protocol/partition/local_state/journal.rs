@@ -5,6 +5,9 @@ use crdt::{CausalContext, Dot, DotRange};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The size at which a row of consecutive events takes no further key.
+const RANGE_BYTES: usize = 1 << 10;
+
 /// The parts of the local state that changed since the last batch.
 #[derive(Debug, Default)]
 pub(crate) struct Unsaved {
@@ -13,9 +16,9 @@ pub(crate) struct Unsaved {
     pub(crate) deltas: BTreeMap<u64, Option<Vec<u8>>>,
     /// Events that were added to the log, with their keys, or trimmed from it (`None`).
     pub(crate) events: BTreeMap<Dot, Option<Bytes>>,
-    /// Ranges of one key's events by first dot: the last counter and the key, or `None` to remove
-    /// the row.
-    pub(crate) ranges: BTreeMap<Dot, Option<(u64, Bytes)>>,
+    /// Consecutive events by first dot: the encoded row, or `None` to remove the row. A row has the
+    /// last counter and the key of each run of one key's events.
+    pub(crate) ranges: BTreeMap<Dot, Option<Vec<u8>>>,
     /// Whether the replica ID, the causal context, the clock or the closed writers must be saved.
     pub(crate) metadata: bool,
 }
@@ -29,6 +32,27 @@ pub(super) struct Journal {
     next_row: u64,
     /// The stored ranges of the event log by first dot.
     ranges: BTreeMap<Dot, StoredRange>,
+    /// The latest events of each writer, which are not in `unsaved` yet.
+    open: Vec<OpenRange>,
+}
+
+/// Consecutive events to which more may be added.
+#[derive(Debug)]
+struct OpenRange {
+    range: DotRange,
+    /// The encoded runs before the last one.
+    row: Vec<u8>,
+    /// The key of the last run.
+    key: Bytes,
+}
+
+impl OpenRange {
+    fn end_run(&mut self) {
+        let mut row = std::mem::take(&mut self.row);
+        row.reserve((RANGE_BYTES / 2).saturating_sub(row.len()));
+        let row = postcard::to_extend(&(self.range.last, &self.key), row);
+        self.row = row.expect("keys serialise into memory");
+    }
 }
 
 /// A row for consecutive events. It stays until all of them are trimmed, so a restart can bring
@@ -46,6 +70,7 @@ impl Journal {
             rows: BTreeMap::new(),
             next_row: 0,
             ranges: BTreeMap::new(),
+            open: Vec::new(),
         }
     }
 
@@ -88,18 +113,53 @@ impl Journal {
         self.note_key(key);
     }
 
-    /// Records new events. The causal context, which is part of the metadata, contains them too.
-    pub(super) fn note_events(&mut self, range: DotRange, key: Bytes) {
+    /// Records a new event. The causal context, which is part of the metadata, contains it too.
+    ///
+    /// With `shares_row`, the event continues the row of its writer's previous event if it can.
+    pub(super) fn note_event(&mut self, dot: Dot, key: Bytes, shares_row: bool) {
         let Some(unsaved) = &mut self.unsaved else {
             return;
         };
         unsaved.metadata = true;
-        let first = Dot::new(range.replica, range.first);
-        if range.first == range.last {
-            unsaved.events.insert(first, Some(key));
+        if let Some(at) = self
+            .open
+            .iter()
+            .position(|it| it.range.replica == dot.replica)
+        {
+            let open = &mut self.open[at];
+            let follows = open.range.last.checked_add(1) == Some(dot.counter);
+            if shares_row && follows && open.row.len() < RANGE_BYTES {
+                if open.key != key {
+                    open.end_run();
+                    open.key = key;
+                }
+                open.range.last = dot.counter;
+                return;
+            }
+            let open = self.open.swap_remove(at);
+            self.close_range(open);
+        }
+        let (range, row) = (dot.into(), Vec::new());
+        self.open.push(OpenRange { range, row, key });
+    }
+
+    fn close_ranges(&mut self) {
+        while let Some(open) = self.open.pop() {
+            self.close_range(open);
+        }
+    }
+
+    fn close_range(&mut self, mut open: OpenRange) {
+        let Some(unsaved) = &mut self.unsaved else {
+            return;
+        };
+        let first = Dot::new(open.range.replica, open.range.first);
+        if open.range.first == open.range.last {
+            unsaved.events.insert(first, Some(open.key));
         } else {
-            unsaved.ranges.insert(first, Some((range.last, key)));
-            self.note_stored_range(range, true);
+            open.end_run();
+            unsaved.ranges.insert(first, Some(open.row));
+            self.note_stored_range(open.range, true);
         }
     }
 
@@ -115,10 +175,14 @@ impl Journal {
     }
 
     pub(super) fn note_trimmed(&mut self, dots: Vec<Dot>) {
+        if !dots.is_empty() {
+            self.close_ranges();
+        }
         let Some(unsaved) = &mut self.unsaved else {
             return;
         };
-        for dot in dots {
+        let mut dots = dots.into_iter().peekable();
+        while let Some(dot) = dots.next() {
             let before = self
                 .ranges
                 .range_mut(Dot::new(dot.replica, 0)..=dot)
@@ -128,7 +192,11 @@ impl Journal {
                 unsaved.events.insert(dot, None);
                 continue;
             };
+            let in_row = first..=Dot::new(dot.replica, range.last);
             range.untrimmed -= 1;
+            while range.untrimmed > 0 && dots.next_if(|next| in_row.contains(next)).is_some() {
+                range.untrimmed -= 1;
+            }
             if range.untrimmed == 0 {
                 self.ranges.remove(&first);
                 unsaved.ranges.insert(first, None);
@@ -143,6 +211,7 @@ impl Journal {
     }
 
     pub(super) fn take(&mut self) -> Unsaved {
+        self.close_ranges();
         self.unsaved
             .as_mut()
             .map(std::mem::take)
