@@ -14,6 +14,8 @@ mod routing;
 mod serving;
 mod starting;
 
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -74,7 +76,7 @@ pub struct Node<P: Policy = Lww> {
     /// The stand-in's messages to other nodes.
     hints: Vec<(NodeId, PartitionId, Envelope<P::Cell>)>,
     /// Whose request each request at a partition is.
-    origins: BTreeMap<RequestId, Origin>,
+    origins: HashMap<RequestId, Origin, FixedState>,
     next_request: u64,
     /// Once the node leaves: who may still await an answer of it.
     awaited_by: Option<BTreeSet<NodeId>>,

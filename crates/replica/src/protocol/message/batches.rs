@@ -100,7 +100,8 @@ pub(crate) fn extend_batch<C: Clone>(
     }
     match (&mut batch.message, &next.message) {
         (Message::Write { listing: one, .. }, Message::Write { listing, .. }) => {
-            let listings = vec![Listing::clone(one), Listing::clone(listing)];
+            let mut listings = Vec::with_capacity(MAX_BATCH / 4);
+            listings.extend([Listing::clone(one), Listing::clone(listing)]);
             batch.message = Message::Writes { first, listings };
         }
         (Message::Writes { listings, .. }, Message::Write { listing, .. }) => {

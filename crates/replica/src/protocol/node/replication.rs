@@ -1,7 +1,7 @@
 //! Passing replication messages between the network and the partitions or the stand-in.
 
 use super::batching::OpenBatches;
-use super::{Header, MessageOf, Node, NodeMessage, NodeOutput};
+use super::{Header, MessageOf, Node, NodeMessage, NodeOutput, Origin};
 use crate::{Envelope, HintMessage, Message, NodeId, Now, Output, PartitionId, Policy, State};
 
 impl<P: Policy> Node<P> {
@@ -49,6 +49,9 @@ impl<P: Policy> Node<P> {
         let has_header = self.has_active_layout();
         for (id, partition) in &mut self.partitions {
             partition.take_outputs(&mut taken);
+            if taken.is_empty() {
+                continue;
+            }
             let header = has_header.then(|| Header::of(partition));
             let is_batching = self.is_batching && partition.is_upgraded();
             let mut batches = OpenBatches::default();
@@ -64,7 +67,14 @@ impl<P: Policy> Node<P> {
                         let message = message_of::<P>(*id, header, envelope);
                         outputs.push(NodeOutput::Send { to, message });
                     }
-                    Output::Reply { request, result } => answers.push((request, result)),
+                    Output::Reply { request, result } => match self.origins.remove(&request) {
+                        // After a reply to a peer, the others must keep their order.
+                        Some(Origin::Client(request)) if answers.is_empty() => {
+                            self.outputs.push(NodeOutput::Reply { request, result });
+                        }
+                        Some(origin) => answers.push((origin, result)),
+                        None => {}
+                    },
                 }
             }
         }
@@ -74,8 +84,8 @@ impl<P: Policy> Node<P> {
             to,
             message: message_of::<P>(id, None, envelope),
         }));
-        for (request, result) in answers {
-            self.answer(request, result);
+        for (origin, result) in answers {
+            self.reply_to(origin, result);
         }
     }
 

@@ -251,7 +251,7 @@ impl<P: Policy> Node<P> {
             forwards,
             stand_in: StandIn::new(&config, random),
             histories: Histories::new(config.placement()),
-            origins: BTreeMap::new(),
+            origins: hashbrown::HashMap::default(),
             next_request: 0,
             awaited_by: None,
             outputs: Vec::new(),

@@ -5,7 +5,7 @@ use crdt::{Dot, ReplicaId, Timestamp};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use super::attempt::{Attempt, EventStatus, Objection};
 use super::jobs::Job;
@@ -29,7 +29,7 @@ pub(super) struct PendingWrites<W, C> {
     /// Methods sort what they collect from this map, so that no output depends on the hash.
     by_key: HashMap<Bytes, Box<KeyWrites<W, C>>, FixedState>,
     /// The key of each event that may complete requests.
-    keys: BTreeMap<Dot, Bytes>,
+    keys: HashMap<Dot, Bytes, FixedState>,
     count: usize,
     /// No timer of a write fires before this time. It may be earlier than the first timer.
     pub(super) due_ms: Option<u64>,
@@ -69,8 +69,9 @@ pub(super) struct PendingWrite<W> {
 /// The requests that an event has completed.
 pub(super) struct Completed<W> {
     pub(super) key: Bytes,
-    /// Each request with the number of nodes that count for it.
-    pub(super) requests: SmallVec<[(PendingWrite<W>, usize); 1]>,
+    pub(super) requests: VecDeque<PendingWrite<W>>,
+    /// The number of nodes that count for each request.
+    pub(super) counts: SmallVec<[usize; 1]>,
     /// Whether the event has lost at any replica.
     pub(super) has_lost: bool,
     /// Whether a replica has objected to any event of the key.
@@ -140,7 +141,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
     pub(super) fn new(hash_seed: u64) -> Self {
         Self {
             by_key: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
-            keys: BTreeMap::new(),
+            keys: HashMap::default(),
             count: 0,
             due_ms: None,
         }
@@ -390,7 +391,7 @@ impl<W, C: Clone> PendingWrites<W, C> {
     pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<W, C> {
         let mut all: Vec<_> = self.by_key.drain().collect();
         all.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-        (self.keys, self.count, self.due_ms) = (BTreeMap::new(), 0, None);
+        (self.keys, self.count, self.due_ms) = (HashMap::default(), 0, None);
         let requests = all.into_iter().flat_map(|(_, writes)| writes.requests);
         requests.map(|request| request.id)
     }
@@ -427,27 +428,25 @@ impl<W, C: Clone> PendingWrites<W, C> {
         let has_lost = attempt.with_status(EventStatus::Lost) > 0;
         let is_contested = writes.is_contested();
         let waiting = &mut writes.requests;
-        let mut requests = SmallVec::new();
         let is_complete =
             |r: &PendingWrite<W>| completes(dot, r.dot) && r.needed <= r.counted(attempt);
-        let with_count = |request: PendingWrite<W>| {
-            let counted = request.counted(attempt);
-            (request, counted)
+        let mut requests = match waiting.iter().position(|it| !is_complete(it)) {
+            None => std::mem::take(waiting),
+            Some(count) => waiting.drain(..count).collect(),
         };
-        while waiting.front().is_some_and(is_complete) {
-            requests.extend(waiting.pop_front().map(with_count));
-        }
         if waiting.iter().any(is_complete) {
             let (others, rest): (Vec<_>, Vec<_>) =
                 std::mem::take(waiting).into_iter().partition(is_complete);
             *waiting = rest.into();
-            requests.extend(others.into_iter().map(with_count));
+            requests.extend(others);
         }
+        let counts = requests.iter().map(|it| it.counted(attempt)).collect();
         self.count -= requests.len();
         self.forget_idle(&key);
         Some(Completed {
             key,
             requests,
+            counts,
             has_lost,
             is_contested,
         })

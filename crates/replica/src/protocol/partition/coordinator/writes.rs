@@ -261,13 +261,15 @@ impl<P: Policy> Coordinator<P> {
         cx: &mut Context<P>,
         completed: Option<Completed<P::Write>>,
     ) {
-        let Some(completed) = completed else { return };
-        for (mut request, acknowledged) in completed.requests {
+        let Some(mut completed) = completed else {
+            return;
+        };
+        for (request, acknowledged) in completed.requests.iter_mut().zip(completed.counts) {
             request.took_effect &= !(request.has_no_effect_if_lost && completed.has_lost);
             self.response_time.record(request.timer.elapsed_ms(cx.now));
             let held = cx.local.cell(&completed.key).and_then(P::time_of);
             let held = held.unwrap_or_default().max(request.timestamp);
-            reply_written(cx, &completed.key, &request, held, acknowledged);
+            reply_written(cx, &completed.key, request, held, acknowledged);
         }
         self.advance(cx, &completed.key);
     }
