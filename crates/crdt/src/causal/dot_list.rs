@@ -6,6 +6,7 @@ use core::fmt;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error as _, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serializer};
+use smallvec::SmallVec;
 
 use crate::encoding::wire::{MaybeCompact, Number, compact};
 use crate::{Dot, InvalidBytes, ReplicaId};
@@ -109,11 +110,26 @@ pub(crate) fn serialize<S: Serializer>(dots: &[Dot], serializer: S) -> Result<S:
 /// The dots of a list; whether they are sorted is for the caller to check.
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
-) -> Result<Vec<Dot>, D::Error> {
-    let listed: Vec<ListedDot> = Deserialize::deserialize(deserializer)?;
-    let mut code = DeltaDots::default();
-    let dots = listed.into_iter().map(|dot| code.decode(dot));
-    dots.collect::<Result<_, _>>().map_err(D::Error::custom)
+) -> Result<SmallVec<[Dot; 1]>, D::Error> {
+    deserializer.deserialize_seq(Dots)
+}
+
+struct Dots;
+
+impl<'de> Visitor<'de> for Dots {
+    type Value = SmallVec<[Dot; 1]>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a sequence")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut listed: A) -> Result<Self::Value, A::Error> {
+        let (mut dots, mut code) = (SmallVec::new(), DeltaDots::default());
+        while let Some(dot) = listed.next_element()? {
+            dots.push(code.decode(dot).map_err(A::Error::custom)?);
+        }
+        Ok(dots)
+    }
 }
 
 #[cfg(test)]

@@ -75,7 +75,21 @@ impl<K> Keys<K> {
 
     /// Puts a key in; true if the counter had none.
     fn insert(&mut self, counter: u64, key: K) -> bool {
-        let block = self.blocks.entry(counter / BLOCK).or_default();
+        let block = match self.blocks.last_entry() {
+            Some(last) if *last.key() == counter / BLOCK => last.into_mut(),
+            last => {
+                // A writer that has filled one block will probably fill the next.
+                let room = last.map_or(0, |last| {
+                    if *last.key() + 1 == counter / BLOCK {
+                        last.get().len()
+                    } else {
+                        0
+                    }
+                });
+                let block = self.blocks.entry(counter / BLOCK);
+                block.or_insert_with(|| Vec::with_capacity(room))
+            }
+        };
         let is_behind = block.last().is_none_or(|(last, _)| *last < counter);
         let at = match is_behind {
             true => Err(block.len()),

@@ -269,10 +269,22 @@ mod wire {
                 cell: C,
                 claim: Claim,
                 #[serde(deserialize_with = "crate::causal::dot_list::deserialize")]
-                covered: Vec<Dot>,
+                covered: smallvec::SmallVec<[Dot; 1]>,
             }
-            let wire = Wire::deserialize(deserializer)?;
-            Self::new(wire.key, wire.cell, wire.claim, wire.covered).map_err(D::Error::custom)
+            let Wire {
+                key,
+                cell,
+                claim,
+                covered,
+            } = Wire::deserialize(deserializer)?;
+            let listing = Self {
+                key,
+                cell,
+                claim,
+                covered,
+            };
+            listing.validate().map_err(D::Error::custom)?;
+            Ok(listing)
         }
     }
 
