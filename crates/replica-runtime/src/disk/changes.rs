@@ -5,7 +5,6 @@
 
 use replica::{PartitionId, Table, WriteBatch};
 use serde::{Deserialize, Serialize, Serializer};
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use super::Space;
@@ -145,13 +144,9 @@ impl From<Encoded> for Changes {
 }
 
 impl Row {
-    /// Compares the keys of two rows.
-    fn order(self, other: Self, bytes: &[u8]) -> Ordering {
-        let is_long = usize::from(self.prefix[2] as u8) > PREFIX_BYTES;
-        match self.prefix.cmp(&other.prefix) {
-            Ordering::Equal if is_long => self.decode(bytes).0.cmp(other.decode(bytes).0),
-            order => order,
-        }
+    /// Returns whether the key is longer than its prefix.
+    fn is_long(self) -> bool {
+        usize::from(self.prefix[2] as u8) > PREFIX_BYTES
     }
 
     fn decode(self, bytes: &[u8]) -> (&[u8], Fate<'_>) {
@@ -176,8 +171,20 @@ fn prefix(key: &[u8]) -> [u64; 3] {
 
 /// Sorts rows by key, and keeps the last row of each key.
 fn keep_last(rows: &mut Vec<Row>, bytes: &[u8]) {
-    rows.sort_unstable_by(|a, b| a.order(*b, bytes).then(b.at.cmp(&a.at)));
-    rows.dedup_by(|a, b| a.order(*b, bytes).is_eq());
+    let wide = |high: u64, low: u64| u128::from(high) << 64 | u128::from(low);
+    rows.sort_unstable_by_key(
+        |&Row {
+             prefix: [a, b, c],
+             at,
+         }| (wide(a, b), wide(c, !(at as u64))),
+    );
+    let key = |row: &Row| row.decode(bytes).0;
+    for alike in rows.chunk_by_mut(|a, b| a.prefix == b.prefix) {
+        if alike[0].is_long() {
+            alike.sort_unstable_by_key(|row| (key(row), !row.at));
+        }
+    }
+    rows.dedup_by(|a, b| a.prefix == b.prefix && (!a.is_long() || key(a) == key(b)));
     rows.shrink_to_fit();
 }
 
