@@ -6,7 +6,6 @@
 
 use replica::layout::ApplyError;
 use replica::{NodeId, Now, RequestError, RequestId, StorageError};
-use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -23,7 +22,7 @@ use super::mailbox::{Input, Inspection, Shared, URGENT_MESSAGES, Weighed};
 use super::plans::Plans;
 use super::saving::Saving;
 use super::watch::Watch;
-use super::watchdog::Watchdog;
+use super::watchdog::{Clients, Watchdog};
 use super::{
     Batches, Control, Disk, Flush, InboxLimits, Keyspace, LayoutError, Machine, Mailbox, Output,
     Signal,
@@ -68,7 +67,7 @@ pub struct Actor<M: Machine> {
     urgent: mpsc::Receiver<Weighed<M>>,
     signals: mpsc::UnboundedReceiver<Command>,
     plans: Plans,
-    clients: BTreeMap<RequestId, M::Client>,
+    clients: Clients<M>,
     batch: Batch<M>,
     next_request: u64,
     /// When `Now::elapsed_ms` was zero.
@@ -139,7 +138,7 @@ impl<M: Machine> Actor<M> {
             urgent,
             signals,
             plans: Plans::default(),
-            clients: BTreeMap::new(),
+            clients: Clients::<M>::default(),
             batch: Batch {
                 commands: Vec::new(),
                 acknowledgements: Vec::new(),
@@ -290,7 +289,7 @@ impl<M: Machine> Actor<M> {
                 (inputs, bytes) = (inputs + 1, bytes + weight);
                 shared.dequeue(weight);
                 self.saving.add_bytes(weight);
-                self.handle(&mut machine, input, now);
+                self.handle(&mut machine, *input, now);
                 machine.lead(now);
                 if inputs < BATCH_INPUTS && bytes < BATCH_BYTES && began.elapsed() < BATCH_TIME {
                     next = self.next_input();
@@ -303,7 +302,10 @@ impl<M: Machine> Actor<M> {
                     .for_each(|keyspace| keyspace.handle_timeout(now));
                 machine.lead(now);
             }
-            machine.take_outputs(&mut self.batch.outputs);
+            // The outputs wait for the commit anyway, and more of them make fewer messages.
+            if is_last {
+                machine.take_outputs(&mut self.batch.outputs);
+            }
             self.plans.take_results(&mut *machine);
             let is_deferred = self.saving.is_deferred();
             self.batch.is_flushed =
@@ -474,6 +476,9 @@ impl<M: Machine> Actor<M> {
             }
         }
         self.batch.outputs.shrink_to(KEPT_OUTPUTS);
+        if self.clients.is_empty() {
+            self.clients.shrink_to(KEPT_OUTPUTS);
+        }
         if self.saving.is_withholding() && !self.is_disk_behind() {
             self.saving.release_permits();
         }

@@ -50,7 +50,7 @@ pub(super) enum Input<M: Machine> {
 }
 
 /// An input and the bytes of its values.
-pub(super) type Weighed<M> = (Input<M>, usize);
+pub(super) type Weighed<M> = (Box<Input<M>>, usize);
 
 /// Sends requests and messages to an [`Actor`](super::Actor).
 pub struct Mailbox<M: Machine> {
@@ -119,11 +119,11 @@ impl<M: Machine> Mailbox<M> {
     ) -> Result<(), RequestError> {
         let arrived = Instant::now();
         self.push(
-            Input::Request {
+            Box::new(Input::Request {
                 request,
                 client,
                 arrived,
-            },
+            }),
             bytes,
         )
     }
@@ -134,9 +134,9 @@ impl<M: Machine> Mailbox<M> {
         if M::is_urgent(&message)
             && let Ok(slot) = self.urgent.try_reserve()
         {
-            return slot.send((Input::Message(from, message), 0));
+            return slot.send((Box::new(Input::Message(from, message)), 0));
         }
-        if let Err(cause) = self.push(Input::Message(from, message), bytes) {
+        if let Err(cause) = self.push(Box::new(Input::Message(from, message)), bytes) {
             tracing::debug!(node = self.node.0, %cause, "dropped a message");
         }
     }
@@ -154,7 +154,7 @@ impl<M: Machine> Mailbox<M> {
             let _cancelled = reply.send(read(machine));
         });
         self.inbox
-            .send((Input::Inspect(inspection), 0))
+            .send((Box::new(Input::Inspect(inspection)), 0))
             .await
             .ok()?;
         result.await.ok()
@@ -177,7 +177,7 @@ impl<M: Machine> Mailbox<M> {
         is_current.then_some(machine)
     }
 
-    fn push(&self, input: Input<M>, bytes: usize) -> Result<(), RequestError> {
+    fn push(&self, input: Box<Input<M>>, bytes: usize) -> Result<(), RequestError> {
         let InboxLimits {
             inputs,
             bytes: limit,

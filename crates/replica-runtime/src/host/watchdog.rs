@@ -3,8 +3,9 @@
 //! The actor lends its inbox and its clients to a second thread for the duration of each disk
 //! operation. That thread touches them only once the operation has outlasted the request timeout.
 
+use foldhash::fast::FixedState;
 use replica::{NodeId, RequestError, RequestId};
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -24,7 +25,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const MIN_STALL: Duration = Duration::from_secs(1);
 
 type Inbox<M> = mpsc::Receiver<Weighed<M>>;
-type Clients<M> = BTreeMap<RequestId, <M as Machine>::Client>;
+pub(super) type Clients<M> = HashMap<RequestId, <M as Machine>::Client, FixedState>;
 
 /// Watches the disk operations of one actor.
 pub(super) struct Watchdog<M: Machine> {
@@ -54,7 +55,7 @@ impl<M: Machine> Watchdog<M> {
             lent: Mutex::new(Lent {
                 since: None,
                 inbox: mpsc::channel(1).1,
-                clients: BTreeMap::new(),
+                clients: HashMap::default(),
             }),
         })
     }
@@ -110,7 +111,7 @@ impl<M: Machine> Watchdog<M> {
         for (input, bytes) in (0..queued).map_while(|_| lent.inbox.try_recv().ok()) {
             self.shared.dequeue(bytes);
             // Peers send their messages again, and a dropped inspection returns `None`.
-            if let Input::Request { client, .. } = input {
+            if let Input::Request { client, .. } = *input {
                 drop(M::reply(client, node, RequestId(0), Err(timed_out(false))));
             }
         }

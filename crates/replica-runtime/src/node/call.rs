@@ -203,13 +203,6 @@ pub(crate) struct Context<'a, P: Policy> {
 }
 
 impl<P: Policy> Context<'_, P> {
-    /// Waits for a step that changes nothing, until the deadline.
-    pub(crate) async fn wait_for<T>(&self, step: impl Future<Output = T>) -> Result<T, Error> {
-        time::timeout_at(self.deadline, step)
-            .await
-            .map_err(|_| timed_out(false))
-    }
-
     /// Fails if the deadline has passed. The call must not have changed anything yet.
     pub(crate) fn check_deadline(&self) -> Result<(), Error> {
         match Instant::now() < self.deadline {

@@ -173,11 +173,11 @@ impl Asker {
                 return Asked::Refused(session_full(error));
             }
             request = seen.session.follow(request);
-            note = Some(Note {
+            note = Some(Box::new(Note {
                 guarantees: Arc::clone(guarantees),
                 key: Bytes::copy_from_slice(&request.key),
                 kind: kind(&request.operation),
-            });
+            }));
         }
         let is_read = !request.operation.is_write();
         let again = is_read.then(|| Again {
@@ -259,7 +259,7 @@ pub(super) enum Asked {
         answer: PendingAnswer,
         /// Whether the request can change data.
         may_write: bool,
-        note: Option<Note>,
+        note: Option<Box<Note>>,
         /// Of a read.
         again: Option<Again>,
     },
@@ -305,7 +305,7 @@ impl Asked {
             guarantees,
             key,
             kind,
-        }) = note
+        }) = note.map(|note| *note)
         {
             let mut seen = lock(&guarantees);
             seen.full = seen.session.note(&key, &kind, &answer).err();

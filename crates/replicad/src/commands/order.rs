@@ -24,7 +24,8 @@
 mod queue;
 
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use hashbrown::HashMap;
+use hashbrown::hash_map::EntryRef;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
@@ -39,10 +40,13 @@ use crate::resp::reply::Reply;
 pub(crate) use queue::WriteGuard;
 use queue::{Ticket, WriteQueue};
 
+/// The keys for which an idle connection keeps memory.
+const KEPT_KEYS: usize = 16;
+
 /// The keys of the commands of a connection that are under way. Their number is bounded as that of the commands is.
 #[derive(Debug, Default)]
 pub(super) struct UnderWay {
-    keys: Mutex<BTreeMap<Bytes, Touched>>,
+    keys: Mutex<HashMap<Bytes, Touched>>,
     queue: WriteQueue,
     /// Some key is not touched any more.
     freed: Notify,
@@ -260,7 +264,7 @@ impl UnderWay {
     }
 
     /// What is inside is whole after each change.
-    fn keys(&self) -> MutexGuard<'_, BTreeMap<Bytes, Touched>> {
+    fn keys(&self) -> MutexGuard<'_, HashMap<Bytes, Touched>> {
         self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -293,12 +297,15 @@ impl Drop for Entry {
     fn drop(&mut self) {
         let mut held = self.under_way.keys();
         for key in &self.keys {
-            if let Some(touched) = held.get_mut(key) {
-                touched.count(self.kind, |n| n - 1);
-                if *touched == Touched::default() {
-                    held.remove(key);
+            if let EntryRef::Occupied(mut touched) = held.entry_ref(key) {
+                touched.get_mut().count(self.kind, |n| n - 1);
+                if *touched.get() == Touched::default() {
+                    touched.remove();
                 }
             }
+        }
+        if held.is_empty() {
+            held.shrink_to(KEPT_KEYS);
         }
         drop(held);
         self.under_way.freed.notify_waiters();

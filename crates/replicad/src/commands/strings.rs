@@ -318,43 +318,50 @@ fn mset(session: &mut Session, arguments: &[Bytes]) -> Started {
 /// replaces nothing. Later commands on the key wait for the deletion.
 pub(super) struct Put {
     asked: Asked,
-    replaced: Replaced,
+    replaced: Option<Box<Replaced>>,
 }
 
-/// What a value takes the place of.
-enum Replaced {
-    Nothing,
-    /// The local replica has a record, which was read before the string was written.
-    Shown(Asker, Bytes, RecordRead),
-    /// This node is not a replica of the key, so a replica reports the record.
-    Elsewhere(Asker, Bytes, RecordRead),
+/// The read of a record that a value may replace.
+struct Replaced {
+    asker: Asker,
+    key: Bytes,
+    read: RecordRead,
+    /// `Older` if the local replica has the record, which was read before the string was written.
+    age: Age,
 }
 
 impl Put {
     /// Submits `request`, which writes a string.
     pub(super) fn start(asker: &Asker, request: StoreRequest) -> Self {
         let (backend, key) = (&asker.shared.backend, request.key.clone());
+        let replaced = |key, read, age| {
+            Box::new(Replaced {
+                asker: asker.clone(),
+                key,
+                read,
+                age,
+            })
+        };
         if !backend.owns(&key) {
             let replica = asker.of_one_replica();
             let send = |probe| asker.send_probing(request, probe);
             let (asked, read) = RecordRead::beside(&replica, &key, send);
-            let replaced = Replaced::Elsewhere(asker.clone(), key, read);
+            let replaced = Some(replaced(key, read, Age::Unknown));
             return Self { asked, replaced };
         }
-        let replaced = match backend.peek(Space::Types, &key) {
-            true => {
-                let read = RecordRead::start(&asker.of_one_replica(), &key).without_repeat();
-                Replaced::Shown(asker.clone(), key, read)
-            }
-            false => Replaced::Nothing,
-        };
+        let replaced = backend.peek(Space::Types, &key).then(|| {
+            let read = RecordRead::start(&asker.of_one_replica(), &key).without_repeat();
+            replaced(key, read, Age::Older)
+        });
         let asked = asker.send(request);
         Self { asked, replaced }
     }
 
     /// Whether there is something to be replaced here. A node that forwards keeps commands of one key in order anyway.
-    pub(super) const fn replaces(&self) -> bool {
-        matches!(self.replaced, Replaced::Shown(..))
+    pub(super) fn replaces(&self) -> bool {
+        self.replaced
+            .as_ref()
+            .is_some_and(|it| it.age == Age::Older)
     }
 
     /// Whether the value has taken effect.
@@ -362,12 +369,9 @@ impl Put {
         if !self.asked.written().await?.took_effect {
             return Ok(false);
         }
-        match self.replaced {
-            Replaced::Nothing => {}
-            Replaced::Shown(asker, key, read) => read.remove(&asker, &key, Age::Older).await?,
-            Replaced::Elsewhere(asker, key, read) => {
-                read.remove(&asker, &key, Age::Unknown).await?;
-            }
+        if let Some(it) = self.replaced {
+            // This rare step would make the future of every write several times larger.
+            Box::pin(async move { it.read.remove(&it.asker, &it.key, it.age).await }).await?;
         }
         Ok(true)
     }

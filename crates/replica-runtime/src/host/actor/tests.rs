@@ -301,12 +301,12 @@ fn layout_message_overtakes_a_full_inbox() {
     log.mailbox()
         .deliver(NodeId(2), messages.next().expect("a layout message"), 0);
     assert!(matches!(
-        actor.next_input(),
-        Some((Input::Message(_, NodeMessage::Layout(_)), _))
+        actor.next_input().map(|(input, _)| *input),
+        Some(Input::Message(_, NodeMessage::Layout(_)))
     ));
     assert!(matches!(
-        actor.next_input(),
-        Some((Input::Request { .. }, _))
+        actor.next_input().map(|(input, _)| *input),
+        Some(Input::Request { .. })
     ));
 }
 

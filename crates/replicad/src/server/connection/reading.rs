@@ -213,7 +213,7 @@ impl<R: AsyncRead + Unpin> Reading<R> {
                 Ok(None) => return true,
                 // Only RESET, which has no argument, makes an authenticated client a stranger.
                 Ok(Some(Admitted::Command(words))) if !is_stranger && words.len() > 1 => {
-                    run.push(words)
+                    run.push(words);
                 }
                 Ok(Some(Admitted::Command(words))) => {
                     if !self.start(&words, None).await {
