@@ -43,11 +43,6 @@ pub(super) fn request_error(error: &RequestError) -> Reply {
     Reply::Error(format!("{code} {error}"))
 }
 
-/// Returns whether a request changed nothing because of what it asked for, such as its size.
-pub(super) fn is_refusal(error: &Reply) -> bool {
-    matches!(error, Reply::Error(text) if text.starts_with("ERR ") || text.starts_with("NOROOM "))
-}
-
 /// The reply to a request for data at a node that waits for its cluster to begin.
 pub(super) fn no_cluster(node: NodeId) -> Reply {
     Reply::Error(format!(

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use replica::policies::register::Step;
 use tokio::sync::oneshot;
 
-use super::plan::{self, Op, Plan, may_have_passed};
+use super::plan::{self, Budget, Op, Plan, may_have_passed};
 use super::table::{self, Spec};
-use super::{Session, Started, check, errors};
+use super::{Session, Started, check, errors, size_of_command};
 use crate::model::store::ConflictPolicy;
 use crate::resp::reply::Reply;
 
@@ -21,7 +21,8 @@ pub(crate) fn start_together(session: &mut Session, commands: &[Vec<Bytes>]) -> 
         return Vec::new();
     }
     let (senders, later): (Vec<_>, Vec<_>) = plans[1..].iter().map(|_| oneshot::channel()).unzip();
-    let first = plan::start_pipelined(session, plans, |replies: Vec<Reply>| {
+    let budget = Budget::of(session.backend().limits().max_reply_bytes);
+    let first = plan::start(session, plans, budget, |replies: Vec<Reply>| {
         let mut replies = replies.into_iter();
         let first = replies.next().unwrap_or_else(errors::mismatch);
         for (sender, reply) in senders.into_iter().zip(replies) {
@@ -44,7 +45,16 @@ fn plans(session: &mut Session, commands: &[Vec<Bytes>]) -> Vec<Plan> {
     if !session.is_upgraded || session.transaction.is_some() || writes.len() < 2 {
         return plans;
     }
+    // The commands fail together, so none may meet a limit that it would pass alone.
+    if !session.backend().impairments().is_empty() {
+        return plans;
+    }
+    let (limit, mut bytes) = (session.backend().limits().max_value_bytes, 0);
     for words in writes {
+        bytes += size_of_command(words);
+        if bytes > limit {
+            break;
+        }
         let parse = check(session, words).ok().and_then(|spec| spec.plan);
         match parse.map(|parse| parse(&session.shared, &words[1..])) {
             Some(Ok(plan)) if plan.only_op().is_some_and(|op| may_follow(&plans, op)) => {
@@ -67,20 +77,17 @@ fn plans(session: &mut Session, commands: &[Vec<Bytes>]) -> Vec<Plan> {
 
 /// Returns whether `op` does the same in one plan with `earlier` as it does alone.
 ///
-/// In other combinations an increment would create a string instead of a counter, or a plain write
-/// would become a compare-and-set.
+/// In other combinations, an increment would create a string instead of a counter, or `DEL` would
+/// leave no tombstone for a string. A removal would fail with an addition to a full set.
 fn may_follow(earlier: &[Plan], op: &Op) -> bool {
-    let is_put = |op: &Op| matches!(op, Op::String(Step::Put { returns_old, .. }) if !returns_old);
-    let is_delete = |op: &Op| matches!(op, Op::Key(Step::Delete { .. }));
-    let Some(first) = earlier.first().and_then(Plan::only_op) else {
-        return op.is_for_record() || is_put(op) || is_delete(op);
-    };
-    match op {
-        Op::Collection(_) => matches!(first, Op::Collection(_)) || is_delete(first),
-        Op::String(Step::Increment { .. }) => matches!(first, Op::String(Step::Increment { .. })),
-        Op::Key(Step::SetDeadline { expiry, .. }) => {
-            !may_have_passed(*expiry) && (earlier.len() > 1 || !is_delete(first))
+    match (earlier.first().and_then(Plan::only_op), op) {
+        (None, Op::String(Step::Put { returns_old, .. })) => !returns_old,
+        (None, _) => op.is_for_record(),
+        (Some(Op::Collection(first)), Op::Collection(step)) => {
+            first.adds_data() == step.adds_data()
         }
+        (Some(Op::String(Step::Increment { .. })), Op::String(Step::Increment { .. })) => true,
+        (_, Op::Key(Step::SetDeadline { expiry, .. })) => !may_have_passed(*expiry),
         _ => false,
     }
 }

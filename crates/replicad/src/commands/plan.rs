@@ -20,7 +20,7 @@ use crate::backend::BoxFuture;
 use crate::model::policies::{RecordReply, RecordStep};
 use crate::resp::reply::Reply;
 
-pub(super) use batch::{Budget, start, start_pipelined};
+pub(super) use batch::{Budget, start};
 pub(super) use route::may_have_passed;
 pub(super) use run::detached;
 

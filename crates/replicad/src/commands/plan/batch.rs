@@ -36,25 +36,6 @@ pub(in crate::commands) fn start(
     budget: Budget,
     combine: impl FnOnce(Vec<Reply>) -> Reply + Send + 'static,
 ) -> Started {
-    batch(session, plans, budget, combine).start(session)
-}
-
-/// Starts the plans of separate commands on one key. Each must have one operation.
-pub(in crate::commands) fn start_pipelined(
-    session: &mut Session,
-    plans: Vec<Plan>,
-    combine: impl FnOnce(Vec<Reply>) -> Reply + Send + 'static,
-) -> Started {
-    let budget = Budget::of(session.backend().limits().max_reply_bytes);
-    let mut batch = batch(session, plans, budget, combine);
-    batch
-        .runs
-        .iter_mut()
-        .for_each(|run| run.is_pipelined = true);
-    batch.start(session)
-}
-
-fn batch<F>(session: &Session, plans: Vec<Plan>, budget: Budget, combine: F) -> Batch<F> {
     let (mut runs, mut positions) = (Vec::<KeyRun>::new(), BTreeMap::new());
     let mut group = |(key, op): (bytes::Bytes, Op)| {
         let position = *positions.entry(key).or_insert_with_key(|key| {
@@ -73,6 +54,7 @@ fn batch<F>(session: &Session, plans: Vec<Plan>, budget: Budget, combine: F) -> 
         combine,
         budget,
     }
+    .start(session)
 }
 
 impl<F: FnOnce(Vec<Reply>) -> Reply + Send + 'static> Batch<F> {

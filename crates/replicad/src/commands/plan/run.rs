@@ -10,7 +10,7 @@ use crate::backend::BoxFuture;
 use crate::commands::ask::Asker;
 use crate::commands::ask::records::{Age, RecordRead, record_remains, remove_hidden};
 use crate::commands::ask::steps::Executed;
-use crate::commands::errors::{although, is_refusal};
+use crate::commands::errors::although;
 use crate::commands::expiry::now_ms;
 use crate::commands::order::{Entry, Kind};
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
@@ -37,8 +37,6 @@ pub(super) struct KeyRun {
     pub(super) asker: Asker,
     key: Bytes,
     pub(super) ops: Vec<Op>,
-    /// Whether each operation is a command of its own, which must not be refused for another.
-    pub(super) is_pipelined: bool,
     rules: Rules,
     /// What the earlier requests have observed in the keyspace of strings. Each request may go to
     /// another replica.
@@ -66,7 +64,6 @@ impl KeyRun {
             asker,
             key,
             ops: Vec::new(),
-            is_pipelined: false,
             rules,
             seen_strings: Floor::default(),
             seen_records: Floor::default(),
@@ -84,9 +81,6 @@ impl KeyRun {
 
     /// Chooses the path from the operations and from the local replica.
     pub(super) fn path(&self) -> Path {
-        if self.is_pipelined {
-            return Path::Survey;
-        }
         let (ops, level) = (&self.ops, self.rules.level);
         let backend = &self.asker.shared.backend;
         // At any other level, the local replica may have missed an acknowledged write.
@@ -229,7 +223,6 @@ impl KeyRun {
     /// on the result of an earlier one.
     async fn rounds(mut self, first: Survey, mut entry: Entry) -> Vec<OpResult> {
         let (mut results, mut first) = (Vec::with_capacity(self.ops.len()), Some(first));
-        let mut singly = Vec::new().into_iter();
         while !self.ops.is_empty() {
             let survey = first.take().unwrap_or_else(|| self.survey());
             match self.round(survey, &mut entry).await {
@@ -237,13 +230,7 @@ impl KeyRun {
                     self.ops.drain(..done.len());
                     results.extend(done);
                 }
-                Err(error) if self.is_pipelined && self.ops.len() > 1 && is_refusal(&error) => {
-                    singly = self.ops.split_off(1).into_iter();
-                }
                 Err(error) => results.extend(self.ops.drain(..).map(|_| Err(error.clone()))),
-            }
-            if self.ops.is_empty() {
-                self.ops.extend(singly.next());
             }
         }
         if self.has_changed {
@@ -283,12 +270,7 @@ impl KeyRun {
         }
         let round = Router::new(self.rules, has_string, &record).route(&self.ops);
         self.asker.has_read = true;
-        let is_blind = round.records.is_empty()
-            && self.rules.level != Level::Linearizable
-            && self.rules.has_string_steps()
-            && round.strings.first().is_some_and(overwrites);
-        let is_immediate =
-            (round.strings.is_empty() || is_blind) && round.op_count() == self.ops.len();
+        let is_immediate = round.strings.is_empty() && round.op_count() == self.ops.len();
         // The surveys of operations for records can overlap the connection's earlier writes.
         let is_current = self.asker.is_upgraded && !self.ops.iter().all(Op::is_for_record);
         let (strings, records) = match round.known_results(record).filter(|_| is_current) {

@@ -10,8 +10,8 @@ async fn writes_to_one_key_share_one_read_and_one_write() {
     for template in [
         "HSET k# f v\nEXPIRE k# 100",
         "INCR k#\nPEXPIRE k# 100000",
-        "SET k# v\nEXPIRE k# 100",
-        "DEL k#\nSADD k# a\nSADD k# b\nEXPIRE k# 100",
+        "SET k# v NX\nEXPIRE k# 100",
+        "SADD k# a\nSADD k# b\nEXPIRE k# 100",
     ] {
         let rounds = rounds(Upgraded, Limits::default(), "", &repeated(template)).await;
         assert_eq!(rounds, [100, 100], "{template}");

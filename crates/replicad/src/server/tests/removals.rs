@@ -224,9 +224,7 @@ proptest! {
         mode in prop_oneof![3 => Just(Upgraded), 1 => Just(Legacy)],
     ) {
         let lines = commands.iter().map(|(n, key)| COMMANDS[*n].replace('#', key));
-        // Without PING, DEL and a write to the same set would be one request.
-        let separated = |line: String| if line.starts_with("DEL") { line + "\nPING" } else { line };
-        let lines: Vec<String> = lines.map(separated).collect();
+        let lines: Vec<String> = lines.collect();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         let runtime = runtime.expect("a runtime");
         let [pipelined, serial] = [4096, 1].map(|max_pipeline| {
