@@ -8,7 +8,7 @@
 //! read is as good as its own. A follower succeeds only if the shared write does.
 
 use bytes::Bytes;
-use replica::{Level, Policy};
+use replica::{Level, Policy, RequestError};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -26,6 +26,8 @@ const PATIENCE: Duration = Duration::from_millis(50);
 /// The value of a key, with the changes that are not written yet.
 pub(crate) trait Draft: Sized + Send + 'static {
     type Policy: Policy;
+    /// Whether an update may run again. A follower that is too large then waits for the next write.
+    const REPEATS: bool = false;
 
     fn read(
         call: &mut Context<'_, Self::Policy>,
@@ -90,7 +92,7 @@ struct Invitation {
 /// Applies `change` to a draft of the key, and waits until that is written.
 ///
 /// `change` must leave the draft as it was if it fails or panics. It runs again only if
-/// [`Draft::write`] asks for that.
+/// [`Draft::REPEATS`] is set.
 pub(crate) async fn update<D: Draft, R>(
     mut call: Context<'_, D::Policy>,
     key: Bytes,
@@ -116,8 +118,12 @@ pub(crate) async fn update<D: Draft, R>(
             () = time::sleep_until(deadline) => return Err(timed_out(false)),
             Some(invitation) = invited.recv() => invitation,
         };
-        if let Some((result, stored)) = invitation.accept(&mut change)?
-            && stored.await.map_err(|_| timed_out(true))??
+        let accepted = match invitation.accept(&mut change) {
+            Err(Error::Request(RequestError::ValueTooLarge { .. })) if D::REPEATS => None,
+            other => other?,
+        };
+        if let Some((result, stored)) = accepted
+            && written_by(deadline, stored).await?
         {
             return Ok(result);
         }
@@ -140,13 +146,25 @@ pub(crate) async fn update<D: Draft, R>(
                     .engine
                     .runtime
                     .spawn(write_shared(call.detached(), draft, turn));
-                shared.await.map_err(|_| timed_out(true))??
+                written_by(deadline, shared).await?
             }
         };
         match again {
             Some(newer) => draft = newer,
             None => return Ok(result),
         }
+    }
+}
+
+/// Awaits a shared write, which has the latest deadline of all its updates.
+async fn written_by<T, E>(
+    deadline: Instant,
+    write: impl Future<Output = Result<Result<T, Error>, E>>,
+) -> Result<T, Error> {
+    // The margin lets a write with nearly the same deadline report why it has failed.
+    match time::timeout_at(deadline + PATIENCE, write).await {
+        Ok(Ok(result)) => result,
+        _ => Err(timed_out(true)),
     }
 }
 

@@ -163,6 +163,7 @@ impl Swap {
 
 impl Draft for Swap {
     type Policy = Register;
+    const REPEATS: bool = true;
 
     async fn read(call: &mut Context<'_, Register>, key: Bytes) -> Result<Self, Error> {
         let (cell, _) = call.read(key.clone(), &Floor::default()).await?;
