@@ -57,6 +57,11 @@ impl Admission {
         }
     }
 
+    /// Returns the time of the input.
+    pub const fn now(&self) -> Now {
+        self.now
+    }
+
     pub(super) const fn after_waiting(self, waited_ms: u64) -> Self {
         Self { waited_ms, ..self }
     }

@@ -103,6 +103,11 @@ impl Allowance {
         Self(Aside(Some(Arc::new(allowed))))
     }
 
+    /// Returns a number that identifies the connection while it is open.
+    pub(crate) fn connection(&self) -> Option<usize> {
+        self.0.0.as_ref().map(|it| Arc::as_ptr(it).addr())
+    }
+
     /// A share for so many bytes, as long as anything is left. The last one may go beyond the bound: an answer that is
     /// longer than that would be refused each time.
     pub(crate) fn share(&self, bytes: usize) -> Result<Share, Refusal> {

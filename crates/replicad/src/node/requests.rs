@@ -36,6 +36,17 @@ enum ReplyTo {
     Steps(oneshot::Sender<Result<Executed, RequestError>>),
 }
 
+impl Job {
+    /// Returns the connection and the key of a write.
+    pub(super) fn writer(&self) -> Option<(usize, &[u8])> {
+        let (is_write, allowance, key) = match self {
+            Self::Operation(it, _) => (it.operation.is_write(), &it.allowance, &it.key),
+            Self::Steps(it) => (it.steps.is_write(), &it.allowance, &it.key),
+        };
+        Some((allowance.connection().filter(|_| is_write)?, key))
+    }
+}
+
 impl Done {
     pub(super) fn of<P: StorePolicy>(outcome: Outcome<P::Cell>) -> Self {
         match outcome.reply() {
@@ -46,24 +57,24 @@ impl Done {
 }
 
 impl Client {
-    /// Takes the budgets out of `request`, and returns both ends of the way back.
+    /// Takes the memory permit out of `request`, and returns both ends of the way back.
     pub(super) fn of_operation(request: &mut StoreRequest) -> (Self, PendingAnswer) {
         let (reply, answer) = oneshot::channel();
         let client = Self {
             reply: ReplyTo::Operation(reply),
             share: take(&mut request.share),
-            allowance: take(&mut request.allowance),
+            allowance: request.allowance.clone(),
         };
         (client, answer)
     }
 
-    /// Takes the budgets out of a `request` to `node`, and returns both ends of the way back.
+    /// Takes the memory permit out of a `request` to `node`, and returns both ends of the way back.
     pub(super) fn of_steps(request: &mut StepRequest, node: NodeId) -> (Self, PendingSteps) {
         let (reply, executed) = oneshot::channel();
         let client = Self {
             reply: ReplyTo::Steps(reply),
             share: take(&mut request.share),
-            allowance: take(&mut request.allowance),
+            allowance: request.allowance.clone(),
         };
         let shape = request.steps.shape();
         let stopped = match request.steps.is_write() {

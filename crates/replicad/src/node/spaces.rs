@@ -1,5 +1,6 @@
 //! The two keyspaces of a node as one state machine.
 
+use bytes::Bytes;
 use replica::{
     Command, MessageOf, Mode, Node, NodeId, NodeMessage, NodeOutput, Now, Request, RequestError,
     RequestId, StorageError,
@@ -40,6 +41,8 @@ pub(super) struct Spaces<S: StringPolicy> {
     following: Option<Following>,
     /// The slots in which the local writes to counters and sets report their effects.
     effects: BTreeMap<RequestId, Told>,
+    /// The latest write of each connection that has yielded to an atomic operation, with its key.
+    yielded: BTreeMap<usize, (RequestId, Bytes)>,
     probes: Probes,
     trails: Trails,
     /// Empty between calls. They are kept for their capacity.
@@ -70,6 +73,7 @@ impl<S: StringPolicy> Spaces<S> {
             is_upgraded: false,
             following: None,
             effects: BTreeMap::new(),
+            yielded: BTreeMap::new(),
             probes: Probes::default(),
             trails: Trails::default(),
             buffers: Default::default(),
@@ -271,13 +275,26 @@ impl<S: StringPolicy> Machine for Spaces<S> {
     ) -> Result<(), RequestError> {
         self.follow_upgrade();
         trails::asked(self.node(), id, &job);
+        let connection = job.writer().map(|(connection, key)| {
+            // The writes of a connection keep their order across keys.
+            if let Some((_, earlier)) = self.yielded.get(&connection).filter(|it| it.1 != key) {
+                self.strings.stop_yielding(earlier, admission.now());
+            }
+            connection
+        });
         match job {
             Job::Operation(request, probe) => match request.operation.space() {
                 Space::Strings => self.start_on_string(id, S::request(request), probe, admission),
                 Space::Types => self.start_on_record(id, request, admission),
             },
             Job::Steps(request) => self.start_steps(id, request, admission),
+        }?;
+        if let Some(connection) = connection
+            && let Some(key) = self.strings.yielding_key(id)
+        {
+            self.yielded.insert(connection, (id, key.clone()));
         }
+        Ok(())
     }
 
     fn handle_message(&mut self, from: NodeId, (message, name): Traced<S>, admission: Admission) {
@@ -315,6 +332,9 @@ impl<S: StringPolicy> Machine for Spaces<S> {
         outputs.extend(strings.drain(..).map(|output| match output {
             NodeOutput::Send { to, message } => self.send_for_strings(to, message),
             NodeOutput::Reply { request, result } => {
+                if !self.yielded.is_empty() {
+                    self.yielded.retain(|_, (id, _)| *id != request);
+                }
                 self.probes.finish(request, &self.types);
                 Output::Reply(request, result.map(Done::of::<S>))
             }

@@ -94,6 +94,29 @@ impl<P: Policy> Waiting<P> {
 }
 
 impl<P: Policy> Node<P> {
+    /// Returns the key of the request `id` if that request waits so that an atomic operation on the
+    /// key can complete. Requests for other keys start meanwhile.
+    pub fn yielding_key(&self, id: RequestId) -> Option<&Bytes> {
+        let is_it = |it: &&Waiter<P>| matches!(it.origin, Origin::Client(held) if held == id);
+        let waiters = self.waiting.queue.iter().rev();
+        let waiter = waiters
+            .take_while(|_| !self.waiting.yield_limits.is_empty())
+            .find(is_it)?;
+        let key = waiter.request.command.key();
+        self.waiting.yield_limits.contains_key(key).then_some(key)
+    }
+
+    /// Starts the requests that are [yielding](Self::yielding_key) on `key`.
+    ///
+    /// A driver that keeps a client's writes in order across keys calls this before that client's
+    /// next write.
+    pub fn stop_yielding(&mut self, key: &[u8], now: Now) {
+        self.now = now;
+        if self.waiting.yield_limits.remove(key).is_some() {
+            self.release_waiting(now);
+        }
+    }
+
     /// Starts a request, or lets it wait until it can start.
     pub(super) fn start_request(&mut self, origin: Origin, request: Request<P::Write>, now: Now) {
         let key = request.command.key();

@@ -5,6 +5,7 @@ use replica::policies::register::{DeadlineCondition, Expiry, Register, Step};
 use replica::{ClockKind, Config, Floor, Level, Lww, Start};
 
 use super::*;
+use crate::backpressure::share::{Allowance, Unread};
 use crate::model::policies::{RecordReply, RecordStep, ScanRange};
 use crate::model::store::{Operation, StepResults};
 use crate::node::wire::{PeerMessage, WireMessage};
@@ -411,4 +412,34 @@ fn recovering_partition_is_omitted_from_a_page_for_peers_and_fails_a_local_scan(
     assert_eq!(cluster.view(0).node_page(None, 9), Ok(expected));
     let local = cluster.view(0).scan(None, 9);
     assert!(matches!(local, Err(RequestError::Recovering { .. })));
+}
+
+#[test]
+fn write_that_yields_to_a_ballot_is_not_overtaken_by_its_own_connection() {
+    let upgraded = Upgraded::default();
+    upgraded.set();
+    let mut cluster = Cluster::new(3, &upgraded);
+    let unread = Unread::new(1).of_connection();
+    let [own, other] = [(); 2].map(|()| Allowance::of(1, &unread));
+    let put = |key: &'static str, allowance: &Allowance| {
+        let mut request = StoreRequest::new(key.into(), Operation::put("0".into()));
+        request.allowance = allowance.clone();
+        Job::Operation(request.at(Level::Quorum), None)
+    };
+    let admission = Admission::at(Cluster::at(cluster.elapsed_ms));
+    let is_yielding_after = |cluster: &mut Cluster, id, job| {
+        let node = &mut cluster.nodes[0];
+        node.handle_request(RequestId(id), job, admission)
+            .expect("admitted");
+        node.strings.yielding_key(RequestId(3)).is_some()
+    };
+    let increment = StepRequest::new("k".into(), Steps::String(vec![Step::increment(1)]));
+    is_yielding_after(&mut cluster, 1, Job::Steps(increment));
+    is_yielding_after(&mut cluster, 2, put("k", &other));
+    cluster.deliver();
+    assert!(is_yielding_after(&mut cluster, 3, put("k", &own)));
+    assert!(is_yielding_after(&mut cluster, 4, put("ready", &other)));
+    assert!(!is_yielding_after(&mut cluster, 5, put("ready", &own)));
+    cluster.wait(1);
+    assert!(cluster.nodes[0].yielded.is_empty());
 }
