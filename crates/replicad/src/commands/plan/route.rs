@@ -385,7 +385,7 @@ fn no_order() -> Reply {
     request_error(&RequestError::WritesHaveNoOrder)
 }
 
-fn of_string(result: StepResult) -> OpResult {
+pub(super) fn of_string(result: StepResult) -> OpResult {
     match result.error {
         Some(register::StepError::Overflow) => Err(errors::overflow()),
         Some(_) => Err(errors::not_an_integer()),

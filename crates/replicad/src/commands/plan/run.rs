@@ -1,16 +1,16 @@
 //! Executes the operations on one key.
 
 use bytes::Bytes;
-use replica::policies::register::{Expiry, Step, StepResult};
+use replica::policies::register::{Condition, Expiry, Step, StepResult};
 use replica::{Floor, Level};
 
-use super::route::{Round, Router, Rules};
+use super::route::{Round, Router, Rules, of_string};
 use super::{Op, OpResult, Outcome, overwrites, plain};
 use crate::backend::BoxFuture;
 use crate::commands::ask::Asker;
 use crate::commands::ask::records::{Age, RecordRead, record_remains, remove_hidden};
 use crate::commands::ask::steps::Executed;
-use crate::commands::errors::although;
+use crate::commands::errors::{although, mismatch};
 use crate::commands::expiry::now_ms;
 use crate::commands::order::{Entry, Kind};
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
@@ -136,10 +136,17 @@ impl KeyRun {
             Path::Overwrite => self.overwrite(),
             Path::Read => self.read(),
             Path::Survey => {
-                let (survey, share) = (self.survey(), self.asker.share.upgrade());
+                let (guess, share) = (self.steps_for_string(), self.asker.share.upgrade());
+                let survey = guess.is_none().then(|| self.survey());
                 return detached(async move {
                     let _held = share;
-                    self.rounds(survey, entry).await
+                    let (mut run, mut entry) = (self, entry);
+                    if let Some(steps) = guess
+                        && let Some(result) = run.try_string(steps, &mut entry).await.transpose()
+                    {
+                        return vec![result];
+                    }
+                    run.rounds(survey, entry).await
                 });
             }
         };
@@ -203,6 +210,44 @@ impl KeyRun {
         })
     }
 
+    /// Returns atomic steps that need no survey, if the local replica holds a string.
+    ///
+    /// The first step checks that the string exists. The second has the result of the only
+    /// operation if it does, and changes nothing otherwise.
+    fn steps_for_string(&self) -> Option<Vec<Step>> {
+        let step = match self.ops[..] {
+            [Op::String(Step::Increment { by, .. })] => Step::Increment { by, creates: false },
+            [
+                Op::String(Step::Put {
+                    condition: Condition::Absent,
+                    returns_old: false,
+                    ..
+                }),
+            ] => Step::delete_if(Condition::Absent),
+            _ => return None,
+        };
+        let kinds = self.asker.shared.backend.kinds(&self.key);
+        let is_string = kinds.string && !kinds.has_record() && self.rules.has_string_steps();
+        is_string.then(|| vec![Step::Exists, step])
+    }
+
+    /// Executes [those steps](Self::steps_for_string). Returns `None` if the string was gone.
+    async fn try_string(
+        &mut self,
+        steps: Vec<Step>,
+        entry: &mut Entry,
+    ) -> Result<Option<Outcome>, Reply> {
+        let strings = entry
+            .write(false, async { self.ask_strings(steps, None).await })
+            .await?;
+        self.seen_strings.join(&strings.seen);
+        if strings.took_effect {
+            self.settle_type_conflict().await;
+        }
+        let [exists, result] = <[_; 2]>::try_from(strings.results).map_err(|_| mismatch())?;
+        exists.applied.then(|| of_string(result)).transpose()
+    }
+
     fn survey(&self) -> Survey {
         let exists = |probe| self.ask_strings(vec![Step::Exists], probe);
         // A probe knows nothing of the writes of earlier rounds.
@@ -221,8 +266,8 @@ impl KeyRun {
 
     /// Executes all operations. That takes one round, unless the keyspace of an operation depends
     /// on the result of an earlier one.
-    async fn rounds(mut self, first: Survey, mut entry: Entry) -> Vec<OpResult> {
-        let (mut results, mut first) = (Vec::with_capacity(self.ops.len()), Some(first));
+    async fn rounds(mut self, mut first: Option<Survey>, mut entry: Entry) -> Vec<OpResult> {
+        let mut results = Vec::with_capacity(self.ops.len());
         while !self.ops.is_empty() {
             let survey = first.take().unwrap_or_else(|| self.survey());
             match self.round(survey, &mut entry).await {
