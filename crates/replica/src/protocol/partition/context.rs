@@ -186,9 +186,12 @@ impl<P: Policy> Context<P> {
         std::mem::take(&mut self.outputs)
     }
 
-    /// Moves the outputs to the end of `outputs`, and keeps the buffer for reuse.
+    /// Moves the outputs to the end of `outputs`, and keeps a buffer for reuse.
     pub(super) fn move_outputs(&mut self, outputs: &mut Vec<Output<P::Cell>>) {
-        outputs.append(&mut self.outputs);
+        match outputs.is_empty() && !self.outputs.is_empty() {
+            true => std::mem::swap(outputs, &mut self.outputs),
+            false => outputs.append(&mut self.outputs),
+        }
         self.outputs.shrink_to(KEPT_OUTPUTS);
     }
 

@@ -65,7 +65,7 @@ impl<P: Policy> LocalState<P> {
         Self {
             replica: with_byte_keys(MapReplica::new(NO_ID), hash_seed),
             clock: Clock::new(config),
-            journal: Journal::new(config.durable),
+            journal: Journal::new(config.durable, hash_seed),
             changed: None,
             digest: None,
             deadlines: Deadlines::default(),

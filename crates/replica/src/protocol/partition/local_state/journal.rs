@@ -2,16 +2,21 @@
 
 use bytes::Bytes;
 use crdt::{CausalContext, Dot, DotRange};
+use foldhash::fast::FixedState;
+use indexmap::IndexSet;
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The size at which a row of consecutive events takes no further key.
 const RANGE_BYTES: usize = 1 << 10;
 
+/// The changed keys for which a batch has room at first.
+const USUAL_KEYS: usize = 28;
+
 /// The parts of the local state that changed since the last batch.
 #[derive(Debug, Default)]
 pub(crate) struct Unsaved {
-    pub(crate) keys: BTreeSet<Bytes>,
+    pub(crate) keys: IndexSet<Bytes, FixedState>,
     /// Stored deltas of large values by number: the encoded row, or `None` to remove the row.
     pub(crate) deltas: BTreeMap<u64, Option<Vec<u8>>>,
     /// Events that were added to the log, with their keys, or trimmed from it (`None`).
@@ -46,6 +51,15 @@ struct OpenRange {
     key: Bytes,
 }
 
+impl Unsaved {
+    fn new(hasher: FixedState) -> Self {
+        Self {
+            keys: IndexSet::with_hasher(hasher),
+            ..Self::default()
+        }
+    }
+}
+
 impl OpenRange {
     fn end_run(&mut self) {
         let mut row = std::mem::take(&mut self.row);
@@ -64,9 +78,10 @@ struct StoredRange {
 }
 
 impl Journal {
-    pub(super) fn new(is_durable: bool) -> Self {
+    /// Clients choose the keys, so they must not know `hash_seed`.
+    pub(super) fn new(is_durable: bool, hash_seed: u64) -> Self {
         Self {
-            unsaved: is_durable.then(Unsaved::default),
+            unsaved: is_durable.then(|| Unsaved::new(FixedState::with_seed(hash_seed))),
             rows: BTreeMap::new(),
             next_row: 0,
             ranges: BTreeMap::new(),
@@ -83,6 +98,9 @@ impl Journal {
     /// Records that the whole cell of `key` must be saved. It replaces the key's stored deltas.
     pub(super) fn note_key(&mut self, key: &Bytes) {
         if let Some(unsaved) = &mut self.unsaved {
+            if unsaved.keys.is_empty() {
+                unsaved.keys.reserve(USUAL_KEYS);
+            }
             unsaved.keys.insert(key.clone());
             let replaced = self.rows.remove(key).into_iter().flatten();
             unsaved.deltas.extend(replaced.map(|row| (row, None)));
@@ -214,7 +232,7 @@ impl Journal {
         self.close_ranges();
         self.unsaved
             .as_mut()
-            .map(std::mem::take)
+            .map(|it| std::mem::replace(it, Unsaved::new(it.keys.hasher().clone())))
             .unwrap_or_default()
     }
 }

@@ -1,7 +1,7 @@
 //! Applying a client's write to the local map.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Cell as _, Dot, Edit, Listing, Timestamp};
+use crdt::{CausalContext, Cell as _, Dot, DotStore as _, Edit, Listing, Timestamp};
 use std::sync::Arc;
 
 use super::history::Step;
@@ -260,7 +260,12 @@ impl<P: Policy> LocalState<P> {
         self.digest = None;
         self.pack(key);
         if P::EXPIRES {
-            let cell = self.replica.map().get(key);
+            let cell = match listing {
+                Listing::Key(whole) if P::Cell::PROVES_ITSELF && !whole.cell().is_bottom() => {
+                    Some(whole.cell())
+                }
+                _ => self.replica.map().get(key),
+            };
             self.deadlines.update::<P>(key, cell);
         }
         if is_modified {
