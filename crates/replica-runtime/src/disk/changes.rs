@@ -92,8 +92,7 @@ impl Encoded {
     }
 
     fn push(&mut self, value: &impl Serialize) {
-        let extended = postcard::to_extend(value, std::mem::take(&mut self.bytes));
-        self.bytes = extended.expect("it serialises into memory without fail");
+        postcard::to_io(value, &mut self.bytes).expect("it serialises into memory without fail");
     }
 }
 

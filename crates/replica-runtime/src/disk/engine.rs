@@ -28,6 +28,9 @@ use progress::Progress;
 /// otherwise go unnoticed until the buffer is full.
 const MAX_SYNC_TIME: Duration = Duration::from_secs(10);
 
+/// The most bytes that are allocated in advance for the commits of a sync interval.
+const RESERVED_BYTES: usize = 2 << 20;
+
 /// The database, its log, its options and the state of the current run.
 pub(super) struct Engine {
     database: Arc<Database>,
@@ -160,6 +163,11 @@ impl Engine {
             return self.settle_if_full(&mut progress);
         }
         let (engine, waiting) = (Arc::clone(self), std::mem::take(&mut progress.waiting));
+        // The next interval will probably be as busy as this one.
+        progress
+            .waiting
+            .bytes
+            .reserve(waiting.bytes.len().min(RESERVED_BYTES));
         let thread = std::thread::Builder::new().name("store".into());
         let thread = thread.spawn(move || engine.write(waiting, true));
         progress.failed = thread.is_err();

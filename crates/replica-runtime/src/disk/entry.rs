@@ -87,7 +87,17 @@ impl TableName {
 
     /// Returns the stored form of a value: the value and its checksum.
     pub(super) fn seal(&self, key: &[u8], value: &[u8]) -> Vec<u8> {
-        [value, &self.checksum(key, value).to_le_bytes()].concat()
+        let mut sealed = Vec::new();
+        self.seal_into(key, value, &mut sealed);
+        sealed
+    }
+
+    /// Replaces the contents of `sealed` with the stored form of a value.
+    pub(super) fn seal_into(&self, key: &[u8], value: &[u8], sealed: &mut Vec<u8>) {
+        sealed.clear();
+        sealed.reserve_exact(value.len() + CHECKSUM_BYTES);
+        sealed.extend_from_slice(value);
+        sealed.extend_from_slice(&self.checksum(key, value).to_le_bytes());
     }
 
     /// Returns the stored form of a split value's head. All bits of its checksum are inverted.

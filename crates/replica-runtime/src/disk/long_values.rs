@@ -34,6 +34,7 @@ pub(super) struct TableWriter<'t> {
     transaction: &'t WriteTransaction,
     name: &'t TableName,
     table: Table<'t>,
+    buffer: Vec<u8>,
 }
 
 impl<'t> TableWriter<'t> {
@@ -49,6 +50,7 @@ impl<'t> TableWriter<'t> {
             transaction,
             name,
             table,
+            buffer: Vec::new(),
         })
     }
 
@@ -57,7 +59,10 @@ impl<'t> TableWriter<'t> {
         let cut = value.and_then(|value| Some(value.split_at(head_bytes(key.len(), value.len())?)));
         let replaced = match (cut, value) {
             (Some((head, _)), _) => self.table.insert(key, &*self.name.seal_head(key, head))?,
-            (None, Some(value)) => self.table.insert(key, &*self.name.seal(key, value))?,
+            (None, Some(value)) => {
+                self.name.seal_into(key, value, &mut self.buffer);
+                self.table.insert(key, &*self.buffer)?
+            }
             (None, None) => self.table.remove(key)?,
         };
         let may_have_rest =

@@ -46,7 +46,7 @@ const KEPT_OUTPUTS: usize = 1 << 12;
 
 /// The number of changed keys at which they are encoded before the sync interval ends. They are
 /// still in the processor's cache then.
-const UNSAVED_KEYS: usize = 256;
+const UNSAVED_KEYS: usize = 1 << 10;
 
 /// How long an actor without timers sleeps, in milliseconds.
 const IDLE_MS: u64 = 1_000;
