@@ -28,6 +28,7 @@ mod queue;
 use bytes::Bytes;
 use hashbrown::HashMap;
 use hashbrown::hash_map::EntryRef;
+use smallvec::{SmallVec, smallvec};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
@@ -41,6 +42,9 @@ use crate::model::store::Space;
 use crate::resp::reply::Reply;
 pub(crate) use queue::WriteGuard;
 use queue::{Ticket, WriteQueue};
+
+/// The keys of one command.
+pub(super) type KeyList = SmallVec<[Bytes; 1]>;
 
 /// The keys for which an idle connection keeps memory.
 const KEPT_KEYS: usize = 16;
@@ -86,7 +90,7 @@ struct Touched {
 /// A command that is under way, until this is dropped.
 pub(super) struct Entry {
     under_way: Arc<UnderWay>,
-    keys: Vec<Bytes>,
+    keys: KeyList,
     kind: Kind,
     ticket: Option<Ticket>,
 }
@@ -162,7 +166,7 @@ impl Touched {
 }
 
 impl UnderWay {
-    fn begin(self: &Arc<Self>, kind: Kind, keys: Vec<Bytes>) -> Entry {
+    fn begin(self: &Arc<Self>, kind: Kind, keys: KeyList) -> Entry {
         let mut held = self.keys();
         for key in &keys {
             held.entry(key.clone()).or_default().count(kind, |n| n + 1);
@@ -186,9 +190,9 @@ impl UnderWay {
     ) -> BoxFuture<T> {
         // Forwarded steps have no order across keys.
         if kind.is_queued || kind == Kind::EXCLUSIVE || !self.must_queue(kind) {
-            return start(self.begin(kind, vec![key]));
+            return start(self.begin(kind, smallvec![key]));
         }
-        let mut entry = self.begin(kind.queued(), vec![key]);
+        let mut entry = self.begin(kind.queued(), smallvec![key]);
         detached(async move {
             let Ok(ticket) = entry.turn().await else {
                 return T::default();
@@ -211,7 +215,7 @@ impl UnderWay {
     fn enqueue(
         self: &Arc<Self>,
         kind: Kind,
-        keys: Vec<Bytes>,
+        keys: KeyList,
         share: Share,
         start: impl FnOnce() -> Started + Send + 'static,
     ) -> Started {
@@ -315,7 +319,7 @@ impl Drop for Entry {
 }
 
 /// The keys among the words of a command.
-pub(super) fn keys_of(spec: &Spec, words: &[Bytes]) -> Vec<Bytes> {
+pub(super) fn keys_of(spec: &Spec, words: &[Bytes]) -> KeyList {
     let words = words.iter().enumerate();
     let keys = words.filter(|(index, _)| spec.is_key(*index));
     keys.map(|(_, key)| key.clone()).collect()
@@ -327,7 +331,7 @@ pub(super) fn is_serial(session: &Session) -> bool {
 }
 
 /// Returns a future that completes when steps of this kind may start, or `None` if they may now.
-pub(super) fn turn(session: &Session, kind: Kind, keys: Vec<Bytes>) -> Option<BoxFuture<()>> {
+pub(super) fn turn(session: &Session, kind: Kind, keys: KeyList) -> Option<BoxFuture<()>> {
     let is_serial = is_serial(session);
     let is_free = move |under_way: &UnderWay| match is_serial {
         true => under_way.is_idle(),
@@ -368,7 +372,7 @@ fn noted(
     session: &mut Session,
     (spec, start): (&Spec, Start),
     words: &[Bytes],
-    keys: Vec<Bytes>,
+    keys: KeyList,
 ) -> Started {
     let kind = Kind::of(spec);
     if keys.is_empty() {

@@ -64,7 +64,7 @@ impl<F: FnOnce(Vec<Reply>) -> Reply + Send + 'static> Batch<F> {
             _ => None,
         };
         let kind = path.map_or(Kind::EXCLUSIVE, |path| self.runs[0].kind(path));
-        let keys: Vec<_> = self.runs.iter().map(|run| run.key().clone()).collect();
+        let keys = self.runs.iter().map(|run| run.key().clone()).collect();
         if let Some(turn) = order::turn(session, kind, keys) {
             // The earlier commands may change what the key holds, so the path is chosen again.
             return Started::resumed(async {
