@@ -112,7 +112,7 @@ async fn update_that_fails_panics_or_is_not_polled_harms_no_other() -> TestResul
     let set = |to| {
         cluster
             .node(1)
-            .update("k", move |it| *it = Max::new(to))
+            .update("k", move |it| *it = Max::of(to))
             .into_future()
     };
     let panics = cluster
@@ -129,9 +129,9 @@ async fn update_that_fails_panics_or_is_not_polled_harms_no_other() -> TestResul
         results,
         (Ok(()), Ok(()), Err(Error::NotMonotonic), Err(_), Ok(()))
     ));
-    assert_eq!(cluster.node(2).get("k").await?, Some(Max::new(4)));
+    assert_eq!(cluster.node(2).get("k").await?, Some(Max::of(4)));
     idle.await?;
-    assert_eq!(cluster.node(2).get("k").await?, Some(Max::new(9)));
+    assert_eq!(cluster.node(2).get("k").await?, Some(Max::of(9)));
     Ok(())
 }
 

@@ -243,3 +243,39 @@ fn value_above_half_of_the_limit_is_rarely_weighed() {
     assert_eq!(len(&bench, B), 2_150);
     assert!(WEIGHED.get() < 20 * 2_000, "{}", WEIGHED.get());
 }
+
+#[test]
+fn events_of_several_keys_in_one_batch_are_restored_with_their_keys() {
+    use replica::{Command, Config, MemoryStorage, Now, Partition, Request, RequestId};
+    let config = Config {
+        durable: true,
+        ..Config::new(A, 3)
+    };
+    let now = Now {
+        elapsed_ms: 0,
+        unix_ms: 1,
+    };
+    let mut node: Partition = Partition::bootstrap(config.clone(), 1, now).expect("valid");
+    node.handle_upgraded();
+    for id in 0..1_000 {
+        let put = Command::put(format!("key {}", id / 2 % 300).into(), "v".into());
+        node.handle_request(RequestId(id), Request::new(put, Level::One), now);
+    }
+    let (batch, mut disk) = (
+        node.take_batch().expect("changes"),
+        MemoryStorage::default(),
+    );
+    assert!(batch.changes.len() < 310, "{}", batch.changes.len());
+    disk.commit(&batch).expect("it is in memory");
+    let restored: Partition = Partition::restore(config, &disk, 2, now)
+        .expect("intact")
+        .expect("stored");
+    assert_eq!(node.replica().log().len(), 1_000);
+    assert!(
+        restored
+            .replica()
+            .log()
+            .iter()
+            .eq(node.replica().log().iter())
+    );
+}
