@@ -276,6 +276,13 @@ impl UnderWay {
 }
 
 impl Entry {
+    /// Returns whether this write is queued, and all earlier writes have taken effect.
+    pub(super) fn is_first_write(&self) -> bool {
+        self.ticket
+            .as_ref()
+            .is_some_and(|ticket| ticket.is_due(true))
+    }
+
     /// Runs the write that follows this command's read, in the order of the connection's writes.
     ///
     /// The first poll of `write` must submit a request. The write `is_immediate` if that is its only

@@ -4,7 +4,7 @@
 //! so would every command behind it.
 
 use bytes::Bytes;
-use replica::policies::register::Step;
+use replica::policies::register::{Condition, Step};
 use tokio::sync::oneshot;
 
 use super::plan::{self, Budget, Op, Plan, may_have_passed};
@@ -45,7 +45,7 @@ fn plans(session: &mut Session, commands: &[Vec<Bytes>]) -> Vec<Plan> {
     if !session.is_upgraded || session.transaction.is_some() || writes.len() < 2 {
         return plans;
     }
-    // The commands fail together, so none may meet a limit that it would pass alone.
+    // The commands fail together, so they stay apart if a refusal can be foreseen.
     if !session.backend().impairments().is_empty() {
         return plans;
     }
@@ -78,10 +78,18 @@ fn plans(session: &mut Session, commands: &[Vec<Bytes>]) -> Vec<Plan> {
 /// Returns whether `op` does the same in one plan with `earlier` as it does alone.
 ///
 /// In other combinations, an increment would create a string instead of a counter, or `DEL` would
-/// leave no tombstone for a string. A removal would fail with an addition to a full set.
+/// leave no tombstone for a string. A removal would fail with an addition to a full set. A plain
+/// `SET` would wait for the rounds of other clients, and later writes could overtake it.
 fn may_follow(earlier: &[Plan], op: &Op) -> bool {
     match (earlier.first().and_then(Plan::only_op), op) {
-        (None, Op::String(Step::Put { returns_old, .. })) => !returns_old,
+        (
+            None,
+            Op::String(Step::Put {
+                returns_old,
+                condition,
+                ..
+            }),
+        ) => !returns_old && *condition != Condition::Always,
         (None, _) => op.is_for_record(),
         (Some(Op::Collection(first)), Op::Collection(step)) => {
             first.adds_data() == step.adds_data()

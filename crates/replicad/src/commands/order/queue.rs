@@ -67,18 +67,19 @@ impl WriteQueue {
 }
 
 impl Ticket {
+    /// Returns whether [`turn`](Self::turn) would not wait.
+    pub(super) fn is_due(&self, is_immediate: bool) -> bool {
+        let writes = self.queue.lock();
+        let is_first_of = |writes: &BTreeMap<u64, _>| writes.range(..self.number).next().is_none();
+        let may_overlap = !is_immediate && writes.waiting.contains_key(&self.number);
+        is_first_of(&writes.waiting) && (may_overlap || is_first_of(&writes.reading))
+    }
+
     /// Waits until the earlier writes are submitted. A write that takes effect immediately also
     /// waits until they have taken effect, and so does every round of a write after its first.
     pub(super) async fn turn(&self, is_immediate: bool) -> Result<(), Reply> {
-        let is_due = || {
-            let writes = self.queue.lock();
-            let is_first_of =
-                |writes: &BTreeMap<u64, _>| writes.range(..self.number).next().is_none();
-            let may_overlap = !is_immediate && writes.waiting.contains_key(&self.number);
-            is_first_of(&writes.waiting) && (may_overlap || is_first_of(&writes.reading))
-        };
         self.while_open(async {
-            while !is_due() {
+            while !self.is_due(is_immediate) {
                 self.woken.notified().await;
             }
         })

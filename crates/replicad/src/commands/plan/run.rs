@@ -136,13 +136,16 @@ impl KeyRun {
             Path::Overwrite => self.overwrite(),
             Path::Read => self.read(),
             Path::Survey => {
-                let (guess, share) = (self.steps_for_string(), self.asker.share.upgrade());
+                // A guess may miss, so the command keeps its place in the write queue meanwhile.
+                let guess = entry.is_first_write().then(|| self.steps_for_string());
+                let guess = guess.flatten().map(|steps| self.ask_strings(steps, None));
+                let share = self.asker.share.upgrade();
                 let survey = guess.is_none().then(|| self.survey());
                 return detached(async move {
                     let _held = share;
-                    let (mut run, mut entry) = (self, entry);
-                    if let Some(steps) = guess
-                        && let Some(result) = run.try_string(steps, &mut entry).await.transpose()
+                    let mut run = self;
+                    if let Some(guess) = guess
+                        && let Some(result) = run.check_guess(guess).await.transpose()
                     {
                         return vec![result];
                     }
@@ -231,15 +234,9 @@ impl KeyRun {
         is_string.then(|| vec![Step::Exists, step])
     }
 
-    /// Executes [those steps](Self::steps_for_string). Returns `None` if the string was gone.
-    async fn try_string(
-        &mut self,
-        steps: Vec<Step>,
-        entry: &mut Entry,
-    ) -> Result<Option<Outcome>, Reply> {
-        let strings = entry
-            .write(false, async { self.ask_strings(steps, None).await })
-            .await?;
+    /// Awaits [those steps](Self::steps_for_string). Returns `None` if the string was gone.
+    async fn check_guess(&mut self, guess: Pending<StepResult>) -> Result<Option<Outcome>, Reply> {
+        let strings = guess.await?;
         self.seen_strings.join(&strings.seen);
         if strings.took_effect {
             self.settle_type_conflict().await;

@@ -23,7 +23,17 @@ async fn writes_that_run_together_keep_their_order_with_other_keys() {
     let fake = Arc::new(Fake::default());
     let pipeline = "SET a v NX\nSET b v\nEXPIRE b 100\nHSET c f v\nEXPIRE c 100\nSET d v\n";
     converse(&fake, pipeline).await;
-    assert_eq!(fake.state().written_keys.concat(), b"abcd");
+    assert_eq!(fake.state().written_keys.concat(), b"abbcd");
+}
+
+#[tokio::test]
+async fn compare_and_set_of_an_existing_string_needs_no_read() {
+    for command in ["INCR k\n", "SETNX k v\n"] {
+        assert_eq!(
+            rounds(Upgraded, Limits::default(), "SET k 1\n", command).await,
+            [1]
+        );
+    }
 }
 
 const COMMANDS: &[&str] = &[
