@@ -8,7 +8,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Node, Origin};
-use crate::{Config, NodeId, Now, PartitionId, Policy, Request, RequestError, RequestId};
+use crate::{Config, Level, NodeId, Now, PartitionId, Policy, Request, RequestError, RequestId};
 
 /// A request that every replica has refused waits for this part of the retransmission timeout.
 const PAUSE_DIVISOR: u64 = 16;
@@ -120,6 +120,9 @@ impl<P: Policy> Node<P> {
     /// Starts a request, or lets it wait until it can start.
     pub(super) fn start_request(&mut self, origin: Origin, request: Request<P::Write>, now: Now) {
         let key = request.command.key();
+        if request.level == Level::One {
+            self.stop_yielding(key, now);
+        }
         let partition = self.placement.partition_of(key);
         let follows_forwards = self.waiting.has_new_role(partition, now);
         let route = self.route(origin, partition, key, follows_forwards);

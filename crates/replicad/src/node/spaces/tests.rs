@@ -415,7 +415,7 @@ fn recovering_partition_is_omitted_from_a_page_for_peers_and_fails_a_local_scan(
 }
 
 #[test]
-fn write_that_yields_to_a_ballot_is_not_overtaken_by_its_own_connection() {
+fn write_that_yields_to_a_ballot_starts_before_its_successor_and_a_local_read() {
     let upgraded = Upgraded::default();
     upgraded.set();
     let mut cluster = Cluster::new(3, &upgraded);
@@ -440,6 +440,14 @@ fn write_that_yields_to_a_ballot_is_not_overtaken_by_its_own_connection() {
     assert!(is_yielding_after(&mut cluster, 3, put("k", &own)));
     assert!(is_yielding_after(&mut cluster, 4, put("ready", &other)));
     assert!(!is_yielding_after(&mut cluster, 5, put("ready", &own)));
+    cluster.deliver();
+    assert!(is_yielding_after(&mut cluster, 3, put("k", &own)));
+    let read = StoreRequest::new("k".into(), Operation::Get).at(Level::One);
+    assert!(!is_yielding_after(
+        &mut cluster,
+        6,
+        Job::Operation(read, None)
+    ));
     cluster.wait(1);
     assert!(cluster.nodes[0].yielded.is_empty());
 }
