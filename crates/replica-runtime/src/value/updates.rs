@@ -188,19 +188,22 @@ async fn write_shared<D: Draft>(
         let draft = Arc::clone(&draft);
         drop(waiter.invitations.send(Invitation { draft, accepted }));
         match time::timeout_at(until.min(Instant::now() + PATIENCE), &mut answer).await {
-            Ok(follower) => followers.extend(follower),
-            Err(_) => late = Some(answer),
+            Ok(follower) => followers.extend(follower.map(|it| (it, waiter.deadline))),
+            Err(_) => late = Some((answer, waiter.deadline)),
         }
-        (next, call.deadline) = (number + 1, call.deadline.max(waiter.deadline));
+        next = number + 1;
     }
     let draft = draft
         .lock()
         .await
         .take()
         .expect("only the leader takes the draft");
-    followers.extend(late.and_then(|mut answer| answer.try_recv().ok()));
+    followers
+        .extend(late.and_then(|(mut answer, deadline)| Some((answer.try_recv().ok()?, deadline))));
+    let deadlines = followers.iter().map(|(_, deadline)| *deadline);
+    call.deadline = deadlines.fold(call.deadline, Instant::max);
     let result = draft.write(&mut call, turn).await;
-    for follower in followers {
+    for (follower, _) in followers {
         let _cancelled = follower.send(result.as_ref().map(Option::is_none).map_err(Error::clone));
     }
     result
