@@ -17,12 +17,14 @@ const INCR: Work = Work::Command("INCR", PREFIX, &[]);
 const SET: Work = Work::Command("SET", PREFIX, &["0"]);
 /// Only the first request stores its value, as with a lock that is never released.
 const SET_NX: Work = Work::Command("SET", "lck", &[VALUE, "NX"]);
+const LEASE: Work = Work::Command("SET", "lck", &[VALUE, "NX", "PX", "20"]);
 
 pub fn rows(report: &mut Report, program: &Path) {
     let time = Duration::from_secs(if report.options.quick { 2 } else { 10 });
     for (name, work) in [
         ("INCR of one string, 50 clients", Some(INCR)),
-        ("SET NX of one key, 50 clients", Some(SET_NX)),
+        ("SET NX of one held key, 50 clients", Some(SET_NX)),
+        ("SET NX PX 20 of one key, 50 clients", Some(LEASE)),
         ("SET and INCR of one string, 25 clients each", None),
     ] {
         let name = format!("contention: {name}");
@@ -64,9 +66,10 @@ fn measure(program: &Path, name: &str, work: Option<Work>, time: Duration) -> Fa
         let expected = least..=least + one.all_errors + many.all_errors;
         let reply = ask(address, &["GET", &key])?;
         let value = reply.lines().nth(1).and_then(|line| line.parse().ok());
-        if !value.is_some_and(|value: u64| expected.contains(&value)) {
-            return Err(format!("the final value is {reply:?}, expected {expected:?}").into());
-        }
+        assert!(
+            value.is_some_and(|value: u64| expected.contains(&value)),
+            "the final value is {reply:?}, expected {expected:?}"
+        );
     }
     if let Some(error) = &one.first_error {
         eprintln!("{name}: {} errors with one client: {error}", one.all_errors);
