@@ -53,6 +53,28 @@ pub trait Lattice: Clone + Debug + Default + Eq + PartialOrd {
     ///
     /// Override this method if your type can move its contents instead of cloning them. The
     /// [law kit](crate::laws::check_lattice) checks that both methods agree.
+    ///
+    /// ```
+    /// use crdt::{Lattice, laws};
+    ///
+    /// #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd)]
+    /// struct Highest(String);
+    ///
+    /// impl Lattice for Highest {
+    ///     fn join(&mut self, other: &Self) -> bool {
+    ///         *self < *other && self.join_owned(other.clone())
+    ///     }
+    ///
+    ///     fn join_owned(&mut self, other: Self) -> bool {
+    ///         *self = other; // Wrong: `other` may be lower.
+    ///         true
+    ///     }
+    /// }
+    ///
+    /// let [a, b, c] = ["a", "b", "c"].map(|it| Highest(it.into()));
+    /// let violation = laws::check_lattice(&a, &b, &c).unwrap_err();
+    /// assert!(violation.to_string().contains("join_owned agrees with join"));
+    /// ```
     fn join_owned(&mut self, other: Self) -> bool {
         self.join(&other)
     }

@@ -152,16 +152,6 @@ pub fn check_lattice<L: Lattice>(a: &L, b: &L, c: &L) -> Result<(), LawViolation
         ("a.join(b)", &grew),
         ("(join(a, b) != a)", &(ab != *a)),
     )?;
-    let mut owned = a.clone();
-    check_equal(
-        "join_owned agrees with join",
-        both,
-        (
-            "(a.join_owned(b), a)",
-            &(owned.join_owned(b.clone()), &owned),
-        ),
-        ("(a.join(b), a)", &(grew, &ab)),
-    )?;
     let law = "join is an upper bound";
     check_below(law, &[("b", b)], ("a", a), ("join(a, b)", &ab))?;
     check_below(law, &[("a", a)], ("b", b), ("join(a, b)", &ab))?;
@@ -181,7 +171,22 @@ pub fn check_lattice<L: Lattice>(a: &L, b: &L, c: &L) -> Result<(), LawViolation
     let (law, bottom) = ("default is bottom", L::default());
     check_below(law, &[], ("default()", &bottom), ("a", a))?;
     let joined = ("join(default(), a)", &join(&bottom, a));
-    check_equal(law, &[("default()", &bottom)], joined, ("a", a))
+    check_equal(law, &[("default()", &bottom)], joined, ("a", a))?;
+    check_owned(a, b)?;
+    check_owned(b, a)
+}
+
+fn check_owned<L: Lattice>(a: &L, b: &L) -> Result<(), LawViolation> {
+    let (mut owned, mut borrowed) = (a.clone(), a.clone());
+    check_equal(
+        "join_owned agrees with join",
+        &[("a", a), ("b", b)],
+        (
+            "(a.join_owned(b), a)",
+            &(owned.join_owned(b.clone()), owned),
+        ),
+        ("(a.join(b), a)", &(borrowed.join(b), borrowed)),
+    )
 }
 
 /// Checks a mutation that changed `before` into `after` and returned `delta`.
