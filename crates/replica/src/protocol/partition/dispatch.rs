@@ -112,6 +112,9 @@ impl<P: Policy> Partition<P> {
             ) => self.handle_write(from, dot, &listing, &operations),
             (Message::Repair { listing }, _) => {
                 self.join(&listing);
+                if let (State::Leaving, Listing::Key(event)) = (self.state(), &*listing) {
+                    self.coordinator.pass_turn(&mut self.cx, event.key(), from);
+                }
             }
             (Message::Acknowledged { dot, held }, Some(id)) => {
                 self.coordinator.handle_acknowledged(cx, id, dot, held);

@@ -2,8 +2,11 @@
 //!
 //! Each comment names the shortcut that the schedule refutes. See `docs/design/layouts.md`.
 
-use replica::policies::register::{Expiry, RegisterWrite};
-use replica::{Command, Level, Request, RequestError, RequestId};
+use replica::policies::register::{Expiry, Register, RegisterWrite};
+use replica::{
+    ClockKind, Command, Config, Level, Message, MessageOf, Node, NodeId, Request, RequestError,
+    RequestId,
+};
 
 use crate::layouts::world::{EVERYONE, KEY, REQUESTS, SYNC, World, to_abd, to_ade, value_of};
 
@@ -109,4 +112,55 @@ fn open_ballot_holds_back_the_tombstones_above_it() {
     world.heal(&[condition]);
     assert!(was_applied(&world, condition));
     world.assert_holds(Some("conditional"));
+}
+
+#[test]
+fn leaver_gets_a_turn_while_the_new_replicas_keep_the_key_busy() {
+    let drift_bound_ms = 1_000;
+    let clocks = [ClockKind::Lamport, ClockKind::Hybrid { drift_bound_ms }];
+    for (clock, names) in clocks
+        .into_iter()
+        .flat_map(|it| ["A", "AB", "BD", "ABD"].map(|names| (it, names)))
+    {
+        let mut world = World::before_upgrade(Config {
+            clock,
+            ..Config::new(NodeId(1), 3)
+        });
+        world.upgrade();
+        world.prepare(EVERYONE, &to_abd());
+        let waiting = put_if_absent(&mut world, 'C', "leaver");
+        world.switch("ABCD");
+        world.sync("ABD");
+        let start = |name| (name, put_if_absent(&mut world, name, "v"));
+        let mut busy: Vec<_> = names.chars().map(start).collect();
+        let mut refused_at = None;
+        for ms in 0..20_000 {
+            world.now.elapsed_ms += 1;
+            world.now.unix_ms += 1;
+            "ABCD"
+                .chars()
+                .for_each(|name| world.input(name, Node::handle_timeout));
+            world.deliver(&[("ABCD", "ABCD", REQUESTS)]);
+            for (name, request) in &mut busy {
+                if world.answer(*request).is_some() {
+                    *request = put_if_absent(&mut world, *name, "v");
+                }
+            }
+            let is_refusal = |it: &MessageOf<Register>| {
+                it.envelope()
+                    .is_some_and(|(_, it)| matches!(it.message, Message::Refused { .. }))
+            };
+            if ms > 100 && world.in_flight().any(is_refusal) {
+                refused_at.get_or_insert(ms);
+            }
+            if world.answer(waiting).is_some() || refused_at.is_some_and(|at| ms > at + 300) {
+                break;
+            }
+        }
+        assert!(refused_at.is_some(), "the leaver has met no contention");
+        assert!(
+            matches!(world.answer(waiting), Some(Ok(_))),
+            "{clock:?}, {names}"
+        );
+    }
 }

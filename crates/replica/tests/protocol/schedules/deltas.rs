@@ -249,7 +249,7 @@ fn events_of_several_keys_in_one_batch_are_restored_with_their_keys() {
     use replica::{Command, Config, MemoryStorage, Now, Partition, Request, RequestId};
     let config = Config {
         durable: true,
-        ..Config::new(A, 3)
+        ..Config::new(replica::NodeId(A), 3)
     };
     let now = Now {
         elapsed_ms: 0,

@@ -24,6 +24,7 @@ use super::{Context, Coordinator, Query, clock_skew, sessions};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::ballot_log::{Ballot, Waiter};
 use crate::protocol::partition::fences::Fence;
+use crate::protocol::partition::membership::Role;
 use crate::{Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict};
 
 /// A replica waits for the event of a promised ballot for this part of the request timeout.
@@ -137,7 +138,7 @@ impl<P: Policy> Coordinator<P> {
     }
 
     /// Ends the waits for `key`, which the write-back of `from` has freed.
-    fn pass_turn(&mut self, cx: &mut Context<P>, key: &Bytes, from: NodeId) {
+    pub(crate) fn pass_turn(&mut self, cx: &mut Context<P>, key: &Bytes, from: NodeId) {
         self.yielding.end(key);
         if let Some(queue) = self.jobs.get_mut(key).filter(|_| from != cx.config.node) {
             let turn_ms = self.response_time.turn_ms(&cx.config);
@@ -256,6 +257,7 @@ impl<P: Policy> Coordinator<P> {
         };
         (round.ballot, round.results) = (None, results.into());
         let listing = covering(update.listing, seen);
+        notify_leavers(cx, queue.turns.rivals(), &listing);
         // A new number keeps late refusals of the ballot apart from refusals of the event.
         let purpose = Purpose::WriteBack(Box::new(WriteBack::new(first, Arc::clone(&listing))));
         let (read, _) = self
@@ -380,6 +382,21 @@ impl<P: Policy> Coordinator<P> {
         let until_ms = cx.now.elapsed_ms + pause_ms;
         queue.paused_until_ms = until_ms;
         self.jobs.wake_at(until_ms);
+    }
+}
+
+/// Sends a round's event to the rivals that are leaving the partition. They get no write-back, and
+/// would miss their turn.
+fn notify_leavers<P: Policy>(
+    cx: &mut Context<P>,
+    rivals: &[NodeId],
+    event: &Arc<StoreListing<P::Cell>>,
+) {
+    for rival in rivals {
+        if cx.members.role_of(*rival) == Some(Role::Leaver) {
+            let listing = Arc::clone(event);
+            cx.send(*rival, Message::Repair { listing });
+        }
     }
 }
 

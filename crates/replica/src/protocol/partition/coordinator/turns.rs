@@ -33,6 +33,10 @@ impl Turns {
         }
     }
 
+    pub(super) fn rivals(&self) -> &[NodeId] {
+        &self.rivals
+    }
+
     /// Records that this node has completed a round. A rival's round takes up to `turn_ms`.
     pub(super) fn end_own(&mut self, now_ms: u64, turn_ms: u64) {
         self.ahead = std::mem::take(&mut self.rivals);
