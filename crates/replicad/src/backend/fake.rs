@@ -104,6 +104,8 @@ pub(crate) struct State {
     pub(crate) waits: bool,
     /// Whether it owns no key and asks another node for everything.
     pub(crate) forwards: bool,
+    /// What its lagging local replica shows under every key, instead of the true contents.
+    pub(crate) stale_kinds: Option<Kinds>,
     /// The keys on which the replicas disagree in a scan.
     pub(crate) disputed: BTreeSet<Bytes>,
     /// Every request submitted.
@@ -462,7 +464,7 @@ impl Backend for Fake {
         let state = self.state();
         match state.forwards {
             true => Kinds::default(),
-            false => state.kinds(key),
+            false => state.stale_kinds.unwrap_or_else(|| state.kinds(key)),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::script::on_both_kinds_of_node;
 use super::*;
+use crate::model::store::Kinds;
 use crate::model::store::{ConflictPolicy, Steps};
 use replica::Mode;
 use replica::policies::register::RegisterWrite;
@@ -117,6 +118,8 @@ fn a_record_is_written_only_after_a_read_unless_the_level_is_one() {
 fn an_increment_whose_string_expires_after_the_read_creates_a_counter() {
     let mut c = Connection::new();
     c.script("SET n 5 PX 1 => OK");
+    // Without a local string, an increment reads the key first.
+    c.node.state().stale_kinds = Some(Kinds::default());
     let Started::Waiting(mut reply) = c.start("INCR n") else {
         panic!("a write waits")
     };

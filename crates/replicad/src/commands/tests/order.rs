@@ -1,7 +1,7 @@
 //! The order of one connection's steps and plain requests.
 
 use super::*;
-use crate::model::store::Space;
+use crate::model::store::{Kinds, Space};
 
 /// Starts `first` with its replies held back, and returns whether `second` starts beside it.
 fn overlaps(first: &str, second: &str, forwards: bool) -> bool {
@@ -118,6 +118,8 @@ async fn a_write_follows_its_read_without_waiting_for_earlier_replies() {
 fn increments_that_repeat_because_their_string_is_gone_keep_their_order() {
     let mut c = Connection::new();
     c.put("k", "0");
+    // Without a local string, an increment reads the key first.
+    c.node.state().stale_kinds = Some(Kinds::default());
     let [mut first, mut second] = ["INCRBY k 1", "INCRBY k 10"].map(|line| match c.start(line) {
         Started::Waiting(reply) => reply,
         _ => panic!("{line} holds the connection"),
@@ -132,4 +134,26 @@ fn increments_that_repeat_because_their_string_is_gone_keep_their_order() {
         [ready(&mut first), ready(&mut second)],
         [1, 11].map(Reply::Integer)
     );
+}
+
+#[test]
+fn writes_to_a_string_that_only_the_local_replica_still_has_find_the_true_type_in_order() {
+    let mut c = Connection::new();
+    c.script("HSET h f v => 1");
+    c.node.state().stale_kinds = Some(Kinds {
+        string: true,
+        ..Kinds::default()
+    });
+    c.script("SETNX h v => 0; SETNX s v => 1; SETNX s w => 0");
+    let [mut first, mut second] = ["INCRBY k 1", "INCRBY k 10"].map(|line| match c.start(line) {
+        Started::Waiting(reply) => reply,
+        _ => panic!("{line} holds the connection"),
+    });
+    assert!(poll(&mut second).is_none());
+    assert_eq!(
+        [ready(&mut first), ready(&mut second)],
+        [1, 11].map(Reply::Integer)
+    );
+    let state = c.node.state();
+    assert!(state.values.keys().eq(["s"]) && state.records.keys().eq(["k"]));
 }
