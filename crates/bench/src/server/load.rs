@@ -11,7 +11,7 @@ use tokio::time::{self, Instant};
 
 use super::wire::{Replies, Wire, Work, command, key, prefixed_key};
 
-/// How long a request may take before the run is given up, unless the run itself is longer.
+/// How long a request may take before the run fails, unless the run itself is longer.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What clients do.

@@ -8,7 +8,7 @@
 //! - Plain requests and steps can overtake each other, so each waits for writes of the other sort.
 //! - Steps overlap with earlier steps only if both are a single request to the same keyspace.
 //!
-//! A write and the deadline change that follows it count as [one command](super::pipeline).
+//! A write and the deadline change that follows it may run as [one command](super::pipeline).
 //!
 //! Writes keep their order across keys. A write that reads its key first starts that read at once,
 //! and joins the connection's [`WriteQueue`]. While the queue is not empty, every other write joins
