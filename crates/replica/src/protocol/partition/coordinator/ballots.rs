@@ -389,13 +389,13 @@ impl<P: Policy> Coordinator<P> {
 /// would miss their turn.
 fn notify_leavers<P: Policy>(
     cx: &mut Context<P>,
-    rivals: &[NodeId],
+    rivals: impl Iterator<Item = NodeId>,
     event: &Arc<StoreListing<P::Cell>>,
 ) {
     for rival in rivals {
-        if cx.members.role_of(*rival) == Some(Role::Leaver) {
+        if cx.members.role_of(rival) == Some(Role::Leaver) {
             let listing = Arc::clone(event);
-            cx.send(*rival, Message::Repair { listing });
+            cx.send(rival, Message::Repair { listing });
         }
     }
 }

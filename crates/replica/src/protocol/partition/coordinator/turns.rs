@@ -33,8 +33,10 @@ impl Turns {
         }
     }
 
-    pub(super) fn rivals(&self) -> &[NodeId] {
-        &self.rivals
+    /// Iterates over the rivals, including those that have missed their turn.
+    pub(super) fn rivals(&self) -> impl Iterator<Item = NodeId> {
+        let missed = self.ahead.iter().filter(|node| !self.rivals.contains(node));
+        self.rivals.iter().chain(missed).copied()
     }
 
     /// Records that this node has completed a round. A rival's round takes up to `turn_ms`.
