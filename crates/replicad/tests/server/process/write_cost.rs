@@ -1,4 +1,5 @@
 //! Measures what one `SADD` or `HSET` costs in a small and in a large collection. Needs Linux.
+//! Run this test alone, because it counts the work of all child processes.
 //!
 //! ```sh
 //! cargo build --release -p replicad
@@ -8,7 +9,6 @@
 
 use crate::process::clients::connect_to;
 use crate::process::dumps::load_commands;
-use crate::process::nodes::Cluster;
 use crate::process::operations::{total, watched};
 use redis::cmd;
 use std::fs;
@@ -35,19 +35,27 @@ fn writes() -> usize {
     text.map_or(10_000, |text| text.parse().expect("a number of writes"))
 }
 
-fn cost_so_far(cluster: &Cluster, metrics: u16) -> Cost {
+fn bytes_to_peers(metrics: u16) -> u64 {
+    let sent = |node| total(metrics + node, "replicad_peer_sent_bytes_total");
+    (0..3).map(sent).sum()
+}
+
+/// Returns the cost of the `running` processes and of all child processes that have ended.
+fn cost_so_far(running: &[u32], to_peers: u64) -> Cost {
     let number = |text: &str| text.trim().parse::<u64>().expect("a number");
-    let mut cost = Cost::default();
-    for i in 0..3 {
-        let read = |file| fs::read_to_string(format!("/proc/{}/{file}", cluster.pid(i)));
+    let mut cost = [to_peers, 0, 0, 0];
+    // Linux adds the counters of an ended process to its parent's, but keeps the CPU times apart.
+    let (own_times, times_of_children) = (11, 13);
+    let running = running.iter().map(|pid| (*pid, own_times));
+    for (pid, times) in running.chain([(std::process::id(), times_of_children)]) {
+        let read = |file| fs::read_to_string(format!("/proc/{pid}/{file}"));
         let (io, stat) = (read("io").expect("Linux"), read("stat").expect("Linux"));
         let count = |name| {
             let line = io.lines().find_map(|line| line.strip_prefix(name));
             number(line.expect("a count of written bytes"))
         };
         let (_, after_name) = stat.rsplit_once(") ").expect("a process name");
-        let user_and_system = after_name.split(' ').skip(11).take(2);
-        cost[0] += total(metrics + i as u16, "replicad_peer_sent_bytes_total");
+        let user_and_system = after_name.split(' ').skip(times).take(2);
         cost[1] += count("wchar:");
         cost[3] += count("write_bytes:");
         cost[2] += TICK_MICROSECONDS * user_and_system.map(number).sum::<u64>();
@@ -58,7 +66,7 @@ fn cost_so_far(cluster: &Cluster, metrics: u16) -> Cost {
 /// Returns the average cost of adding one new member to a collection of about `size` members.
 fn measure(command: &str, size: usize) -> Cost {
     let (cluster, metrics) = watched("[timeouts]\nrequest_ms = 60000\ndead_ms = 60000\n");
-    let cluster = cluster.begin();
+    let mut cluster = cluster.begin();
     let item = |n: usize| match command {
         "SADD" => format!(" member:{n:09}"),
         _ => format!(" field:{n:010} value:{n:010}"),
@@ -73,22 +81,29 @@ fn measure(command: &str, size: usize) -> Cost {
         }
     }
     load_commands(&cluster, 0, &script);
-    let settled_cost = || {
-        cluster.until_equal();
-        // Lets the nodes finish the work that they do in the background.
-        std::thread::sleep(Duration::from_secs(3));
-        cost_so_far(&cluster, metrics)
-    };
+    // A node makes a checkpoint when it stops. The load's checkpoint would otherwise be counted.
+    cluster.until_equal();
+    (0..3).for_each(|i| cluster.stop(i));
+    (0..3).for_each(|i| cluster.start(i));
+    cluster.until_up();
+    cluster.until_equal();
+    // Lets the nodes finish the work that they do in the background.
+    std::thread::sleep(Duration::from_secs(3));
 
     let mut client = connect_to(&cluster, 0);
-    let before = settled_cost();
+    let before = cost_so_far(&[0, 1, 2].map(|i| cluster.pid(i)), bytes_to_peers(metrics));
     for n in 0..writes() {
         let mut write = cmd(command);
         write.arg(format!("key{}", n % keys));
         write.arg(Vec::from_iter(item(size + n).split_whitespace()));
         assert_eq!(write.query::<i64>(&mut client).expect("written"), 1);
     }
-    let after = settled_cost();
+    cluster.until_equal();
+    std::thread::sleep(Duration::from_secs(3));
+    let to_peers = bytes_to_peers(metrics);
+    // The writes' own checkpoint counts.
+    (0..3).for_each(|i| cluster.stop(i));
+    let after = cost_so_far(&[], to_peers);
     [0, 1, 2, 3].map(|i| (after[i] - before[i]) / writes() as u64)
 }
 
