@@ -6,7 +6,7 @@ use replica::policies::expiring::Ttl;
 use replica::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
 use replica_runtime::crdt::{GCounter, Max};
 use replica_runtime::testing::Cluster;
-use replica_runtime::{Error, LastWriterWins, Level, Value};
+use replica_runtime::{Error, LastWriterWins, Level, RequestError, Value};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -159,5 +159,45 @@ async fn update_after_a_concurrent_delete_does_not_keep_the_deadline() -> TestRe
     let results = tokio::join!(biased; node.update("k", next), node.update("k", Option::take), node.update("k", next));
     assert_eq!(results, (Ok(2), Ok(Some(2)), Ok(1)));
     assert_eq!(node.ttl("k").await?, Ttl::Persistent);
+    Ok(())
+}
+
+#[tokio::test]
+async fn oversized_update_fails_alone_among_shared_updates() -> TestResult {
+    let cluster = Cluster::<LastWriterWins<String>>::start_with(3, patient).await;
+    let append = |length| {
+        let text = "x".repeat(length);
+        let append = move |it: &mut Option<String>| it.get_or_insert_default().push_str(&text);
+        cluster.node(1).update("k", append)
+    };
+    let results = tokio::join!(biased; append(1), append(1), append(32 << 20), append(1));
+    let (Ok(()), Ok(()), Err(Error::Request(error)), Ok(())) = results else {
+        panic!("{results:?}");
+    };
+    assert!(matches!(error, RequestError::ValueTooLarge { .. }));
+    assert_eq!(cluster.node(2).get("k").await?.as_deref(), Some("xxx"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn followers_complete_once_if_the_leader_is_cancelled_after_its_change() -> TestResult {
+    let cluster = Cluster::<GCounter>::start_with(3, patient).await;
+    let update = || cluster.node(1).update_as("k", increment);
+    let changed = tokio::sync::Notify::new();
+    let leader = cluster.node(1).update_as("k", |counter, id| {
+        changed.notify_one();
+        increment(counter, id)
+    });
+    let cancelled = async {
+        tokio::select! {
+            biased;
+            () = changed.notified() => {}
+            result = leader => panic!("the leader was not cancelled: {result:?}"),
+        }
+    };
+    let results = tokio::join!(biased; update(), cancelled, update(), update());
+    assert_eq!(results, (Ok(1), (), Ok(3), Ok(4)));
+    let counter = cluster.node(2).get("k").await?;
+    assert_eq!(counter.map(|it| it.value()), Some(4));
     Ok(())
 }
