@@ -214,6 +214,19 @@ impl<P: Policy> Partition<P> {
         self.coordinator.take_released()
     }
 
+    /// Returns whether an overwrite of `key` waits behind another operation on the key.
+    pub(crate) fn has_queued_overwrite(&self, key: &Bytes) -> bool {
+        self.coordinator.queued_overwrite(key).is_some()
+    }
+
+    /// Starts the overwrites of `key` that wait behind other operations on the key.
+    pub(crate) fn start_queued_overwrites(&mut self, key: &Bytes, now: Now) {
+        self.cx.now = now;
+        if self.state() != State::Entering {
+            self.coordinator.start_queued_overwrites(&mut self.cx, key);
+        }
+    }
+
     /// Raises this node's garbage-collection watermark (the *horizon*) in a store whose clients
     /// supply the timestamps.
     ///

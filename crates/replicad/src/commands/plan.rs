@@ -13,7 +13,7 @@ mod route;
 mod run;
 
 use bytes::Bytes;
-use replica::policies::register::{Condition, Expiry, Step};
+use replica::policies::register::{Expiry, Step};
 
 use super::types::DataType;
 use crate::backend::BoxFuture;
@@ -161,15 +161,6 @@ impl Op {
     const fn suits_any_record(&self) -> bool {
         self.is_for_record() || matches!(self, Self::Key(_) | Self::String(Step::Get))
     }
-}
-
-/// Returns whether a step writes a string without depending on what the key holds.
-fn overwrites(step: &Step) -> bool {
-    matches!(
-        step,
-        Step::Put { condition: Condition::Always, returns_old: false, expiry, .. }
-            if *expiry != Expiry::Keep
-    )
 }
 
 impl Outcome {

@@ -29,6 +29,7 @@ pub(crate) use scans::ListedPartition;
 pub use scans::{NodePage, ScanError};
 pub use session::{InvalidSession, StoreSession};
 pub(crate) use steps::Executed;
+pub(crate) use steps::overwrites;
 pub use steps::{PendingSteps, StepAnswer, StepError, StepRequest, StepResults, Steps};
 pub use upgrade::NotUpgraded;
 

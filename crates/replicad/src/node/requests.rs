@@ -1,5 +1,6 @@
 //! The requests in a node's inbox, and the way back to their clients.
 
+use bytes::Bytes;
 use replica::{NodeId, Outcome, RequestError};
 use std::mem::take;
 use tokio::sync::oneshot;
@@ -7,7 +8,8 @@ use tokio::sync::oneshot;
 use crate::backpressure::share::{Allowance, Share};
 use crate::model::policies::StorePolicy;
 use crate::model::store::{
-    Executed, PendingAnswer, PendingSteps, RecordProbe, StepRequest, StoreAnswer, StoreRequest,
+    Executed, PendingAnswer, PendingSteps, RecordProbe, Space, StepRequest, Steps, StoreAnswer,
+    StoreRequest, overwrites,
 };
 
 /// A client's request.
@@ -37,13 +39,24 @@ enum ReplyTo {
 }
 
 impl Job {
+    /// Returns whether this write replaces a string without reading it. Its connection submits the
+    /// next write without waiting for the reply.
+    pub(super) fn overwrites_string(&self) -> bool {
+        match self {
+            Self::Operation(request, _) => request.operation.space() == Space::Strings,
+            Self::Steps(request) => {
+                matches!(&request.steps, Steps::String(steps) if steps.first().is_some_and(overwrites))
+            }
+        }
+    }
+
     /// Returns the connection and the key of a write.
-    pub(super) fn writer(&self) -> Option<(usize, &[u8])> {
+    pub(super) fn writer(&self) -> Option<(usize, Bytes)> {
         let (is_write, allowance, key) = match self {
             Self::Operation(it, _) => (it.operation.is_write(), &it.allowance, &it.key),
             Self::Steps(it) => (it.steps.is_write(), &it.allowance, &it.key),
         };
-        Some((allowance.connection().filter(|_| is_write)?, key))
+        Some((allowance.connection().filter(|_| is_write)?, key.clone()))
     }
 }
 

@@ -41,8 +41,8 @@ pub(super) struct Spaces<S: StringPolicy> {
     following: Option<Following>,
     /// The slots in which the local writes to counters and sets report their effects.
     effects: BTreeMap<RequestId, Told>,
-    /// The latest write of each connection that has yielded to an atomic operation, with its key.
-    yielded: BTreeMap<usize, (RequestId, Bytes)>,
+    /// The key on which each connection may have a write that yields to another operation.
+    yielded: BTreeMap<usize, Bytes>,
     probes: Probes,
     trails: Trails,
     /// Empty between calls. They are kept for their capacity.
@@ -275,13 +275,14 @@ impl<S: StringPolicy> Machine for Spaces<S> {
     ) -> Result<(), RequestError> {
         self.follow_upgrade();
         trails::asked(self.node(), id, &job);
-        let connection = job.writer().map(|(connection, key)| {
-            // The writes of a connection keep their order across keys.
-            if let Some((_, earlier)) = self.yielded.get(&connection).filter(|it| it.1 != key) {
-                self.strings.stop_yielding(earlier, admission.now());
-            }
-            connection
-        });
+        let writer = job.writer();
+        // The writes of a connection keep their order across keys.
+        if let Some((connection, key)) = &writer
+            && let Some(earlier) = self.yielded.get(connection).filter(|it| *it != key)
+        {
+            self.strings.stop_yielding(earlier, admission.now());
+        }
+        let writer = writer.filter(|_| job.overwrites_string());
         match job {
             Job::Operation(request, probe) => match request.operation.space() {
                 Space::Strings => self.start_on_string(id, S::request(request), probe, admission),
@@ -289,10 +290,10 @@ impl<S: StringPolicy> Machine for Spaces<S> {
             },
             Job::Steps(request) => self.start_steps(id, request, admission),
         }?;
-        if let Some(connection) = connection
-            && let Some(key) = self.strings.yielding_key(id)
+        if let Some((connection, key)) = writer
+            && self.strings.is_yielding(&key)
         {
-            self.yielded.insert(connection, (id, key.clone()));
+            self.yielded.insert(connection, key);
         }
         Ok(())
     }
@@ -332,14 +333,12 @@ impl<S: StringPolicy> Machine for Spaces<S> {
         outputs.extend(strings.drain(..).map(|output| match output {
             NodeOutput::Send { to, message } => self.send_for_strings(to, message),
             NodeOutput::Reply { request, result } => {
-                if !self.yielded.is_empty() {
-                    self.yielded.retain(|_, (id, _)| *id != request);
-                }
                 self.probes.finish(request, &self.types);
                 Output::Reply(request, result.map(Done::of::<S>))
             }
         }));
         self.probes.end_outputs();
+        self.yielded.retain(|_, key| self.strings.is_yielding(key));
         outputs.extend(types.drain(..).map(|output| match output {
             NodeOutput::Send { to, message } => self.send(to, KeyspaceMessage::Records(message)),
             NodeOutput::Reply { request, result } => {

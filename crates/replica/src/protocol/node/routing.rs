@@ -8,7 +8,9 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Node, Origin};
-use crate::{Config, Level, NodeId, Now, PartitionId, Policy, Request, RequestError, RequestId};
+use crate::{
+    Config, Level, NodeId, Now, Partition, PartitionId, Policy, Request, RequestError, RequestId,
+};
 
 /// A request that every replica has refused waits for this part of the retransmission timeout.
 const PAUSE_DIVISOR: u64 = 16;
@@ -94,24 +96,29 @@ impl<P: Policy> Waiting<P> {
 }
 
 impl<P: Policy> Node<P> {
-    /// Returns the key of the request `id` if that request waits so that an atomic operation on the
+    /// Returns whether a write of `key` that needs no read waits so that another operation on the
     /// key can complete. Requests for other keys start meanwhile.
-    pub fn yielding_key(&self, id: RequestId) -> Option<&Bytes> {
-        let is_it = |it: &&Waiter<P>| matches!(it.origin, Origin::Client(held) if held == id);
-        let waiters = self.waiting.queue.iter().rev();
-        let waiter = waiters
-            .take_while(|_| !self.waiting.yield_limits.is_empty())
-            .find(is_it)?;
-        let key = waiter.request.command.key();
-        self.waiting.yield_limits.contains_key(key).then_some(key)
+    pub fn is_yielding(&self, key: &Bytes) -> bool {
+        let has_queued_write = |partition: &Partition<P>| partition.has_queued_overwrite(key);
+        self.waiting.yield_limits.contains_key(key)
+            || self.partition_for(key).is_some_and(has_queued_write)
     }
 
-    /// Starts the requests that are [yielding](Self::yielding_key) on `key`.
+    /// Starts the writes of `key` that are [yielding](Self::is_yielding), in their order. They
+    /// overtake the key's operations that read first.
     ///
     /// A driver that keeps a client's writes in order across keys calls this before that client's
-    /// next write.
-    pub fn stop_yielding(&mut self, key: &[u8], now: Now) {
+    /// next write. Such a driver must not submit a client's write while an operation of that client
+    /// on the same key still has to read.
+    pub fn stop_yielding(&mut self, key: &Bytes, now: Now) {
         self.now = now;
+        self.release_yielding(key, now);
+        if let Some(partition) = self.partitions.get_mut(&self.placement.partition_of(key)) {
+            partition.start_queued_overwrites(key, now);
+        }
+    }
+
+    fn release_yielding(&mut self, key: &Bytes, now: Now) {
         if self.waiting.yield_limits.remove(key).is_some() {
             self.release_waiting(now);
         }
@@ -121,7 +128,7 @@ impl<P: Policy> Node<P> {
     pub(super) fn start_request(&mut self, origin: Origin, request: Request<P::Write>, now: Now) {
         let key = request.command.key();
         if request.level == Level::One {
-            self.stop_yielding(key, now);
+            self.release_yielding(key, now);
         }
         let partition = self.placement.partition_of(key);
         let follows_forwards = self.waiting.has_new_role(partition, now);

@@ -7,11 +7,12 @@ use bytes::Bytes;
 use replica::policies::register::{self, Condition, DeadlineCondition, Expiry, Step, StepResult};
 use replica::{Level, RequestError};
 
-use super::{Op, OpResult, Outcome, overwrites};
+use super::{Op, OpResult, Outcome};
 use crate::commands::errors::{self, request_error, wrong_type};
 use crate::commands::types::DataType;
 use crate::commands::{counters, expiry, strings};
 use crate::model::policies::{RecordError, RecordReply, RecordResult, RecordStep, RecordSummary};
+use crate::model::store::overwrites;
 use crate::model::store::{ConflictPolicy, Kinds};
 use crate::resp::reply::Reply;
 

@@ -5,7 +5,7 @@ use replica::policies::register::{Condition, Expiry, Step, StepResult};
 use replica::{Floor, Level};
 
 use super::route::{Round, Router, Rules, of_string};
-use super::{Op, OpResult, Outcome, overwrites, plain};
+use super::{Op, OpResult, Outcome, plain};
 use crate::backend::BoxFuture;
 use crate::commands::ask::Asker;
 use crate::commands::ask::records::{Age, RecordRead, record_remains, remove_hidden};
@@ -14,6 +14,7 @@ use crate::commands::errors::{although, mismatch};
 use crate::commands::expiry::now_ms;
 use crate::commands::order::{Entry, Kind};
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
+use crate::model::store::overwrites;
 use crate::model::store::{RecordProbe, Space};
 use crate::resp::reply::Reply;
 

@@ -126,6 +126,15 @@ pub(crate) struct Shape {
     count: usize,
 }
 
+/// Returns whether a step writes a string without depending on what the key holds.
+pub(crate) fn overwrites(step: &register::Step) -> bool {
+    matches!(
+        step,
+        register::Step::Put { condition: register::Condition::Always, returns_old: false, expiry, .. }
+            if *expiry != register::Expiry::Keep
+    )
+}
+
 impl Steps {
     /// Returns the keyspace that the steps work on.
     pub const fn space(&self) -> Space {

@@ -431,7 +431,7 @@ fn write_that_yields_to_a_ballot_starts_before_its_successor_and_a_local_read() 
         let node = &mut cluster.nodes[0];
         node.handle_request(RequestId(id), job, admission)
             .expect("admitted");
-        node.strings.yielding_key(RequestId(3)).is_some()
+        node.strings.is_yielding(&"k".into())
     };
     let increment = StepRequest::new("k".into(), Steps::String(vec![Step::increment(1)]));
     is_yielding_after(&mut cluster, 1, Job::Steps(increment));
@@ -450,4 +450,41 @@ fn write_that_yields_to_a_ballot_starts_before_its_successor_and_a_local_read() 
     ));
     cluster.wait(1);
     assert!(cluster.nodes[0].yielded.is_empty());
+}
+
+#[test]
+fn overwrites_behind_another_clients_round_take_effect_before_their_successor() {
+    let upgraded = Upgraded::default();
+    upgraded.set();
+    let mut cluster = Cluster::new(3, &upgraded);
+    let unread = Unread::new(1).of_connection();
+    let [own, other] = [(); 2].map(|()| Allowance::of(1, &unread));
+    let admission = Admission::at(Cluster::at(cluster.elapsed_ms));
+    let mut ids = (100..).map(RequestId);
+    let put = |value: &'static str| Step::put(value, Expiry::After(60_000));
+    let mut has_value_after = |key: &'static str, step, allowance: &Allowance| {
+        let mut request = StepRequest::new(key.into(), Steps::String(vec![step]));
+        request.allowance = allowance.clone();
+        let (node, id) = (&mut cluster.nodes[0], ids.next().expect("an ID"));
+        node.handle_request(id, Job::Steps(request), admission)
+            .expect("admitted");
+        // The messages are lost, and the timeouts below send them again.
+        node.take_outputs(&mut Vec::new());
+        let partition = node.strings.partition_for(b"k").expect("a replica");
+        partition.cell_local(b"k").expect("serving").is_some()
+    };
+    assert!(!has_value_after("k", Step::increment(1), &other));
+    assert!(!has_value_after("k", put("10"), &own));
+    assert!(!has_value_after("k", put("20"), &own));
+    let too_large = Step::put(vec![0; 32 << 20], Expiry::Never);
+    assert!(!has_value_after("k", too_large, &own));
+    assert!(!has_value_after("k", Step::increment(1), &other));
+    assert!(!has_value_after("ready", put("1"), &other));
+    assert!(has_value_after("ready", put("1"), &own));
+    cluster.wait(1);
+    assert!(cluster.nodes[0].yielded.is_empty());
+    let StepResults::String(results) = cluster.steps(1, Steps::String(vec![Step::Get])) else {
+        panic!("not of a string");
+    };
+    assert_eq!(results[0].value.as_deref(), Some(&b"22"[..]));
 }

@@ -44,11 +44,29 @@ impl<P: Policy> Coordinator<P> {
                 return self.jobs.remove_if_idle(key, cx.now.elapsed_ms);
             };
             match self.next(cx, key, job) {
-                Next::Start => self.start_first(cx, key, P::BY_TIME),
+                Next::Start => self.start_job(cx, key, 0, P::BY_TIME),
                 Next::Fail(error) => self.fail_job(cx, key, 0, error),
                 Next::Query(needed) => return self.start_round(cx, key, needed),
                 // A write that completes wakes the queue. A write that fails does not.
                 Next::Wait => return self.jobs.wake_at(cx.now.elapsed_ms + cx.config.resend_ms),
+            }
+        }
+    }
+
+    /// Returns the position of the first waiting operation on `key` that is like a plain
+    /// last-writer-wins write. Such an operation is never part of a round.
+    pub(crate) fn queued_overwrite(&self, key: &Bytes) -> Option<usize> {
+        let mut jobs = self.jobs.get(key).filter(|_| P::BY_TIME)?.jobs().iter();
+        jobs.position(|job| job.mode == Mode::Blind && !job.is_atomic)
+    }
+
+    /// Starts all [queued overwrites](Self::queued_overwrite) of `key`, ahead of its other
+    /// operations.
+    pub(crate) fn start_queued_overwrites(&mut self, cx: &mut Context<P>, key: &Bytes) {
+        while let Some((index, queue)) = self.queued_overwrite(key).zip(self.jobs.get(key)) {
+            match sessions::check_nothing_lost(cx, &queue.jobs()[index].floor) {
+                Ok(()) => self.start_job(cx, key, index, false),
+                Err(error) => self.fail_job(cx, key, index, error),
             }
         }
     }
@@ -64,7 +82,7 @@ impl<P: Policy> Coordinator<P> {
             }
             // An earlier operation of the round may have changed the state that was read.
             let is_unchanged = P::BY_TIME || self.writes.requests(key).next().is_none();
-            self.start_first(cx, key, is_stored && is_unchanged);
+            self.start_job(cx, key, 0, is_stored && is_unchanged);
         }
         self.advance(cx, key);
     }
@@ -205,9 +223,9 @@ impl<P: Policy> Coordinator<P> {
         latest.is_some_and(|w| matches!(P::verdict(cx.local.cell(key), w.dot), Verdict::Lost(_)))
     }
 
-    /// Takes the first operation out of its queue, and starts it as a read or a write.
-    fn start_first(&mut self, cx: &mut Context<P>, key: &Bytes, is_stored: bool) {
-        let Some((job, _)) = self.jobs.remove(key, 0) else {
+    /// Takes the operation at `index` out of its queue, and starts it as a read or a write.
+    fn start_job(&mut self, cx: &mut Context<P>, key: &Bytes, index: usize, is_stored: bool) {
+        let Some((job, _)) = self.jobs.remove(key, index) else {
             return;
         };
         let (request, level) = (job.request, job.met.level);
