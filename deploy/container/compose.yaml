@@ -1,4 +1,4 @@
-# Three nodes on one machine, with TLS and a password. See docs/deployment.md.
+# Three nodes on one machine, with TLS and a password. See docs/server/deployment.md.
 name: replicad
 
 x-node: &node

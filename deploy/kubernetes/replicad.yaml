@@ -1,4 +1,4 @@
-# A cluster of three nodes. It needs the secret `replicad`; docs/deployment.md has the steps.
+# A cluster of three nodes. It needs the secret `replicad`; docs/server/deployment.md has the steps.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

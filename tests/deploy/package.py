@@ -42,7 +42,7 @@ def lines(output: str) -> list[str]:
 
 
 def run_tour() -> None:
-    tour = Path("/usr/share/doc/replicad/tour.md").read_text()
+    tour = Path("/usr/share/doc/replicad/server/tour.md").read_text()
     steps = re.findall(r"```sh\n([^`]*)```\n(?:\n```text\n(.*?)```)?", tour, re.DOTALL)
     (_, banner), *steps = steps
     cluster = subprocess.Popen(["replicad"], stdout=subprocess.PIPE, text=True)

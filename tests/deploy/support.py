@@ -46,10 +46,10 @@ def get(url: str) -> tuple[int, str]:
 
 
 def documented(start: str) -> str:
-    """Returns the first command in docs/deployment.md that begins with `start`."""
-    page = (ROOT / "docs/deployment.md").read_text().replace("\\\n", "")
+    """Returns the first command in docs/server/deployment.md that begins with `start`."""
+    page = (ROOT / "docs/server/deployment.md").read_text().replace("\\\n", "")
     found = re.search(rf"^ *({re.escape(start)}.*)$", page, re.MULTILINE)
-    assert found, f"docs/deployment.md has no `{start}`"
+    assert found, f"docs/server/deployment.md has no `{start}`"
     return found[1]
 
 

@@ -13,19 +13,19 @@ pub struct Readme;
 
 /// The examples of the library guide.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/libraries.md")]
+#[doc = include_str!("../../docs/library/crdt.md")]
 #[derive(Debug)]
 pub struct LibraryGuide;
 
 /// The examples of the guide to documents.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/documents.md")]
+#[doc = include_str!("../../docs/library/documents.md")]
 #[derive(Debug)]
 pub struct DocumentGuide;
 
 /// The examples of the runtime guide.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/runtime.md")]
+#[doc = include_str!("../../docs/library/runtime.md")]
 #[derive(Debug)]
 pub struct RuntimeGuide;
 
@@ -37,6 +37,6 @@ pub struct ReplicaReadme;
 
 /// Compiles the examples of the sync guide and of the client's README.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/sync.md")]
+#[doc = include_str!("../../docs/library/sync.md")]
 #[doc = include_str!("../../crates/crdt-client/README.md")]
 struct SyncGuide;

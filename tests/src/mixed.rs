@@ -1,7 +1,7 @@
 //! The mixed workload: plain and conditional writes, deletes, expiry, type changes, transactions and
 //! layout changes meet on three keys, with one node slow.
 //!
-//! A seed determines a run. `docs/design/mixed-workload.md` describes the rounds and the checks.
+//! A seed determines a run. `docs/internals/design/mixed-workload.md` describes the rounds and the checks.
 
 mod check;
 #[cfg(test)]

@@ -6,7 +6,7 @@
 //! | `tls` (default) | `wss://` URLs for `Client` |
 //! | `web` | `export_document!`, which gives your type to the npm package |
 //!
-//! `docs/sync.md` in the repository is the guide.
+//! `docs/library/sync.md` in the repository is the guide.
 
 #[cfg(feature = "native")]
 mod native;

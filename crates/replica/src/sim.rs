@@ -5,7 +5,7 @@
 //! properties:
 //!
 //! - **Invariants.** After each step, it checks the replica invariants at the node that took the
-//!   step. They are listed as I1 to I5 in `docs/architecture.md`.
+//!   step. They are listed as I1 to I5 in `docs/internals/architecture.md`.
 //! - **Safety.** After the run, it checks the history of client operations for acknowledged writes
 //!   that were lost and for deleted values that reappeared.
 //! - **Liveness.** After all faults have ended, every node must serve new requests at every

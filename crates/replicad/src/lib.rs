@@ -2,8 +2,8 @@
 //!
 //! This crate implements the `replicad` program: a Redis front end, a data model and a command line
 //! on top of [`replica_runtime`], which runs the replication protocol of [`replica`] over TCP and on
-//! disk. To set up a cluster, see `docs/deployment.md` in the repository. For the supported
-//! commands, see `docs/commands.md`.
+//! disk. To set up a cluster, see `docs/server/deployment.md` in the repository. For the supported
+//! commands, see `docs/server/commands.md`.
 //!
 //! # How a request is handled
 //!

@@ -1,10 +1,10 @@
-//! C8: the pages in `docs/design` describe every message, and give the cost of every decision.
+//! C8: the pages in `docs/internals/design` describe every message, and give the cost of every decision.
 
 use std::collections::BTreeSet;
 use std::fs;
 
-const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/design");
-const MESSAGES: &str = include_str!("../../../docs/design/messages.md");
+const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/internals/design");
+const MESSAGES: &str = include_str!("../../../docs/internals/design/messages.md");
 
 /// Returns the variants of an enum, read from its source.
 fn variants(source: &str, name: &str) -> BTreeSet<String> {

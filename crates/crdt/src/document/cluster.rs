@@ -2,7 +2,7 @@
 //!
 //! The crate `crdt-client` connects a device, and `replica-runtime` serves it. Both drive state
 //! machines of this module, which do no I/O, so the simulator runs the same code. Those state
-//! machines are not public API. `docs/design/documents.md` describes the protocol.
+//! machines are not public API. `docs/internals/design/documents.md` describes the protocol.
 
 mod cache;
 mod contents;

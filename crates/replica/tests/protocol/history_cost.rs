@@ -183,7 +183,7 @@ fn cluster_that_is_not_upgraded_sends_its_whole_history() {
 }
 
 #[test]
-#[ignore = "slow without optimisation; docs/design/history.md gives the command"]
+#[ignore = "slow without optimisation; docs/internals/design/history.md gives the command"]
 fn two_hundred_losses_or_changes_add_at_most_half_to_the_traffic() {
     check(Past::LostDisks, 200);
     check(Past::LayoutChanges, 200);

@@ -1,5 +1,5 @@
 //! What users of Redis expect and this store does not do, and why. The one place that says so:
-//! docs/commands/unsupported.md has the same table, and a test compares them.
+//! docs/server/commands/unsupported.md has the same table, and a test compares them.
 
 use super::quoted;
 use crate::resp::reply::Reply;

@@ -911,10 +911,10 @@ fn the_table_is_consistent() {
 
 /// The pages that describe the commands.
 const DOCS: &str = concat!(
-    include_str!("../../../../docs/commands.md"),
-    include_str!("../../../../docs/commands/data.md"),
-    include_str!("../../../../docs/commands/transactions.md"),
-    include_str!("../../../../docs/commands/unsupported.md"),
+    include_str!("../../../../docs/server/commands.md"),
+    include_str!("../../../../docs/server/commands/data.md"),
+    include_str!("../../../../docs/server/commands/transactions.md"),
+    include_str!("../../../../docs/server/commands/unsupported.md"),
 );
 
 #[test]

@@ -1,6 +1,6 @@
 //! Prometheus metrics and health checks.
 //!
-//! `docs/monitoring.md` lists every metric, and a test compares the two.
+//! `docs/server/monitoring.md` lists every metric, and a test compares the two.
 
 mod endpoint;
 mod requests;

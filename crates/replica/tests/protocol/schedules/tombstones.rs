@@ -67,7 +67,7 @@ fn tick(bench: &mut Bench, node: u32, seen: &mut Seen) {
     }
 }
 
-/// Checks invariant S of `docs/design/sessions.md`.
+/// Checks invariant S of `docs/internals/design/sessions.md`.
 fn check_stable(bench: &Bench, losses: usize, seen: &mut Seen) {
     for node in bench.owners() {
         let stable = bench.node(node).stable();

@@ -234,7 +234,7 @@ fn node_certificate_with_only_one_of_the_two_usages_fails_the_check() {
 
 /// Returns the last command in the manual's set-up steps that starts with `start`.
 fn documented(start: &str) -> &'static str {
-    let manual = include_str!("../../../../../docs/deployment.md");
+    let manual = include_str!("../../../../../docs/server/deployment.md");
     let (_, steps) = manual
         .split_once("## Set up a cluster by hand")
         .expect("a section");

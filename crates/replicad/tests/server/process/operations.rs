@@ -10,7 +10,7 @@ use std::os::unix::fs::FileExt as _;
 use std::process::{Output, Stdio};
 
 /// The page that lists every metric.
-const MANUAL: &str = include_str!("../../../../../docs/monitoring.md");
+const MANUAL: &str = include_str!("../../../../../docs/server/monitoring.md");
 
 /// A new cluster whose nodes are watched on three ports from `metrics` on. `more` is added to their settings.
 pub(crate) fn watched(more: &str) -> (Cluster, u16) {
@@ -109,7 +109,7 @@ fn a_cluster_is_watched_verified_copied_and_drained() {
     for name in names {
         assert!(
             MANUAL.contains(&format!("`{name}`")),
-            "docs/monitoring.md lacks {name}"
+            "docs/server/monitoring.md lacks {name}"
         );
     }
 
