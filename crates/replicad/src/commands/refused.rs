@@ -98,8 +98,8 @@ pub(super) static REFUSED: &[Refused] = &[
             "BLMPOP",
             "BRPOPLPUSH",
         ],
-        reason: "there is no list type, because concurrent inserts would give an element \
-                 different positions on different nodes",
+        reason: "there is no list type; the available types are strings, counters, sets and \
+                 hashes",
     },
     Refused {
         names: &["HSTRLEN"],
