@@ -1,4 +1,7 @@
 //! The redb database of a store: opening it, and its transactions.
+//!
+//! Review three modules when you update redb. `salvage::pages` depends on its file format, `hold`
+//! on the writes that it makes while opening a file, and `long_values` on its page sizes.
 
 use redb::{ReadTransaction, ReadableDatabase as _, StorageBackend, WriteTransaction};
 use replica::StorageError;

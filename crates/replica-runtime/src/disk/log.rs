@@ -6,6 +6,11 @@
 //!
 //! The contents of the store are its tables with the log applied in order. This also holds during a
 //! checkpoint, because applying a change again does no harm.
+//!
+//! A commit that exceeds a quarter of the log goes directly to the tables, after a checkpoint.
+//!
+//! The log is not a library's because it must report corruption in its last records, and run on the
+//! tests' simulated disk. fjall does neither, and `okaywal` advises against production use.
 
 mod location;
 mod ring;

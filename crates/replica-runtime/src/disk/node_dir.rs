@@ -12,6 +12,9 @@
 //!   store.reserve     preallocated space for when the disk is full
 //!   store.damaged-1   a quarantined corrupt store, whose intact partitions are in `store`
 //! ```
+//!
+//! A node that has joined through a member also keeps the cluster's settings and that member's
+//! address list in `node.json`. It uses the list until its own layout is at least as new.
 
 mod error;
 

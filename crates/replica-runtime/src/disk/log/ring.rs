@@ -12,6 +12,9 @@
 //!
 //! A slot is written after its records were synced. An invalid record before the end position is
 //! therefore corrupt. An invalid record after it is a commit that a crash has interrupted.
+//!
+//! The slot reaches the disk with the next fsync, so only a power loss can leave it one commit
+//! behind. The checksums are XXH3.
 
 use redb::StorageBackend;
 use serde::{Deserialize, Serialize};

@@ -7,6 +7,13 @@
 //! A parent stores the number and checksum of each child page. A commit slot, which has its own
 //! checksum, does the same for the root. Everything that verifies from the slot down is exactly
 //! what that commit held: a stale page has a different checksum, and no page can be omitted.
+//!
+//! Entry checksums alone would accept the stale page that a lost write leaves. A digest of each
+//! partition would detect that page, but every write would have to read the old value first.
+//!
+//! A salvage starts from the newer of the two commit slots. If either slot is corrupt, nothing is
+//! salvaged, because that slot may have been the newer one. A parsing mistake shows as a checksum
+//! mismatch, so it cannot admit wrong data.
 
 use redb::StorageBackend;
 use std::io::{self, Read, Seek, SeekFrom};
