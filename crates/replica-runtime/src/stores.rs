@@ -57,6 +57,8 @@ pub struct Causal;
 ///
 /// Replicas compare dots, not these clocks. They therefore also keep concurrent values whose clocks
 /// look ordered, for example because a node lost its data and counted from 1 again.
+///
+/// After a restore from a backup, new clocks can repeat those of lost writes.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Sibling;

@@ -97,6 +97,9 @@ impl Builder {
     /// its old ID, and recovers without a plan.
     ///
     /// The node stores what it has learned with its data, so it restarts even if `seed` is gone.
+    ///
+    /// `start` tries to join for up to the request timeout, and then fails with `StartError::Join`.
+    /// A member serves up to 64 nodes that are not in the layout.
     pub fn join(mut self, seed: impl fmt::Display) -> Self {
         self.join = Some(Join::Ask(seed.to_string()));
         self
@@ -113,6 +116,9 @@ impl Builder {
     ///
     /// The default is this node's address in [`peers`](Self::peers), or else the address that it
     /// listens on. The other nodes replace the host `0.0.0.0` with the source of its connections.
+    ///
+    /// A node tries a peer's address in the layout, its address in `peers` and its advertised
+    /// address, until one works.
     pub fn advertise(mut self, address: impl fmt::Display) -> Self {
         self.advertise = Some(address.to_string());
         self
@@ -148,6 +154,10 @@ impl Builder {
     ///
     /// The backend must be empty, or have been written by this node. Test it with
     /// `replica::storage::conformance`.
+    ///
+    /// The node reads the whole backend at start-up, and briefly holds the data twice in memory. It
+    /// cannot tell the backend from a restored backup, so each start takes a new replica ID. After
+    /// 512 IDs, the node keeps the last one.
     pub fn storage(mut self, storage: impl Storage + 'static) -> Self {
         self.place = Place::Storage(Box::new(storage));
         self

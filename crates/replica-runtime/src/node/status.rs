@@ -18,6 +18,9 @@ pub struct Status {
     /// The node's cluster, once it has joined one.
     pub cluster: Option<ClusterId>,
     /// Why this node or a peer needs an upgrade, if recent data did not fit this node's value type.
+    ///
+    /// This field and `Error::Outdated` clear once no such data has arrived for the request timeout
+    /// plus four sync intervals, which is 7 seconds by default.
     pub outdated: Option<String>,
     /// The number of keys that hold a value on this node. Expired keys do not count.
     pub keys: usize,

@@ -15,6 +15,8 @@ const BURST: Duration = Duration::from_secs(1);
 #[non_exhaustive]
 pub struct Limits {
     /// The most connections. A further device tries another node. The default is 16,384.
+    ///
+    /// The server refuses a further connection with HTTP status 503.
     pub connections: usize,
     /// The most open documents. The default is 256.
     pub open_documents: usize,

@@ -49,6 +49,9 @@ use crate::{Builder, Call, Error, Node};
 /// assert_eq!(cluster.node(1).get("ada").await?.map(|hits| hits.value()), Some(3));
 /// # Ok(()) }
 /// ```
+///
+/// A node keeps a second copy of each large value that it writes, so that it can undo an operation
+/// that returns `false` or panics.
 #[derive(Debug)]
 pub struct Edits<W>(PhantomData<fn() -> W>);
 

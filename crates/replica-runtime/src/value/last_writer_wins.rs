@@ -27,6 +27,9 @@ use crate::{Call, Error, Node};
 /// With timestamps from the nodes, a value can [expire](Node::put_with_ttl), and a write can be
 /// [conditional](Node::compare_and_set). [`Register`] has the rules for concurrent operations and for
 /// clock skew.
+///
+/// Ties and size limits use the CBOR encoding. The shorter of two strings therefore wins a tie, and
+/// a `Vec<u8>` takes up to two bytes per element.
 #[derive(Debug)]
 pub struct LastWriterWins<T>(PhantomData<fn() -> T>);
 

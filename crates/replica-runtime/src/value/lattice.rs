@@ -77,6 +77,9 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
     /// ID. A node keeps its ID for a key until the key is deleted, the node restarts, or a
     /// layout change moves the key to or from the node. A node that is not a replica of the key also
     /// takes a new ID after a failed update.
+    ///
+    /// Each ID is random, so an increment after a delete or a restore always counts. Each ID adds
+    /// an entry to a counter, and about 32 bytes to the key, until the key is deleted.
     pub fn update_as<'a, R: Send + 'a>(
         &self,
         key: impl AsRef<[u8]>,

@@ -44,6 +44,8 @@ pub struct Change {
 
 impl Change {
     /// Creates an empty change. Planned as it is, it evens out the partitions among all nodes.
+    ///
+    /// Any other change leaves an existing imbalance in place.
     #[doc(alias = "rebalance")]
     pub fn new() -> Self {
         Self::default()
@@ -68,6 +70,8 @@ impl Change {
     }
 
     /// Removes `node`. It must keep running until it has handed over its partitions.
+    ///
+    /// The emptiest nodes take the partitions.
     #[doc(alias = "decommission")]
     pub fn remove(mut self, node: impl Into<NodeId>) -> Self {
         self.removed.push(node.into());
@@ -90,12 +94,17 @@ impl Change {
     }
 
     /// Sets the address at which the other nodes reach `node`.
+    ///
+    /// The in-process cluster ignores addresses.
     pub fn address(mut self, node: impl Into<NodeId>, address: impl Into<String>) -> Self {
         self.addresses.push((node.into(), address.into()));
         self
     }
 
     /// Sets the failure domain of `node`. A node without a zone counts as a zone of its own.
+    ///
+    /// With a replication factor of `K`, no zone gets more than `ceil(K / zones)` replicas of a
+    /// partition, unless the other zones have too few nodes.
     #[doc(alias = "rack")]
     pub fn zone(mut self, node: impl Into<NodeId>, zone: impl Into<String>) -> Self {
         self.zones.push((node.into(), zone.into()));
@@ -128,6 +137,8 @@ impl Change {
     }
 
     /// Limits the rate at which each node copies data, in this change and in later ones.
+    ///
+    /// The default is 16 MiB per second.
     pub const fn copy_bytes_per_second(mut self, bytes: u64) -> Self {
         self.copy_bytes_per_second = Some(bytes);
         self
