@@ -1,5 +1,5 @@
 //! The in-process cluster under `shuttle`, which draws the order in which its threads run. Only with
-//! `--cfg shuttle`; CONTRIBUTING.md has the command.
+//! `--cfg shuttle`; `.ci/full shuttle` runs it.
 //!
 //! The clock stands still, so nothing is made good by a timeout: a message that nobody delivers, or an
 //! answer that nobody brings, leaves all threads waiting, and that is reported. `SHUTTLE_ITERATIONS` sets how

@@ -7,6 +7,9 @@
 //! runs the rest, and as much of it as it is told. A seed is printed with
 //! the command that draws the same faults again; what the machine does between them differs from run to run.
 //!
+//! Each fault counts its effects, such as dropped packets. A fault that had no effect is injected
+//! again, up to twenty times, and then the test fails.
+//!
 //! `porcupine-rs` checks the registers a second time, together with the counts that `DEL` returns.
 
 /// Lists functions with their names.

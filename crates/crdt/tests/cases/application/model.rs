@@ -3,6 +3,13 @@
 //! [`rules`] is the model, and uses nothing from `crdt`. [`generate`] chooses an [`operation`],
 //! [`product`] applies it to a real document, and [`history`] compares the two after every step.
 //!
+//! Three handles edit, undo, redo, sync, exchange files and chunks, and restart. Their views, the
+//! views kept by patches, and the JSON conflicts must equal the model's. The summary counts rare
+//! situations, all of which the default run and any run of 2,000 or more histories must reach.
+//!
+//! A history skips a JSON `set` whose items can be matched in several ways. The model has no undo
+//! for `Json`, for `OneOf`, or for a change whose edits cancel each other.
+//!
 //! `MODEL_SEEDS=0..100000` selects the histories, and `MODEL_SEEDS=7..8` replays one.
 
 mod generate;
