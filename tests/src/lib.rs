@@ -11,11 +11,23 @@ pub mod siblings;
 #[derive(Debug)]
 pub struct Readme;
 
-/// The examples of the library guide.
+/// The examples of the tutorial.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/library/tutorial.md")]
+#[derive(Debug)]
+pub struct Tutorial;
+
+/// The examples of the guide to data types.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/library/crdt.md")]
 #[derive(Debug)]
-pub struct LibraryGuide;
+pub struct CrdtGuide;
+
+/// The examples of the guide to testing a type.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/library/laws.md")]
+#[derive(Debug)]
+pub struct LawsGuide;
 
 /// The examples of the guide to documents.
 #[cfg(doctest)]
@@ -23,20 +35,20 @@ pub struct LibraryGuide;
 #[derive(Debug)]
 pub struct DocumentGuide;
 
+/// The examples of the sync guide.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/library/sync.md")]
+#[derive(Debug)]
+pub struct SyncGuide;
+
+/// The examples of the guide to stores.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/library/replica.md")]
+#[derive(Debug)]
+pub struct ReplicaGuide;
+
 /// The examples of the runtime guide.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/library/runtime.md")]
 #[derive(Debug)]
 pub struct RuntimeGuide;
-
-/// The example on the front page of `replica`.
-#[cfg(doctest)]
-#[doc = include_str!("../../crates/replica/README.md")]
-#[derive(Debug)]
-pub struct ReplicaReadme;
-
-/// Compiles the examples of the sync guide and of the client's README.
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/library/sync.md")]
-#[doc = include_str!("../../crates/crdt-client/README.md")]
-struct SyncGuide;

@@ -56,7 +56,7 @@
 //! libfuzzer_sys::fuzz_target!(|s: crdt::laws::Script| app::harness().check_script(&s).unwrap());
 //! ```
 //!
-//! `docs/library/crdt.md` in the repository covers specifications, encodings and your own generators.
+//! `docs/library/laws.md` in the repository covers specifications, encodings and your own generators.
 
 #[cfg(feature = "json")]
 mod document;

@@ -270,7 +270,7 @@ fn documented_quickcheck_property_prints_the_full_report() {
 
 #[test]
 fn documented_dependency_lines_name_the_repository() {
-    let guide = include_str!("../../../../../docs/library/crdt.md");
+    let guide = include_str!("../../../../../docs/library/laws.md");
     for text in [guide, include_str!("../../../src/laws.rs")] {
         let sources: Vec<_> = text.split("crdt = ").skip(1).map(|it| &it[..7]).collect();
         assert_eq!(BTreeSet::from_iter(sources), ["{ git ="].into());
