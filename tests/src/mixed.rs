@@ -1,7 +1,24 @@
 //! The mixed workload: plain and conditional writes, deletes, expiry, type changes, transactions and
 //! layout changes meet on three keys, with one node slow.
 //!
-//! A seed determines a run. `docs/internals/design/mixed-workload.md` describes the rounds and the checks.
+//! A seed determines a run. `cargo test` runs 20 seeds, or the range in `MIXED_SEEDS`.
+//! `docs/internals/design/mixed-workload.md` gives an overview.
+//!
+//! A cluster starts with three nodes. Messages take 1 to 3 ms, and those of one node 2 to 100 ms
+//! more. In half of the runs, an operator adds, replaces and removes nodes and changes `K`. Clients
+//! use two keys at `Quorum` and one string at `Linearizable`, each request through a random node.
+//!
+//! A round ends with a transaction that reads the key's value and deadline, from which the next
+//! round starts. A write with an unknown outcome counts as still running, and the clients then move
+//! to a new key, as they do after a violation. A write with any other error must have no effect. A
+//! deadline that passes during a transaction, before its first write of data, counts as a
+//! concurrent delete. If concurrent commands write several types, the writes of one type must stay.
+//!
+//! Every request must get a reply, and every layout change must end. A campaign of at least 20
+//! seeds also fails if 1 % of the requests get an error, or if the layout never changes.
+//!
+//! A violation prints its round and the previous one. `7308..7317 5> DEL a = [Number(1)]` is a
+//! request through node 5, from 7,308 ms to 7,317 ms, and its reply.
 
 mod check;
 #[cfg(test)]

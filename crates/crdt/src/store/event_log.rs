@@ -1,4 +1,7 @@
 //! The event log: which key each event touched.
+//!
+//! The log is a B-tree of small blocks per writer. A ring buffer would grow with the distance
+//! between the lowest and the highest counter, which a faulty peer can make huge.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

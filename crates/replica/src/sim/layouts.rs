@@ -1,4 +1,13 @@
 //! Random runs in which operators change the layout.
+//!
+//! Chunks hold as little as one key, and plans limit copying to as little as 300 bytes per second.
+//! Some runs keep requests in flight until a switch, and then crash, wipe or isolate a replica.
+//!
+//! After each step, one version must mean the same layout on all nodes, and no running node may
+//! have returned to an earlier version. Unless data was lost or a node was declared dead, every
+//! replica must see every write in the end. Without faults, a request may fail only with
+//! `Preempted` or for a timestamp below the horizon, which a forwarded sloppy write may report as
+//! an unknown outcome.
 
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom as _;

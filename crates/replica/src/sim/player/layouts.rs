@@ -1,4 +1,11 @@
 //! The operators of a cluster whose layout changes, and the faults that such a cluster tolerates.
+//!
+//! A data loss or a plan is skipped unless every current, next and former replica set keeps one
+//! replica of each write quorum, and the sources of a recovery. During a change, each set must also
+//! keep `max(W, K - W + 1)` replicas. The layout's own partition and undecided plans count too.
+//!
+//! Only members are replaced by another machine. At layout 0, a failed commit of the layout also
+//! fails the other batches of that input.
 
 mod ending;
 

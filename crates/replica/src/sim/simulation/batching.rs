@@ -3,6 +3,9 @@
 //! The simulation takes a node's outputs after every input, so that it can check every step. A node
 //! then rarely has two writes to batch. The simulated network therefore adds each write or
 //! acknowledgement to the previous one on its link, if that one is still in flight.
+//!
+//! Outside the shipped mode, runs of features and of layout changes batch and hedge from seed
+//! 1,000,000 on.
 
 use super::{Queued, Simulated, Simulation};
 use crate::protocol::message::{batch_kind, extend_batch};

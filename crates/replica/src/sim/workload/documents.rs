@@ -2,6 +2,16 @@
 //!
 //! Devices and caches act only in client operations and in `Step::Run`. They stand still while the
 //! player waits for the cluster, so no device can repair a loss before the final check has seen it.
+//!
+//! One to five devices run the real state machines and wire format. They go offline, restart from
+//! older files, upload saved copies, and vanish once an edit is stored. A cache dies with its
+//! process, and loses notifications. No reader may see the edit of a read-only device. After the
+//! faults, all writers must be stored and equal, presence must list exactly the open handles, and
+//! at most 96 chunks may remain.
+//!
+//! A device has one document, stays below the size limit, and keeps its access. A cluster that
+//! starts with `K = 1` and at least three nodes has no restart timeout, because a wiped node that
+//! is cut off would otherwise serve alone.
 
 mod host;
 mod ledger;
