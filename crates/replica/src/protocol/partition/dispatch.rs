@@ -256,7 +256,7 @@ impl<P: Policy> Partition<P> {
     pub(super) fn greet(&mut self, node: NodeId) {
         self.cx.members.peers_mut().reset_backoff(node);
         if let Some(recovery) = self.lifecycle.recovery_mut() {
-            recovery.reset_backoff();
+            recovery.sources.reset_backoff();
             self.advance_recovery();
         } else if self.lifecycle.is_ready() {
             self.cx.request_entries(node);

@@ -6,7 +6,9 @@ mod entering;
 mod identity;
 pub(super) mod old_disks;
 mod recovery;
+mod returning;
 mod seats;
+mod sources;
 
 use crdt::ReplicaId;
 
@@ -233,7 +235,7 @@ impl Lifecycle {
         self.tenure.copy = None;
         let mut recovery = Recovery::after_loss().with_old_data(cx.local.knowledge());
         if cx.local.replica().map().entry_count() > 0 {
-            recovery.skip_transfer();
+            recovery.sources.skip_transfer();
         }
         let is_recent = |ms: u64| cx.now.elapsed_ms.saturating_sub(ms) < ACCEPTANCE_MS;
         match self.loss_accepted_ms.is_some_and(is_recent) {

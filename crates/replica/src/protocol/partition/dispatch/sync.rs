@@ -133,7 +133,7 @@ impl<P: Policy> Partition<P> {
     fn add_fenced_events_to_base(&mut self) {
         let cx = &mut self.cx;
         let is_transferring = match self.lifecycle.recovery() {
-            Some(recovery) => recovery.is_transferring(),
+            Some(recovery) => recovery.sources.is_transferring(),
             None => self.anti_entropy.is_transferring(cx),
         };
         if !is_transferring && cx.members.take_newly_fenced() {
@@ -291,7 +291,7 @@ impl<P: Policy> Partition<P> {
             let cx = &mut self.cx;
             return self.anti_entropy.continue_transfer(cx, from, cut, next);
         };
-        if recovery.note_chunk(cut, next) {
+        if recovery.sources.note_chunk(cut, next) {
             self.advance_recovery();
         }
     }

@@ -8,11 +8,12 @@
 //! `K - W + 1` whole replicas have every write. Any further seals only keep the previous epoch from
 //! serving again, so a replica that has lost its data can provide one. See [`whole_seals`].
 
-use crdt::{CausalContext, Lattice as _};
+use crdt::{CausalContext, Lattice as _, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::old_disks;
 use crate::layout::Quorums;
-use crate::protocol::message::SyncAnswer;
+use crate::protocol::message::{Extent, SyncAnswer};
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::membership::Retired;
 use crate::{Config, NodeId, Policy};
@@ -25,11 +26,11 @@ const LOG_TICKS: u32 = 4;
 #[derive(Debug, Default)]
 pub(super) struct Entering {
     /// Whether the data is a learner's copy. The node then was no replica of the previous epoch.
-    pub(super) is_newcomer: bool,
+    is_newcomer: bool,
     /// For each source, whether it has entered the epoch, and the incarnations that it has retired.
     sources: BTreeMap<NodeId, (bool, Retired)>,
     /// The events that any source has reported.
-    pub(super) reported: CausalContext,
+    reported: CausalContext,
     /// The nodes that have reported in this epoch, and under the current view, that they have no data.
     /// One that recovers in the previous epoch afterwards changes the view.
     pub(super) empty: BTreeSet<NodeId>,
@@ -54,8 +55,17 @@ impl Entering {
             .is_some_and(|(entered, _)| *entered)
     }
 
-    pub(super) fn retired_by(&self, source: NodeId) -> Option<&Retired> {
-        self.sources.get(&source).map(|(_, retired)| retired)
+    /// Returns whether the data is a learner's copy that holds events which the sources lack.
+    pub(super) fn has_stale_copy<P: Policy>(&self, cx: &Context<P>) -> bool {
+        self.is_newcomer && !self.sources.is_empty() && old_disks::is_stale_copy(cx, &self.reported)
+    }
+
+    /// Lets a newcomer take over the incarnations that the sources in `covered` have drained.
+    pub(super) fn inherit_retired<P: Policy>(&self, cx: &mut Context<P>, covered: &[NodeId]) {
+        let covered = covered.iter().filter(|_| self.is_newcomer);
+        for (_, retired) in covered.filter_map(|source| self.sources.get(source)) {
+            cx.members.inherit_retired(retired);
+        }
     }
 
     /// Returns how many sealed replicas count with the sources in `covered`, and how many must.
@@ -82,13 +92,36 @@ impl Entering {
         self.ticks
     }
 
-    pub(super) fn note_source<C>(&mut self, from: NodeId, answer: &SyncAnswer<C>) {
-        let source = (answer.reconciled, answer.retired.clone());
-        self.sources.insert(from, source);
-    }
-
-    pub(super) fn note_events(&mut self, base: &CausalContext) {
-        self.reported.join(base);
+    /// Records a reply to a node that enters an epoch. Returns whether the sender is a new source,
+    /// or has entered the epoch since its last reply.
+    pub(super) fn note_source<P: Policy>(
+        &mut self,
+        cx: &mut Context<P>,
+        from: NodeId,
+        answer: &SyncAnswer<P::Cell>,
+        (clock, is_sealed): (Timestamp, bool),
+    ) -> bool {
+        let is_known = self.sources.contains_key(&from);
+        let is_former = cx
+            .members
+            .former()
+            .is_some_and(|(set, _)| set.contains(from));
+        let is_new = answer.extent == Extent::KnowledgeOnly
+            && match answer.reconciled {
+                true => !self.has_entered(from),
+                false => is_sealed && is_former && !is_known,
+            };
+        if is_new || is_known {
+            self.reported.join(answer.knowledge.base());
+        }
+        if is_new {
+            self.sources
+                .insert(from, (answer.reconciled, answer.retired.clone()));
+            if self.is_newcomer {
+                cx.local.resume_clock(clock);
+            }
+        }
+        is_new
     }
 
     pub(super) fn retain(&mut self, is_kept: impl Fn(&NodeId) -> bool) {

@@ -86,7 +86,7 @@ impl Lifecycle {
             false => self.phase_of_whole(cx),
         });
         if let Some(recovery) = self.recovery_mut() {
-            recovery.start_transfer();
+            recovery.sources.start_transfer();
         }
     }
 
