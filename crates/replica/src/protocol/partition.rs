@@ -36,6 +36,7 @@ mod local_state;
 mod membership;
 mod persistence;
 mod report;
+mod response_time;
 mod seats;
 mod starting;
 mod switch;
@@ -216,7 +217,7 @@ impl<P: Policy> Partition<P> {
 
     /// Returns whether an overwrite of `key` waits behind another operation on the key.
     pub(crate) fn has_queued_overwrite(&self, key: &Bytes) -> bool {
-        self.coordinator.queued_overwrite(key).is_some()
+        self.coordinator.jobs.queued_overwrite(key).is_some()
     }
 
     /// Starts the overwrites of `key` that wait behind other operations on the key.

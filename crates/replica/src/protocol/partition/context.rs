@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::fences::Fences;
 use super::local_state::LocalState;
 use super::membership::{Membership, Peers, Role};
+use super::response_time::ResponseTime;
 use super::{Counters, Output};
 use crate::layout::Assignment;
 use crate::protocol::message::{Envelope, Message};
@@ -27,6 +28,7 @@ pub(super) struct Context<P: Policy> {
     pub(super) local: LocalState<P>,
     pub(super) members: Membership,
     pub(super) fences: Fences,
+    pub(super) response_time: ResponseTime,
     /// Whether the node has lost its layout, and has yet to hear from all members of the one that
     /// it has now. A sole replica could not tell otherwise that the partition has moved on.
     pub(super) doubts_layout: bool,
@@ -45,6 +47,7 @@ impl<P: Policy> Context<P> {
             local: LocalState::new(&config, random),
             members: Membership::new(&config),
             fences: Fences::default(),
+            response_time: ResponseTime::default(),
             doubts_layout: false,
             boot_id: random,
             random,

@@ -1,14 +1,20 @@
 //! Client requests: coordinating reads and writes, and replying to other coordinators.
 //!
-//! Reads, writes and retries form one part because each can lead to another. A write may start with
-//! a query phase, and a retry queries the replicas before it writes. An operation with a reply
-//! ([`Command::Execute`]) waits in the queue of its key, and then becomes a read or a write.
+//! | Part | Owns |
+//! |---|---|
+//! | [`PendingReads`] | queries and write-backs |
+//! | [`Writes`] | the events that wait for acknowledgements, and the idempotency keys |
+//! | [`Jobs`] | the queue of each key's operations ([`Command::Execute`]), with its ballot |
+//! | [`Sweep`] | the removal of expired values |
+//!
+//! No part changes another. A request can pass through several: a write may start with a query, and
+//! a queued operation becomes a read or a write. The module [`flows`] has those transitions.
 
 mod attempt;
 mod ballots;
-mod epochs;
 mod executions;
 mod expiry;
+mod flows;
 mod hedging;
 mod jobs;
 mod limits;
@@ -24,7 +30,6 @@ pub(super) mod sessions;
 mod sloppy;
 #[cfg(test)]
 mod tests;
-mod timeouts;
 mod timer;
 mod turns;
 mod write_backs;
@@ -35,30 +40,23 @@ use super::context::Context;
 use crate::protocol::message::Message;
 use crate::{Command, Config, Level, Met, Operation, Policy, Request, RequestError, RequestId};
 use expiry::Sweep;
-use hedging::Hedging;
 use jobs::{Job, Jobs};
 pub(super) use operations::Operations;
 use pending_reads::{PendingReads, Reader};
 use pending_writes::PendingWrites;
 pub(super) use responder::{Query, answer_write};
 use sending::CatchUps;
-use timer::{ResponseTime, Timer};
-use turns::Yielding;
+use timer::Timer;
 pub(super) use write_backs::answer_write_back;
-use writes::NewWrite;
+use writes::{NewWrite, Writes};
 
 /// The requests in flight at this node, and the idempotency keys that the node remembers.
 #[derive(Debug)]
 pub(super) struct Coordinator<P: Policy> {
-    writes: PendingWrites<P::Write, P::Cell>,
-    reads: PendingReads<P>,
-    jobs: Jobs<P>,
-    yielding: Yielding,
-    catch_ups: CatchUps,
+    pub(super) writes: Writes<P>,
+    pub(super) reads: PendingReads<P>,
+    pub(super) jobs: Jobs<P>,
     sweep: Sweep,
-    operations: Operations,
-    response_time: ResponseTime,
-    hedging: Hedging,
 }
 
 impl<P: Policy> Coordinator<P> {
@@ -68,27 +66,26 @@ impl<P: Policy> Coordinator<P> {
             None => config.operation_memory,
         };
         Self {
-            writes: PendingWrites::new(random),
+            writes: Writes {
+                pending: PendingWrites::new(random),
+                catch_ups: CatchUps::default(),
+                operations: Operations::new(remembered, config.durable),
+            },
             reads: PendingReads::new(random),
             jobs: Jobs::default(),
-            yielding: Yielding::default(),
-            catch_ups: CatchUps::default(),
             sweep: Sweep::default(),
-            operations: Operations::new(remembered, config.durable),
-            response_time: ResponseTime::default(),
-            hedging: Hedging::default(),
         }
     }
 
     /// Returns the number of requests that have no reply yet.
     pub(super) const fn pending(&self) -> usize {
-        self.writes.len() + self.reads.len() + self.jobs.len()
+        self.writes.pending.len() + self.reads.len() + self.jobs.len()
     }
 
     /// Returns a time before which no request times out or needs a retransmission.
     pub(super) fn next_due_ms(&self) -> Option<u64> {
         let due = [
-            self.writes.due_ms,
+            self.writes.pending.due_ms,
             self.reads.due_ms,
             self.jobs.due_ms,
             self.sweep.due_ms,
@@ -98,7 +95,7 @@ impl<P: Policy> Coordinator<P> {
 
     /// Returns until when `request` should wait before it starts, so that a ballot can complete.
     pub(super) fn yields_until_ms(&self, request: &Request<P::Write>) -> Option<u64> {
-        let until_ms = self.yielding.until_ms(request.command.key())?;
+        let until_ms = self.jobs.yielding.until_ms(request.command.key())?;
         let is_atomic = matches!(request.command, Command::Execute { mode, .. } if mode.is_atomic_at(request.level));
         let yields = request.command.is_write() && !is_atomic && request.level != Level::One;
         yields.then_some(until_ms)
@@ -106,15 +103,19 @@ impl<P: Policy> Coordinator<P> {
 
     /// Returns whether such a wait has ended early since the previous call.
     pub(super) fn take_released(&mut self) -> bool {
-        self.yielding.take_released()
+        self.jobs.yielding.take_released()
+    }
+
+    pub(super) const fn hedge_reads(&mut self, is_on: bool) {
+        self.reads.hedging.is_on = is_on;
     }
 
     pub(super) const fn operations(&self) -> &Operations {
-        &self.operations
+        &self.writes.operations
     }
 
     pub(super) const fn operations_mut(&mut self) -> &mut Operations {
-        &mut self.operations
+        &mut self.writes.operations
     }
 
     /// Returns the pending request for which this node sends `message` to another replica.
@@ -122,7 +123,9 @@ impl<P: Policy> Coordinator<P> {
     /// If one event completes several requests, the result is the one that it was issued for.
     pub(super) fn request_behind_query(&self, message: &Message<P::Cell>) -> Option<RequestId> {
         match message {
-            Message::Write { dot, .. } | Message::Delta { dot, .. } => self.writes.request_of(*dot),
+            Message::Write { dot, .. } | Message::Delta { dot, .. } => {
+                self.writes.pending.request_of(*dot)
+            }
             Message::Read { read, .. }
             | Message::ReadSince { read, .. }
             | Message::Prepare { read, .. }
@@ -137,7 +140,7 @@ impl<P: Policy> Coordinator<P> {
             Message::Acknowledged { dot, .. }
             | Message::Superseded { dot, .. }
             | Message::Fenced { dot, .. }
-            | Message::DeltaRefused { dot, .. } => self.writes.request_of(*dot),
+            | Message::DeltaRefused { dot, .. } => self.writes.pending.request_of(*dot),
             Message::ReadAnswer { read, .. }
             | Message::WrittenBack { read }
             | Message::Refused { read, .. } => self.reads.request_of(*read),
@@ -147,7 +150,7 @@ impl<P: Policy> Coordinator<P> {
 
     /// Starts a client request. The node must be serving.
     pub(super) fn start(&mut self, cx: &mut Context<P>, id: RequestId, request: Request<P::Write>) {
-        if let Err(error) = self.check_limits(cx, &request) {
+        if let Err(error) = limits::check_limits(cx, &request, self.operations(), self.pending()) {
             if let RequestError::ClockAhead { bound_ms, .. } = error {
                 cx.counters.refused_by_clock += 1;
                 clock_skew::refresh(cx, bound_ms);
@@ -164,7 +167,7 @@ impl<P: Policy> Coordinator<P> {
         if let Some(events) = sessions::without_epochs(&floor.context, cx.members.epoch()) {
             floor.context = events;
         }
-        let timer = self.start_timer(cx, timeout_ms);
+        let timer = Timer::new(cx, timeout_ms);
         match command {
             Command::Get { key } => {
                 let (request, query) = (id, None);
@@ -212,17 +215,13 @@ impl<P: Policy> Coordinator<P> {
     /// Discards the acknowledgements of incarnations that have lost their data since.
     pub(super) fn forget_fenced(&mut self, cx: &mut Context<P>) {
         cx.counters.acknowledgements_dropped +=
-            self.writes.forget_fenced(&cx.members) + self.reads.forget_fenced(&cx.members);
+            self.writes.pending.forget_fenced(&cx.members) + self.reads.forget_fenced(&cx.members);
     }
 
     /// Removes all pending requests without replying, and returns their IDs.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<P> {
-        let started = self.writes.drain().chain(self.reads.drain());
+        let started = self.writes.pending.drain().chain(self.reads.drain());
         started.chain(self.jobs.drain())
-    }
-
-    fn start_timer(&self, cx: &Context<P>, timeout_ms: Option<u64>) -> Timer {
-        Timer::new(cx.now, &cx.config, self.response_time, timeout_ms)
     }
 }
 

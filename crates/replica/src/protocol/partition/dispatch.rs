@@ -156,7 +156,10 @@ impl<P: Policy> Partition<P> {
             ) => {
                 let operation = operation.map(|a| (a, envelope.view == *cx.members.view()));
                 let (listing, coordinator) = (listing.as_deref(), &mut self.coordinator);
-                if coordinator.note_read_reply(cx, from, read, listing, operation) {
+                if coordinator
+                    .reads
+                    .note_reply(cx, from, read, listing, operation)
+                {
                     if let Some(listing) = listing {
                         self.join(listing);
                     }
@@ -295,7 +298,9 @@ impl<P: Policy> Partition<P> {
             verdict = Some(P::verdict((!cell.is_bottom()).then_some(cell), dot));
         });
         for (id, dot) in operations {
-            self.coordinator.record_operation(&self.cx, *id, *dot);
+            self.coordinator
+                .operations_mut()
+                .record_event(&self.cx, *id, *dot);
         }
         if let (Listing::Key(listing), Some(verdict)) = (listing, verdict)
             && self.lifecycle.is_ready()

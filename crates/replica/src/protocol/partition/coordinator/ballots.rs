@@ -15,14 +15,12 @@ use crdt::{
 };
 use std::sync::Arc;
 
-use super::jobs::{Executed, Job};
-use super::pending_reads::{PendingRead, Purpose};
-use super::responder::judge_below_fence;
-use super::write_backs::WriteBack;
+use super::jobs::{Executed, Job, Jobs};
+use super::responder::{Query, judge_below_fence, send_state};
 use super::writes::reply_written;
-use super::{Context, Coordinator, Query, clock_skew, sessions};
+use super::{Context, clock_skew, sessions};
 use crate::protocol::message::{Message, StoreListing};
-use crate::protocol::partition::ballot_log::{Ballot, Waiter};
+use crate::protocol::partition::ballot_log::Waiter;
 use crate::protocol::partition::fences::Fence;
 use crate::protocol::partition::membership::Role;
 use crate::{Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict};
@@ -33,7 +31,7 @@ pub(super) const PATIENCE_DIVISOR: u64 = 4;
 /// Up to this many refusals in a row, a pause is at most the retransmission timeout.
 const FEW_REFUSALS: u32 = 3;
 
-impl<P: Policy> Coordinator<P> {
+impl<P: Policy> Jobs<P> {
     /// Takes a ballot above `above` for `key`, and promises it. Returns `None` if the queue has to
     /// wait, or if its first operation has failed.
     pub(super) fn open_ballot(
@@ -43,11 +41,11 @@ impl<P: Policy> Coordinator<P> {
         above: Timestamp,
     ) -> Option<Timestamp> {
         let (owner, now_ms) = (cx.local.id(), cx.now.elapsed_ms);
-        let queue = self.jobs.get(key)?;
+        let queue = self.get(key)?;
         let paused_until_ms = queue.paused_until_ms.max(queue.turns.waits_until_ms());
         let reported = queue.fence;
         if paused_until_ms > now_ms {
-            self.jobs.wake_at(paused_until_ms);
+            self.wake_at(paused_until_ms);
             return None;
         }
         if is_reserved(cx, key, owner) {
@@ -73,8 +71,8 @@ impl<P: Policy> Coordinator<P> {
                 Some(ballot)
             }
             Err(error) => {
-                self.fail_job(cx, key, 0, error);
-                self.jobs.wake_at(now_ms);
+                self.fail(cx, key, 0, error);
+                self.wake_at(now_ms);
                 None
             }
         }
@@ -92,7 +90,7 @@ impl<P: Policy> Coordinator<P> {
         if cx.fences.is_withdrawn(ballot, owner) {
             return;
         }
-        if let Some(queue) = self.jobs.get_mut(key) {
+        if let Some(queue) = self.get_mut(key) {
             queue.turns.note_rival(from);
         }
         // The clock has not adopted a ballot beyond the drift bound. Its fence would stop writes.
@@ -113,132 +111,27 @@ impl<P: Policy> Coordinator<P> {
                     .log
                     .open((key.clone(), ballot, owner), shown, until_ms);
             }
-            return self.answer_read(cx, from, query);
+            return send_state(cx, from, query, None);
         }
         let (read, fence) = (query.read, cx.fences.bound(key));
         cx.send(from, Message::Refused { read, fence });
     }
 
-    /// Records the outcome of a ballot if `listing` is the write-back of its event.
-    pub(crate) fn note_issued(&mut self, cx: &mut Context<P>, listing: &StoreListing<P::Cell>) {
-        // The write-back of a read covers no event.
-        if let Listing::Key(written) = listing
-            && let Some((event, time)) =
-                written.cell().dots().next().zip(P::time_of(written.cell()))
-            && written.covered().contains(&event)
-        {
-            let (key, covered) = (written.key(), written.covered());
-            let ballot = (key.clone(), time, event.replica);
-            let is_named = matches!(written.claim(), Claim::Context(_));
-            let waiting = cx.fences.log.issue(ballot, event, covered, is_named);
-            answer_waiting(cx, key, waiting);
-            self.review_writes(cx, key, cx.local.id());
-            self.pass_turn(cx, key, crate::node_of(event.replica));
-        }
-    }
-
-    /// Ends the waits for `key`, which the write-back of `from` has freed.
-    pub(crate) fn pass_turn(&mut self, cx: &mut Context<P>, key: &Bytes, from: NodeId) {
-        self.yielding.end(key);
-        if let Some(queue) = self.jobs.get_mut(key).filter(|_| from != cx.config.node) {
-            let turn_ms = self.response_time.turn_ms(&cx.config);
-            queue.turns.end_other(from, cx.now.elapsed_ms, turn_ms);
-            (queue.paused_until_ms, queue.refusals) = (0, 0);
-            self.advance(cx, key);
-        }
-    }
-
-    /// Lets plain writes wait for the next ballot, if one has overtaken the withdrawn `ballot`.
-    pub(super) fn yield_if_overtaken(&mut self, cx: &Context<P>, key: &Bytes, ballot: Timestamp) {
-        let time = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
-        if time >= ballot {
-            let patience_ms = self.response_time.resend_after_ms(&cx.config);
-            self.yielding.begin(key, cx.now.elapsed_ms + patience_ms);
-        }
-    }
-
-    /// Records that another coordinator will issue no event at `ballot`.
-    pub(crate) fn note_withdrawn(&mut self, cx: &mut Context<P>, ballot: &Ballot) {
-        let waiting = cx.fences.log.withdraw(ballot);
-        answer_waiting(cx, &ballot.0, waiting);
-        self.yield_if_overtaken(cx, &ballot.0, ballot.1);
-        self.review_writes(cx, &ballot.0, cx.local.id());
-    }
-
-    /// Handles a replica's refusal of a ballot or of a write-back.
-    pub(crate) fn handle_refused(
+    /// Executes the round of `key` as one event at `ballot`, and returns the delta to write back.
+    /// Returns `None` if the round has failed.
+    pub(super) fn issue_event(
         &mut self,
         cx: &mut Context<P>,
-        from: NodeId,
-        read: u64,
-        fence: Timestamp,
-    ) {
-        let Some(pending) = self.reads.get_mut(read) else {
-            return;
-        };
-        match &pending.purpose {
-            Some(Purpose::WriteBack(back)) if back.read.is_some() => {
-                return self.repeat_read_atomically(cx, read);
-            }
-            Some(
-                Purpose::WriteBack(_)
-                | Purpose::Round {
-                    ballot: Some(_), ..
-                },
-            ) => {}
-            _ => return,
+        key: &Bytes,
+        ballot: Timestamp,
+    ) -> Option<Arc<StoreListing<P::Cell>>> {
+        if let Err(error) = clock_skew::check_deadline(cx, key) {
+            self.fail_round(cx, key, &error);
+            return None;
         }
-        if let Some(queue) = self.jobs.get_mut(&pending.key) {
-            queue.fence = queue.fence.max(fence);
-        }
-        pending.refusals.insert(from);
-        let possible = cx
-            .peers()
-            .reachable()
-            .filter(|peer| !pending.refusals.contains(peer));
-        if possible.count() + 1 < pending.needed {
-            self.restart_round(cx, read);
-        }
-    }
-
-    /// Executes the operations of a round whose ballot a quorum has promised, and writes the result
-    /// back.
-    pub(super) fn execute_atomically(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(pending) = self.reads.get(read) else {
-            return;
-        };
-        let Some(Purpose::Round {
-            first,
-            ballot: Some(ballot),
-        }) = pending.purpose
-        else {
-            return;
-        };
-        let (key, needed, timer) = (pending.key.clone(), pending.needed, pending.timer);
-        let is_latest = cx.local.cell(&key).and_then(P::time_of) < Some(ballot);
-        if !is_latest
-            || !cx
-                .fences
-                .confirms(&key, (ballot, Some(cx.local.id())), true)
-        {
-            return self.restart_round(cx, read);
-        }
-        // A promise from before the entry existed does not show that the entry wins over the writes
-        // that were complete by then. Such an entry may have to be reissued.
-        let live = cx.local.live_digest(&key);
-        let holders = pending.replies.values().filter(|it| **it == live).count() + 1;
-        if live != pending.queried_digest && live != 0 && holders < needed {
-            return self.prepare_again(cx, read, live);
-        }
-        self.reads.remove(read);
-        if let Err(error) = clock_skew::check_deadline(cx, &key) {
-            return self.fail_round(cx, &key, &error);
-        }
-        let Some(queue) = self.jobs.get_mut(&key) else {
-            return;
-        };
-        let (unix_ms, mut results, seen) = (cx.now.unix_ms, Vec::new(), live_writes(cx, &key));
-        let written = cx.local.change(&key, None, |edit| {
+        let queue = self.get_mut(key)?;
+        let (unix_ms, mut results, seen) = (cx.now.unix_ms, Vec::new(), live_writes(cx, key));
+        let written = cx.local.change(key, None, |edit| {
             for job in queue.in_round() {
                 results.push(execute::<P>(edit, job, Execution::new(ballot, unix_ms)));
             }
@@ -247,46 +140,25 @@ impl<P: Policy> Coordinator<P> {
             }
             true
         });
-        let written = match written {
-            Ok(written) => written,
-            Err(error) => return self.fail_round(cx, &key, &error),
-        };
+        let written = written
+            .inspect_err(|error| self.fail_round(cx, key, error))
+            .ok()?;
         cx.fences.close(ballot);
-        let (Some(round), Some((_, update))) = (&mut queue.round, written) else {
-            return;
-        };
+        let queue = self.get_mut(key)?;
+        let (round, (_, update)) = queue.round.as_mut().zip(written)?;
         (round.ballot, round.results) = (None, results.into());
         let listing = covering(update.listing, seen);
         notify_leavers(cx, queue.turns.rivals(), &listing);
-        // A new number keeps late refusals of the ballot apart from refusals of the event.
-        let purpose = Purpose::WriteBack(Box::new(WriteBack::new(first, Arc::clone(&listing))));
-        let (read, _) = self
-            .reads
-            .insert(PendingRead::new(purpose, key, needed, timer));
-        self.send_write_back(cx, read);
-        self.note_issued(cx, &listing);
-    }
-
-    /// Collects the promises for a ballot again, now that the key has the digest `live`.
-    fn prepare_again(&mut self, cx: &mut Context<P>, read: u64, live: u128) {
-        if let Some(mut pending) = self.reads.remove(read) {
-            pending.replies.clear();
-            pending.refusals.clear();
-            pending.queried_digest = live;
-            let (_, query) = self.reads.insert(pending);
-            cx.peers()
-                .all()
-                .for_each(|peer| cx.send(peer, query.clone()));
-        }
+        Some(listing)
     }
 
     /// Replies to the operations of a round whose event a quorum has confirmed.
     pub(super) fn complete_round(&mut self, cx: &mut Context<P>, key: &Bytes) {
         cx.counters.atomic_rounds += 1;
         let time = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
-        let round = self.jobs.get(key).and_then(|queue| queue.round.as_ref());
+        let round = self.get(key).and_then(|queue| queue.round.as_ref());
         for _ in 0..round.map_or(0, |round| round.size) {
-            let Some((job, Some(result))) = self.jobs.remove(key, 0) else {
+            let Some((job, Some(result))) = self.remove(key, 0) else {
                 break;
             };
             if let (Some(write), Executed::Cell(cell)) = (&job.doubted, &result) {
@@ -323,22 +195,18 @@ impl<P: Policy> Coordinator<P> {
             cx.reply(job.request, Ok(outcome));
         }
         self.end_round(cx, key);
-        if let Some(queue) = self.jobs.get_mut(key) {
+        if let Some(queue) = self.get_mut(key) {
             queue.refusals = 0;
-            let turn_ms = self.response_time.turn_ms(&cx.config);
+            let turn_ms = cx.response_time.turn_ms(&cx.config);
             queue.turns.end_own(cx.now.elapsed_ms, turn_ms);
         }
-        self.advance(cx, key);
     }
 
     /// Abandons a round, and starts another after a pause. The operations that have changed the key
     /// fail, because another round may or may not have seen their event.
-    pub(super) fn restart_round(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(PendingRead { key, .. }) = self.reads.remove(read) else {
-            return;
-        };
+    pub(super) fn abandon_round(&mut self, cx: &mut Context<P>, key: &Bytes) {
         cx.counters.ballots_refused += 1;
-        let round = self.jobs.get(&key).and_then(|queue| queue.round.as_ref());
+        let round = self.get(key).and_then(|queue| queue.round.as_ref());
         let results = round
             .into_iter()
             .flat_map(|round| &round.results)
@@ -354,13 +222,13 @@ impl<P: Policy> Coordinator<P> {
         });
         let changed: Vec<usize> = changed.map(|(index, _)| index).collect();
         for index in changed.into_iter().rev() {
-            self.fail_job(cx, &key, index, RequestError::Preempted);
+            self.fail(cx, key, index, RequestError::Preempted);
         }
-        self.end_round(cx, &key);
-        if let Some(queue) = self.jobs.get_mut(&key) {
+        self.end_round(cx, key);
+        if let Some(queue) = self.get_mut(key) {
             queue.refusals += 1;
         }
-        self.pause(cx, &key);
+        self.pause(cx, key);
     }
 
     /// Delays the next round of `key` by a random time of about one round trip, or longer after
@@ -369,7 +237,7 @@ impl<P: Policy> Coordinator<P> {
     /// A refused ballot can keep its reservations while it waits for a slow replica. The pauses must
     /// be able to outgrow that wait, or three coordinators can block each other in turn.
     fn pause(&mut self, cx: &mut Context<P>, key: &Bytes) {
-        let Some(queue) = self.jobs.get_mut(key) else {
+        let Some(queue) = self.get_mut(key) else {
             return;
         };
         let limit_ms = match queue.refusals <= FEW_REFUSALS {
@@ -377,11 +245,11 @@ impl<P: Policy> Coordinator<P> {
             false => cx.config.request_timeout_ms / PATIENCE_DIVISOR,
         };
         let factor = 2_u64.saturating_pow(queue.refusals);
-        let longest_ms = (self.response_time.average_ms() + 2).saturating_mul(factor);
+        let longest_ms = (cx.response_time.average_ms() + 2).saturating_mul(factor);
         let pause_ms = 1 + cx.random_number() % longest_ms.min(limit_ms).max(1);
         let until_ms = cx.now.elapsed_ms + pause_ms;
         queue.paused_until_ms = until_ms;
-        self.jobs.wake_at(until_ms);
+        self.wake_at(until_ms);
     }
 }
 
@@ -465,7 +333,7 @@ fn covering<C: Cell>(listing: Arc<StoreListing<C>>, mut seen: Vec<Dot>) -> Arc<S
 }
 
 /// Replies to the writes that have waited for the outcome of a ballot.
-fn answer_waiting<P: Policy>(cx: &mut Context<P>, key: &Bytes, waiting: Vec<Waiter>) {
+pub(super) fn answer_waiting<P: Policy>(cx: &mut Context<P>, key: &Bytes, waiting: Vec<Waiter>) {
     for write in waiting {
         if let Some(answer) = judge_below_fence(cx, key, write) {
             cx.send(write.from, answer);

@@ -6,8 +6,9 @@
 use bytes::Bytes;
 use crdt::DotStore as _;
 
+use super::Context;
 use super::sending::broadcast;
-use super::{Context, Coordinator};
+use super::writes::Writes;
 use crate::{Execution, NodeId, Policy};
 
 /// The number of keys that one call examines, so that requests do not wait for long.
@@ -28,16 +29,16 @@ pub(super) struct Sweep {
     cursor: Option<Bytes>,
 }
 
-impl<P: Policy> Coordinator<P> {
+impl Sweep {
     /// Removes one batch of expired values and one of remains. The node must be serving.
-    pub(crate) fn sweep(&mut self, cx: &mut Context<P>) {
-        self.sweep.due_ms = None;
+    pub(super) fn run<P: Policy>(&mut self, cx: &mut Context<P>, writes: &Writes<P>) {
+        self.due_ms = None;
         if !P::EXPIRES || !cx.local.is_upgraded() {
             return;
         }
         let rank = rank(cx);
-        if self.expire(cx, rank) | (rank == 0 && self.forget(cx)) {
-            self.sweep.due_ms = Some(cx.now.elapsed_ms + BATCH_PAUSE_MS);
+        if Self::expire(cx, writes, rank) | (rank == 0 && self.forget(cx)) {
+            self.due_ms = Some(cx.now.elapsed_ms + BATCH_PAUSE_MS);
         }
     }
 
@@ -45,7 +46,7 @@ impl<P: Policy> Coordinator<P> {
     ///
     /// A value expires only once this node has every write that a quorum acknowledged before the
     /// deadline. One of those writes may have extended the deadline.
-    fn expire(&self, cx: &mut Context<P>, rank: u64) -> bool {
+    fn expire<P: Policy>(cx: &mut Context<P>, writes: &Writes<P>, rank: u64) -> bool {
         let peers = match cx.is_gossip() {
             true => 0,
             false => cx.config.owners_that_meet_writes() - 1,
@@ -55,7 +56,7 @@ impl<P: Policy> Coordinator<P> {
         let delay_ms = cx.config.sync_interval_ms * (1 + rank * TAKEOVER_INTERVALS);
         let unix_ms = caught_up_ms.saturating_sub(delay_ms);
         let due = cx.local.deadlines().expired(unix_ms);
-        let idle = due.filter(|key| self.writes.requests(key).next().is_none());
+        let idle = due.filter(|key| writes.pending.requests(key).next().is_none());
         let keys: Vec<Bytes> = idle.take(BATCH_KEYS).cloned().collect();
         let execution = Execution::new(cx.local.clock().last(), unix_ms);
         for key in &keys {
@@ -66,13 +67,13 @@ impl<P: Policy> Coordinator<P> {
     }
 
     /// Removes causally stable remains, and returns whether more may be due.
-    fn forget(&mut self, cx: &mut Context<P>) -> bool {
-        let remains = cx.local.deadlines().remains(self.sweep.cursor.take());
+    fn forget<P: Policy>(&mut self, cx: &mut Context<P>) -> bool {
+        let remains = cx.local.deadlines().remains(self.cursor.take());
         let mut keys: Vec<Bytes> = remains.take(BATCH_KEYS).cloned().collect();
         if keys.is_empty() || cx.is_gossip() {
             return false;
         }
-        self.sweep.cursor = keys.get(BATCH_KEYS - 1).cloned();
+        self.cursor = keys.get(BATCH_KEYS - 1).cloned();
         let settled = cx.members.settled(cx.local.knowledge().base());
         let is_settled = |cell: &P::Cell| cell.dot_ranges().all(|run| settled.contains_range(run));
         keys.retain(|key| cx.local.cell(key).is_some_and(is_settled));
@@ -80,7 +81,7 @@ impl<P: Policy> Coordinator<P> {
             cx.counters.remains_forgotten += 1;
             remove(cx, key, P::forget);
         }
-        !keys.is_empty() && self.sweep.cursor.is_some()
+        !keys.is_empty() && self.cursor.is_some()
     }
 }
 

@@ -2,9 +2,8 @@
 
 use smallvec::SmallVec;
 
+use super::Context;
 use super::pending_reads::{PendingRead, Purpose};
-use super::timer::ResponseTime;
-use super::{Context, Coordinator};
 use crate::{Level, NodeId, Policy};
 
 /// One read in this many queries all replicas, to find out which are the fastest.
@@ -19,7 +18,7 @@ type Replicas = SmallVec<[NodeId; 2]>;
 /// The replicas that hedged reads query first.
 #[derive(Debug, Default)]
 pub(super) struct Hedging {
-    is_on: bool,
+    pub(super) is_on: bool,
     /// The replicas that completed the latest read that queried all of them.
     fastest: Replicas,
     reads_since_survey: u32,
@@ -33,19 +32,12 @@ pub(super) struct Hedge {
     pub(super) due_ms: u64,
 }
 
-impl<P: Policy> Coordinator<P> {
-    pub(crate) const fn hedge_reads(&mut self, is_on: bool) {
-        self.hedging.is_on = is_on;
-    }
-}
-
 impl Hedging {
     /// Chooses the replicas that a new read queries first, or returns `None` if it queries all.
     pub(super) fn choose<P: Policy>(
         &mut self,
         cx: &Context<P>,
         read: &PendingRead<P>,
-        response_time: ResponseTime,
     ) -> Option<Hedge> {
         if !self.applies_to(cx, read) {
             return None;
@@ -56,7 +48,7 @@ impl Hedging {
                 .fastest
                 .iter()
                 .all(|peer| cx.peers().is_responsive(*peer));
-        let delay_ms = response_time.average_ms().saturating_mul(2);
+        let delay_ms = cx.response_time.average_ms().saturating_mul(2);
         (are_usable && self.reads_since_survey > 0).then(|| Hedge {
             queried: self.fastest.clone(),
             due_ms: cx.now.elapsed_ms + delay_ms.saturating_add(MARGIN_MS).min(cx.config.resend_ms),

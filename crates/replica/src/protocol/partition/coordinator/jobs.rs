@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::pending_reads::Reader;
 use super::pending_writes::PendingWrite;
-use super::turns::Turns;
-use super::{NewWrite, Timer};
+use super::timer::Timer;
+use super::turns::{Turns, Yielding};
+use super::writes::NewWrite;
 use crate::{Floor, Met, Mode, Policy, RequestId};
 
 /// An operation that has not completed.
@@ -30,9 +31,10 @@ pub(super) struct Job<W> {
 
 /// The queues of all keys that have operations.
 #[derive(Debug)]
-pub(super) struct Jobs<P: Policy> {
+pub(crate) struct Jobs<P: Policy> {
     queues: BTreeMap<Bytes, Queue<P>>,
     count: usize,
+    pub(super) yielding: Yielding,
     /// No operation times out and no pause ends before this time.
     pub(super) due_ms: Option<u64>,
 }
@@ -164,6 +166,7 @@ impl<P: Policy> Default for Jobs<P> {
         Self {
             queues: BTreeMap::new(),
             count: 0,
+            yielding: Yielding::default(),
             due_ms: None,
         }
     }
@@ -227,7 +230,8 @@ impl<P: Policy> Jobs<P> {
 
     /// Removes all operations, and returns their requests.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = RequestId> + use<P> {
-        let queues = std::mem::take(self).queues.into_values();
+        (self.count, self.due_ms) = (0, None);
+        let queues = std::mem::take(&mut self.queues).into_values();
         queues.flat_map(|queue| queue.jobs).map(|job| job.request)
     }
 

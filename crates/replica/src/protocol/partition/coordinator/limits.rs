@@ -1,61 +1,61 @@
 //! The checks that reject a request before it starts.
 
-use super::{Context, Coordinator, clock_skew};
+use super::operations::Operations;
+use super::{Context, clock_skew};
 use crate::api::panics::caught;
 use crate::{ClockKind, Command, Config, Level, Mode, Policy, Request, RequestError};
 
-impl<P: Policy> Coordinator<P> {
-    pub(super) fn check_limits(
-        &self,
-        cx: &Context<P>,
-        request: &Request<P::Write>,
-    ) -> Result<(), RequestError> {
-        let (config, level) = (&cx.config, request.level);
-        let (size, limit) = (request.command.key().len(), config.max_key_bytes);
-        if size > limit {
-            return Err(RequestError::KeyTooLarge { size, limit });
-        }
-        if let Command::Write { write, .. } | Command::Execute { write, .. } = &request.command {
-            let (size, limit) = (caught::<P, _>(|| P::size(write))?, config.max_value_bytes);
-            if size > limit && P::LIMITS_WRITE_SIZE {
-                return Err(RequestError::ValueTooLarge { size, limit });
-            }
-        }
-        if let Command::Execute { mode, .. } = request.command {
-            check_execute(cx, request, mode)?;
-        }
-        if let Some(write) = request.command.written() {
-            if request.operation.is_some() && !self.operations.is_enabled() {
-                return Err(RequestError::OperationsForgotten);
-            }
-            cx.local.check_timestamp(P::timestamp_of(write))?;
-            clock_skew::check(cx)?;
-        }
-        if config.clock == ClockKind::Lamport {
-            let last = cx.local.clock().last();
-            let lead = request.floor.time.0.saturating_sub(last.0);
-            let limit = config.max_token_lead;
-            if lead > limit {
-                return Err(RequestError::TokenAhead { lead, limit });
-            }
-        }
-        if cx.is_gossip() && level != Level::One {
-            return Err(RequestError::GossipsOnly { level });
-        }
-        if level == Level::Linearizable {
-            check_linearizable::<P>(config)?;
-        }
-        if level == Level::Sloppy
-            && (config.clock != ClockKind::Caller || request.operation.is_some())
-        {
-            return Err(RequestError::SloppyNotOffered);
-        }
-        let (pending, limit) = (self.pending(), config.max_pending);
-        if pending >= limit {
-            return Err(RequestError::Overloaded { pending, limit });
-        }
-        Ok(())
+/// Checks `request` at a coordinator that has `pending` other requests.
+pub(super) fn check_limits<P: Policy>(
+    cx: &Context<P>,
+    request: &Request<P::Write>,
+    operations: &Operations,
+    pending: usize,
+) -> Result<(), RequestError> {
+    let (config, level) = (&cx.config, request.level);
+    let (size, limit) = (request.command.key().len(), config.max_key_bytes);
+    if size > limit {
+        return Err(RequestError::KeyTooLarge { size, limit });
     }
+    if let Command::Write { write, .. } | Command::Execute { write, .. } = &request.command {
+        let (size, limit) = (caught::<P, _>(|| P::size(write))?, config.max_value_bytes);
+        if size > limit && P::LIMITS_WRITE_SIZE {
+            return Err(RequestError::ValueTooLarge { size, limit });
+        }
+    }
+    if let Command::Execute { mode, .. } = request.command {
+        check_execute(cx, request, mode)?;
+    }
+    if let Some(write) = request.command.written() {
+        if request.operation.is_some() && !operations.is_enabled() {
+            return Err(RequestError::OperationsForgotten);
+        }
+        cx.local.check_timestamp(P::timestamp_of(write))?;
+        clock_skew::check(cx)?;
+    }
+    if config.clock == ClockKind::Lamport {
+        let last = cx.local.clock().last();
+        let lead = request.floor.time.0.saturating_sub(last.0);
+        let limit = config.max_token_lead;
+        if lead > limit {
+            return Err(RequestError::TokenAhead { lead, limit });
+        }
+    }
+    if cx.is_gossip() && level != Level::One {
+        return Err(RequestError::GossipsOnly { level });
+    }
+    if level == Level::Linearizable {
+        check_linearizable::<P>(config)?;
+    }
+    if level == Level::Sloppy && (config.clock != ClockKind::Caller || request.operation.is_some())
+    {
+        return Err(RequestError::SloppyNotOffered);
+    }
+    let limit = config.max_pending;
+    if pending >= limit {
+        return Err(RequestError::Overloaded { pending, limit });
+    }
+    Ok(())
 }
 
 fn check_execute<P: Policy>(

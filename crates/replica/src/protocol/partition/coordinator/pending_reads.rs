@@ -5,11 +5,13 @@ use crdt::{CausalContext, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::hedging::Hedge;
+use super::Context;
+use super::hedging::{Hedge, Hedging};
 use super::retries::Retry;
 use super::sloppy::SloppyRead;
+use super::timer::Timer;
 use super::write_backs::WriteBack;
-use super::{NewWrite, Timer};
+use super::writes::NewWrite;
 use crate::protocol::message::Message;
 use crate::protocol::partition::membership::Membership;
 use crate::{Floor, Met, NodeId, OperationId, Policy, RequestId};
@@ -20,11 +22,12 @@ use crate::{Floor, Met, NodeId, OperationId, Policy, RequestId};
 /// that late replicas are repaired too. Replicas may be silent for long, so at most
 /// [`max_pending`](crate::Config::max_pending) completed reads stay.
 #[derive(Debug)]
-pub(super) struct PendingReads<P: Policy> {
+pub(crate) struct PendingReads<P: Policy> {
     reads: BTreeMap<u64, PendingRead<P>>,
     /// Number of reads that are not completed.
     incomplete: usize,
     next: u64,
+    pub(super) hedging: Hedging,
     /// No timer of a read fires before this time. It may be earlier than the first timer.
     pub(super) due_ms: Option<u64>,
 }
@@ -111,11 +114,12 @@ impl<P: Policy> Purpose<P> {
 impl<P: Policy> PendingReads<P> {
     /// Creates an empty table whose numbers start at `random`, so that a reply to a read from
     /// before a restart matches no new read.
-    pub(super) const fn new(random: u64) -> Self {
+    pub(super) fn new(random: u64) -> Self {
         Self {
             reads: BTreeMap::new(),
             incomplete: 0,
             next: random,
+            hedging: Hedging::default(),
             due_ms: None,
         }
     }
@@ -155,6 +159,11 @@ impl<P: Policy> PendingReads<P> {
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut PendingRead<P>)> {
         self.reads.iter_mut().map(|(number, read)| (*number, read))
+    }
+
+    /// Lets hedging learn from a read that has just reached its quorum.
+    pub(super) fn note_quorum(&mut self, cx: &Context<P>, read: u64) {
+        self.hedging.note_quorum(cx, &self.reads[&read]);
     }
 
     /// Adds a read, and returns its number and the query to send.

@@ -4,50 +4,50 @@
 //! first phase of a linearizable read, a write or a retry: see [`Purpose`].
 
 use bytes::Bytes;
-use crdt::{Cell, Listing};
+use crdt::{Cell, Dot, Listing};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::pending_reads::{PendingRead, Purpose, Reader};
-use super::{Context, Coordinator, Timer, check_reachable, replicas_needed, sessions};
+use super::hedging::Hedge;
+use super::jobs::Jobs;
+use super::pending_reads::{PendingRead, PendingReads, Purpose, Reader};
+use super::timer::Timer;
+use super::writes::NewWrite;
+use super::{Context, check_reachable, replicas_needed, sessions};
 use crate::api::panics::caught;
 use crate::protocol::message::{Message, StoreListing};
 use crate::{Floor, Level, Met, NodeId, OperationAnswer, Outcome, Policy, RequestError};
 
-impl<P: Policy> Coordinator<P> {
-    /// Starts a client's read. Replies at once if the local state suffices.
-    pub(super) fn start_read(
-        &mut self,
-        cx: &mut Context<P>,
-        reader: Reader<P::Write>,
+/// What follows the query phase of a read that does more than reply to a client.
+pub(super) enum NextPhase<P: Policy> {
+    WriteBack,
+    /// A quorum has promised a round's ballot.
+    Ballot,
+    Retry,
+    /// Execute the round of `key`, which has no ballot.
+    Execute {
         key: Bytes,
-        level: Level,
-        floor: Floor,
-        timer: Timer,
-    ) {
-        let request = reader.request;
-        if let Err(error) = sessions::check_nothing_lost(cx, &floor) {
-            return cx.reply(request, Err(error));
-        }
-        let needed = match level {
-            Level::Sloppy => cx.reachable_replicas(),
-            _ => replicas_needed(&cx.config, level, cx.config.read_quorum),
-        };
-        let met = Met::asked(level, &floor);
-        let is_satisfied = floor.context.is_empty() || sessions::is_satisfied(cx, &key, &floor);
-        if needed == 1 && !matches!(level, Level::Linearizable | Level::Sloppy) && is_satisfied {
-            return cx.reply(request, reader.outcome(cx, &key, 1, met));
-        }
-        cx.counters.session_waits += u64::from(!is_satisfied);
-        let purpose = match level {
-            Level::Linearizable => Purpose::Linearize(reader),
-            _ => Purpose::Reply(reader),
-        };
-        self.query(cx, purpose, key, needed, (floor, met), timer);
-    }
+        is_stored: bool,
+    },
+    Write(Box<NewWrite<P::Write>>),
+}
 
+/// The reads whose timers have fired.
+#[derive(Default)]
+pub(super) struct DueReads<C> {
+    pub(super) sloppy: Vec<u64>,
+    /// The rounds whose ballots a replica has refused.
+    pub(super) refused: Vec<u64>,
+    pub(super) expired: Vec<u64>,
+    /// The queries to retransmit.
+    pub(super) queries: Vec<(NodeId, Message<C>)>,
+    pub(super) write_backs: Vec<u64>,
+}
+
+impl<P: Policy> PendingReads<P> {
     /// Sends a query for `key` to other replicas, and waits for `needed` replicas in total.
-    pub(super) fn query(
+    /// Returns the number of the read, or `None` if its request has failed.
+    pub(super) fn open(
         &mut self,
         cx: &mut Context<P>,
         purpose: Purpose<P>,
@@ -55,13 +55,14 @@ impl<P: Policy> Coordinator<P> {
         needed: usize,
         (floor, met): (Floor, Met),
         timer: Timer,
-    ) {
+    ) -> Option<u64> {
         let must_reach = match purpose {
             Purpose::Linearize(_) => needed.max(cx.config.write_quorum as usize),
             _ => needed,
         };
         if let Err(error) = check_reachable(cx, must_reach) {
-            return cx.reply(purpose.request(), Err(error));
+            cx.reply(purpose.request(), Err(error));
+            return None;
         }
         let is_plain = matches!(purpose, Purpose::Reply(_) | Purpose::Round { .. });
         let is_large = !matches!(purpose, Purpose::Retry(_)) && cx.local.track(&key);
@@ -73,9 +74,9 @@ impl<P: Policy> Coordinator<P> {
             met,
             ..PendingRead::new(purpose, key, needed, timer)
         };
-        pending.hedge = self.hedging.choose(cx, &pending, self.response_time);
+        pending.hedge = self.hedging.choose(cx, &pending);
         let first = pending.hedge.as_ref().map(|hedge| hedge.queried.clone());
-        let (read, query) = self.reads.insert(pending);
+        let (read, query) = self.insert(pending);
         let is_first = |peer: &NodeId| first.as_ref().is_none_or(|first| first.contains(peer));
         for peer in cx.peers().all().filter(is_first) {
             cx.send(peer, query.clone());
@@ -83,16 +84,16 @@ impl<P: Policy> Coordinator<P> {
         if met.level == Level::Sloppy && needed < cx.config.replication_factor as usize {
             self.query_stand_ins(cx, read);
         }
-        self.finish_read(cx, read);
+        Some(read)
     }
 
     /// Records a replica's reply to a read, and returns whether the reply counts.
     ///
     /// If it does, the caller must join `listing` and then call
-    /// [`continue_read`](Self::continue_read). `operation` is the replica's report for a retry, and
+    /// `Coordinator::continue_read`. `operation` is the replica's report for a retry, and
     /// whether the replica's view equalled this node's.
     #[must_use]
-    pub(crate) fn note_read_reply(
+    pub(crate) fn note_reply(
         &mut self,
         cx: &mut Context<P>,
         from: NodeId,
@@ -100,7 +101,7 @@ impl<P: Policy> Coordinator<P> {
         listing: Option<&StoreListing<P::Cell>>,
         operation: Option<(OperationAnswer, bool)>,
     ) -> bool {
-        let Some(pending) = self.reads.get_mut(read) else {
+        let Some(pending) = self.get_mut(read) else {
             return false;
         };
         let digest = match listing {
@@ -121,16 +122,10 @@ impl<P: Policy> Coordinator<P> {
         }
         // Only the reply that completes the quorum is a sample. Any longer wait has another cause.
         if is_first && pending.replies.len() + 1 == pending.needed {
-            self.response_time.record(pending.timer.elapsed_ms(cx.now));
-            self.hedging.note_quorum(cx, pending);
+            cx.response_time.record(pending.timer.elapsed_ms(cx.now));
+            self.note_quorum(cx, read);
         }
         true
-    }
-
-    /// Continues a read after a reply has been merged into the local map.
-    pub(crate) fn continue_read(&mut self, cx: &mut Context<P>, read: u64) {
-        self.requery_digest_replies(cx, read);
-        self.finish_read(cx, read);
     }
 
     /// Queries the replicas again whose digest matched ours, if our value has changed since.
@@ -139,8 +134,8 @@ impl<P: Policy> Coordinator<P> {
     /// does not say so. An entry with totally ordered writes ([`Cell::PROVES_ITSELF`]) needs no
     /// second round: every write that the replica has seen lost to that entry, and so also to our
     /// newer one.
-    fn requery_digest_replies(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(pending) = self.reads.get_mut(read) else {
+    pub(super) fn requery_digest_replies(&mut self, cx: &mut Context<P>, read: u64) {
+        let Some(pending) = self.get_mut(read) else {
             return;
         };
         let queried = pending.queried_digest;
@@ -159,27 +154,25 @@ impl<P: Policy> Coordinator<P> {
         }
     }
 
-    /// Carries out the purpose of a read if enough replicas have replied, and repairs those that
+    /// Ends the query phase of a read if enough replicas have replied, and repairs those that
     /// differ. Forgets the read once all queried and reachable replicas have replied.
-    pub(super) fn finish_read(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(pending) = self.reads.get_mut(read) else {
-            return;
-        };
+    pub(super) fn poll(&mut self, cx: &mut Context<P>, read: u64) -> Option<NextPhase<P>> {
+        let pending = self.get_mut(read)?;
         let replicas = pending.replies.len() + 1;
         if replicas < pending.needed || pending.sloppy.is_waiting() {
-            return;
+            return None;
         }
         let (key, met) = (pending.key.clone(), pending.met);
         if pending.purpose.is_some() && !sessions::is_satisfied(cx, &key, &pending.floor) {
-            return;
+            return None;
         }
         match pending.purpose {
-            Some(Purpose::Linearize(_)) => return self.start_write_back(cx, read),
+            Some(Purpose::Linearize(_)) => return Some(NextPhase::WriteBack),
             Some(Purpose::Round {
                 ballot: Some(_), ..
-            }) => return self.execute_atomically(cx, read),
-            Some(Purpose::Retry(_)) => return self.finish_retry(cx, read),
-            Some(Purpose::WriteBack(_)) => return,
+            }) => return Some(NextPhase::Ballot),
+            Some(Purpose::Retry(_)) => return Some(NextPhase::Retry),
+            Some(Purpose::WriteBack(_)) => return None,
             Some(Purpose::Reply(_) | Purpose::Write(_) | Purpose::Round { .. }) | None => {}
         }
         let is_round = matches!(pending.purpose, Some(Purpose::Round { .. }));
@@ -188,13 +181,127 @@ impl<P: Policy> Coordinator<P> {
         let is_silent = |peer| !pending.replies.contains_key(&peer) && pending.has_queried(peer);
         let awaits_replies = cx.peers().reachable().any(is_silent);
         let limit = cx.config.max_pending;
-        match self.reads.complete(read, awaits_replies, limit) {
+        match self.complete(read, awaits_replies, limit) {
             Some(Purpose::Reply(reader)) => {
                 cx.reply(reader.request, reader.outcome(cx, &key, replicas, met));
+                None
             }
-            Some(Purpose::Round { .. }) => self.execute_after_read(cx, &key, is_stored),
-            Some(Purpose::Write(write)) => self.start_write(cx, &write),
-            _ => {}
+            Some(Purpose::Round { .. }) => Some(NextPhase::Execute { key, is_stored }),
+            Some(Purpose::Write(write)) => Some(NextPhase::Write(write)),
+            _ => None,
+        }
+    }
+
+    /// Collects the promises for a ballot again, now that the key has the digest `live`.
+    pub(super) fn prepare_again(&mut self, cx: &mut Context<P>, read: u64, live: u128) {
+        if let Some(mut pending) = self.remove(read) {
+            pending.replies.clear();
+            pending.refusals.clear();
+            pending.queried_digest = live;
+            let (_, query) = self.insert(pending);
+            cx.peers()
+                .all()
+                .for_each(|peer| cx.send(peer, query.clone()));
+        }
+    }
+
+    /// Advances all timers, and sends the queries of overdue hedged reads.
+    pub(super) fn run_timers(&mut self, cx: &mut Context<P>) -> DueReads<P::Cell> {
+        let (mut due, mut due_ms) = (DueReads::default(), None);
+        due.sloppy = self.overdue_sloppy_reads(cx);
+        for (read, pending) in self.iter_mut() {
+            if pending.timer.has_expired(cx.now) {
+                due.expired.push(read);
+                continue;
+            }
+            let resends = pending.timer.take_resend(cx.now);
+            let is_open = pending.purpose.is_some();
+            let is_due = |hedge: &mut Hedge| is_open && hedge.due_ms <= cx.now.elapsed_ms;
+            if let Some(hedge) = pending.hedge.take_if(is_due).filter(|_| !resends) {
+                let others = cx.peers().all().filter(|it| !hedge.queried.contains(it));
+                others.for_each(|peer| cx.send(peer, pending.query(read)));
+            }
+            pending.schedule(&mut due_ms);
+            match &pending.purpose {
+                Some(Purpose::WriteBack(_)) if resends => due.write_backs.push(read),
+                Some(_) if resends && !pending.refusals.is_empty() => due.refused.push(read),
+                Some(purpose) if resends => {
+                    // A replica that has replied may know more by now. A session or a retry may be
+                    // waiting for that.
+                    let to_all = !pending.floor.is_bottom() || matches!(purpose, Purpose::Retry(_));
+                    let is_queried = |peer: &NodeId| to_all || !pending.replies.contains_key(peer);
+                    let peers = cx.peers().all().filter(is_queried);
+                    due.queries
+                        .extend(peers.map(|peer| (peer, pending.query(read))));
+                }
+                _ => {}
+            }
+        }
+        self.due_ms = due_ms;
+        due
+    }
+
+    /// Drops the replies to a read. Returns `false` if it is a write-back that this node may no
+    /// longer confirm.
+    pub(super) fn reset(&mut self, cx: &Context<P>, read: u64, jobs: &Jobs<P>) -> bool {
+        let Some(pending) = self.get_mut(read) else {
+            return false;
+        };
+        pending.replies.clear();
+        pending.refusals.clear();
+        pending.hedge = None;
+        let config = &cx.config;
+        let round = pending
+            .purpose
+            .as_ref()
+            .filter(|purpose| purpose.is_round());
+        let first = round.and_then(|_| jobs.get(&pending.key)?.jobs().front());
+        let level = first.map_or(pending.met.level, |job| job.met.level);
+        let writers = replicas_needed(config, level, config.write_quorum);
+        let writers = writers.max(config.write_quorum as usize);
+        let mut is_confirmed = true;
+        pending.needed = match &mut pending.purpose {
+            Some(Purpose::Retry(retry)) => {
+                retry.forget_reports();
+                1
+            }
+            Some(Purpose::WriteBack(back)) => {
+                is_confirmed = back.start_again(cx);
+                writers
+            }
+            Some(Purpose::Round {
+                ballot: Some(_), ..
+            }) => writers,
+            Some(Purpose::Write(_)) if level != Level::One => config.read_quorum as usize,
+            _ => replicas_needed(config, level, config.read_quorum),
+        };
+        is_confirmed
+    }
+}
+
+impl<P: Policy> PendingRead<P> {
+    /// Returns the most specific error that applies to a read that cannot complete.
+    pub(super) fn failure(
+        &self,
+        cx: &Context<P>,
+        too_few: impl Fn(usize, usize) -> RequestError,
+    ) -> RequestError {
+        if let Some(Purpose::Retry(retry)) = &self.purpose {
+            return retry.failure(cx.config.replication_factor);
+        }
+        let (answered, needed) = self.progress();
+        let known = cx.local.replica().events_of_key(&self.key);
+        let missing = self.floor.context.difference(&known);
+        let lost = sessions::check_nothing_lost(cx, &self.floor);
+        match (lost, missing.ranges().next()) {
+            (Err(lost), _) => lost,
+            (Ok(()), Some(first)) if answered >= needed => RequestError::SessionUnmet {
+                partition: cx.config.partition,
+                missing: missing.event_count(),
+                first: Dot::new(first.replica, first.first).to_string(),
+                answered,
+            },
+            _ => too_few(answered, needed),
         }
     }
 }

@@ -5,98 +5,25 @@
 //! one of them.
 
 use bytes::Bytes;
-use crdt::{Dot, ReplicaId, Timestamp};
+use crdt::{Dot, Timestamp};
 
-use super::attempt::{Attempt, EventStatus, Objection};
+use super::Context;
+use super::attempt::{Attempt, Objection};
 use super::ballots::PATIENCE_DIVISOR;
 use super::jobs::Job;
-use super::responder::{ANY_FENCE, EARLIER_FENCE, fate, is_live};
-use super::{Context, Coordinator};
+use super::responder::{fate, is_live};
+use super::writes::Writes;
 use crate::protocol::partition::ballot_log::Fate;
 use crate::protocol::partition::local_state::Update;
 use crate::protocol::partition::membership::Role;
-use crate::{Policy, RequestError};
+use crate::{Policy, Verdict};
 
-impl<P: Policy> Coordinator<P> {
-    /// Handles a replica's report that `dot` has lost to a write with a timestamp up to `time`.
-    ///
-    /// The report counts for the writes that may lose. Of the others, the latest is reissued with a
-    /// timestamp above `time`.
-    pub(crate) fn handle_superseded(
-        &mut self,
-        cx: &mut Context<P>,
-        from: ReplicaId,
-        dot: Dot,
-        time: Timestamp,
-    ) {
-        if let Some((_, attempt)) = self.writes.attempt_mut(dot) {
-            attempt.lost_to = attempt.lost_to.max(Some(time));
-        }
-        self.note_status(cx, from, dot, EventStatus::Lost);
-    }
-
-    /// Handles a replica's report that `dot` may be below its `fence`.
-    pub(crate) fn handle_fenced(
-        &mut self,
-        cx: &mut Context<P>,
-        from: ReplicaId,
-        dot: Dot,
-        (fence, time): (Timestamp, Timestamp),
-    ) {
-        let Some((key, attempt)) = self.writes.attempt_mut(dot) else {
-            return;
-        };
-        if attempt.time > fence {
-            return self.handle_superseded(cx, from, dot, time);
-        }
-        attempt.lost_to = attempt.lost_to.max(Some(time));
-        let objection = match fence {
-            ANY_FENCE => Objection::Doubt,
-            EARLIER_FENCE => Objection::Excluded,
-            _ => Objection::Skipped,
-        };
-        attempt.object(from, objection);
-        let completed = self.writes.take_completed(key.clone(), dot);
-        self.reply_completed(cx, completed);
-        self.review_writes(cx, &key, dot.replica);
-    }
-
-    /// Decides on the writes that wait for the newest event of `writer`, if a replica has not
-    /// confirmed that event.
-    ///
-    /// A write that has to win is reissued, and an operation that has read the key is repeated
-    /// atomically. Any other write fails once too few replicas remain.
-    pub(super) fn review_writes(&mut self, cx: &mut Context<P>, key: &Bytes, writer: ReplicaId) {
-        let newest = self.writes.newest_of(key, writer);
-        let Some((dot, Some(time))) = newest.map(|attempt| (attempt.dot, attempt.lost_to)) else {
-            return;
-        };
-        if P::OFFERS_ATOMIC {
-            // A replica remembers a ballot only for as long as a write can be pending.
-            self.fail_expired_writes(cx, key);
-        }
-        if self.reissue(cx, dot, time) {
-            return self.advance(cx, key);
-        }
-        let may_repeat = |attempt: &_| is_unseen(cx, key, attempt, false);
-        let stopped = (self.writes).take_fenced(dot, cx.reachable_replicas(), may_repeat);
-        for request in stopped.into_iter().rev() {
-            match request.fallback {
-                Some(job) => self.jobs.push_front(key, *job),
-                None => cx.reply(request.id, Err(RequestError::Preempted)),
-            }
-        }
-        if self.is_in_doubt(cx, key) {
-            self.look_up_atomically(cx, key);
-        }
-        self.advance(cx, key);
-    }
-
+impl<P: Policy> Writes<P> {
     /// Reissues the latest write that `dot` would have completed, with a timestamp above `time`.
     /// Returns `false` if no write can be reissued now.
-    fn reissue(&mut self, cx: &mut Context<P>, dot: Dot, time: Timestamp) -> bool {
+    pub(super) fn reissue(&mut self, cx: &mut Context<P>, dot: Dot, time: Timestamp) -> bool {
         let candidate = self
-            .writes
+            .pending
             .to_reissue(dot, cx.config.owners_that_meet_writes());
         let candidate = candidate.filter(|(lost, write)| is_unseen(cx, &write.key, lost, true));
         let Some((lost, mut write)) = candidate.map(|(lost, write)| (lost.dot, write.clone()))
@@ -108,7 +35,7 @@ impl<P: Policy> Coordinator<P> {
             Ok(issued) => {
                 cx.counters.writes_minted_again += 1;
                 let dot = issued.attempt.dot;
-                self.writes
+                self.pending
                     .move_requests(&write.key, lost, dot, issued.timestamp);
                 let existing = || Update::whole(cx.local.replica().list_key(write.key.clone()));
                 let update = issued.update.unwrap_or_else(existing);
@@ -116,7 +43,7 @@ impl<P: Policy> Coordinator<P> {
             }
             Err(error) => {
                 let error = error.of_a_write_made_before();
-                for (request, _) in self.writes.remove(&write.key, |r| r.reissue.is_some()) {
+                for (request, _) in self.pending.remove(&write.key, |r| r.reissue.is_some()) {
                     cx.reply(request.id, Err(error.clone()));
                 }
             }
@@ -126,8 +53,8 @@ impl<P: Policy> Coordinator<P> {
 
     /// Returns whether a replica cannot tell if a pending event of `key` was seen, and the others
     /// have had their time to settle that.
-    fn is_in_doubt(&self, cx: &Context<P>, key: &Bytes) -> bool {
-        let first = self.writes.requests(key).next();
+    pub(super) fn is_in_doubt(&self, cx: &Context<P>, key: &Bytes) -> bool {
+        let first = self.pending.requests(key).next();
         let is_overdue = first.map(|request| request.timer).is_some_and(|timer| {
             timer.elapsed_ms(cx.now)
                 >= (timer.deadline_ms() - timer.started_ms()) / PATIENCE_DIVISOR
@@ -143,25 +70,31 @@ impl<P: Policy> Coordinator<P> {
                 || attempt.original.is_some() && (is_unknown() || is_stuck);
             !attempt.is_effective && has_waited && has_doubt
         };
-        P::OFFERS_ATOMIC && self.writes.decisive_attempts(key).any(is_doubted)
+        P::OFFERS_ATOMIC && self.pending.decisive_attempts(key).any(is_doubted)
     }
 
-    /// Replaces the pending writes of `key` with atomic operations that look for their events. A
-    /// write succeeds if its event is still the latest. Otherwise its outcome is unknown.
-    fn look_up_atomically(&mut self, cx: &mut Context<P>, key: &Bytes) {
-        for (request, _) in self.writes.remove(key, |_| true).into_iter().rev() {
-            match request.operation {
-                // A round would not tell the replicas of the idempotency key.
-                Some(_) => cx.reply(request.id, Err(RequestError::Preempted)),
-                None => self.jobs.push_front(key, Job::of_doubted(request)),
-            }
-        }
+    /// Returns whether a pending write of `key` has lost here and is about to be reissued.
+    ///
+    /// A later event of this node completes that write. It must therefore not amend the winner.
+    pub(super) fn has_losing_write(&self, cx: &Context<P>, key: &Bytes) -> bool {
+        let pending = self.pending.requests(key).filter(|_| P::BY_TIME);
+        let latest = pending.filter(|write| write.reissue.is_some()).last();
+        latest.is_some_and(|w| matches!(P::verdict(cx.local.cell(key), w.dot), Verdict::Lost(_)))
+    }
+
+    /// Returns whether a pending write would overtake `job` if it were reissued or repeated.
+    pub(super) fn may_overtake(&self, key: &Bytes, job: &Job<P::Write>, is_blind: bool) -> bool {
+        let mut pending = self.pending.requests(key).filter(|_| P::BY_TIME);
+        pending.any(|write| {
+            let is_earlier = write.timer.started_ms() <= job.timer.started_ms();
+            write.fallback.is_some() || (write.reissue.is_some() && is_earlier && !is_blind)
+        })
     }
 }
 
 /// Returns whether no atomic operation has seen an event, and none can any more. `replaces` says
 /// whether this node would replace the event before it promises another ballot.
-fn is_unseen<P: Policy>(
+pub(super) fn is_unseen<P: Policy>(
     cx: &Context<P>,
     key: &Bytes,
     attempt: &Attempt<P::Cell>,

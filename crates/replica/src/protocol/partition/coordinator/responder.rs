@@ -4,11 +4,11 @@ use bytes::Bytes;
 use crdt::{CausalContext, Dot, DotStore as _, KeyListing, Timestamp};
 use std::sync::Arc;
 
+use super::Context;
 use super::write_backs::confirms_cell;
-use super::{Context, Coordinator};
 use crate::protocol::message::Message;
 use crate::protocol::partition::ballot_log::{Fate, Waiter};
-use crate::{NodeId, OperationId, Policy, Verdict};
+use crate::{NodeId, OperationAnswer, OperationId, Policy, Verdict};
 
 /// The fence that a replica reports if it cannot tell whether a ballot has seen a write.
 pub(super) const ANY_FENCE: Timestamp = Timestamp(u64::MAX);
@@ -28,34 +28,29 @@ pub(crate) struct Query {
     pub(crate) known: Option<Arc<CausalContext>>,
 }
 
-impl<P: Policy> Coordinator<P> {
-    /// Replies with the local state of a key. Omits the state if the coordinator has the same.
-    pub(crate) fn answer_read(&mut self, cx: &mut Context<P>, from: NodeId, query: Query) {
-        let Query { read, key, .. } = query;
-        let mut operation = None;
-        if let Some(id) = query.operation {
-            operation = self.report_operation(cx, from, id);
-            if operation.is_none() {
-                return;
-            }
-        }
-        let known = query.known.filter(|_| cx.local.track(&key));
-        let with_knowledge = query.with_knowledge;
-        let listing = (with_knowledge || cx.local.live_digest(&key) != query.held).then(|| {
-            let delta =
-                known.and_then(|known| cx.local.changes_since(&key, &known, with_knowledge));
-            delta.unwrap_or_else(|| match with_knowledge {
-                true => cx.local.replica().list_known(key),
-                false => cx.local.replica().list_key(key),
-            })
-        });
-        let answer = Message::ReadAnswer {
-            read,
-            listing: listing.map(Arc::new),
-            operation,
-        };
-        cx.send(from, answer);
-    }
+/// Replies with the local state of a key. Omits the state if the coordinator has the same.
+pub(super) fn send_state<P: Policy>(
+    cx: &mut Context<P>,
+    from: NodeId,
+    query: Query,
+    operation: Option<OperationAnswer>,
+) {
+    let Query { read, key, .. } = query;
+    let known = query.known.filter(|_| cx.local.track(&key));
+    let with_knowledge = query.with_knowledge;
+    let listing = (with_knowledge || cx.local.live_digest(&key) != query.held).then(|| {
+        let delta = known.and_then(|known| cx.local.changes_since(&key, &known, with_knowledge));
+        delta.unwrap_or_else(|| match with_knowledge {
+            true => cx.local.replica().list_known(key),
+            false => cx.local.replica().list_key(key),
+        })
+    });
+    let answer = Message::ReadAnswer {
+        read,
+        listing: listing.map(Arc::new),
+        operation,
+    };
+    cx.send(from, answer);
 }
 
 /// Tells the coordinator `from` whether its event `dot` took effect here or lost to another.

@@ -12,10 +12,10 @@ use crdt::{CausalContext, Dot, Knows as _};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 
-use super::operations::Record;
-use super::pending_reads::Purpose;
-use super::{Context, Coordinator, NewWrite};
-use crate::{Floor, NodeId, OperationAnswer, OperationId, Policy, RequestError};
+use super::Context;
+use super::operations::{Operations, Record};
+use super::writes::NewWrite;
+use crate::{NodeId, OperationAnswer, OperationId, Policy, RequestError};
 
 /// A write that waits for the other replicas to report whether it was executed.
 #[derive(Debug)]
@@ -29,13 +29,13 @@ pub(super) struct Retry<W> {
 
 /// What the earlier attempts of a retried write have done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Resolution {
+pub(super) enum Resolution {
     Executed(Dot),
     NotExecuted,
 }
 
 impl<W> Retry<W> {
-    fn new(write: NewWrite<W>) -> Self {
+    pub(super) fn new(write: NewWrite<W>) -> Self {
         Self {
             write,
             found: SmallVec::new(),
@@ -75,15 +75,15 @@ impl<W> Retry<W> {
     }
 }
 
-impl<P: Policy> Coordinator<P> {
+impl Operations {
     /// Records that the operation `id` was executed as the event `dot`.
-    pub(crate) fn record_operation(&mut self, cx: &Context<P>, id: OperationId, dot: Dot) {
+    pub(crate) fn record_event<P: Policy>(&mut self, cx: &Context<P>, id: OperationId, dot: Dot) {
         self.forget_other_lost_event(cx, id, dot);
-        self.operations.record(id, Record::Done(dot));
+        self.record(id, Record::Done(dot));
     }
 
     /// Imports the operations that a source of a recovery remembers, given oldest first.
-    pub(crate) fn import_operations(
+    pub(crate) fn import_all<P: Policy>(
         &mut self,
         cx: &Context<P>,
         all: &[(OperationId, Option<Dot>)],
@@ -93,91 +93,16 @@ impl<P: Policy> Coordinator<P> {
                 self.forget_other_lost_event(cx, id, dot);
             }
             let record = dot.map_or(Record::NotExecuted, Record::Done);
-            self.operations.import(id, record, later);
+            self.import(id, record, later);
         }
     }
 
-    /// Handles a write that must not be issued now, and returns whether `write` is one.
-    ///
-    /// Such a write was already executed, or the other replicas must be asked first.
-    pub(super) fn intercept_retry(
-        &mut self,
-        cx: &mut Context<P>,
-        write: &NewWrite<P::Write>,
-    ) -> bool {
-        let Some(operation) = write.operation else {
-            return false;
-        };
-        let event = self.surviving_event(cx, operation.id);
-        if let Some(dot) = event.filter(|dot| has_arrived(cx, &write.key, *dot)) {
-            self.complete_executed(cx, write, dot);
-            return true;
-        }
-        let is_first_attempt = self.operations.get(operation.id).is_none() && !operation.is_retry;
-        if event.is_none() && (write.is_cleared || is_first_attempt) {
-            return false;
-        }
-        self.operations.record(operation.id, Record::NotExecuted);
-        cx.counters.operations_asked_about += 1;
-        let retry = Retry::new(NewWrite {
-            queried_after: Some(cx.local.replica().own_counter()),
-            ..write.clone()
-        });
-        let (purpose, key) = (Purpose::Retry(Box::new(retry)), write.key.clone());
-        let session = (Floor::default(), write.met);
-        self.query(cx, purpose, key, 1, session, write.timer);
-        true
-    }
-
-    /// Returns this node's report on an operation that the replica `from` is about to execute.
-    ///
-    /// If this node is about to execute the same operation, the lower node ID goes first. This node
-    /// then either reports nothing or aborts its own attempt.
-    pub(super) fn report_operation(
-        &mut self,
-        cx: &mut Context<P>,
-        from: NodeId,
-        id: OperationId,
-    ) -> Option<OperationAnswer> {
-        if let Some(dot) = self.surviving_event(cx, id) {
-            return Some(OperationAnswer::Done(dot));
-        }
-        let own_attempts = self.reads.select(|read| read.operation() == Some(id));
-        if !own_attempts.is_empty() && cx.config.node < from {
-            return None;
-        }
-        self.abort_reads(cx, &own_attempts);
-        self.operations.record(id, Record::NotExecuted);
-        Some(match self.operations.is_authoritative() {
-            true => OperationAnswer::NotHere,
-            false => OperationAnswer::Forgotten,
-        })
-    }
-
-    /// Completes or executes a retried write, if the reports show which is right.
-    pub(super) fn finish_retry(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(Purpose::Retry(retry)) = self.reads.purpose(read) else {
-            return;
-        };
-        let Some(resolution) = self.resolve(cx, retry) else {
-            return;
-        };
-        let Some(Purpose::Retry(retry)) = self.reads.remove(read).and_then(|p| p.purpose) else {
-            return;
-        };
-        let mut write = retry.write;
-        match resolution {
-            Resolution::Executed(dot) => self.complete_executed(cx, &write, dot),
-            Resolution::NotExecuted => {
-                cx.counters.operations_begun += 1;
-                write.is_cleared = true;
-                self.start_write(cx, &write);
-            }
-        }
-    }
-
-    fn resolve(&self, cx: &Context<P>, retry: &Retry<P::Write>) -> Option<Resolution> {
-        let own = self.operations.event_of(retry.id()?);
+    pub(super) fn resolve<P: Policy>(
+        &self,
+        cx: &Context<P>,
+        retry: &Retry<P::Write>,
+    ) -> Option<Resolution> {
+        let own = self.event_of(retry.id()?);
         let mut found = own.into_iter().chain(retry.found.iter().copied());
         if let Some(dot) = found.find(|dot| has_arrived(cx, &retry.write.key, *dot)) {
             return Some(Resolution::Executed(dot));
@@ -186,26 +111,30 @@ impl<P: Policy> Coordinator<P> {
             return None;
         }
         let all_agree = cx.peers().all().all(|n| retry.not_executed.contains(&n));
-        (all_agree && self.operations.is_authoritative()).then_some(Resolution::NotExecuted)
+        (all_agree && self.is_authoritative()).then_some(Resolution::NotExecuted)
     }
 
     /// Returns the remembered event of an operation.
     ///
     /// If that event is permanently lost, the operation is marked as not executed instead.
-    fn surviving_event(&mut self, cx: &Context<P>, id: OperationId) -> Option<Dot> {
-        let dot = self.operations.event_of(id)?;
+    pub(super) fn surviving_event<P: Policy>(
+        &mut self,
+        cx: &Context<P>,
+        id: OperationId,
+    ) -> Option<Dot> {
+        let dot = self.event_of(id)?;
         if is_lost(cx, dot) {
-            self.operations.forget_event(id);
+            self.forget_event(id);
             return None;
         }
         Some(dot)
     }
 
     /// Makes room for `dot` if the operation is remembered with another event that is lost.
-    fn forget_other_lost_event(&mut self, cx: &Context<P>, id: OperationId, dot: Dot) {
-        let held = self.operations.event_of(id);
+    fn forget_other_lost_event<P: Policy>(&mut self, cx: &Context<P>, id: OperationId, dot: Dot) {
+        let held = self.event_of(id);
         if held.is_some_and(|held| held != dot && is_lost(cx, held)) {
-            self.operations.forget_event(id);
+            self.forget_event(id);
         }
     }
 }
@@ -219,25 +148,26 @@ fn is_lost<P: Policy>(cx: &Context<P>, dot: Dot) -> bool {
     !cx.lost_of(&event).is_empty()
 }
 
-fn has_arrived<P: Policy>(cx: &Context<P>, key: &Bytes, dot: Dot) -> bool {
+pub(super) fn has_arrived<P: Policy>(cx: &Context<P>, key: &Bytes, dot: Dot) -> bool {
     cx.local.knowledge().of_key(key).knows(dot) && !is_lost(cx, dot)
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::timer::Timer;
     use super::*;
     use crate::{Config, Lww, LwwWrite, Now, Operation};
     use crdt::{Closed, ReplicaId};
 
     const ID: OperationId = OperationId::new(1);
 
-    fn node() -> (Coordinator<Lww>, Context<Lww>) {
+    fn node() -> (Operations, Context<Lww>) {
         let cx = Context::new(Config::new(NodeId(1), 3), 1, Now::default());
-        (Coordinator::new(&cx.config, 1), cx)
+        (Operations::new(cx.config.operation_memory, false), cx)
     }
 
     fn retry() -> Retry<LwwWrite> {
-        let (coordinator, cx) = node();
+        let (_, cx) = node();
         let delete = LwwWrite {
             value: None,
             timestamp: None,
@@ -247,7 +177,7 @@ mod tests {
                 id: ID,
                 is_retry: true,
             }),
-            ..NewWrite::unawaited(Bytes::new(), delete, coordinator.start_timer(&cx, None))
+            ..NewWrite::unawaited(Bytes::new(), delete, Timer::new(&cx, None))
         })
     }
 
@@ -273,29 +203,29 @@ mod tests {
     fn new_event_replaces_a_remembered_event_only_if_that_is_lost() {
         let [surviving, lost] = [1, 2].map(|number| Dot::new(ReplicaId(number), 1));
         for (held, is_replaced) in [(surviving, false), (lost, true)] {
-            let (mut coordinator, mut cx) = node();
+            let (mut operations, mut cx) = node();
             let mut closed = Closed::default();
             closed.record(lost.replica, &CausalContext::default());
-            coordinator.record_operation(&cx, ID, held);
+            operations.record_event(&cx, ID, held);
             cx.local.merge_closed(&closed);
             let event = Dot::new(ReplicaId(3), 1);
-            coordinator.record_operation(&cx, ID, event);
+            operations.record_event(&cx, ID, event);
             let expected = if is_replaced { event } else { held };
-            assert_eq!(coordinator.operations.event_of(ID), Some(expected));
+            assert_eq!(operations.event_of(ID), Some(expected));
         }
     }
 
     /// The node that issued the event may be silent and still have it.
     #[test]
     fn retry_waits_for_a_remembered_event_that_has_not_arrived() {
-        let (mut coordinator, cx) = node();
+        let (mut operations, cx) = node();
         let mut retry = retry();
         for peer in [2, 3] {
             retry.note(NodeId(peer), OperationAnswer::NotHere, true);
         }
-        let resolution = coordinator.resolve(&cx, &retry);
+        let resolution = operations.resolve(&cx, &retry);
         assert_eq!(resolution, Some(Resolution::NotExecuted));
-        coordinator.record_operation(&cx, ID, Dot::new(ReplicaId(9), 1));
-        assert_eq!(coordinator.resolve(&cx, &retry), None);
+        operations.record_event(&cx, ID, Dot::new(ReplicaId(9), 1));
+        assert_eq!(operations.resolve(&cx, &retry), None);
     }
 }

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::attempt::Attempt;
-use super::{Context, Coordinator, sloppy};
+use super::writes::Writes;
+use super::{Context, sloppy};
 use crate::protocol::message::Message;
 use crate::protocol::partition::local_state::Update;
 use crate::{NodeId, OperationId, Policy};
@@ -30,7 +31,12 @@ impl CatchUps {
     }
 }
 
-impl<P: Policy> Coordinator<P> {
+impl<P: Policy> Writes<P> {
+    /// Sends a pending event to all peers, with the idempotency keys of the writes it can complete.
+    pub(super) fn send_pending(&self, cx: &mut Context<P>, dot: Dot, update: &Update<P::Cell>) {
+        send_to_all(cx, dot, update, &self.pending.operations_completed_by(dot));
+    }
+
     /// Sends a replica that has refused the delta `dot` everything that it lacks of `key`.
     pub(crate) fn handle_delta_refused(
         &mut self,
@@ -49,7 +55,10 @@ impl<P: Policy> Coordinator<P> {
         if !is_known || self.catch_ups.0.get(&place).is_some_and(is_covered) {
             return;
         }
-        let mut pending = self.writes.newest_attempts(&key).map(|attempt| attempt.dot);
+        let mut pending = self
+            .pending
+            .newest_attempts(&key)
+            .map(|attempt| attempt.dot);
         let dot = pending
             .find(|newest| newest.replica == dot.replica)
             .unwrap_or(dot);
@@ -73,7 +82,7 @@ impl<P: Policy> Coordinator<P> {
             from,
             dot,
             &update,
-            self.writes.operations_completed_by(dot),
+            self.pending.operations_completed_by(dot),
         );
     }
 
@@ -81,16 +90,16 @@ impl<P: Policy> Coordinator<P> {
     ///
     /// If a write waits to be repeated, all replicas are asked again. One that has acknowledged the
     /// event may have become a witness that no ballot can see it.
-    pub(super) fn resend_writes(&self, cx: &mut Context<P>, key: &Bytes) {
-        let is_sloppy = self.writes.has_sloppy(key);
+    pub(super) fn resend(&self, cx: &mut Context<P>, key: &Bytes) {
+        let is_sloppy = self.pending.has_sloppy(key);
         let mut to_all = BTreeSet::new();
-        for attempt in self.writes.decisive_attempts(key) {
+        for attempt in self.pending.decisive_attempts(key) {
             if let Some(update) = original(attempt).filter(|_| !is_sloppy) {
                 to_all.insert(attempt.dot);
                 self.send_pending(cx, attempt.dot, &update);
             }
         }
-        let newest = self.writes.newest_attempts(key);
+        let newest = self.pending.newest_attempts(key);
         for attempt in newest.filter(|attempt| !to_all.contains(&attempt.dot)) {
             let dot = attempt.dot;
             let delta = original(attempt).or_else(|| cx.local.empty_delta(key));
@@ -98,7 +107,7 @@ impl<P: Policy> Coordinator<P> {
             if is_sloppy {
                 sloppy::send_hints(cx, dot, &update.listing, usize::MAX);
             }
-            let operations = self.writes.operations_completed_by(dot);
+            let operations = self.pending.operations_completed_by(dot);
             for peer in cx.peers().all().filter(|n| !attempt.has_reply_from(*n)) {
                 send(cx, peer, dot, &update, operations.clone());
             }

@@ -9,9 +9,10 @@ use crdt::{Dot, Listing};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::pending_reads::PendingRead;
-use super::{Context, Coordinator};
-use crate::{ClockKind, HintMessage, Level, Message, NodeId, Policy, StoreListing};
+use super::Context;
+use super::pending_reads::{PendingRead, PendingReads};
+use crate::protocol::message::{Message, StoreListing};
+use crate::{HintMessage, Level, NodeId, Policy};
 
 /// After this many retransmissions, a sloppy read returns what it has.
 const MAX_RESENDS: u8 = 3;
@@ -25,50 +26,20 @@ pub(super) struct SloppyRead {
 }
 
 impl SloppyRead {
+    /// Records a stand-in's reply, and returns whether the read was waiting for it.
+    pub(super) fn note_reply(&mut self, from: NodeId) -> bool {
+        self.stand_ins.as_mut().is_some_and(|all| all.remove(&from))
+    }
+
     pub(super) fn is_waiting(&self) -> bool {
         self.stand_ins.as_ref().is_some_and(|all| !all.is_empty())
     }
 }
 
-impl<P: Policy> Coordinator<P> {
-    /// Handles a message from a stand-in. The node must be serving.
-    pub(crate) fn handle_hint(
-        &mut self,
-        cx: &mut Context<P>,
-        from: NodeId,
-        message: HintMessage<P::Cell>,
-    ) {
-        let is_stand_in = cx.members.may_stand_in(&cx.config, from);
-        if cx.config.clock != ClockKind::Caller || !is_stand_in {
-            return;
-        }
-        match message {
-            HintMessage::Kept { dot } => {
-                let completed = self.writes.note_kept(from, dot);
-                self.reply_completed(cx, completed);
-            }
-            HintMessage::HandOff { number, listing } => {
-                if let Some(key) = self.apply_hint(cx, &listing) {
-                    cx.send(from, Message::Hint(HintMessage::HandedOff { key, number }));
-                }
-            }
-            HintMessage::ReadAnswer { read, listing } => {
-                if let Some(listing) = listing {
-                    self.apply_hint(cx, &listing);
-                }
-                let pending = self.reads.get_mut(read);
-                let awaited = pending.and_then(|p| p.sloppy.stand_ins.as_mut());
-                if awaited.is_some_and(|nodes| nodes.remove(&from)) {
-                    self.finish_read(cx, read);
-                }
-            }
-            _ => {}
-        }
-    }
-
+impl<P: Policy> PendingReads<P> {
     /// Asks the stand-ins for their hints, and makes the read wait for their replies.
     pub(super) fn query_stand_ins(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(pending) = self.reads.get_mut(read) else {
+        let Some(pending) = self.get_mut(read) else {
             return;
         };
         let nodes: BTreeSet<NodeId> = cx.members.stand_ins(&cx.config).collect();
@@ -79,31 +50,18 @@ impl<P: Policy> Coordinator<P> {
         pending.sloppy.stand_ins = Some(nodes);
     }
 
-    /// Makes the sloppy reads wait for stand-ins instead of replicas that have become unreachable.
-    pub(super) fn redirect_sloppy_reads(&mut self, cx: &mut Context<P>) {
-        let reachable = cx.reachable_replicas();
-        for read in self.reads.select(|r| is_sloppy(r) && r.needed > reachable) {
-            if let Some(pending) = self.reads.get_mut(read) {
-                pending.needed = reachable;
-            }
-            self.query_stand_ins(cx, read);
-            self.finish_read(cx, read);
-        }
-    }
-
     /// Returns the sloppy reads whose timer has fired.
     pub(super) fn overdue_sloppy_reads(&self, cx: &Context<P>) -> Vec<u64> {
         let now_ms = cx.now.elapsed_ms;
-        self.reads
-            .select(|read| is_sloppy(read) && now_ms >= read.timer.next_ms())
+        self.select(|read| is_sloppy(read) && now_ms >= read.timer.next_ms())
     }
 
     /// Makes a sloppy read wait for fewer nodes, because some have not replied in time.
     ///
     /// The first timeout asks the stand-ins, as a replica may be down. Later timeouts settle for a
     /// read quorum, and finally for the replies that have arrived.
-    pub(super) fn relax_read(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(pending) = self.reads.get_mut(read) else {
+    pub(super) fn relax(&mut self, cx: &mut Context<P>, read: u64) {
+        let Some(pending) = self.get_mut(read) else {
             return;
         };
         let is_last_chance = pending.timer.has_expired(cx.now);
@@ -117,24 +75,6 @@ impl<P: Policy> Coordinator<P> {
             None if !is_last_chance => self.query_stand_ins(cx, read),
             None => {}
         }
-        self.finish_read(cx, read);
-    }
-
-    /// Returns the hint's key, unless the hint is not a write to this partition.
-    fn apply_hint(
-        &mut self,
-        cx: &mut Context<P>,
-        listing: &StoreListing<P::Cell>,
-    ) -> Option<Bytes> {
-        let (key, write) = hinted_write::<P>(listing)?;
-        if cx.config.placement().partition_of(key) != cx.config.partition {
-            return None;
-        }
-        let held = cx.local.cell(key).and_then(P::write_of);
-        if held.as_ref() != Some(&write) {
-            self.write_unawaited(cx, key.clone(), write);
-        }
-        Some(key.clone())
     }
 }
 
@@ -165,11 +105,13 @@ pub(super) fn send_hints<P: Policy>(
 }
 
 /// Returns whether `read` is a sloppy read that is not completed.
-fn is_sloppy<P: Policy>(read: &PendingRead<P>) -> bool {
+pub(super) fn is_sloppy<P: Policy>(read: &PendingRead<P>) -> bool {
     read.met.level == Level::Sloppy && read.purpose.is_some()
 }
 
-fn hinted_write<P: Policy>(listing: &StoreListing<P::Cell>) -> Option<(&Bytes, P::Write)> {
+pub(super) fn hinted_write<P: Policy>(
+    listing: &StoreListing<P::Cell>,
+) -> Option<(&Bytes, P::Write)> {
     match listing {
         Listing::Key(listing) => Some((listing.key(), P::write_of(listing.cell())?)),
         Listing::Interval(_) => None,

@@ -65,10 +65,7 @@ fn replies_after_the_quorum_do_not_change_the_response_time() {
             }
         }
     }
-    let again_ms = reader
-        .coordinator
-        .response_time
-        .resend_after_ms(reader.config());
+    let again_ms = reader.cx.response_time.resend_after_ms(reader.config());
     assert!((700..=800).contains(&again_ms), "{again_ms}");
 }
 
@@ -112,11 +109,11 @@ fn write_that_times_out_leaves_no_state() {
         Partition::<Lww>::bootstrap(Config::new(NodeId(1), 3), 1, Now::default()).expect("valid");
     let request = Request::new(Command::put("k".into(), "v".into()), Level::Quorum);
     partition.handle_request(RequestId(1), request, Now::default());
-    assert_eq!(partition.coordinator.writes.keys().len(), 1);
+    assert_eq!(partition.coordinator.writes.pending.keys().len(), 1);
     let now = Now {
         elapsed_ms: partition.config().request_timeout_ms,
         unix_ms: 0,
     };
     partition.handle_timeout(now);
-    assert!(partition.coordinator.writes.keys().is_empty());
+    assert!(partition.coordinator.writes.pending.keys().is_empty());
 }

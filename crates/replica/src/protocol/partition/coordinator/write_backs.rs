@@ -7,9 +7,9 @@ use crdt::{DotStore as _, Listing, ReplicaId, Timestamp};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-use super::jobs::Job;
-use super::pending_reads::{Purpose, Reader};
-use super::{Context, Coordinator};
+use super::Context;
+use super::jobs::Jobs;
+use super::pending_reads::{PendingReads, Purpose, Reader};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::membership::Membership;
 use crate::{NodeId, Outcome, Policy, RequestError, RequestId};
@@ -47,6 +47,27 @@ impl<P: Policy> WriteBack<P> {
         self.confirmed.len() + 1
     }
 
+    /// Sends the result to the replicas that have not confirmed.
+    pub(super) fn send(&self, cx: &mut Context<P>, read: u64, key: &Bytes) {
+        // A fence must judge the result itself. Without fences, any later state confirms it too.
+        let listing = match P::OFFERS_ATOMIC {
+            true => Arc::clone(&self.listing),
+            false => Arc::new(cx.local.replica().list_known(key.clone())),
+        };
+        for peer in cx.peers().all() {
+            if !self.confirmed.iter().any(|id| crate::node_of(*id) == peer) {
+                let listing = Arc::clone(&listing);
+                cx.send(peer, Message::WriteBack { read, listing });
+            }
+        }
+    }
+
+    pub(super) fn confirm(&mut self, from: ReplicaId) {
+        if !self.confirmed.contains(&from) {
+            self.confirmed.push(from);
+        }
+    }
+
     /// Discards all confirmations, and returns whether this node still confirms the result.
     pub(super) fn start_again(&mut self, cx: &Context<P>) -> bool {
         self.confirmed.clear();
@@ -61,86 +82,29 @@ impl<P: Policy> WriteBack<P> {
     }
 }
 
-impl<P: Policy> Coordinator<P> {
-    /// Fixes the result of a linearizable read, and writes it back.
-    pub(super) fn start_write_back(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(pending) = self.reads.get_mut(read) else {
-            return;
-        };
+impl<P: Policy> PendingReads<P> {
+    /// Fixes the result of a linearizable read, and returns whether this node confirms it.
+    pub(super) fn start_write_back(
+        &mut self,
+        cx: &Context<P>,
+        read: u64,
+        jobs: &Jobs<P>,
+    ) -> Option<bool> {
+        let pending = self.get_mut(read)?;
         let Some(Purpose::Linearize(reader)) = pending.purpose.take() else {
-            return;
+            return None;
         };
         let outcome = reader.outcome(cx, &pending.key, pending.replies.len() + 1, pending.met);
         // The causal context lets the listing say that the key is absent.
         let listing = Arc::new(cx.local.replica().list_known(pending.key.clone()));
         // This write-back must not overtake that of a round, because it would end the reservations.
-        let round = self.jobs.get(&pending.key).and_then(|q| q.round.as_ref());
+        let round = jobs.get(&pending.key).and_then(|q| q.round.as_ref());
         let is_confirmed = confirms(cx, &listing) && round.is_none_or(|r| r.results.is_empty());
         let mut back = WriteBack::new(reader.request, listing);
         back.read = Some((reader, outcome));
         pending.purpose = Some(Purpose::WriteBack(Box::new(back)));
         pending.needed = cx.config.write_quorum as usize;
-        match is_confirmed {
-            true => self.send_write_back(cx, read),
-            false => self.repeat_read_atomically(cx, read),
-        }
-    }
-
-    /// Sends the result to the replicas that have not confirmed.
-    pub(super) fn send_write_back(&mut self, cx: &mut Context<P>, read: u64) {
-        let Some(pending) = self.reads.get(read) else {
-            return;
-        };
-        let Some(Purpose::WriteBack(back)) = &pending.purpose else {
-            return;
-        };
-        // A fence must judge the result itself. Without fences, any later state confirms it too.
-        let listing = match P::OFFERS_ATOMIC {
-            true => Arc::clone(&back.listing),
-            false => Arc::new(cx.local.replica().list_known(pending.key.clone())),
-        };
-        for peer in cx.peers().all() {
-            if !back.confirmed.iter().any(|id| crate::node_of(*id) == peer) {
-                let listing = Arc::clone(&listing);
-                cx.send(peer, Message::WriteBack { read, listing });
-            }
-        }
-        self.finish_write_back(cx, read);
-    }
-
-    pub(crate) fn handle_written_back(&mut self, cx: &mut Context<P>, from: ReplicaId, read: u64) {
-        let pending = self.reads.get_mut(read);
-        if let Some(Purpose::WriteBack(back)) = pending.and_then(|p| p.purpose.as_mut()) {
-            if !back.confirmed.contains(&from) {
-                back.confirmed.push(from);
-            }
-            self.finish_write_back(cx, read);
-        }
-    }
-
-    /// Turns a linearizable read that has met a fence into an atomic operation that changes nothing.
-    pub(super) fn repeat_read_atomically(&mut self, cx: &mut Context<P>, read: u64) {
-        if let Some(pending) = self.reads.remove(read)
-            && let Some(Purpose::WriteBack(back)) = pending.purpose
-            && let Some((reader, _)) = back.read
-        {
-            let job = Job::of_read(reader, pending.met, pending.timer);
-            self.enqueue(cx, &pending.key, job);
-        }
-    }
-
-    fn finish_write_back(&mut self, cx: &mut Context<P>, read: u64) {
-        let progress = self.reads.get(read).map(|pending| pending.progress());
-        if progress.is_some_and(|(holders, needed)| holders >= needed)
-            && let Some(pending) = self.reads.remove(read)
-            && let Some(Purpose::WriteBack(back)) = pending.purpose
-        {
-            let Some((_, outcome)) = back.read else {
-                return self.complete_round(cx, &pending.key);
-            };
-            cx.counters.write_backs += 1;
-            cx.reply(back.request, outcome);
-        }
+        Some(is_confirmed)
     }
 }
 

@@ -1,24 +1,32 @@
-//! Coordinating writes: issuing events, collecting acknowledgements, and reissuing.
+//! Coordinating writes: issuing their events, and replying to their clients.
 
 use bytes::Bytes;
-use crdt::{CausalContext, Dot, DotStore, ReplicaId, Timestamp};
+use crdt::{CausalContext, Dot, DotStore, Timestamp};
 use std::sync::Arc;
 
 use super::attempt::{Attempt, EventStatus};
-use super::expiry::removes_expired;
 use super::jobs::Job;
-use super::pending_reads::Purpose;
-use super::pending_writes::{Completed, PendingWrite};
-use super::sending::{broadcast, send_to_all};
+use super::operations::Operations;
+use super::pending_writes::{PendingWrite, PendingWrites};
+use super::sending::{CatchUps, broadcast, send_to_all};
+use super::sloppy::hinted_write;
+use super::timer::Timer;
 use super::write_backs::confirms_cell;
-use super::{Context, Coordinator, Timer, check_reachable, replicas_needed, sessions, sloppy};
-use crate::protocol::partition::clock_skew;
+use super::{Context, check_reachable, clock_skew, replicas_needed, sessions, sloppy};
+use crate::protocol::message::StoreListing;
 use crate::protocol::partition::local_state::{LocalWrite, Update};
-use crate::protocol::partition::membership::Role;
 use crate::{
-    Config, Floor, Level, Met, Mode, Operation, OperationId, Outcome, Policy, RequestError,
-    RequestId, Verdict,
+    Config, Level, Met, Mode, Operation, OperationId, Outcome, Policy, RequestError, RequestId,
+    Verdict,
 };
+
+/// The writes that this node coordinates.
+#[derive(Debug)]
+pub(crate) struct Writes<P: Policy> {
+    pub(super) pending: PendingWrites<P::Write, P::Cell>,
+    pub(super) catch_ups: CatchUps,
+    pub(super) operations: Operations,
+}
 
 /// A write that has not been issued yet, or that may have to be reissued.
 #[derive(Debug, Clone)]
@@ -83,52 +91,9 @@ pub(super) struct Issued<C> {
     reply: Bytes,
 }
 
-impl<P: Policy> Coordinator<P> {
-    /// Starts a client's write, after a query phase if the local state does not suffice.
-    ///
-    /// The query phase either [orders](Self::needs_query_phase) the write, or fetches events that
-    /// the client has seen. Without those events, the write would become their sibling.
-    pub(super) fn prepare_write(
-        &mut self,
-        cx: &mut Context<P>,
-        mut write: NewWrite<P::Write>,
-        mut floor: Floor,
-    ) {
-        // A context replaces only events that are here. At level `One`, a write waits for other
-        // replicas only if its session requires that.
-        if let Some(read) = &write.context
-            && !P::BY_TIME
-            && write.level != Level::One
-        {
-            crdt::Lattice::join(&mut floor.context, read);
-        }
-        let queries = Self::needs_query_phase(&write)
-            || (write.level != Level::One && removes_expired(cx, &write.key));
-        let waits = !P::BY_TIME
-            && !floor.context.is_empty()
-            && !sessions::is_satisfied(cx, &write.key, &floor);
-        if !queries && !waits {
-            return self.start_write(cx, &write);
-        }
-        if let Err(error) = sessions::check_nothing_lost(cx, &floor) {
-            return cx.reply(write.request, Err(error));
-        }
-        cx.counters.session_waits += u64::from(waits);
-        let needed = match queries {
-            true => cx.config.read_quorum as usize,
-            false => 1,
-        };
-        let (key, met, timer) = (write.key.clone(), write.met, write.timer);
-        write.queried_after = Some(cx.local.replica().own_counter());
-        let purpose = Purpose::Write(Box::new(write));
-        self.query(cx, purpose, key, needed, (floor, met), timer);
-    }
-
+impl<P: Policy> Writes<P> {
     /// Issues a write and sends it to the other replicas.
-    pub(super) fn start_write(&mut self, cx: &mut Context<P>, write: &NewWrite<P::Write>) {
-        if self.intercept_retry(cx, write) {
-            return;
-        }
+    pub(super) fn start(&mut self, cx: &mut Context<P>, write: &NewWrite<P::Write>) {
         let needed = replicas_needed(&cx.config, write.level, cx.config.write_quorum);
         let stand_ins = sloppy::stand_ins_for(cx, write.level);
         let issued = check_reachable(cx, needed.saturating_sub(stand_ins))
@@ -159,7 +124,7 @@ impl<P: Policy> Coordinator<P> {
         if needed > 1 && (issued.update.is_some() || !write.is_stored) {
             let existing = || Update::whole(cx.local.replica().list_key(write.key.clone()));
             let update = issued.update.unwrap_or_else(existing);
-            self.writes.insert(&write.key, request, issued.attempt);
+            self.pending.insert(&write.key, request, issued.attempt);
             let missing = needed.saturating_sub(cx.reachable_replicas());
             sloppy::send_hints(cx, dot, &update.listing, missing.min(stand_ins));
             return self.send_pending(cx, dot, &update);
@@ -188,7 +153,7 @@ impl<P: Policy> Coordinator<P> {
             return cx.reply(write.request, Err(error));
         }
         if let Some(id) = write.operation_id() {
-            self.record_operation(cx, id, dot);
+            self.operations.record_event(cx, id, dot);
         }
         let cell = cx.local.cell(&write.key);
         let is_confirmed =
@@ -221,14 +186,14 @@ impl<P: Policy> Coordinator<P> {
             return reply_written(cx, &write.key, &request, request.timestamp, 1);
         }
         let attempt = Attempt::new(dot, (cx.local.id(), status), None);
-        self.writes.insert(&write.key, request, attempt);
+        self.pending.insert(&write.key, request, attempt);
         let update = Update::whole(cx.local.replica().list_known(write.key.clone()));
         self.send_pending(cx, dot, &update);
     }
 
     /// Applies a write that no client waits for. A write at or below the horizon is dropped.
-    pub(super) fn write_unawaited(&mut self, cx: &mut Context<P>, key: Bytes, write: P::Write) {
-        let write = NewWrite::unawaited(key, write, self.start_timer(cx, None));
+    fn write_unawaited(&mut self, cx: &mut Context<P>, key: Bytes, write: P::Write) {
+        let write = NewWrite::unawaited(key, write, Timer::new(cx, None));
         if let Ok(issued) = self.issue(cx, &write, 1)
             && let Some(update) = &issued.update
         {
@@ -236,60 +201,57 @@ impl<P: Policy> Coordinator<P> {
         }
     }
 
-    /// Handles a replica's acknowledgement of `dot`. `held` is `dot` or a later event of its
-    /// writer.
-    ///
-    /// The replica may have received the later event from other peers, who do not pass on
-    /// idempotency keys. A write with such a key therefore waits for its own acknowledgement.
-    pub(crate) fn handle_acknowledged(
+    /// Returns the hint's key, unless the hint is not a write to this partition.
+    pub(super) fn apply_hint(
         &mut self,
         cx: &mut Context<P>,
-        from: ReplicaId,
-        dot: Dot,
-        held: Dot,
-    ) {
-        if held == dot || !self.writes.has_operation_between(dot, held) {
-            self.note_status(cx, from, held, EventStatus::Held);
+        listing: &StoreListing<P::Cell>,
+    ) -> Option<Bytes> {
+        let (key, write) = hinted_write::<P>(listing)?;
+        if cx.config.placement().partition_of(key) != cx.config.partition {
+            return None;
         }
-        if held != dot {
-            self.note_status(cx, from, dot, EventStatus::Replaced);
+        let held = cx.local.cell(key).and_then(P::write_of);
+        if held.as_ref() != Some(&write) {
+            self.write_unawaited(cx, key.clone(), write);
+        }
+        Some(key.clone())
+    }
+
+    pub(super) fn abort(
+        &mut self,
+        cx: &mut Context<P>,
+        is_aborted: impl Fn(&PendingWrite<P::Write>) -> bool,
+    ) {
+        for key in self.pending.keys() {
+            for (request, acknowledged) in self.pending.remove(&key, &is_aborted) {
+                let error = RequestError::NoMajority {
+                    acknowledged,
+                    needed: request.needed,
+                    may_take_effect: true,
+                };
+                cx.reply(request.id, Err(error));
+            }
         }
     }
 
-    pub(super) fn reply_completed(
-        &mut self,
-        cx: &mut Context<P>,
-        completed: Option<Completed<P::Write>>,
-    ) {
-        let Some(mut completed) = completed else {
-            return;
-        };
-        for (request, acknowledged) in completed.requests.iter_mut().zip(completed.counts) {
-            request.took_effect &= !(request.has_no_effect_if_lost && completed.has_lost);
-            self.response_time.record(request.timer.elapsed_ms(cx.now));
-            let held = cx.local.cell(&completed.key).and_then(P::time_of);
-            let held = held.unwrap_or_default().max(request.timestamp);
-            reply_written(cx, &completed.key, request, held, acknowledged);
+    pub(super) fn expire(&mut self, cx: &mut Context<P>) {
+        let (expired, resend) = self.pending.run_timers(cx.now);
+        for key in expired {
+            self.fail_expired(cx, &key);
         }
-        self.advance(cx, &completed.key);
+        cx.retransmit(|cx| resend.iter().for_each(|key| self.resend(cx, key)));
     }
 
-    pub(super) fn note_status(
-        &mut self,
-        cx: &mut Context<P>,
-        from: ReplicaId,
-        dot: Dot,
-        status: EventStatus,
-    ) {
-        // A leaver counts itself, but is in no write quorum.
-        let is_leaver = cx.members.has_role(Role::Leaver);
-        let intersecting = cx.config.owners_that_meet_writes() + usize::from(is_leaver);
-        let completed = self.writes.note_status((from, status), dot, intersecting);
-        let contested = completed.as_ref().filter(|it| it.is_contested);
-        let contested = contested.map(|it| it.key.clone());
-        self.reply_completed(cx, completed);
-        if let Some(key) = contested {
-            self.review_writes(cx, &key, dot.replica);
+    pub(super) fn fail_expired(&mut self, cx: &mut Context<P>, key: &Bytes) {
+        let now = cx.now;
+        for (request, answered) in self.pending.remove(key, |r| r.timer.has_expired(now)) {
+            let error = RequestError::Deadline {
+                answered,
+                needed: request.needed,
+                may_take_effect: true,
+            };
+            cx.reply(request.id, Err(error));
         }
     }
 
@@ -319,7 +281,7 @@ impl<P: Policy> Coordinator<P> {
         let Some((dot, update)) = applied.written else {
             let live = cx.local.cell(key).and_then(|cell| cell.dots().next());
             if let (Some(id), Some(live)) = (write.operation_id(), live) {
-                self.record_operation(cx, id, live);
+                self.operations.record_event(cx, id, live);
             }
             let timestamp = applied.held.unwrap_or(applied.timestamp);
             return Ok(Issued {
@@ -337,9 +299,9 @@ impl<P: Policy> Coordinator<P> {
         attempt.time = applied.held.unwrap_or_default();
         attempt.original = P::OFFERS_ATOMIC.then(|| Arc::clone(&update.listing));
         // No request waits for a write at level `One`, but its event may complete an earlier write.
-        self.writes.note_attempt(key, &attempt);
+        self.pending.note_attempt(key, &attempt);
         if let Some(id) = write.operation_id() {
-            self.record_operation(cx, id, dot);
+            self.operations.record_event(cx, id, dot);
         }
         Ok(Issued {
             attempt,
@@ -351,16 +313,11 @@ impl<P: Policy> Coordinator<P> {
         })
     }
 
-    /// Sends a pending event to all peers, with the idempotency keys of the writes it can complete.
-    pub(super) fn send_pending(&self, cx: &mut Context<P>, dot: Dot, update: &Update<P::Cell>) {
-        send_to_all(cx, dot, update, &self.writes.operations_completed_by(dot));
-    }
-
     /// Returns whether a query phase precedes the write, which then need not win.
     ///
     /// A write with an idempotency key needs one instead of reissuing. A reissued event would
     /// execute the write a second time, and a retry that finds the first event would not know.
-    fn needs_query_phase(write: &NewWrite<P::Write>) -> bool {
+    pub(super) fn needs_query_phase(write: &NewWrite<P::Write>) -> bool {
         match write.level {
             Level::Linearizable => true,
             Level::Quorum | Level::All => {

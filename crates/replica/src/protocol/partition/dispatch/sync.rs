@@ -215,7 +215,9 @@ impl<P: Policy> Partition<P> {
         if let Some(recovery) = self.lifecycle.recovery_mut() {
             recovery.note_peer_state(from, answer.reconciled || answer.returning);
             if recovery.note_source(cx, sender, answer, (origin.clock, origin.is_sealed)) {
-                self.coordinator.import_operations(cx, &answer.operations);
+                self.coordinator
+                    .operations_mut()
+                    .import_all(cx, &answer.operations);
             }
         }
     }

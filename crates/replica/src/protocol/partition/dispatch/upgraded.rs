@@ -78,6 +78,7 @@ impl<P: Policy> Partition<P> {
             _ if !matches!(state, State::Up | State::Leaving) => {}
             Message::DeltaRefused { dot, key, known } => {
                 self.coordinator
+                    .writes
                     .handle_delta_refused(cx, from, (dot, key), known);
             }
             Message::ReadSince {
@@ -108,7 +109,9 @@ impl<P: Policy> Partition<P> {
                 is_withdrawn: false,
             } => {
                 let query = query(read, key, held, with_knowledge, None);
-                self.coordinator.answer_prepare(cx, sender, ballot, query);
+                self.coordinator
+                    .jobs
+                    .answer_prepare(cx, sender, ballot, query);
             }
             Message::Refused { read, fence } => {
                 self.coordinator.handle_refused(cx, from, read, fence);

@@ -1,0 +1,253 @@
+//! Timeouts, aborts and new epochs, which affect all requests in flight.
+//!
+//! Replies count within one epoch only. A request therefore drops its replies and asks the new
+//! replicas, with the same event or ballot. Until this node has entered the epoch, its own state
+//! counts for nothing either, so the requests can only time out.
+
+use bytes::Bytes;
+use crdt::{Dot, Listing};
+
+use super::super::pending_reads::{PendingRead, Purpose};
+use super::super::responder::judge_write;
+use super::super::{Context, Coordinator, replicas_needed, sessions, sloppy};
+use crate::protocol::message::Message;
+use crate::{Level, Policy, RequestError};
+
+impl<P: Policy> Coordinator<P> {
+    /// Fails the requests that are past their deadline, and retransmits for the others if due.
+    pub(crate) fn handle_timeout(&mut self, cx: &mut Context<P>) {
+        let now_ms = cx.now.elapsed_ms;
+        if self.writes.pending.due_ms.is_some_and(|due| due <= now_ms) {
+            self.writes.expire(cx);
+        }
+        if self.reads.due_ms.is_some_and(|due| due <= now_ms) {
+            self.expire_reads(cx);
+        }
+        if self.jobs.due_ms.is_some_and(|due| due <= now_ms) {
+            self.expire_jobs(cx);
+        }
+        if self.sweep.due_ms.is_some_and(|due| due <= now_ms) {
+            self.sweep(cx);
+        }
+        self.writes.catch_ups.forget_old(now_ms);
+        self.jobs.yielding.forget_old(now_ms);
+    }
+
+    /// Removes one batch of expired values and one of remains. The node must be serving.
+    pub(crate) fn sweep(&mut self, cx: &mut Context<P>) {
+        self.sweep.run(cx, &self.writes);
+    }
+
+    fn expire_reads(&mut self, cx: &mut Context<P>) {
+        let due = self.reads.run_timers(cx);
+        for read in due.sloppy {
+            self.reads.relax(cx, read);
+            self.finish_read(cx, read);
+        }
+        for read in due.refused {
+            self.restart_round(cx, read);
+        }
+        for read in due.expired {
+            self.fail_read(cx, read, timed_out);
+        }
+        cx.retransmit(|cx| {
+            for (peer, query) in due.queries {
+                cx.send(peer, query);
+            }
+            for read in due.write_backs {
+                self.send_write_back(cx, read);
+            }
+        });
+    }
+
+    /// Fails the operations that are past their deadline, and resumes the queues.
+    fn expire_jobs(&mut self, cx: &mut Context<P>) {
+        self.jobs.due_ms = None;
+        for key in self.jobs.keys() {
+            self.jobs.fail_expired(cx, &key);
+            self.review_writes(cx, &key, cx.local.id());
+            self.advance(cx, &key);
+        }
+    }
+
+    /// Fails the requests that are past their deadline, and advances no other request. Returns the
+    /// next deadline.
+    pub(crate) fn fail_expired(&mut self, cx: &mut Context<P>) -> Option<u64> {
+        let (now, mut deadlines) = (cx.now, Vec::new());
+        for key in self.writes.pending.keys() {
+            self.writes.fail_expired(cx, &key);
+            deadlines.extend(
+                self.writes
+                    .pending
+                    .requests(&key)
+                    .map(|r| r.timer.deadline_ms()),
+            );
+        }
+        for read in self.reads.select(|read| read.timer.has_expired(now)) {
+            self.fail_read(cx, read, timed_out);
+        }
+        deadlines.extend(self.reads.iter_mut().map(|(_, r)| r.timer.deadline_ms()));
+        for key in self.jobs.keys() {
+            self.jobs.fail_expired(cx, &key);
+            let jobs = self.jobs.get(&key).into_iter().flat_map(|q| q.jobs());
+            deadlines.extend(jobs.map(|job| job.timer.deadline_ms()));
+        }
+        deadlines.into_iter().min()
+    }
+
+    /// Fails the requests that can no longer reach enough nodes.
+    pub(crate) fn abort_unreachable(&mut self, cx: &mut Context<P>) {
+        let reachable = cx.reachable_replicas();
+        let stand_ins = sloppy::stand_ins_for(cx, Level::Sloppy);
+        self.writes.abort(cx, |request| match request.met.level {
+            Level::Sloppy => request.needed > reachable + stand_ins,
+            _ => request.needed > reachable,
+        });
+        self.redirect_sloppy_reads(cx);
+        let reads = self.reads.select(|r| r.progress().1 > reachable);
+        self.abort_reads(cx, &reads);
+    }
+
+    /// Fails the reads whose session depends on permanently lost events.
+    pub(crate) fn abort_lost_sessions(&mut self, cx: &mut Context<P>) {
+        let is_lost = |floor: &_| sessions::check_nothing_lost(cx, floor).is_err();
+        let reads = self.reads.select(|read| is_lost(&read.floor));
+        self.abort_reads(cx, &reads);
+    }
+
+    /// Fails all pending requests, because this node stops coordinating.
+    pub(crate) fn abort_all(&mut self, cx: &mut Context<P>) {
+        cx.fences.lose_outcomes();
+        self.writes.abort(cx, |_| true);
+        self.abort_reads(cx, &self.reads.select(|_| true));
+        self.jobs.abort(cx);
+        self.sweep.due_ms = None;
+    }
+
+    pub(super) fn abort_reads(&mut self, cx: &mut Context<P>, reads: &[u64]) {
+        for read in reads {
+            self.fail_read(cx, *read, |acknowledged, needed| RequestError::NoMajority {
+                acknowledged,
+                needed,
+                may_take_effect: false,
+            });
+        }
+    }
+
+    /// Fails a read with the most specific error that applies.
+    ///
+    /// `too_few` builds the fallback error from the number of replies and the number required.
+    fn fail_read(
+        &mut self,
+        cx: &mut Context<P>,
+        read: u64,
+        too_few: impl Fn(usize, usize) -> RequestError,
+    ) {
+        let Some(pending) = self.reads.remove(read) else {
+            return;
+        };
+        let Some(purpose) = &pending.purpose else {
+            return;
+        };
+        let error = pending.failure(cx, too_few);
+        match purpose.is_round() {
+            true => self.jobs.fail_round(cx, &pending.key, &error),
+            false => cx.reply(purpose.request(), Err(error)),
+        }
+    }
+
+    /// Returns whether a request for `key` has no reply yet.
+    pub(crate) fn is_busy_with(&self, key: &Bytes) -> bool {
+        let is_open = |read: &PendingRead<P>| read.purpose.is_some() && read.key == key;
+        self.writes.pending.requests(key).next().is_some()
+            || self.jobs.get(key).is_some_and(|queue| !queue.is_idle())
+            || !self.reads.select(is_open).is_empty()
+    }
+
+    /// Starts the current phase of every request again, with the replicas of the new epoch.
+    pub(crate) fn resume(&mut self, cx: &mut Context<P>) {
+        // The message that ends a reservation may have been dropped with the old epoch.
+        cx.fences
+            .limit_reservations(cx.now.elapsed_ms + cx.config.resend_ms);
+        let config = &cx.config;
+        self.writes
+            .pending
+            .forget_replies(|level| replicas_needed(config, level, config.write_quorum));
+        for read in self.reads.select(|read| read.purpose.is_none()) {
+            self.reads.remove(read);
+        }
+        let reads = self.reads.select(|_| true);
+        // A request that completes can start others, so no old reply may be left by then.
+        let reads: Vec<_> = reads
+            .into_iter()
+            .map(|r| (r, self.reads.reset(cx, r, &self.jobs)))
+            .collect();
+        for key in self.writes.pending.keys() {
+            self.writes.resend(cx, &key);
+            let events: Vec<Dot> = self
+                .writes
+                .pending
+                .newest_attempts(&key)
+                .map(|a| a.dot)
+                .collect();
+            for dot in events {
+                self.reply_to_own_write(cx, &key, dot);
+            }
+        }
+        for (read, is_confirmed) in reads {
+            self.repeat_read(cx, read, is_confirmed);
+        }
+        self.jobs.wake_at(cx.now.elapsed_ms);
+    }
+
+    /// Judges a pending event as any other replica would. This node may have learnt of a later
+    /// write or of a fence while it entered the epoch.
+    fn reply_to_own_write(&mut self, cx: &mut Context<P>, key: &Bytes, dot: Dot) {
+        let original = self
+            .writes
+            .pending
+            .attempt_mut(dot)
+            .and_then(|(_, it)| it.original.clone());
+        let listing = original.unwrap_or_else(|| cx.local.replica().list_key(key.clone()).into());
+        let Listing::Key(listing) = &*listing else {
+            return;
+        };
+        let (own, verdict) = (cx.local.id(), P::verdict(cx.local.cell(key), dot));
+        let Some(reply) = judge_write(cx, cx.config.node, dot, listing, verdict) else {
+            return;
+        };
+        match reply {
+            Message::Acknowledged { dot, held } => self.handle_acknowledged(cx, own, dot, held),
+            Message::Superseded { dot, time } => self.handle_superseded(cx, own, dot, time),
+            Message::Fenced { dot, fence, time } => self.handle_fenced(cx, own, dot, (fence, time)),
+            _ => {}
+        }
+    }
+
+    fn repeat_read(&mut self, cx: &mut Context<P>, read: u64, is_confirmed: bool) {
+        let Some(pending) = self.reads.get(read) else {
+            return;
+        };
+        match &pending.purpose {
+            Some(Purpose::WriteBack(_)) if is_confirmed => self.send_write_back(cx, read),
+            Some(Purpose::WriteBack(back)) if back.read.is_some() => {
+                self.repeat_read_atomically(cx, read);
+            }
+            Some(Purpose::WriteBack(_)) => self.restart_round(cx, read),
+            _ => {
+                for peer in cx.peers().all() {
+                    cx.send(peer, pending.query(read));
+                }
+                self.finish_read(cx, read);
+            }
+        }
+    }
+}
+
+const fn timed_out(answered: usize, needed: usize) -> RequestError {
+    RequestError::Deadline {
+        answered,
+        needed,
+        may_take_effect: false,
+    }
+}
