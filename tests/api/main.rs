@@ -7,6 +7,9 @@
 //!
 //! `UPDATE_API` never records a breaking change.
 
+mod items;
+
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
@@ -31,7 +34,7 @@ fn document(target: &Path) {
         )
         .env(
             "RUSTDOCFLAGS",
-            "-Zunstable-options --output-format=json --cap-lints=allow",
+            "-Zunstable-options --output-format=json --cap-lints=allow --document-hidden-items",
         )
         .args([
             "doc",
@@ -44,20 +47,41 @@ fn document(target: &Path) {
     assert!(status.expect("cargo runs").success(), "rustdoc failed");
 }
 
-/// Returns one line for each public item of a crate.
-fn listing(package: &str) -> String {
+fn documentation(package: &str) -> Value {
     static DOCUMENTED: Once = Once::new();
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent();
     let target = target.expect("the directory is in the target directory");
     DOCUMENTED.call_once(|| document(target));
-    public_api::Builder::from_rustdoc_json(
-        target.join(format!("doc/{}.json", package.replace('-', "_"))),
-    )
-    .omit_blanket_impls(true)
-    .omit_auto_trait_impls(true)
-    .build()
-    .expect("the `public-api` crate reads the JSON of this rustdoc version")
-    .to_string()
+    let path = target.join(format!("doc/{}.json", package.replace('-', "_")));
+    serde_json::from_slice(&std::fs::read(path).expect("rustdoc has written it")).expect("JSON")
+}
+
+/// Returns one line for each public item of a crate, for each of its types that is `Send` or
+/// `Sync`, and for the required members of each trait.
+fn listing(package: &str) -> String {
+    let mut docs = documentation(package);
+    items::remove_internal(&mut docs);
+    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{package}.json"));
+    std::fs::write(&path, docs.to_string()).expect("the directory is writable");
+    let [mut listing, with_auto_traits] = [true, false].map(|omits| {
+        public_api::Builder::from_rustdoc_json(&path)
+            .omit_blanket_impls(true)
+            .omit_auto_trait_impls(omits)
+            .build()
+            .expect("the `public-api` crate reads the JSON of this rustdoc version")
+            .to_string()
+    });
+    listing.extend(items::trait_requirements(&docs, &listing));
+    // The conditions of these implementations can name private types, so they are left out.
+    let heads = with_auto_traits
+        .lines()
+        .filter_map(|line| line.split(" where ").next());
+    let markers = [" core::marker::Send for ", " core::marker::Sync for "];
+    let heads: BTreeSet<_> = heads
+        .filter(|head| markers.iter().any(|it| head.contains(it)))
+        .collect();
+    listing.extend(heads.into_iter().flat_map(|head| [head, "\n"]));
+    listing
 }
 
 /// Returns the type that a line is a field or variant of.
@@ -191,6 +215,29 @@ fn replica_runtime_keeps_its_api() {
 #[test]
 fn replicad_keeps_its_api() {
     check("replicad");
+}
+
+#[test]
+fn each_crate_root_documents_at_most_40_names() {
+    for package in [
+        "crdt",
+        "crdt-client",
+        "replica",
+        "replica-runtime",
+        "replicad",
+    ] {
+        let docs = documentation(package);
+        let names = items::documented_root_names(&docs);
+        assert!(names.len() <= 40, "{package}: {} {names:?}", names.len());
+        assert!(package != "crdt" || names.contains(&"Document"));
+    }
+}
+
+#[test]
+fn lost_send_and_new_required_method_are_breaks() {
+    let old = "impl core::marker::Send for a::T\ntrait U requires [f]\n";
+    assert_eq!(breaks(old, &old.replace("impl ", "impl !")).len(), 1);
+    assert_eq!(breaks(old, &old.replace("[f]", "[f, g]")).len(), 1);
 }
 
 #[test]
