@@ -89,10 +89,10 @@
     )
 )]
 
-mod api;
+pub mod api;
 #[cfg(feature = "check")]
 pub mod check;
-mod driver;
+pub mod driver;
 pub mod layout;
 pub mod policies;
 pub mod protocol;
@@ -104,37 +104,35 @@ pub mod stores;
 pub use bytes::Bytes;
 pub use crdt;
 
-pub use api::config::{
-    ClockKind, Config, ConfigError, GivenUp, Gossip, MAX_NODES, MAX_OPERATION_MEMORY,
-    MAX_PARTITIONS,
+#[doc(inline)]
+pub use self::{
+    api::{
+        CausalValue, CausalWrite, ClockKind, Command, Config, ConfigError, Guarantees, Level, Lww,
+        MultiValue, NodeId, Outcome, Policy, Request, RequestError, Session, Token,
+    },
+    driver::{Cluster, ClusterBuilder, ClusterError, NodeHandle, Subscription},
+    stores::{CausalStore, GossipStore, MajorityStore, ReadMode, TimestampedStore, siblings},
 };
-pub use api::execution::{Execution, Mode};
-pub use api::identity::{NodeId, incarnation, incarnation_number, node_of};
-pub use api::operation::{Operation, OperationAnswer, OperationId};
-pub use api::policy::{
-    CausalValue, CausalWrite, Lww, LwwWrite, MultiValue, Policy, SiblingWrite, Verdict,
-};
-pub use api::request::{Command, Floor, Level, Met, Outcome, Request, RequestError, RequestId};
-pub use api::session::{Guarantees, InvalidToken, Session, Token, TokenTooLarge};
-pub use driver::cluster::{
-    Cluster, ClusterBuilder, ClusterError, NodeHandle, RecoverError, Subscription,
-    SubscriptionError, WaitTimeout,
-};
-pub use driver::{codec, liveness};
-pub use stores::siblings;
 
 // These are documented in their modules, which keeps the front page short.
-#[doc(no_inline)]
-pub use protocol::{
-    Counters, Envelope, Explanation, Extent, Header, HintMessage, HistoryMessage, LayoutMessage,
-    Message, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Now, Output, Partition,
-    PartitionId, Placement, Ready, Requester, StandIn, Start, State, Status, StoreListing,
-    StoredCell, SyncAnswer, TombstoneReport, checksum, checksum_of, map_values, visit_values,
-};
-#[doc(no_inline)]
-pub use storage::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch};
-#[doc(no_inline)]
-pub use stores::{
-    CausalSession, CausalStore, GossipError, GossipNode, GossipStore, MajorityError, MajorityNode,
-    MajorityStore, ReadMode, SessionError, TimestampedNode, TimestampedStore,
+#[doc(hidden)]
+pub use self::{
+    api::{
+        Execution, Floor, GivenUp, Gossip, InvalidToken, LwwWrite, MAX_NODES, MAX_OPERATION_MEMORY,
+        MAX_PARTITIONS, Met, Mode, Operation, OperationAnswer, OperationId, PartitionId, Placement,
+        RequestId, SiblingWrite, StoredCell, TokenTooLarge, Verdict, incarnation,
+        incarnation_number, node_of,
+    },
+    driver::{RecoverError, SubscriptionError, WaitTimeout, codec, liveness},
+    protocol::{
+        Counters, Envelope, Explanation, Extent, Header, HintMessage, HistoryMessage,
+        LayoutMessage, Message, MessageOf, Node, NodeMessage, NodeOutput, NodeReady, Now, Output,
+        Partition, Ready, Requester, StandIn, Start, State, Status, StoreListing, SyncAnswer,
+        TombstoneReport, checksum, checksum_of, map_values, visit_values,
+    },
+    storage::{MemoryStorage, Storage, StorageError, Table, Visitor, WriteBatch},
+    stores::{
+        CausalSession, GossipError, GossipNode, MajorityError, MajorityNode, SessionError,
+        TimestampedNode,
+    },
 };

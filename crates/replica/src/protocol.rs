@@ -66,16 +66,15 @@ pub(crate) mod layout_agent;
 pub(crate) mod message;
 pub(crate) mod node;
 pub(crate) mod partition;
-pub(crate) mod placement;
 pub(crate) mod stand_in;
 
+pub use crate::api::{PartitionId, Placement, StoredCell};
 pub use checksum::{checksum, checksum_of};
 pub use clock::Now;
 pub(crate) use layout_agent::Known;
 pub use layout_agent::LayoutMessage;
 pub use message::{
-    Envelope, Extent, HintMessage, Message, StoreListing, StoredCell, SyncAnswer, map_values,
-    visit_values,
+    Envelope, Extent, HintMessage, Message, StoreListing, SyncAnswer, map_values, visit_values,
 };
 pub(crate) use node::is_for_stand_in;
 pub use node::{
@@ -84,5 +83,4 @@ pub use node::{
 pub use partition::{
     Counters, Explanation, Output, Partition, Ready, State, Status, TombstoneReport,
 };
-pub use placement::{PartitionId, Placement};
 pub use stand_in::StandIn;

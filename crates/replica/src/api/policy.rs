@@ -10,6 +10,9 @@ use std::hash::Hash;
 use super::panics::caught;
 use crate::Execution;
 
+/// The CRDT state stored under each key of a last-writer-wins store.
+pub type StoredCell = crdt::LwwCell<Bytes>;
+
 /// A conflict resolution policy: defines the state stored under each key and the writes that
 /// clients can apply to it.
 ///

@@ -352,7 +352,7 @@ pub(crate) fn bytes_of(text: &str) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::message::StoredCell;
+    use crate::api::StoredCell;
     use crate::{NodeId, PartitionId};
     use crdt::{Dot, ReplicaId};
     use std::sync::Arc;

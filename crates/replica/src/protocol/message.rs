@@ -8,21 +8,18 @@ mod views;
 
 use bytes::Bytes;
 use crdt::{
-    CausalContext, Cell, Closed, Cut, Dot, Knowledge, Listing, LwwCell, OwnerView, Promises,
-    ReplicaId, Timestamp,
+    CausalContext, Cell, Closed, Cut, Dot, Knowledge, Listing, OwnerView, Promises, ReplicaId,
+    Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::{OperationAnswer, OperationId};
+use crate::{OperationAnswer, OperationId, StoredCell};
 
 pub(crate) use batches::{BatchKind, batch_dots, batch_kind, extend_batch};
 pub use hints::HintMessage;
 pub use values::{map_values, visit_values};
-
-/// The CRDT state stored under each key of a last-writer-wins store.
-pub type StoredCell = LwwCell<Bytes>;
 
 /// A delta for one key or one key range of a store's map. Replicas exchange entries only in this
 /// form.

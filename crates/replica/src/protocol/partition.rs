@@ -46,9 +46,9 @@ use std::collections::BTreeSet;
 
 use crate::api::policy::{Lww, Policy};
 use crate::protocol::clock::Clock;
-use crate::protocol::message::{Envelope, Message, StoredCell};
+use crate::protocol::message::{Envelope, Message};
 use crate::storage::{StorageError, WriteBatch};
-use crate::{NodeId, Now, Outcome, Request, RequestError, RequestId};
+use crate::{NodeId, Now, Outcome, Request, RequestError, RequestId, StoredCell};
 
 use anti_entropy::AntiEntropy;
 use context::Context;

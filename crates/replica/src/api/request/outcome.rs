@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::{Floor, Level};
 use crate::Mode;
-use crate::protocol::message::StoredCell;
+use crate::api::StoredCell;
 
 /// The result of a successful [`Request`](super::Request).
 #[doc(alias = "response")]
