@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{NodeId, PartitionId, Placement};
+use crate::api::{NodeId, PartitionId, Placement};
 
 /// The maximum number of nodes in a cluster, limited by the node ID field of a hybrid timestamp.
 pub const MAX_NODES: u32 = crdt::HybridClock::MAX_SLOT as u32;
@@ -378,7 +378,7 @@ impl Config {
     pub(crate) fn cell_limit(&self) -> usize {
         let one_value = self
             .max_value_bytes
-            .saturating_add(crate::MultiValue::SIBLING_BYTES);
+            .saturating_add(crate::api::MultiValue::SIBLING_BYTES);
         self.max_cell_bytes.max(one_value)
     }
 

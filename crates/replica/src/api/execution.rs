@@ -4,7 +4,7 @@ use bytes::Bytes;
 use crdt::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::Level;
+use crate::api::Level;
 
 /// What the coordinator of a [`Command::Execute`](crate::Command::Execute) must know about the key
 /// before it executes the operation.

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crate::{NodeId, Policy, RequestError};
+use crate::api::{NodeId, Policy, RequestError};
 
 /// The number of characters of a panic's message that an error keeps.
 const MESSAGE_CHARS: usize = 1_000;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use twox_hash::XxHash3_64;
 
-use crate::NodeId;
+use crate::api::NodeId;
 
 /// Identifies a partition (shard) of the key space, numbered from 0. Each partition has its own
 /// state, clock and replica set.

@@ -8,10 +8,10 @@ use std::fmt::Debug;
 use std::hash::Hash;
 
 use super::panics::caught;
-use crate::Execution;
+use crate::api::Execution;
 
 /// The CRDT state stored under each key of a last-writer-wins store.
-pub type StoredCell = crdt::LwwCell<Bytes>;
+pub type StoredCell = LwwCell<Bytes>;
 
 /// A conflict resolution policy: defines the state stored under each key and the writes that
 /// clients can apply to it.

@@ -8,8 +8,7 @@ use crdt::{CausalContext, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-use crate::api::policy::LwwWrite;
-use crate::{Mode, Operation, OperationId};
+use crate::api::{LwwWrite, Mode, Operation, OperationId};
 
 pub use error::RequestError;
 pub use outcome::{Met, Outcome};

@@ -4,7 +4,7 @@ use crdt::{CausalContext, Lattice as _, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-use crate::{Command, Floor, Level, Outcome, PartitionId, Placement, Request};
+use crate::api::{Command, Floor, Level, Outcome, PartitionId, Placement, Request};
 
 /// The session guarantees that a [`Session`] enforces. All four are enabled by default.
 ///

@@ -3,7 +3,7 @@
 use crdt::{ClockError, HybridClock, LamportClock, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::api::config::{ClockKind, Config};
+use crate::api::{ClockKind, Config};
 
 /// The current time, which the driver passes to the protocol with its inputs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -22,12 +22,12 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::api::{Config, MAX_NODES, NodeId, PartitionId};
 use crate::layout::Layout;
 use crate::policies::register::RegisterCell;
-use crate::protocol::Header;
 use crate::protocol::node::Source;
+use crate::protocol::{Envelope, Header, Now, Start};
 use crate::storage::{Storage, StorageError, Table, WriteBatch};
-use crate::{Config, Envelope, MAX_NODES, NodeId, Now, PartitionId, Start};
 pub(crate) use known::Known;
 use plans::Plans;
 use reports::{Board, Report};
@@ -169,7 +169,9 @@ impl LayoutAgent {
     }
 
     #[cfg(feature = "sim")]
-    pub(crate) const fn partition(&self) -> Option<&crate::Partition<impl crate::Policy>> {
+    pub(crate) const fn partition(
+        &self,
+    ) -> Option<&crate::protocol::Partition<impl crate::api::Policy>> {
         self.store.partition()
     }
 

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::{OperationAnswer, OperationId, StoredCell};
+use crate::api::{OperationAnswer, OperationId, StoredCell};
 
 pub(crate) use batches::{BatchKind, batch_dots, batch_kind, extend_batch};
 pub use hints::HintMessage;

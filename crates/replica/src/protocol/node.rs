@@ -19,11 +19,11 @@ use hashbrown::HashMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::storage::WriteBatch;
-use crate::{
-    Config, Envelope, Lww, NodeId, Now, Outcome, Output, Partition, PartitionId, Placement, Policy,
-    Request, RequestError, RequestId, StandIn,
+use crate::api::{
+    Config, Lww, NodeId, Outcome, PartitionId, Placement, Policy, Request, RequestError, RequestId,
 };
+use crate::protocol::{Envelope, Now, Output, Partition, StandIn};
+use crate::storage::WriteBatch;
 pub use behind::Requester;
 use forwarding::Forwards;
 use history::Histories;
@@ -275,7 +275,8 @@ impl<P: Policy> Node<P> {
     /// A partition that does not serve requests keeps its changed keys until it serves again.
     pub fn take_changed(&mut self) -> Vec<bytes::Bytes> {
         let partitions = self.partitions.values_mut();
-        let serving = partitions.filter(|partition| partition.state() == crate::State::Up);
+        let serving =
+            partitions.filter(|partition| partition.state() == crate::protocol::State::Up);
         serving.flat_map(Partition::take_changed).collect()
     }
 

@@ -44,11 +44,11 @@ mod switch;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
-use crate::api::policy::{Lww, Policy};
+use crate::api::{Lww, NodeId, Outcome, Policy, Request, RequestError, RequestId, StoredCell};
+use crate::protocol::Now;
 use crate::protocol::clock::Clock;
 use crate::protocol::message::{Envelope, Message};
 use crate::storage::{StorageError, WriteBatch};
-use crate::{NodeId, Now, Outcome, Request, RequestError, RequestId, StoredCell};
 
 use anti_entropy::AntiEntropy;
 use context::Context;

@@ -5,11 +5,9 @@ use crdt::{CausalContext, DotStore as _, Listing, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::api::{ClockKind, Config, Lww, NodeId, PartitionId, Placement, Policy};
 use crate::layout::Layout;
-use crate::{
-    ClockKind, Config, Envelope, HintMessage, Lww, Message, NodeId, Now, PartitionId, Placement,
-    Policy, StoreListing,
-};
+use crate::protocol::{Envelope, HintMessage, Message, Now, StoreListing};
 
 /// The most bytes of keys and values that one node keeps for others.
 const MAX_BYTES: usize = 256 << 20;

@@ -4,7 +4,7 @@ use crdt::{CausalContext, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::Level;
-use crate::{NodeId, PartitionId};
+use crate::api::{NodeId, PartitionId};
 
 /// The reason why a request failed.
 ///

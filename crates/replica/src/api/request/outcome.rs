@@ -7,8 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::{Floor, Level};
-use crate::Mode;
-use crate::api::StoredCell;
+use crate::api::{Mode, StoredCell};
 
 /// The result of a successful [`Request`](super::Request).
 #[doc(alias = "response")]

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::api::{NodeId, PartitionId};
 use crate::layout::Layout;
 use crate::protocol::partition::Placing;
-use crate::{NodeId, PartitionId};
 
 /// A layout as one node knows it, with all that the node's partitions need in order to follow it.
 #[derive(Debug, Clone)]

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use super::{Content, LayoutAgent};
+use crate::api::{NodeId, PartitionId, RequestId};
 use crate::layout::{ApplyError, Layout, Plan};
-use crate::{NodeId, Now, PartitionId, RequestId};
+use crate::protocol::Now;
 
 /// The plans that this node is applying, and their results.
 #[derive(Debug, Default)]

@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 use super::{Content, LayoutAgent};
+use crate::api::{Config, NodeId, PartitionId};
 use crate::layout::LayoutStatus;
 use crate::layout::steps::{Reports, SeatReport, SeatReports};
-use crate::{Config, NodeId, Now, PartitionId};
+use crate::protocol::Now;
 
 /// A node counts as silent after this many sync intervals without a report.
 const SILENT_INTERVALS: u64 = 4;

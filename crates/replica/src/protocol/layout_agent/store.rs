@@ -3,15 +3,12 @@
 use bytes::Bytes;
 
 use super::encode;
+use crate::api::{Command, Config, Level, Mode, NodeId, Outcome, Request, RequestId};
 use crate::layout::Layout;
 use crate::policies::register::{Condition, Expiry, Register, RegisterCell, RegisterWrite, Step};
-use crate::protocol::Header;
 use crate::protocol::partition::Placing;
+use crate::protocol::{Envelope, Header, Now, Output, Partition, Start, State};
 use crate::storage::{Storage, StorageError, WriteBatch};
-use crate::{
-    Command, Config, Envelope, Level, Mode, NodeId, Now, Outcome, Output, Partition, Request,
-    RequestId, Start, State,
-};
 
 /// The only key of the partition.
 const KEY: Bytes = Bytes::from_static(b"layout");

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::{Content, LayoutAgent};
-use crate::{NodeId, Now};
+use crate::api::NodeId;
+use crate::protocol::Now;
 
 impl LayoutAgent {
     /// Exchanges versions with `node`, whose message shows that one of the two layouts is old.

@@ -7,7 +7,7 @@ use crdt::{Claim, Dot, Listing};
 use std::sync::Arc;
 
 use super::{Envelope, Message, StoreListing};
-use crate::{Config, Policy};
+use crate::api::{Config, Policy};
 
 /// The most writes or acknowledgements in one batch.
 const MAX_BATCH: usize = 64;

@@ -9,7 +9,8 @@ use crdt::{IntervalListing, InvalidBytes, KeyListing, Listing};
 use std::sync::Arc;
 
 use super::StoreListing;
-use crate::{Command, MessageOf, NodeMessage, Outcome, Policy};
+use crate::api::{Command, Outcome, Policy};
+use crate::protocol::{MessageOf, NodeMessage};
 
 /// Calls `visit` for each value in `message` that is at least `least` bytes long.
 ///

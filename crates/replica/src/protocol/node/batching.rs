@@ -3,8 +3,9 @@
 use smallvec::SmallVec;
 
 use super::{Node, NodeMessage, NodeOutput};
+use crate::api::{Config, NodeId, Policy};
+use crate::protocol::Envelope;
 use crate::protocol::message::{BatchKind, batch_kind, extend_batch};
-use crate::{Config, Envelope, NodeId, Policy};
 
 impl<P: Policy> Node<P> {
     /// Turns batching on or off. It is off by default.

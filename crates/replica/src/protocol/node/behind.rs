@@ -1,7 +1,7 @@
 //! Whose request a message is about: for who follows a request through the nodes.
 
 use super::{MessageOf, Node, NodeMessage, Origin};
-use crate::{NodeId, Policy, RequestId};
+use crate::api::{NodeId, Policy, RequestId};
 
 /// The origin of a request that a node is processing. Drivers use it to trace a request across
 /// nodes.

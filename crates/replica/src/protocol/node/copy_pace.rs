@@ -1,6 +1,7 @@
 //! Limiting the rate at which a node copies the data of its new partitions.
 
-use crate::{Config, Now};
+use crate::api::Config;
+use crate::protocol::Now;
 
 /// A node whose learners lack no chunk checks again after this part of the retransmission timeout.
 const IDLE_DIVISOR: u64 = 4;

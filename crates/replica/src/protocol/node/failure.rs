@@ -1,9 +1,10 @@
 //! Stopping a partition whose storage has failed.
 
 use super::{Node, NodeMessage, NodeOutput};
+use crate::api::{PartitionId, Policy, RequestError};
 #[cfg(doc)]
-use crate::Partition;
-use crate::{PartitionId, Policy, RequestError, StorageError};
+use crate::protocol::Partition;
+use crate::storage::StorageError;
 
 impl<P: Policy> Node<P> {
     /// Stops `partition` because the driver could not commit its last batch. The other partitions

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Answer, MessageOf, NodeMessage};
+use crate::api::{Config, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
 use crate::layout::Layout;
-use crate::{Config, Level, NodeId, Now, PartitionId, Policy, Request, RequestError, RequestId};
+use crate::protocol::Now;
 
 /// The requests that this node has forwarded.
 pub(super) struct Forwards<P: Policy> {

@@ -16,7 +16,8 @@ use std::sync::Arc;
 use twox_hash::XxHash3_128;
 
 use super::{Header, Layouts, MessageOf, Node, NodeMessage, NodeOutput};
-use crate::{Envelope, Message, NodeId, Partition, PartitionId, Placement, Policy, Request};
+use crate::api::{NodeId, PartitionId, Placement, Policy, Request};
+use crate::protocol::{Envelope, Message, Partition};
 use forwarded::{Received, Reference};
 use replication::History;
 pub(super) use replication::Tag;

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use super::copy_pace::CopyPace;
 use super::starting::of_partition;
 use super::{Node, NodeMessage, NodeOutput};
+use crate::api::{NodeId, PartitionId, Policy, RequestId};
 use crate::layout::steps::{SeatReport, SeatReports};
 use crate::layout::{ApplyError, Layout, LayoutStatus, Plan, Quorums};
 use crate::protocol::layout_agent::{Known, LayoutAgent};
-use crate::{NodeId, Now, Output, Partition, PartitionId, Policy, RequestId, State, WriteBatch};
+use crate::protocol::{Now, Output, Partition, State};
+use crate::storage::WriteBatch;
 
 /// The state of a node whose layout can change.
 #[derive(Debug)]

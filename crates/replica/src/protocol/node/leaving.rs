@@ -2,7 +2,7 @@
 //! undecided.
 
 use super::{Node, NodeMessage, NodeOutput};
-use crate::{NodeId, Policy};
+use crate::api::{NodeId, Policy};
 
 impl<P: Policy> Node<P> {
     /// Begins a graceful shutdown by asking peers to forward their requests to other replicas.

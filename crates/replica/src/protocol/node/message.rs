@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 #[cfg(doc)]
 use super::Node;
 use super::history::{HistoryMessage, Tag};
-use crate::protocol::LayoutMessage;
-use crate::{Envelope, Outcome, Partition, PartitionId, Policy, Request, RequestError};
+use crate::api::{Outcome, PartitionId, Policy, Request, RequestError};
+use crate::protocol::{Envelope, LayoutMessage, Partition};
 
 /// A message between two [`Node`]s: either replication traffic for one partition, or part of
 /// request forwarding.

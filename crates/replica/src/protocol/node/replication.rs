@@ -2,7 +2,8 @@
 
 use super::batching::OpenBatches;
 use super::{Header, MessageOf, Node, NodeMessage, NodeOutput, Origin};
-use crate::{Envelope, HintMessage, Message, NodeId, Now, Output, PartitionId, Policy, State};
+use crate::api::{NodeId, PartitionId, Policy};
+use crate::protocol::{Envelope, HintMessage, Message, Now, Output, State};
 
 impl<P: Policy> Node<P> {
     /// Passes a peer's envelope to its partition or to the stand-in.

@@ -8,9 +8,8 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Node, Origin};
-use crate::{
-    Config, Level, NodeId, Now, Partition, PartitionId, Policy, Request, RequestError, RequestId,
-};
+use crate::api::{Config, Level, NodeId, PartitionId, Policy, Request, RequestError, RequestId};
+use crate::protocol::{Now, Partition};
 
 /// A request that every replica has refused waits for this part of the retransmission timeout.
 const PAUSE_DIVISOR: u64 = 16;

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Answer, Node, NodeMessage, NodeOutput, Origin};
-use crate::{MAX_NODES, NodeId, Now, Partition, Policy, Request, RequestError, State};
+use crate::api::{MAX_NODES, NodeId, Policy, Request, RequestError};
+use crate::protocol::{Now, Partition, State};
 
 /// A forwarded request: who asks, in which life, and the number in that life.
 pub(super) type Asked = (NodeId, u64, u64);

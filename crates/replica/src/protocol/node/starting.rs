@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::{Forwards, Histories, Layouts, Node, Serving, Waiting};
+use crate::api::{Config, ConfigError, MAX_NODES, NodeId, PartitionId, Policy};
 use crate::protocol::layout_agent::LayoutAgent;
+use crate::protocol::{Now, Partition, StandIn};
 use crate::storage::{Storage, StorageError};
-use crate::{Config, ConfigError, MAX_NODES, NodeId, Now, Partition, PartitionId, Policy, StandIn};
 
 /// What a node may assume about its storage. See [`Node::open`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use crdt::{Dot, ReplicaId, Timestamp};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
-use crate::NodeId;
+use crate::api::NodeId;
 
 /// The number of ballots in the log. Beyond it, the outcomes of the older half become unknown.
 const MAX_BALLOTS: usize = 1 << 16;

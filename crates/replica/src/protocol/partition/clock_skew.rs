@@ -9,7 +9,7 @@
 use bytes::Bytes;
 
 use super::context::Context;
-use crate::{ClockKind, NodeId, Policy, RequestError};
+use crate::api::{ClockKind, NodeId, Policy, RequestError};
 
 /// The drift bound for deadlines in a store whose clock has none.
 const DEADLINE_DRIFT_MS: u64 = 60_000;

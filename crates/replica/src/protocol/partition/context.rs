@@ -8,9 +8,10 @@ use super::local_state::LocalState;
 use super::membership::{Membership, Peers, Role};
 use super::response_time::ResponseTime;
 use super::{Counters, Output};
+use crate::api::{Config, NodeId, Outcome, Policy, RequestError, RequestId};
 use crate::layout::Assignment;
+use crate::protocol::Now;
 use crate::protocol::message::{Envelope, Message};
-use crate::{Config, NodeId, Now, Outcome, Policy, RequestError, RequestId};
 
 /// Capacity of the output buffer that is kept when the driver takes the outputs.
 const KEPT_OUTPUTS: usize = 256;

@@ -37,8 +37,10 @@ mod writes;
 
 use super::clock_skew;
 use super::context::Context;
+use crate::api::{
+    Command, Config, Level, Met, Operation, Policy, Request, RequestError, RequestId,
+};
 use crate::protocol::message::Message;
-use crate::{Command, Config, Level, Met, Operation, Policy, Request, RequestError, RequestId};
 use expiry::Sweep;
 use jobs::{Job, Jobs};
 pub(super) use operations::Operations;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use super::coordinator::sessions;
 use super::{Counters, Explanation, Partition, State, Status, clock_skew};
+use crate::api::{Config, Floor, Level, Met, NodeId, Outcome, Policy, RequestError, RequestId};
+use crate::protocol::Message;
 use crate::protocol::node::Source;
-use crate::{Config, Floor, Level, Message, Met, NodeId, Outcome, Policy, RequestError, RequestId};
 
 impl Partition {
     /// Returns this node's value for `key` without contacting other replicas, like a read at level

@@ -17,9 +17,10 @@ use std::sync::Arc;
 use twox_hash::XxHash3_128;
 
 use super::Counters;
+use crate::api::{Config, Policy};
+use crate::protocol::Now;
 use crate::protocol::clock::Clock;
 use crate::protocol::message::StoreListing;
-use crate::{Config, Now, Policy};
 use deadlines::Deadlines;
 use history::History;
 use journal::Journal;

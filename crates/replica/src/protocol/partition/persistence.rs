@@ -13,10 +13,10 @@ use super::lifecycle::Tenure;
 use super::local_state::Unsaved;
 use super::membership::Retired;
 use super::{Lifecycle, Partition, TombstoneGc};
+use crate::api::{OperationId, PartitionId, Policy};
 use crate::layout::Assignment;
 use crate::protocol::clock::Clock;
 use crate::storage::{Storage, StorageError, Table, WriteBatch};
-use crate::{OperationId, PartitionId, Policy};
 use deltas::StoredDeltas;
 
 /// The key in [`Table::Meta`] of the [`Stored`] state.

@@ -4,7 +4,7 @@ use crdt::ReplicaId;
 
 #[cfg(doc)]
 use super::Partition;
-use crate::NodeId;
+use crate::api::NodeId;
 
 /// Counts of the less common protocol events at one partition.
 ///

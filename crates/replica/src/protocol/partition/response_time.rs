@@ -1,6 +1,6 @@
 //! The estimate of how long replicas take to reply.
 
-use crate::Config;
+use crate::api::Config;
 
 /// The weight of one sample in the moving average is one part in this many.
 const WEIGHT: u64 = 8;

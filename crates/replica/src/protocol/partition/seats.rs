@@ -9,11 +9,12 @@ use super::membership::{Admission, Role};
 use super::persistence::Identity;
 use super::switch::Early;
 use super::{Output, Partition, Ready, State};
+use crate::api::{Config, NodeId, Policy};
 use crate::layout::steps::{SeatReport, SeatState};
 use crate::layout::{Assignment, Seat};
 use crate::protocol::message::{Envelope, Message};
+use crate::protocol::{Now, Start};
 use crate::storage::{Storage, StorageError};
-use crate::{Config, NodeId, Now, Policy, Start};
 
 /// What a node tells a partition about the current layout.
 #[derive(Debug, Clone, Copy)]

@@ -3,8 +3,9 @@
 use super::lifecycle::RestartedAfterLoss;
 use super::persistence::Identity;
 use super::{AntiEntropy, Context, Coordinator, Lifecycle, Partition, State, Switch, TombstoneGc};
+use crate::api::{ClockKind, Config, ConfigError, Policy};
+use crate::protocol::Now;
 use crate::storage::{Storage, StorageError};
-use crate::{ClockKind, Config, ConfigError, Now, Policy};
 
 impl<P: Policy> Partition<P> {
     /// Starts a replica of a new cluster. The replica is empty and serves requests immediately.

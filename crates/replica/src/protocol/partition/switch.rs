@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::api::{Config, NodeId, Policy};
+use crate::protocol::Now;
 use crate::protocol::message::Envelope;
-use crate::{Config, NodeId, Now, Policy};
 
 /// The most messages that wait for an epoch. Their senders retransmit any others.
 const MAX_EARLY: usize = 1_024;

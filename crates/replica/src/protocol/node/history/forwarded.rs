@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::contexts::{MARKS, Shared};
 use super::replication::History;
 use super::{Digest, Unknown};
-use crate::{Command, NodeId, Outcome, PartitionId, Request};
+use crate::api::{Command, NodeId, Outcome, PartitionId, Request};
 
 /// The writers whose events carry the two parts of a [`Reference`]. Their node ID is 0.
 pub(super) const DIGESTS: ReplicaId = ReplicaId(3);

@@ -11,10 +11,11 @@
 use crdt::ReplicaId;
 use std::collections::BTreeMap;
 
+use crate::api::{NodeId, Policy};
+use crate::protocol::checksum;
 use crate::protocol::message::Message;
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::membership::Membership;
-use crate::{NodeId, Policy, checksum};
 
 /// A majority of the replicas agree on a checksum that differs from this node's.
 #[derive(Debug)]
@@ -75,7 +76,7 @@ impl Audits {
         if cx.config.audit_interval_ms == 0 {
             return Ok(());
         }
-        let from = crate::node_of(sender);
+        let from = crate::api::node_of(sender);
         self.reported.insert(from, (sender, digest, checksum));
         if digest != cx.local.digest() {
             return Ok(());

@@ -19,11 +19,11 @@ use super::jobs::{Executed, Job, Jobs};
 use super::responder::{Query, judge_below_fence, send_state};
 use super::writes::reply_written;
 use super::{Context, clock_skew, sessions};
+use crate::api::{Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::ballot_log::Waiter;
 use crate::protocol::partition::fences::Fence;
 use crate::protocol::partition::membership::Role;
-use crate::{Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict};
 
 /// A replica waits for the event of a promised ballot for this part of the request timeout.
 pub(super) const PATIENCE_DIVISOR: u64 = 4;
@@ -86,7 +86,7 @@ impl<P: Policy> Jobs<P> {
         ballot: Timestamp,
         query: Query,
     ) {
-        let (from, key) = (crate::node_of(owner), &query.key);
+        let (from, key) = (crate::api::node_of(owner), &query.key);
         if cx.fences.is_withdrawn(ballot, owner) {
             return;
         }
@@ -371,8 +371,8 @@ fn is_reserved<P: Policy>(cx: &Context<P>, key: &Bytes, owner: ReplicaId) -> boo
     let Some(fence) = cx.fences.of_key(key) else {
         return false;
     };
-    let holder = crate::node_of(fence.owner);
-    holder != crate::node_of(owner)
+    let holder = crate::api::node_of(fence.owner);
+    holder != crate::api::node_of(owner)
         && cx.peers().reachable().any(|peer| peer == holder)
         && (fence.reserved_until_ms).is_some_and(|ms| cx.now.elapsed_ms < ms)
 }

@@ -10,7 +10,7 @@ use super::pending_reads::Purpose;
 use super::timer::Timer;
 use super::writes::Writes;
 use super::{Context, ballots, check_reachable, replicas_needed, sessions};
-use crate::{Floor, Level, Met, Mode, Policy, RequestError};
+use crate::api::{Floor, Level, Met, Mode, Policy, RequestError};
 
 /// What the first operation of a queue does next.
 pub(super) enum Next {

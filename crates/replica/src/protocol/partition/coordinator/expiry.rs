@@ -9,7 +9,7 @@ use crdt::DotStore as _;
 use super::Context;
 use super::sending::broadcast;
 use super::writes::Writes;
-use crate::{Execution, NodeId, Policy};
+use crate::api::{Execution, NodeId, Policy};
 
 /// The number of keys that one call examines, so that requests do not wait for long.
 const BATCH_KEYS: usize = 256;

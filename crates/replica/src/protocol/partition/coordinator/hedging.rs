@@ -4,7 +4,7 @@ use smallvec::SmallVec;
 
 use super::Context;
 use super::pending_reads::{PendingRead, Purpose};
-use crate::{Level, NodeId, Policy};
+use crate::api::{Level, NodeId, Policy};
 
 /// One read in this many queries all replicas, to find out which are the fastest.
 const READS_PER_SURVEY: u32 = 64;

@@ -9,7 +9,7 @@ use super::pending_writes::PendingWrite;
 use super::timer::Timer;
 use super::turns::{Turns, Yielding};
 use super::writes::NewWrite;
-use crate::{Floor, Met, Mode, Policy, RequestId};
+use crate::api::{Floor, Met, Mode, Policy, RequestId};
 
 /// An operation that has not completed.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use super::operations::Operations;
 use super::{Context, clock_skew};
 use crate::api::panics::caught;
-use crate::{ClockKind, Command, Config, Level, Mode, Policy, Request, RequestError};
+use crate::api::{ClockKind, Command, Config, Level, Mode, Policy, Request, RequestError};
 
 /// Checks `request` at a coordinator that has `pending` other requests.
 pub(super) fn check_limits<P: Policy>(

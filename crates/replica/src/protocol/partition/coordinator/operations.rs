@@ -4,7 +4,7 @@ use crdt::Dot;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::OperationId;
+use crate::api::OperationId;
 
 /// What a replica remembers of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

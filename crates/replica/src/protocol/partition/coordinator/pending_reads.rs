@@ -12,9 +12,9 @@ use super::sloppy::SloppyRead;
 use super::timer::Timer;
 use super::write_backs::WriteBack;
 use super::writes::NewWrite;
+use crate::api::{Floor, Met, NodeId, OperationId, Policy, RequestId};
 use crate::protocol::message::Message;
 use crate::protocol::partition::membership::Membership;
-use crate::{Floor, Met, NodeId, OperationId, Policy, RequestId};
 
 /// The reads that this node coordinates, by number.
 ///

@@ -10,8 +10,9 @@ use std::collections::{BTreeSet, VecDeque};
 use super::attempt::{Attempt, EventStatus, Objection};
 use super::jobs::Job;
 use super::{NewWrite, Timer};
+use crate::api::{Level, Met, Mode, NodeId, OperationId, RequestId};
+use crate::protocol::Now;
 use crate::protocol::partition::membership::Membership;
-use crate::{Level, Met, Mode, NodeId, Now, OperationId, RequestId};
 
 /// The writes that this node coordinates and has not completed.
 ///

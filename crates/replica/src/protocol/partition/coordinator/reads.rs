@@ -15,8 +15,8 @@ use super::timer::Timer;
 use super::writes::NewWrite;
 use super::{Context, check_reachable, replicas_needed, sessions};
 use crate::api::panics::caught;
+use crate::api::{Floor, Level, Met, NodeId, OperationAnswer, Outcome, Policy, RequestError};
 use crate::protocol::message::{Message, StoreListing};
-use crate::{Floor, Level, Met, NodeId, OperationAnswer, Outcome, Policy, RequestError};
 
 /// What follows the query phase of a read that does more than reply to a client.
 pub(super) enum NextPhase<P: Policy> {

@@ -13,10 +13,10 @@ use super::ballots::PATIENCE_DIVISOR;
 use super::jobs::Job;
 use super::responder::{fate, is_live};
 use super::writes::Writes;
+use crate::api::{Policy, Verdict};
 use crate::protocol::partition::ballot_log::Fate;
 use crate::protocol::partition::local_state::Update;
 use crate::protocol::partition::membership::Role;
-use crate::{Policy, Verdict};
 
 impl<P: Policy> Writes<P> {
     /// Reissues the latest write that `dot` would have completed, with a timestamp above `time`.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use super::Context;
 use super::write_backs::confirms_cell;
+use crate::api::{NodeId, OperationAnswer, OperationId, Policy, Verdict};
 use crate::protocol::message::Message;
 use crate::protocol::partition::ballot_log::{Fate, Waiter};
-use crate::{NodeId, OperationAnswer, OperationId, Policy, Verdict};
 
 /// The fence that a replica reports if it cannot tell whether a ballot has seen a write.
 pub(super) const ANY_FENCE: Timestamp = Timestamp(u64::MAX);
@@ -123,7 +123,7 @@ pub(super) fn fate<P: Policy>(cx: &Context<P>, key: &Bytes, event: (Dot, Timesta
     let is_reachable = |node| node == cx.config.node || cx.peers().reachable().any(|it| it == node);
     match cx.fences.log.fate(key, event, is_live(cx, key, event.0)) {
         Fate::Open((.., owner), until_ms)
-            if until_ms <= cx.now.elapsed_ms || !is_reachable(crate::node_of(owner)) =>
+            if until_ms <= cx.now.elapsed_ms || !is_reachable(crate::api::node_of(owner)) =>
         {
             Fate::Unknown
         }

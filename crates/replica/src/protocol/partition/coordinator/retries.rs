@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use super::Context;
 use super::operations::{Operations, Record};
 use super::writes::NewWrite;
-use crate::{NodeId, OperationAnswer, OperationId, Policy, RequestError};
+use crate::api::{NodeId, OperationAnswer, OperationId, Policy, RequestError};
 
 /// A write that waits for the other replicas to report whether it was executed.
 #[derive(Debug)]

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use super::attempt::Attempt;
 use super::writes::Writes;
 use super::{Context, sloppy};
+use crate::api::{NodeId, OperationId, Policy};
 use crate::protocol::message::Message;
 use crate::protocol::partition::local_state::Update;
-use crate::{NodeId, OperationId, Policy};
 
 /// The latest catch-up of each replica and key.
 ///

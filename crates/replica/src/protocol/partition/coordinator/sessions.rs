@@ -5,7 +5,7 @@ use crdt::{CausalContext, DotRange, ReplicaId, Timestamp};
 use std::sync::Arc;
 
 use super::Context;
-use crate::{Floor, Met, Mode, Outcome, Policy, RequestError};
+use crate::api::{Floor, Met, Mode, Outcome, Policy, RequestError};
 
 /// The writer whose events in a session's dependencies stand for epochs. No node has this ID.
 ///

@@ -11,8 +11,9 @@ use std::sync::Arc;
 
 use super::Context;
 use super::pending_reads::{PendingRead, PendingReads};
+use crate::api::{Level, NodeId, Policy};
+use crate::protocol::HintMessage;
 use crate::protocol::message::{Message, StoreListing};
-use crate::{HintMessage, Level, NodeId, Policy};
 
 /// After this many retransmissions, a sloppy read returns what it has.
 const MAX_RESENDS: u8 = 3;

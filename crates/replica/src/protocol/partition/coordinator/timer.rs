@@ -1,7 +1,8 @@
 //! The deadline of a request, and when its messages are retransmitted.
 
 use super::Context;
-use crate::{Now, Policy};
+use crate::api::Policy;
+use crate::protocol::Now;
 
 /// The deadline and the retransmission timer of one request.
 #[derive(Debug, Clone, Copy)]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
-use crate::NodeId;
+use crate::api::NodeId;
 
 /// The most keys whose plain writes wait at one time.
 const MAX_YIELDING_KEYS: usize = 1 << 10;

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use super::Context;
 use super::jobs::Jobs;
 use super::pending_reads::{PendingReads, Purpose, Reader};
+use crate::api::{NodeId, Outcome, Policy, RequestError, RequestId};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::membership::Membership;
-use crate::{NodeId, Outcome, Policy, RequestError, RequestId};
 
 type ReadResult<P> = (
     Reader<<P as Policy>::Write>,
@@ -55,7 +55,11 @@ impl<P: Policy> WriteBack<P> {
             false => Arc::new(cx.local.replica().list_known(key.clone())),
         };
         for peer in cx.peers().all() {
-            if !self.confirmed.iter().any(|id| crate::node_of(*id) == peer) {
+            if !self
+                .confirmed
+                .iter()
+                .any(|id| crate::api::node_of(*id) == peer)
+            {
                 let listing = Arc::clone(&listing);
                 cx.send(peer, Message::WriteBack { read, listing });
             }
@@ -118,7 +122,7 @@ pub(crate) fn answer_write_back<P: Policy>(
     // Another node's write-back of the event does not spare its coordinator this confirmation.
     if let Listing::Key(written) = listing
         && let Some(fence) = cx.fences.of_key(written.key())
-        && crate::node_of(fence.owner) == from
+        && crate::api::node_of(fence.owner) == from
         && let Some(time) = P::time_of(written.cell())
     {
         cx.fences.release(written.key(), time, fence.owner);

@@ -13,12 +13,12 @@ use super::sloppy::hinted_write;
 use super::timer::Timer;
 use super::write_backs::confirms_cell;
 use super::{Context, check_reachable, clock_skew, replicas_needed, sessions, sloppy};
-use crate::protocol::message::StoreListing;
-use crate::protocol::partition::local_state::{LocalWrite, Update};
-use crate::{
+use crate::api::{
     Config, Level, Met, Mode, Operation, OperationId, Outcome, Policy, RequestError, RequestId,
     Verdict,
 };
+use crate::protocol::message::StoreListing;
+use crate::protocol::partition::local_state::{LocalWrite, Update};
 
 /// The writes that this node coordinates.
 #[derive(Debug)]

@@ -5,11 +5,11 @@ use crdt::{Closed, Cut, Knowledge, Listing, OwnerView, ReplicaId, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::api::{NodeId, Policy};
 use crate::protocol::message::{Extent, Message, StoreListing, SyncAnswer};
 use crate::protocol::partition::lifecycle::old_disks;
 use crate::protocol::partition::membership::{Copied, Role};
 use crate::protocol::partition::{Partition, State, anti_entropy};
-use crate::{NodeId, Policy};
 
 /// What each copied key counts against a learner's rate limit besides its key and value, in bytes.
 /// Small keys cost more to store than their size suggests.
@@ -62,7 +62,7 @@ impl<P: Policy> Partition<P> {
         } else {
             (Vec::new(), Extent::KnowledgeOnly)
         };
-        let from = crate::node_of(sender);
+        let from = crate::api::node_of(sender);
         if extent == Extent::Complete && listings.is_empty() && self.state() == State::Leaving {
             self.switch
                 .note_handed_over(from, self.cx.local.replica().own_counter());
@@ -145,7 +145,7 @@ impl<P: Policy> Partition<P> {
     /// Merges an anti-entropy reply.
     pub(super) fn handle_sync_answer(&mut self, origin: &Origin<'_>, answer: &SyncAnswer<P::Cell>) {
         let sender = origin.sender;
-        let (cx, from) = (&mut self.cx, crate::node_of(sender));
+        let (cx, from) = (&mut self.cx, crate::api::node_of(sender));
         if answer.to != cx.local.id() || answer.life != cx.boot_id() {
             return;
         }
@@ -193,7 +193,7 @@ impl<P: Policy> Partition<P> {
             self.close_writers_that_others_closed();
         }
         let (cx, sender) = (&mut self.cx, origin.sender);
-        let from = crate::node_of(sender);
+        let from = crate::api::node_of(sender);
         if let Some(promises) = &answer.promises {
             self.gc.merge(promises);
         }

@@ -4,8 +4,8 @@ use crdt::{CausalContext, Dot, Listing, OwnerView, ReplicaId, Timestamp};
 use std::sync::Arc;
 
 use super::{Origin, Partition, Query, State};
+use crate::api::{NodeId, OperationId, Policy};
 use crate::protocol::message::{Message, StoreListing, batch_dots};
-use crate::{NodeId, OperationId, Policy};
 
 impl<P: Policy> Partition<P> {
     /// Handles a message that only an upgraded cluster uses. `clock` and `view` are from its header.
@@ -16,7 +16,7 @@ impl<P: Policy> Partition<P> {
         clock: Timestamp,
         view: &Arc<OwnerView>,
     ) {
-        let (cx, from) = (&mut self.cx, crate::node_of(sender));
+        let (cx, from) = (&mut self.cx, crate::api::node_of(sender));
         let (state, mut origin) = (self.lifecycle.state(), Origin::new(sender, clock, view));
         let query = |read, key, held, with_knowledge, known| Query {
             read,

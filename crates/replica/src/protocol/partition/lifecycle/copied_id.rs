@@ -9,7 +9,7 @@ use crdt::{Dot, Knowledge};
 use serde::{Deserialize, Serialize};
 
 use super::{Context, Lifecycle, identity};
-use crate::{Policy, incarnation_number};
+use crate::api::{Policy, incarnation_number};
 
 /// The incarnation number from which a node keeps a copied ID. A view holds twice as many
 /// incarnations per replica, and recoveries need the others.

@@ -6,10 +6,10 @@
 use bytes::Bytes;
 use crdt::Cut;
 
+use crate::api::{NodeId, Policy};
 use crate::protocol::message::Message;
 use crate::protocol::partition::backoff::Backoff;
 use crate::protocol::partition::context::Context;
-use crate::{NodeId, Policy};
 
 /// The progress of a learner.
 #[derive(Debug, Default)]

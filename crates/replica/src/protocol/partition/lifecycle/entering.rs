@@ -12,11 +12,11 @@ use crdt::{CausalContext, Lattice as _, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::old_disks;
+use crate::api::{Config, NodeId, Policy};
 use crate::layout::Quorums;
 use crate::protocol::message::{Extent, SyncAnswer};
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::membership::Retired;
-use crate::{Config, NodeId, Policy};
 
 /// The number of ticks for which a node relies on event logs alone. One source's log often covers
 /// what another's does not, and a full state transfer would keep requests waiting.

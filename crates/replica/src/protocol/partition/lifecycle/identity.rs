@@ -2,7 +2,7 @@
 
 use crdt::ReplicaId;
 
-use crate::Policy;
+use crate::api::Policy;
 use crate::api::identity::{incarnation_at, since_at};
 use crate::protocol::partition::context::Context;
 
@@ -11,7 +11,7 @@ use crate::protocol::partition::context::Context;
 /// A node that has lost its data takes at least number 1. It therefore replaces this incarnation
 /// even if none of its sources has heard of this one.
 pub(super) fn first<P: Policy>(cx: &mut Context<P>) -> ReplicaId {
-    crate::incarnation(cx.config.node, 0, cx.random_bits())
+    crate::api::incarnation(cx.config.node, 0, cx.random_bits())
 }
 
 /// Returns the ID of a learner, which has the incarnation number 1.
@@ -27,7 +27,7 @@ pub(super) fn next<P: Policy>(cx: &mut Context<P>) -> ReplicaId {
     let position = cx.members.position(cx.config.node);
     let current = cx.members.view().current(position);
     let first = u16::from(since_at(position) > 0);
-    let highest = current.map_or(first, crate::incarnation_number);
+    let highest = current.map_or(first, crate::api::incarnation_number);
     // After 65,535 losses of data, only the random bits distinguish incarnations.
     unused(cx, highest.saturating_add(1))
 }

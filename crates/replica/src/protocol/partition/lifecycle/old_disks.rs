@@ -8,7 +8,7 @@
 use crdt::{CausalContext, Closed, Dot, DotStore as _, ReplicaId};
 use std::collections::BTreeSet;
 
-use crate::Policy;
+use crate::api::Policy;
 use crate::protocol::message::SyncAnswer;
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::membership::is_retired;

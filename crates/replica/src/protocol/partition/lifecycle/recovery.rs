@@ -11,10 +11,11 @@ use std::sync::Arc;
 use super::entering::Entering;
 use super::returning::Returning;
 use super::sources::Sources;
+use crate::api::{NodeId, Policy};
+use crate::protocol::Now;
 use crate::protocol::message::{Extent, Message, SyncAnswer};
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::membership::Membership;
-use crate::{NodeId, Now, Policy};
 
 /// The progress of a node that does not serve yet.
 ///
@@ -259,7 +260,7 @@ impl Recovery {
         answer: &SyncAnswer<P::Cell>,
         (clock, is_sealed): (Timestamp, bool),
     ) -> bool {
-        let from = crate::node_of(sender);
+        let from = crate::api::node_of(sender);
         let target = (sender, Arc::clone(&answer.knowledge));
         if let Goal::Enter(entering) = &mut self.goal {
             let is_new = entering.note_source(cx, from, answer, (clock, is_sealed));
@@ -274,7 +275,7 @@ impl Recovery {
         }
         // A node that keeps its replica ID keeps its clock. A node that has taken a new ID and has
         // not written under it counts as new, even if it has restarted since.
-        let is_renamed = crate::incarnation_number(cx.local.id()) > 0;
+        let is_renamed = crate::api::incarnation_number(cx.local.id()) > 0;
         if !self.is_returning() || (is_renamed && cx.local.replica().own_counter() == 0) {
             cx.local.resume_clock(clock);
         }

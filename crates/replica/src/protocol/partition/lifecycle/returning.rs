@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::api::{NodeId, Policy};
 use crate::protocol::partition::context::Context;
 use crate::protocol::partition::membership::Role;
-use crate::{NodeId, Policy};
 
 /// The additional state of a node that rejoins with its data.
 ///

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Context, Copying, Lifecycle, Phase, Recovery, Role, State, identity};
-use crate::Policy;
+use crate::api::Policy;
 
 /// The durable progress of a node at its seat.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

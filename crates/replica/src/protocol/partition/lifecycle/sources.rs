@@ -5,10 +5,10 @@ use crdt::{Cut, Knowledge, ReplicaId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::api::{NodeId, Policy};
 use crate::protocol::message::{Extent, Message};
 use crate::protocol::partition::backoff::Backoff;
 use crate::protocol::partition::context::Context;
-use crate::{NodeId, Policy};
 
 /// What each source has reported, and the progress of the full state transfer.
 #[derive(Debug, Default)]

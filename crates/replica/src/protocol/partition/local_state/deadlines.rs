@@ -4,7 +4,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use crate::Policy;
+use crate::api::Policy;
 
 /// An index of the map by [`Policy::deadline`] and [`Policy::has_remains`].
 #[derive(Debug, Default)]

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use crate::Policy;
+use crate::api::Policy;
 use crate::protocol::message::StoreListing;
 
 /// The weight from which a value is replicated and stored as deltas. A smaller value costs little

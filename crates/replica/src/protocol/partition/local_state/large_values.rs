@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::LocalState;
 use super::history::{History, LARGE_BYTES, Step};
-use crate::Policy;
+use crate::api::Policy;
 use crate::protocol::message::StoreListing;
 
 /// A change to one key, for the other replicas.

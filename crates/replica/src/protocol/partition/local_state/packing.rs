@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::LocalState;
-use crate::{Config, Policy};
+use crate::api::{Config, Policy};
 
 /// The most bytes of a key and a value that are packed.
 const MAX_PACKED_BYTES: usize = 248;

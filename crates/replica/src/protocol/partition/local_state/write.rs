@@ -8,8 +8,9 @@ use super::history::Step;
 use super::{LocalState, Update, notify};
 use crate::api::panics::caught;
 use crate::api::policy::encoded_size;
+use crate::api::{Config, Execution, Policy, RequestError};
+use crate::protocol::Now;
 use crate::protocol::clock::Clock;
-use crate::{Config, Execution, Now, Policy, RequestError};
 
 /// An upper estimate of the weight that a write adds per byte of its size. Each byte may be a value
 /// with its own metadata.

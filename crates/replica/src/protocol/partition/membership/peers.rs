@@ -6,7 +6,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::Retired;
-use crate::NodeId;
+use crate::api::NodeId;
 use crate::api::identity::position_of;
 use crate::protocol::partition::backoff::Backoff;
 use crate::protocol::partition::clock_skew::PeerClock;

@@ -104,7 +104,7 @@ impl Membership {
     /// Returns the current incarnations that have a predecessor, by position.
     fn successors(&self) -> impl Iterator<Item = (u32, ReplicaId)> + '_ {
         let currents = self.view.currents();
-        currents.filter(|(_, id)| crate::incarnation_number(*id) > 0)
+        currents.filter(|(_, id)| crate::api::incarnation_number(*id) > 0)
     }
 
     /// Returns whether no incarnation has appeared since the last retirement.

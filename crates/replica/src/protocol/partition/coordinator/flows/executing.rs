@@ -11,9 +11,9 @@ use super::super::pending_reads::{PendingRead, Purpose, Reader};
 use super::super::write_backs::WriteBack;
 use super::super::writes::NewWrite;
 use super::super::{Context, Coordinator, sessions};
+use crate::api::{Mode, NodeId, Policy};
 use crate::protocol::message::StoreListing;
 use crate::protocol::partition::ballot_log::Ballot;
-use crate::{Mode, NodeId, Policy};
 
 impl<P: Policy> Coordinator<P> {
     /// Adds an operation to the queue of `key`, and starts it if it is the first.
@@ -213,7 +213,7 @@ impl<P: Policy> Coordinator<P> {
             let waiting = cx.fences.log.issue(ballot, event, covered, is_named);
             answer_waiting(cx, key, waiting);
             self.review_writes(cx, key, cx.local.id());
-            self.pass_turn(cx, key, crate::node_of(event.replica));
+            self.pass_turn(cx, key, crate::api::node_of(event.replica));
         }
     }
 

@@ -10,8 +10,8 @@ use crdt::{Dot, Listing};
 use super::super::pending_reads::{PendingRead, Purpose};
 use super::super::responder::judge_write;
 use super::super::{Context, Coordinator, replicas_needed, sessions, sloppy};
+use crate::api::{Level, Policy, RequestError};
 use crate::protocol::message::Message;
-use crate::{Level, Policy, RequestError};
 
 impl<P: Policy> Coordinator<P> {
     /// Fails the requests that are past their deadline, and retransmits for the others if due.

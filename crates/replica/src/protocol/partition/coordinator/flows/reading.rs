@@ -10,8 +10,9 @@ use super::super::responder::{Query, send_state};
 use super::super::sloppy::is_sloppy;
 use super::super::timer::Timer;
 use super::super::{Context, Coordinator, replicas_needed, sessions};
+use crate::api::{ClockKind, Floor, Level, Met, NodeId, Policy};
+use crate::protocol::HintMessage;
 use crate::protocol::message::Message;
-use crate::{ClockKind, Floor, HintMessage, Level, Met, NodeId, Policy};
 
 impl<P: Policy> Coordinator<P> {
     /// Starts a client's read. Replies at once if the local state suffices.

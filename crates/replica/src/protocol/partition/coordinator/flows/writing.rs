@@ -14,8 +14,8 @@ use super::super::responder::{ANY_FENCE, EARLIER_FENCE};
 use super::super::retries::{Resolution, Retry, has_arrived};
 use super::super::writes::{NewWrite, Writes, reply_written};
 use super::super::{Context, Coordinator, sessions};
+use crate::api::{Floor, Level, NodeId, OperationAnswer, OperationId, Policy, RequestError};
 use crate::protocol::partition::membership::Role;
-use crate::{Floor, Level, NodeId, OperationAnswer, OperationId, Policy, RequestError};
 
 impl<P: Policy> Coordinator<P> {
     /// Starts a client's write, after a query phase if the local state does not suffice.
