@@ -27,9 +27,11 @@ pub(crate) fn documented_root_names(docs: &Value) -> Vec<&str> {
 }
 
 /// Removes the hidden items that are internal. A hidden re-export is public API, and so is a hidden
-/// module at the root, except the one for derived code.
+/// module at the root, unless only macros use it.
 pub(crate) fn remove_internal(docs: &mut Value) {
-    let is_api = |item: &&Value| item["inner"]["module"].is_object() && item["name"] != "derived";
+    let is_api = |item: &&Value| {
+        item["inner"]["module"].is_object() && item["name"] != "derived" && item["name"] != "web"
+    };
     let modules = root_items(docs).filter(is_api);
     let modules: Vec<Value> = modules.map(|item| item["id"].clone()).collect();
     let index = docs["index"].as_object_mut().expect("an index");
