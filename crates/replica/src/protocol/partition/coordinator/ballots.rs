@@ -140,12 +140,12 @@ impl<P: Policy> Jobs<P> {
             }
             true
         });
-        let written = written
-            .inspect_err(|error| self.fail_round(cx, key, error))
-            .ok()?;
+        if let Err(error) = &written {
+            self.fail_round(cx, key, error);
+            return None;
+        }
         cx.fences.close(ballot);
-        let queue = self.get_mut(key)?;
-        let (round, (_, update)) = queue.round.as_mut().zip(written)?;
+        let (round, (_, update)) = queue.round.as_mut().zip(written.ok()?)?;
         (round.ballot, round.results) = (None, results.into());
         let listing = covering(update.listing, seen);
         notify_leavers(cx, queue.turns.rivals(), &listing);

@@ -5,7 +5,6 @@ use crdt::{CausalContext, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Context;
 use super::hedging::{Hedge, Hedging};
 use super::retries::Retry;
 use super::sloppy::SloppyRead;
@@ -157,13 +156,16 @@ impl<P: Policy> PendingReads<P> {
         self.reads.get_mut(&read)
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut PendingRead<P>)> {
-        self.reads.iter_mut().map(|(number, read)| (*number, read))
+    /// Returns a read together with the hedging state, which learns from its replies.
+    pub(super) fn with_hedging(
+        &mut self,
+        read: u64,
+    ) -> Option<(&mut PendingRead<P>, &mut Hedging)> {
+        Some((self.reads.get_mut(&read)?, &mut self.hedging))
     }
 
-    /// Lets hedging learn from a read that has just reached its quorum.
-    pub(super) fn note_quorum(&mut self, cx: &Context<P>, read: u64) {
-        self.hedging.note_quorum(cx, &self.reads[&read]);
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut PendingRead<P>)> {
+        self.reads.iter_mut().map(|(number, read)| (*number, read))
     }
 
     /// Adds a read, and returns its number and the query to send.

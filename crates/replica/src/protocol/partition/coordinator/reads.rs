@@ -101,7 +101,7 @@ impl<P: Policy> PendingReads<P> {
         listing: Option<&StoreListing<P::Cell>>,
         operation: Option<(OperationAnswer, bool)>,
     ) -> bool {
-        let Some(pending) = self.get_mut(read) else {
+        let Some((pending, hedging)) = self.with_hedging(read) else {
             return false;
         };
         let digest = match listing {
@@ -123,7 +123,7 @@ impl<P: Policy> PendingReads<P> {
         // Only the reply that completes the quorum is a sample. Any longer wait has another cause.
         if is_first && pending.replies.len() + 1 == pending.needed {
             cx.response_time.record(pending.timer.elapsed_ms(cx.now));
-            self.note_quorum(cx, read);
+            hedging.note_quorum(cx, pending);
         }
         true
     }

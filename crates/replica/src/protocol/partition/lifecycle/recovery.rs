@@ -108,18 +108,19 @@ impl Recovery {
     }
 
     pub(super) fn has_caught_up<P: Policy>(&self, cx: &Context<P>) -> bool {
-        let ((count, needed), covered) = (self.progress(cx), self.sources.covered(cx));
+        let (count, needed) = self.progress(cx);
+        let covered = || self.sources.covered(cx);
         match &self.goal {
             // After an operator has accepted loss, the hellos determine how many sources are needed.
             Goal::Rebuild => {
                 count >= needed && (!self.is_loss_accepted || self.has_enough_hellos(cx))
             }
             Goal::Return(returning) => {
-                count >= needed && returning.is_confirmed_by_former(cx, &covered)
+                count >= needed && returning.is_confirmed_by_former(cx, &covered())
             }
             Goal::Enter(entering) => {
                 let gives_up = self.is_loss_accepted && entering.has_waited();
-                count >= needed || (gives_up && covered.len() == self.sources.targets.len())
+                count >= needed || (gives_up && covered().len() == self.sources.targets.len())
             }
         }
     }
