@@ -57,10 +57,7 @@ impl<P: Policy> Jobs<P> {
                 results,
             });
         }
-        let purpose = Purpose::Round {
-            first: request,
-            ballot,
-        };
+        let purpose = ballot.map_or(Purpose::Round(request), |it| Purpose::Ballot(request, it));
         Some((purpose, (floor, met), Timer::new(cx, timeout_ms)))
     }
 

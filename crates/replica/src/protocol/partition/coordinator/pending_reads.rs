@@ -68,12 +68,10 @@ pub(super) enum Purpose<P: Policy> {
     Reply(Reader<P::Write>),
     /// Write the result back, and then reply to the client.
     Linearize(Reader<P::Write>),
-    /// Execute the operations in the key's queue. `first` identifies them in logs. With a ballot,
-    /// they are atomic.
-    Round {
-        first: RequestId,
-        ballot: Option<Timestamp>,
-    },
+    /// Execute the operations in the key's queue. The first request identifies them in logs.
+    Round(RequestId),
+    /// Execute such a round atomically, at this ballot.
+    Ballot(RequestId, Timestamp),
     /// The result is being written back. Reply once a write quorum holds it.
     WriteBack(Box<WriteBack<P>>),
     /// Issue a write.
@@ -95,14 +93,14 @@ impl<P: Policy> Purpose<P> {
     pub(super) fn is_round(&self) -> bool {
         match self {
             Self::WriteBack(back) => back.read.is_none(),
-            _ => matches!(self, Self::Round { .. }),
+            _ => matches!(self, Self::Round(_) | Self::Ballot(..)),
         }
     }
 
     pub(super) fn request(&self) -> RequestId {
         match self {
             Self::Reply(reader) | Self::Linearize(reader) => reader.request,
-            Self::Round { first, .. } => *first,
+            Self::Round(first) | Self::Ballot(first, _) => *first,
             Self::WriteBack(back) => back.request,
             Self::Write(write) => write.request,
             Self::Retry(retry) => retry.write.request,
@@ -218,9 +216,7 @@ impl<P: Policy> PendingReads<P> {
         for read in self.reads.values_mut() {
             match &mut read.purpose {
                 Some(Purpose::Retry(retry)) => retry.forget_reports(),
-                Some(Purpose::Round {
-                    ballot: Some(_), ..
-                }) => read.replies.clear(),
+                Some(Purpose::Ballot(..)) => read.replies.clear(),
                 Some(Purpose::WriteBack(back)) => dropped += back.forget_fenced(members),
                 _ => {}
             }
@@ -283,13 +279,7 @@ impl<P: Policy> PendingRead<P> {
         let (key, held) = (self.key.clone(), self.queried_digest);
         let with_knowledge = self.with_knowledge;
         match (&self.purpose, self.known.clone()) {
-            (
-                Some(Purpose::Round {
-                    ballot: Some(ballot),
-                    ..
-                }),
-                _,
-            ) => Message::Prepare {
+            (Some(Purpose::Ballot(_, ballot)), _) => Message::Prepare {
                 read,
                 key,
                 held,

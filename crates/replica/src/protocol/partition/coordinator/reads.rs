@@ -64,7 +64,7 @@ impl<P: Policy> PendingReads<P> {
             cx.reply(purpose.request(), Err(error));
             return None;
         }
-        let is_plain = matches!(purpose, Purpose::Reply(_) | Purpose::Round { .. });
+        let is_plain = matches!(purpose, Purpose::Reply(_)) || purpose.is_round();
         let is_large = !matches!(purpose, Purpose::Retry(_)) && cx.local.track(&key);
         let mut pending = PendingRead {
             with_knowledge: !floor.is_bottom() || !is_plain,
@@ -168,14 +168,12 @@ impl<P: Policy> PendingReads<P> {
         }
         match pending.purpose {
             Some(Purpose::Linearize(_)) => return Some(NextPhase::WriteBack),
-            Some(Purpose::Round {
-                ballot: Some(_), ..
-            }) => return Some(NextPhase::Ballot),
+            Some(Purpose::Ballot(..)) => return Some(NextPhase::Ballot),
             Some(Purpose::Retry(_)) => return Some(NextPhase::Retry),
             Some(Purpose::WriteBack(_)) => return None,
-            Some(Purpose::Reply(_) | Purpose::Write(_) | Purpose::Round { .. }) | None => {}
+            Some(Purpose::Reply(_) | Purpose::Write(_) | Purpose::Round(_)) | None => {}
         }
-        let is_round = matches!(pending.purpose, Some(Purpose::Round { .. }));
+        let is_round = matches!(pending.purpose, Some(Purpose::Round(_)));
         let is_stored = is_round && (P::BY_TIME || is_at_write_quorum(cx, pending));
         repair(cx, pending);
         let is_silent = |peer| !pending.replies.contains_key(&peer) && pending.has_queried(peer);
@@ -186,7 +184,7 @@ impl<P: Policy> PendingReads<P> {
                 cx.reply(reader.request, reader.outcome(cx, &key, replicas, met));
                 None
             }
-            Some(Purpose::Round { .. }) => Some(NextPhase::Execute { key, is_stored }),
+            Some(Purpose::Round(_)) => Some(NextPhase::Execute { key, is_stored }),
             Some(Purpose::Write(write)) => Some(NextPhase::Write(write)),
             _ => None,
         }
@@ -269,9 +267,7 @@ impl<P: Policy> PendingReads<P> {
                 is_confirmed = back.start_again(cx);
                 writers
             }
-            Some(Purpose::Round {
-                ballot: Some(_), ..
-            }) => writers,
+            Some(Purpose::Ballot(..)) => writers,
             Some(Purpose::Write(_)) if level != Level::One => config.read_quorum as usize,
             _ => replicas_needed(config, level, config.read_quorum),
         };

@@ -120,11 +120,7 @@ impl<P: Policy> Coordinator<P> {
         let Some(pending) = self.reads.get(read) else {
             return;
         };
-        let Some(Purpose::Round {
-            first,
-            ballot: Some(ballot),
-        }) = pending.purpose
-        else {
+        let Some(Purpose::Ballot(first, ballot)) = pending.purpose else {
             return;
         };
         let (key, needed, timer) = (pending.key.clone(), pending.needed, pending.timer);
@@ -178,12 +174,7 @@ impl<P: Policy> Coordinator<P> {
             Some(Purpose::WriteBack(back)) if back.read.is_some() => {
                 return self.repeat_read_atomically(cx, read);
             }
-            Some(
-                Purpose::WriteBack(_)
-                | Purpose::Round {
-                    ballot: Some(_), ..
-                },
-            ) => {}
+            Some(Purpose::WriteBack(_) | Purpose::Ballot(..)) => {}
             _ => return,
         }
         if let Some(queue) = self.jobs.get_mut(&pending.key) {
