@@ -293,6 +293,6 @@ fn transfer_source<P: Policy>(cx: &Context<P>) -> Option<NodeId> {
     let bases = cx.peers().bases();
     let helpful = bases
         .map(|(node, base)| (base.intersection(&excepted).event_count(), node))
-        .filter(|(events, node)| *events > 0 && cx.peers().reachable().any(|n| n == *node));
+        .filter(|(events, node)| *events > 0 && cx.peers().is_reachable(*node));
     helpful.max().map(|(_, node)| node)
 }

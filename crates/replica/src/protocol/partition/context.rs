@@ -117,6 +117,12 @@ impl<P: Policy> Context<P> {
         self.outputs.push(Output::Send { to, envelope });
     }
 
+    pub(super) fn send_to_peers(&mut self, message: &Message<P::Cell>) {
+        for peer in self.peers().all() {
+            self.send(peer, message.clone());
+        }
+    }
+
     pub(super) fn reply(
         &mut self,
         request: RequestId,

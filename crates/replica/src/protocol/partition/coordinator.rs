@@ -98,8 +98,10 @@ impl<P: Policy> Coordinator<P> {
     /// Returns until when `request` should wait before it starts, so that a ballot can complete.
     pub(super) fn yields_until_ms(&self, request: &Request<P::Write>) -> Option<u64> {
         let until_ms = self.jobs.yielding.until_ms(request.command.key())?;
-        let is_atomic = matches!(request.command, Command::Execute { mode, .. } if mode.is_atomic_at(request.level));
-        let yields = request.command.is_write() && !is_atomic && request.level != Level::One;
+        let Request { command, level, .. } = request;
+        let is_atomic =
+            matches!(command, Command::Execute { mode, .. } if mode.is_atomic_at(*level));
+        let yields = command.is_write() && !is_atomic && *level != Level::One;
         yields.then_some(until_ms)
     }
 

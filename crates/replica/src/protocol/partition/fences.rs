@@ -50,6 +50,16 @@ pub(super) struct Fence {
     pub(super) reserved_until_ms: Option<u64>,
 }
 
+impl Fence {
+    pub(super) const fn unreserved(ballot: Timestamp, owner: ReplicaId) -> Self {
+        Self {
+            ballot,
+            owner,
+            reserved_until_ms: None,
+        }
+    }
+}
+
 impl Fences {
     /// Returns the highest ballot that was promised for any key. Zero if there was none.
     pub(super) const fn highest(&self) -> Timestamp {
@@ -170,11 +180,7 @@ impl Fences {
     /// Takes over a fence of another replica.
     pub(super) fn take_over(&mut self, (key, ballot, owner): &KeyFence) {
         self.log.lose_until(*ballot);
-        let fence = Fence {
-            ballot: *ballot,
-            owner: *owner,
-            reserved_until_ms: None,
-        };
+        let fence = Fence::unreserved(*ballot, *owner);
         // Two coordinators have taken the same ballot, so neither may be confirmed.
         if !self.promise(key, fence) && self.of_key(key).is_some_and(|f| f.ballot == *ballot) {
             self.raise_all(*ballot);

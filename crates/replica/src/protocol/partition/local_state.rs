@@ -116,6 +116,11 @@ impl<P: Policy> LocalState<P> {
         self.replica.map().get(key)
     }
 
+    /// Returns the timestamp of `key`, or zero if it has none.
+    pub(super) fn time_of(&self, key: &[u8]) -> Timestamp {
+        self.cell(key).and_then(P::time_of).unwrap_or_default()
+    }
+
     /// Loads the entries that `listings` will change into the processor's cache. The cache misses of
     /// this short loop overlap, and those of separate joins do not.
     pub(super) fn prefetch(&self, listings: &[StoreListing<P::Cell>]) {

@@ -61,9 +61,7 @@ impl Audits {
         self.own = None;
         let digest = cx.local.digest();
         let checksum = self.own_checksum(cx, digest);
-        for peer in cx.peers().all() {
-            cx.send(peer, Message::Audit { digest, checksum });
-        }
+        cx.send_to_peers(&Message::Audit { digest, checksum });
     }
 
     pub(super) fn compare<P: Policy>(

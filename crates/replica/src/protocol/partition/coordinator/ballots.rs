@@ -52,18 +52,11 @@ impl<P: Policy> Jobs<P> {
             self.pause(cx, key);
             return None;
         }
-        let held = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
+        let held = cx.local.time_of(key);
         let above = above.max(held).max(reported).max(cx.fences.bound(key));
         match cx.local.tick(above, cx.now) {
             Ok(ballot) => {
-                cx.fences.promise(
-                    key,
-                    Fence {
-                        ballot,
-                        owner,
-                        reserved_until_ms: None,
-                    },
-                );
+                cx.fences.promise(key, Fence::unreserved(ballot, owner));
                 cx.fences.open(ballot);
                 cx.fences
                     .log
@@ -95,7 +88,7 @@ impl<P: Policy> Jobs<P> {
         }
         // The clock has not adopted a ballot beyond the drift bound. Its fence would stop writes.
         let is_acceptable = P::OFFERS_ATOMIC && ballot <= cx.local.clock().last();
-        let shown = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
+        let shown = cx.local.time_of(key);
         let patience_ms = cx.config.request_timeout_ms / PATIENCE_DIVISOR;
         let until_ms = cx.now.elapsed_ms.saturating_add(patience_ms);
         let fence = Fence {
@@ -155,9 +148,8 @@ impl<P: Policy> Jobs<P> {
     /// Replies to the operations of a round whose event a quorum has confirmed.
     pub(super) fn complete_round(&mut self, cx: &mut Context<P>, key: &Bytes) {
         cx.counters.atomic_rounds += 1;
-        let time = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
-        let round = self.get(key).and_then(|queue| queue.round.as_ref());
-        for _ in 0..round.map_or(0, |round| round.size) {
+        let time = cx.local.time_of(key);
+        for _ in 0..self.round(key).map_or(0, |round| round.size) {
             let Some((job, Some(result))) = self.remove(key, 0) else {
                 break;
             };
@@ -171,10 +163,8 @@ impl<P: Policy> Jobs<P> {
                 }
                 continue;
             }
-            let (seen, stable) = (
-                sessions::observed(cx, key, time),
-                Arc::clone(cx.members.stable()),
-            );
+            let seen = sessions::observed(cx, key, time);
+            let stable = Arc::clone(cx.members.stable());
             let outcome = match result {
                 Executed::Cell(cell) => Outcome::Read {
                     cell,
@@ -206,20 +196,8 @@ impl<P: Policy> Jobs<P> {
     /// fail, because another round may or may not have seen their event.
     pub(super) fn abandon_round(&mut self, cx: &mut Context<P>, key: &Bytes) {
         cx.counters.ballots_refused += 1;
-        let round = self.get(key).and_then(|queue| queue.round.as_ref());
-        let results = round
-            .into_iter()
-            .flat_map(|round| &round.results)
-            .enumerate();
-        let changed = results.filter(|(_, r)| {
-            matches!(
-                r,
-                Executed::Reply {
-                    took_effect: true,
-                    ..
-                }
-            )
-        });
+        let results = self.round(key).into_iter().flat_map(|round| &round.results);
+        let changed = results.enumerate().filter(|(_, it)| it.took_effect());
         let changed: Vec<usize> = changed.map(|(index, _)| index).collect();
         for index in changed.into_iter().rev() {
             self.fail(cx, key, index, RequestError::Preempted);
@@ -324,11 +302,8 @@ fn covering<C: Cell>(listing: Arc<StoreListing<C>>, mut seen: Vec<Dot>) -> Arc<S
     if let Claim::Context(claimed) = delta.claim() {
         known.extend(claimed.ranges());
     }
-    let (key, cell, claim) = (
-        delta.key().clone(),
-        delta.cell().clone(),
-        Claim::Context(known.into()),
-    );
+    let (key, cell) = (delta.key().clone(), delta.cell().clone());
+    let claim = Claim::Context(known.into());
     KeyListing::new(key, cell, claim, seen).map_or(listing, |it| Arc::new(Listing::Key(it)))
 }
 
@@ -357,9 +332,7 @@ pub(super) fn withdraw<P: Policy>(cx: &mut Context<P>, key: &Bytes, ballot: Time
         ballot,
         is_withdrawn: true,
     };
-    for peer in cx.peers().all() {
-        cx.send(peer, message.clone());
-    }
+    cx.send_to_peers(&message);
 }
 
 /// Returns whether this replica waits for the event of a ballot that it has promised to a
@@ -373,6 +346,6 @@ fn is_reserved<P: Policy>(cx: &Context<P>, key: &Bytes, owner: ReplicaId) -> boo
     };
     let holder = crate::api::node_of(fence.owner);
     holder != crate::api::node_of(owner)
-        && cx.peers().reachable().any(|peer| peer == holder)
+        && cx.peers().is_reachable(holder)
         && (fence.reserved_until_ms).is_some_and(|ms| cx.now.elapsed_ms < ms)
 }

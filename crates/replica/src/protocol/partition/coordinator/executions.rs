@@ -63,11 +63,9 @@ impl<P: Policy> Jobs<P> {
 
     /// Fails the operations of the current round of `key`. Its plain reads go on by themselves.
     pub(super) fn fail_round(&mut self, cx: &mut Context<P>, key: &Bytes, error: &RequestError) {
-        let round = self.get(key).and_then(|queue| queue.round.as_ref());
         let mut kept = 0;
-        for _ in 0..round.map_or(0, |round| round.size) {
-            let job = self.get(key).and_then(|queue| queue.jobs().get(kept));
-            match job.is_some_and(Job::is_plain_read) {
+        for _ in 0..self.round(key).map_or(0, |round| round.size) {
+            match self.job(key, kept).is_some_and(Job::is_plain_read) {
                 true => kept += 1,
                 false => self.fail(cx, key, kept, error.clone()),
             }
@@ -80,7 +78,7 @@ impl<P: Policy> Jobs<P> {
     /// Fails the operations of `key` that are past their deadline, and schedules the others.
     pub(super) fn fail_expired(&mut self, cx: &mut Context<P>, key: &Bytes) {
         let mut index = 0;
-        while let Some(job) = self.get(key).and_then(|q| q.jobs().get(index)) {
+        while let Some(job) = self.job(key, index) {
             if !job.timer.has_expired(cx.now) {
                 self.wake_at(job.timer.deadline_ms());
                 index += 1;
@@ -103,7 +101,7 @@ impl<P: Policy> Jobs<P> {
             may_take_effect: false,
         };
         for key in self.keys() {
-            while self.get(&key).is_some_and(|q| !q.jobs().is_empty()) {
+            while self.job(&key, 0).is_some() {
                 self.fail(cx, &key, 0, error.clone());
             }
             self.remove_if_idle(&key, u64::MAX);
@@ -132,13 +130,7 @@ impl<P: Policy> Jobs<P> {
         let Some((job, result)) = self.remove(key, index) else {
             return;
         };
-        let has_changed = matches!(
-            result,
-            Some(Executed::Reply {
-                took_effect: true,
-                ..
-            })
-        );
+        let has_changed = result.as_ref().is_some_and(Executed::took_effect);
         let error = match has_changed || job.first_reply.is_some() {
             true => error.of_a_write_made_before(),
             false => error,
@@ -148,8 +140,7 @@ impl<P: Policy> Jobs<P> {
 
     /// Lets plain writes wait for the next ballot, if one has overtaken the withdrawn `ballot`.
     pub(super) fn yield_if_overtaken(&mut self, cx: &Context<P>, key: &Bytes, ballot: Timestamp) {
-        let time = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
-        if time >= ballot {
+        if cx.local.time_of(key) >= ballot {
             let patience_ms = cx.response_time.resend_after_ms(&cx.config);
             self.yielding.begin(key, cx.now.elapsed_ms + patience_ms);
         }

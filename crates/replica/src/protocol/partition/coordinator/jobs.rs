@@ -77,6 +77,12 @@ type Removed<P> = (
     Option<Executed<<P as Policy>::Cell>>,
 );
 
+impl<C> Executed<C> {
+    pub(super) const fn took_effect(&self) -> bool {
+        matches!(self, Self::Reply { took_effect, .. } if *took_effect)
+    }
+}
+
 impl<W: Clone> Job<W> {
     /// Returns whether the operation is a read that needs no round.
     pub(super) fn is_plain_read(&self) -> bool {
@@ -100,16 +106,12 @@ impl<W: Clone> Job<W> {
 
     /// Creates the atomic repetition of an operation that has been executed with this `reply`.
     pub(super) fn of_fallback(write: &NewWrite<W>, reply: Bytes) -> Self {
+        let (request, query) = (write.request, None);
         Self {
-            request: write.request,
             write: Some(write.write.clone()),
             mode: Mode::AfterRead,
-            is_atomic: true,
-            floor: Floor::default(),
-            met: write.met,
-            timer: write.timer,
             first_reply: Some(reply),
-            doubted: None,
+            ..Self::of_read(Reader { request, query }, write.met, write.timer)
         }
     }
 
@@ -140,9 +142,9 @@ impl<P: Policy> Queue<P> {
         self.jobs.iter_mut().take(size)
     }
 
-    /// Makes the first operation atomic.
-    pub(super) fn escalate(&mut self) {
-        if let Some(job) = self.jobs.front_mut() {
+    /// Makes the first operation atomic if it matches `predicate`.
+    pub(super) fn escalate_if(&mut self, predicate: impl Fn(&Job<P::Write>) -> bool) {
+        if let Some(job) = self.jobs.front_mut().filter(|job| predicate(job)) {
             job.is_atomic = true;
         }
     }
@@ -183,6 +185,14 @@ impl<P: Policy> Jobs<P> {
 
     pub(super) fn get(&self, key: &Bytes) -> Option<&Queue<P>> {
         self.queues.get(key)
+    }
+
+    pub(super) fn round(&self, key: &Bytes) -> Option<&Round<P::Cell>> {
+        self.get(key)?.round.as_ref()
+    }
+
+    pub(super) fn job(&self, key: &Bytes, index: usize) -> Option<&Job<P::Write>> {
+        self.get(key)?.jobs.get(index)
     }
 
     pub(super) fn get_mut(&mut self, key: &Bytes) -> Option<&mut Queue<P>> {

@@ -245,6 +245,11 @@ impl<P: Policy> PendingRead<P> {
         }
     }
 
+    /// Returns how many replicas have the local state with the digest `live`, including this node.
+    pub(super) fn holders_of(&self, live: u128) -> usize {
+        self.replies.values().filter(|it| **it == live).count() + 1
+    }
+
     /// Returns whether the read has queried `peer`.
     pub(super) fn has_queried(&self, peer: NodeId) -> bool {
         let hedge = self.hedge.as_ref();

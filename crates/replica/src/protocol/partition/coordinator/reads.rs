@@ -197,9 +197,7 @@ impl<P: Policy> PendingReads<P> {
             pending.refusals.clear();
             pending.queried_digest = live;
             let (_, query) = self.insert(pending);
-            cx.peers()
-                .all()
-                .for_each(|peer| cx.send(peer, query.clone()));
+            cx.send_to_peers(&query);
         }
     }
 
@@ -249,11 +247,8 @@ impl<P: Policy> PendingReads<P> {
         pending.refusals.clear();
         pending.hedge = None;
         let config = &cx.config;
-        let round = pending
-            .purpose
-            .as_ref()
-            .filter(|purpose| purpose.is_round());
-        let first = round.and_then(|_| jobs.get(&pending.key)?.jobs().front());
+        let round = pending.purpose.as_ref().filter(|it| it.is_round());
+        let first = round.and_then(|_| jobs.job(&pending.key, 0));
         let level = first.map_or(pending.met.level, |job| job.met.level);
         let writers = replicas_needed(config, level, config.write_quorum);
         let writers = writers.max(config.write_quorum as usize);
@@ -318,8 +313,7 @@ impl<W> Reader<W> {
 
 /// Returns whether as many replicas as a write needs have replied with the local state of the key.
 fn is_at_write_quorum<P: Policy>(cx: &Context<P>, pending: &PendingRead<P>) -> bool {
-    let live = cx.local.live_digest(&pending.key);
-    let holders = pending.replies.values().filter(|it| **it == live).count() + 1;
+    let holders = pending.holders_of(cx.local.live_digest(&pending.key));
     holders >= replicas_needed(&cx.config, pending.met.level, cx.config.write_quorum)
 }
 

@@ -120,7 +120,7 @@ pub(super) fn judge_below_fence<P: Policy>(
 
 /// Returns the fate of an event here. It is unknown if a ballot's outcome is overdue.
 pub(super) fn fate<P: Policy>(cx: &Context<P>, key: &Bytes, event: (Dot, Timestamp)) -> Fate {
-    let is_reachable = |node| node == cx.config.node || cx.peers().reachable().any(|it| it == node);
+    let is_reachable = |node| node == cx.config.node || cx.peers().is_reachable(node);
     match cx.fences.log.fate(key, event, is_live(cx, key, event.0)) {
         Fate::Open((.., owner), until_ms)
             if until_ms <= cx.now.elapsed_ms || !is_reachable(crate::api::node_of(owner)) =>
@@ -153,7 +153,7 @@ fn fenced<P: Policy>(
     fence: Timestamp,
 ) -> Message<P::Cell> {
     cx.counters.fenced_writes += 1;
-    let held = cx.local.cell(key).and_then(P::time_of).unwrap_or_default();
+    let held = cx.local.time_of(key);
     let time = held.max(cx.fences.bound(key)).max(cx.local.clock().last());
     Message::Fenced { dot, fence, time }
 }

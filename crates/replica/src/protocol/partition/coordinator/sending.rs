@@ -77,13 +77,8 @@ impl<P: Policy> Writes<P> {
         self.catch_ups
             .0
             .insert(place, CatchUp { counter, until_ms });
-        send(
-            cx,
-            from,
-            dot,
-            &update,
-            self.pending.operations_completed_by(dot),
-        );
+        let operations = self.pending.operations_completed_by(dot);
+        send(cx, from, dot, &update, operations);
     }
 
     /// Sends each writer's newest pending event of `key` to the replicas that have not replied.

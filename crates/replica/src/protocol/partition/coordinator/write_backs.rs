@@ -102,7 +102,7 @@ impl<P: Policy> PendingReads<P> {
         // The causal context lets the listing say that the key is absent.
         let listing = Arc::new(cx.local.replica().list_known(pending.key.clone()));
         // This write-back must not overtake that of a round, because it would end the reservations.
-        let round = jobs.get(&pending.key).and_then(|q| q.round.as_ref());
+        let round = jobs.round(&pending.key);
         let is_confirmed = confirms(cx, &listing) && round.is_none_or(|r| r.results.is_empty());
         let mut back = WriteBack::new(reader.request, listing);
         back.read = Some((reader, outcome));

@@ -359,10 +359,8 @@ pub(super) fn reply_written<P: Policy>(
     held: Timestamp,
     acknowledged: usize,
 ) {
-    let (seen, stable) = (
-        sessions::observed(cx, key, held),
-        Arc::clone(cx.members.stable()),
-    );
+    let seen = sessions::observed(cx, key, held);
+    let stable = Arc::clone(cx.members.stable());
     let (took_effect, met) = (request.took_effect, request.met);
     let outcome = match request.executed.clone() {
         Some((mode, reply)) => Outcome::Executed {

@@ -212,7 +212,7 @@ impl<P: Policy> LocalState<P> {
         now: Now,
     ) -> Result<Applied<P::Cell>, RequestError> {
         let LocalWrite { key, write, .. } = request;
-        let held = self.cell(key).and_then(P::time_of).unwrap_or_default();
+        let held = self.time_of(key);
         let next = self.clock.tick_for_key(held, request.above, now);
         let mut execution = Execution::new(next.map_err(clock_error)?, now.unix_ms);
         let (limit, is_encoded) = (limit_of::<P>(write, config), self.is_encoded);

@@ -82,6 +82,10 @@ impl Peers {
         reachable.map(|(node, _)| *node)
     }
 
+    pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.is_reachable)
+    }
+
     /// Returns whether `node` is a reachable peer that no failure detector suspects.
     pub(crate) fn is_responsive(&self, node: NodeId) -> bool {
         let peer = self.peers.get(&node);

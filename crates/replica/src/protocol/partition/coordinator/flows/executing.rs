@@ -33,14 +33,8 @@ impl<P: Policy> Coordinator<P> {
             if queue.round.is_some() {
                 return;
             }
-            if queue
-                .jobs()
-                .front()
-                .is_some_and(|job| meets_fence(cx, key, job))
-            {
-                queue.escalate();
-            }
-            let Some(job) = self.jobs.get(key).and_then(|queue| queue.jobs().front()) else {
+            queue.escalate_if(|job| meets_fence(cx, key, job));
+            let Some(job) = self.jobs.job(key, 0) else {
                 return self.jobs.remove_if_idle(key, cx.now.elapsed_ms);
             };
             match next_step(cx, &self.writes, key, job) {
@@ -101,7 +95,7 @@ impl<P: Policy> Coordinator<P> {
     pub(super) fn execute_after_read(&mut self, cx: &mut Context<P>, key: &Bytes, is_stored: bool) {
         let round = self.jobs.get_mut(key).and_then(|queue| queue.round.take());
         for _ in 0..round.map_or(0, |round| round.size) {
-            let first = self.jobs.get(key).and_then(|queue| queue.jobs().front());
+            let first = self.jobs.job(key, 0);
             if first.is_none_or(|job| meets_fence(cx, key, job))
                 || self.writes.has_losing_write(cx, key)
             {
@@ -125,18 +119,14 @@ impl<P: Policy> Coordinator<P> {
         };
         let (key, needed, timer) = (pending.key.clone(), pending.needed, pending.timer);
         let is_latest = cx.local.cell(&key).and_then(P::time_of) < Some(ballot);
-        if !is_latest
-            || !cx
-                .fences
-                .confirms(&key, (ballot, Some(cx.local.id())), true)
-        {
+        let event = (ballot, Some(cx.local.id()));
+        if !is_latest || !cx.fences.confirms(&key, event, true) {
             return self.restart_round(cx, read);
         }
         // A promise from before the entry existed does not show that the entry wins over the writes
         // that were complete by then. Such an entry may have to be reissued.
         let live = cx.local.live_digest(&key);
-        let holders = pending.replies.values().filter(|it| **it == live).count() + 1;
-        if live != pending.queried_digest && live != 0 && holders < needed {
+        if live != pending.queried_digest && live != 0 && pending.holders_of(live) < needed {
             return self.reads.prepare_again(cx, read, live);
         }
         self.reads.remove(read);

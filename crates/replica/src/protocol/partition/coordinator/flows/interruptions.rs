@@ -76,12 +76,8 @@ impl<P: Policy> Coordinator<P> {
         let (now, mut deadlines) = (cx.now, Vec::new());
         for key in self.writes.pending.keys() {
             self.writes.fail_expired(cx, &key);
-            deadlines.extend(
-                self.writes
-                    .pending
-                    .requests(&key)
-                    .map(|r| r.timer.deadline_ms()),
-            );
+            let writes = self.writes.pending.requests(&key);
+            deadlines.extend(writes.map(|write| write.timer.deadline_ms()));
         }
         for read in self.reads.select(|read| read.timer.has_expired(now)) {
             self.fail_read(cx, read, timed_out);
@@ -184,12 +180,8 @@ impl<P: Policy> Coordinator<P> {
             .collect();
         for key in self.writes.pending.keys() {
             self.writes.resend(cx, &key);
-            let events: Vec<Dot> = self
-                .writes
-                .pending
-                .newest_attempts(&key)
-                .map(|a| a.dot)
-                .collect();
+            let attempts = self.writes.pending.newest_attempts(&key);
+            let events: Vec<Dot> = attempts.map(|attempt| attempt.dot).collect();
             for dot in events {
                 self.reply_to_own_write(cx, &key, dot);
             }
@@ -203,11 +195,8 @@ impl<P: Policy> Coordinator<P> {
     /// Judges a pending event as any other replica would. This node may have learnt of a later
     /// write or of a fence while it entered the epoch.
     fn reply_to_own_write(&mut self, cx: &mut Context<P>, key: &Bytes, dot: Dot) {
-        let original = self
-            .writes
-            .pending
-            .attempt_mut(dot)
-            .and_then(|(_, it)| it.original.clone());
+        let attempt = self.writes.pending.attempt_mut(dot);
+        let original = attempt.and_then(|(_, it)| it.original.clone());
         let listing = original.unwrap_or_else(|| cx.local.replica().list_key(key.clone()).into());
         let Listing::Key(listing) = &*listing else {
             return;
@@ -235,9 +224,7 @@ impl<P: Policy> Coordinator<P> {
             }
             Some(Purpose::WriteBack(_)) => self.restart_round(cx, read),
             _ => {
-                for peer in cx.peers().all() {
-                    cx.send(peer, pending.query(read));
-                }
+                cx.send_to_peers(&pending.query(read));
                 self.finish_read(cx, read);
             }
         }
