@@ -79,19 +79,16 @@ impl<P: Policy> Partition<P> {
 
     /// Handles a message that has been admitted.
     pub(super) fn dispatch(&mut self, from: NodeId, envelope: Envelope<P::Cell>) {
-        let (cx, is_ready) = (&mut self.cx, self.lifecycle.is_ready());
-        match (envelope.message, envelope.from) {
-            (Message::Hello { life, returning }, _) => {
+        let cx = &mut self.cx;
+        match envelope.message {
+            Message::Hello { life, returning } => {
                 self.lifecycle.answer_hello(cx, from, life, returning);
             }
-            (
-                Message::HelloAnswer {
-                    life,
-                    reconciled,
-                    returning,
-                },
-                _,
-            ) => {
+            Message::HelloAnswer {
+                life,
+                reconciled,
+                returning,
+            } => {
                 if life == cx.boot_id()
                     && let Some(recovery) = self.lifecycle.recovery_mut()
                 {
@@ -103,41 +100,43 @@ impl<P: Policy> Partition<P> {
                     }
                 }
             }
-            (_, None) | (Message::Hint(_), _) => {}
-            (
-                Message::Write {
-                    dot,
-                    listing,
-                    operations,
-                },
-                _,
-            ) => self.handle_write(from, dot, &listing, &operations),
-            (Message::Repair { listing }, _) => {
+            _ => self.dispatch_identified(from, envelope),
+        }
+    }
+
+    /// Handles a message that only a node with a replica ID may send.
+    fn dispatch_identified(&mut self, from: NodeId, envelope: Envelope<P::Cell>) {
+        let Some(sender) = envelope.from else { return };
+        let (cx, is_ready) = (&mut self.cx, self.lifecycle.is_ready());
+        match envelope.message {
+            Message::Write {
+                dot,
+                listing,
+                operations,
+            } => self.handle_write(from, dot, &listing, &operations),
+            Message::Repair { listing } => {
                 self.join(&listing);
                 if let (State::Leaving, Listing::Key(event)) = (self.state(), &*listing) {
                     self.coordinator.pass_turn(&mut self.cx, event.key(), from);
                 }
             }
-            (Message::Acknowledged { dot, held }, Some(id)) => {
-                self.coordinator.handle_acknowledged(cx, id, dot, held);
+            Message::Acknowledged { dot, held } => {
+                self.coordinator.handle_acknowledged(cx, sender, dot, held);
             }
-            (Message::Superseded { dot, time }, Some(id)) => {
-                self.coordinator.handle_superseded(cx, id, dot, time);
+            Message::Superseded { dot, time } => {
+                self.coordinator.handle_superseded(cx, sender, dot, time);
             }
-            (Message::Read { .. } | Message::Audit { .. }, _) if !is_ready => {}
-            (message, Some(id)) if message.needs_upgrade() => {
-                self.dispatch_upgraded(id, message, envelope.clock, &envelope.view);
+            Message::Read { .. } | Message::Audit { .. } if !is_ready => {}
+            message if message.needs_upgrade() => {
+                self.dispatch_upgraded(sender, message, envelope.clock, &envelope.view);
             }
-            (
-                Message::Read {
-                    read,
-                    key,
-                    held,
-                    with_knowledge,
-                    operation,
-                },
-                _,
-            ) => {
+            Message::Read {
+                read,
+                key,
+                held,
+                with_knowledge,
+                operation,
+            } => {
                 let query = Query {
                     read,
                     key,
@@ -148,69 +147,57 @@ impl<P: Policy> Partition<P> {
                 };
                 self.coordinator.answer_read(cx, from, query);
             }
-            (
-                Message::ReadAnswer {
-                    read,
-                    listing,
-                    operation,
-                },
-                _,
-            ) => {
+            Message::ReadAnswer {
+                read,
+                listing,
+                operation,
+            } => {
                 let operation = operation.map(|a| (a, envelope.view == *cx.members.view()));
-                let (listing, coordinator) = (listing.as_deref(), &mut self.coordinator);
-                if coordinator
-                    .reads
-                    .note_reply(cx, from, read, listing, operation)
-                {
+                let (listing, reads) = (listing.as_deref(), &mut self.coordinator.reads);
+                if reads.note_reply(cx, from, read, listing, operation) {
                     if let Some(listing) = listing {
                         self.join(listing);
                     }
                     self.coordinator.continue_read(&mut self.cx, read);
                 }
             }
-            (Message::WriteBack { read, listing }, _) => {
+            Message::WriteBack { read, listing } => {
                 self.join(&listing);
                 if self.lifecycle.is_ready() {
                     coordinator::answer_write_back(&mut self.cx, from, read, &listing);
                     self.coordinator.note_issued(&mut self.cx, &listing);
                 }
             }
-            (Message::WrittenBack { read }, Some(id)) => {
-                self.coordinator.handle_written_back(cx, id, read);
+            Message::WrittenBack { read } => {
+                self.coordinator.handle_written_back(cx, sender, read);
             }
-            (Message::Probe { digest }, _) => anti_entropy::answer_probe(cx, from, digest),
-            (Message::Audit { digest, checksum }, Some(id)) => {
-                if let Err(Corrupt) = self.anti_entropy.handle_audit(cx, id, digest, checksum) {
+            Message::Probe { digest } => anti_entropy::answer_probe(cx, from, digest),
+            Message::Audit { digest, checksum } => {
+                if let Err(Corrupt) = self.anti_entropy.handle_audit(cx, sender, digest, checksum) {
                     cx.counters.damages_given_up += 1;
                     self.give_up_everything();
                 }
             }
-            (
-                Message::SyncRequest {
-                    life,
-                    knowledge,
-                    want_entries,
-                },
-                Some(id),
-            ) => self.handle_sync_request(id, life, &knowledge, want_entries),
-            (Message::SyncAnswer(answer), Some(id)) => {
-                let origin = Origin::new(id, envelope.clock, &envelope.view);
+            Message::SyncRequest {
+                life,
+                knowledge,
+                want_entries,
+            } => self.handle_sync_request(sender, life, &knowledge, want_entries),
+            Message::SyncAnswer(answer) => {
+                let origin = Origin::new(sender, envelope.clock, &envelope.view);
                 self.handle_sync_answer(&origin, &answer);
             }
-            (Message::TransferRequest { from: cut }, _)
+            Message::TransferRequest { from: cut }
                 if cx.local.incarnation().is_some() && !self.lifecycle.is_quarantined(cx) =>
             {
                 anti_entropy::send_chunk(cx, from, cut);
             }
-            (
-                Message::TransferAnswer {
-                    from: cut,
-                    listings,
-                    next,
-                    closed,
-                },
-                _,
-            ) => self.handle_chunk(from, &cut, &listings, next, &closed),
+            Message::TransferAnswer {
+                from: cut,
+                listings,
+                next,
+                closed,
+            } => self.handle_chunk(from, &cut, &listings, next, &closed),
             _ => {}
         }
     }
