@@ -318,16 +318,13 @@ impl Config {
     /// # Errors
     /// Returns the first problem found.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        if !(1..=MAX_NODES).contains(&self.nodes) {
-            return Err(ConfigError::Nodes { nodes: self.nodes });
+        let (node, owners, nodes) = (self.node, self.replication_factor, self.nodes);
+        if !(1..=MAX_NODES).contains(&nodes) {
+            return Err(ConfigError::Nodes { nodes });
         }
-        if !(1..=self.nodes).contains(&self.node.0) {
-            return Err(ConfigError::UnknownNode {
-                node: self.node,
-                nodes: self.nodes,
-            });
+        if !(1..=nodes).contains(&node.0) {
+            return Err(ConfigError::UnknownNode { node, nodes });
         }
-        let (owners, nodes) = (self.replication_factor, self.nodes);
         if !(1..=nodes).contains(&owners) {
             return Err(ConfigError::ReplicationFactor { owners, nodes });
         }
@@ -353,8 +350,7 @@ impl Config {
             if gossip.fanout == 0 {
                 return Err(ConfigError::Zero("fanout"));
             }
-            let unknown = |peer: &&NodeId| !(1..=nodes).contains(&peer.0);
-            if let Some(node) = gossip.peers.iter().copied().find(|peer| unknown(&peer)) {
+            if let Some(&node) = gossip.peers.iter().find(|it| !(1..=nodes).contains(&it.0)) {
                 return Err(ConfigError::UnknownNode { node, nodes });
             }
         }

@@ -27,6 +27,7 @@ pub type StoredCell = LwwCell<Bytes>;
 /// [`RequestError::Panicked`](crate::RequestError::Panicked). Replication depends on the cell's
 /// join and on the methods that only describe a cell, so those must not panic.
 #[doc(alias = "conflict resolution")]
+#[expect(unused_variables, reason = "the default methods name their arguments")]
 pub trait Policy: Debug + Send + Sync + 'static {
     /// The CRDT state stored under one key.
     type Cell: Cell + Clone + Eq + Hash + Debug + Serialize + DeserializeOwned + Send + Sync;
@@ -92,7 +93,6 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// Returns the reply to an operation in [`Mode::Read`](crate::Mode::Read) at the time
     /// `unix_ms`. The default implementation returns an empty reply.
     fn query(cell: &Self::Cell, query: &Self::Write, unix_ms: u64) -> Bytes {
-        let _none = (cell, query, unix_ms);
         Bytes::new()
     }
 
@@ -100,9 +100,7 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// cell becomes a tombstone.
     ///
     /// Only policies that [offer atomic operations](Self::OFFERS_ATOMIC) implement this method.
-    fn rewrite(edit: &mut Edit<'_, Self::Cell>, timestamp: Timestamp) {
-        let _none = (edit, timestamp);
-    }
+    fn rewrite(edit: &mut Edit<'_, Self::Cell>, timestamp: Timestamp) {}
 
     /// Returns the time, in milliseconds since the Unix epoch, from which the cell is expired.
     ///
@@ -110,14 +108,12 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// [`expire`](Self::expire) soon after. The method must take constant time.
     #[doc(alias = "ttl")]
     fn deadline(cell: &Self::Cell) -> Option<u64> {
-        let _none = cell;
         None
     }
 
     /// Returns what a read finds in a cell whose [deadline](Self::deadline) is at or before
     /// `unix_ms`. The default implementation returns an empty cell.
     fn as_of(cell: &Self::Cell, unix_ms: u64) -> Self::Cell {
-        let _none = (cell, unix_ms);
         Self::Cell::default()
     }
 
@@ -126,16 +122,13 @@ pub trait Policy: Debug + Send + Sync + 'static {
     ///
     /// One replica calls this method once it has every write that a quorum acknowledged before the
     /// deadline. The change replicates like a write. It must not remove a later write.
-    fn expire(edit: &mut Edit<'_, Self::Cell>, execution: &Execution) {
-        let _none = (edit, execution);
-    }
+    fn expire(edit: &mut Edit<'_, Self::Cell>, execution: &Execution) {}
 
     /// Returns whether the cell has no value, but holds events that are needed only until
     /// concurrent writes have arrived. The totals of a deleted counter are an example.
     ///
     /// The method must take constant time for a cell that has a value.
     fn has_remains(cell: &Self::Cell) -> bool {
-        let _none = cell;
         false
     }
 
@@ -144,14 +137,11 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// A replica calls this method once every replica has seen the cell's events, and this replica
     /// has every write that was issued without knowledge of them. The change replicates like a
     /// write, so it may be concurrent with writes that have seen the remains.
-    fn forget(edit: &mut Edit<'_, Self::Cell>) {
-        let _none = edit;
-    }
+    fn forget(edit: &mut Edit<'_, Self::Cell>) {}
 
     /// Returns the timestamp that the client supplied with `write`, if any. The default
     /// implementation returns `None`.
     fn timestamp_of(write: &Self::Write) -> Option<Timestamp> {
-        let _none = write;
         None
     }
 
@@ -160,7 +150,6 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// Replicas apply hints through this method. With the default, which returns `None`, no node can
     /// stand in for a replica at [`Level::Sloppy`](crate::Level::Sloppy).
     fn write_of(cell: &Self::Cell) -> Option<Self::Write> {
-        let _none = cell;
         None
     }
 
@@ -168,7 +157,6 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// nearly full can still accept such writes, and `max_cell_bytes` never refuses them. The
     /// default returns `false`.
     fn is_removal(write: &Self::Write) -> bool {
-        let _none = write;
         false
     }
 
@@ -201,7 +189,6 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// default implementation passes no values to `map`.
     #[must_use]
     fn map_values(cell: Self::Cell, map: &mut dyn FnMut(Bytes) -> Bytes) -> Self::Cell {
-        let _none = map;
         cell
     }
 
@@ -209,7 +196,6 @@ pub trait Policy: Debug + Send + Sync + 'static {
     /// does for a cell.
     #[must_use]
     fn map_written(write: Self::Write, map: &mut dyn FnMut(Bytes) -> Bytes) -> Self::Write {
-        let _none = map;
         write
     }
 }

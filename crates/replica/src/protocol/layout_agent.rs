@@ -142,7 +142,7 @@ impl LayoutAgent {
             is_unsaved: false,
             is_lost,
             is_marked,
-            is_upgraded: is_upgraded || store.is_running(),
+            is_upgraded: is_upgraded || store.partition().is_some(),
             has_failed: false,
             store,
             plans: Plans::default(),
@@ -284,21 +284,15 @@ impl LayoutAgent {
         };
         let needs_marker = self.is_lost && self.known.is_doubted && has_sole_replica();
         let may_store = self.config.durable && self.is_upgraded && !self.has_failed;
-        if may_store && std::mem::replace(&mut self.is_marked, needs_marker) != needs_marker {
-            let row = (
-                Table::Meta,
-                UNCONFIRMED.to_vec(),
-                needs_marker.then(|| vec![1]),
-            );
+        let mut save = |name: &[u8], value| {
+            let row = (Table::Meta, name.to_vec(), value);
             batch.get_or_insert_default().changes.push(row);
+        };
+        if may_store && std::mem::replace(&mut self.is_marked, needs_marker) != needs_marker {
+            save(UNCONFIRMED, needs_marker.then(|| vec![1]));
         }
         if std::mem::take(&mut self.is_unsaved) && self.config.durable {
-            let row = (
-                Table::Meta,
-                KNOWN.to_vec(),
-                Some(encode(&self.known.layout)),
-            );
-            batch.get_or_insert_default().changes.push(row);
+            save(KNOWN, Some(encode(layout)));
         }
         batch
     }

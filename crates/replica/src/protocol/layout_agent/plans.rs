@@ -66,6 +66,10 @@ impl LayoutAgent {
         let layout = Arc::clone(&self.known.layout);
         let (planned_from, current) = (open.plan.planned_from(), layout.version());
         let (timeout_ms, next) = (self.config.request_timeout_ms, open.plan.layout());
+        let stale = ApplyError::Stale {
+            planned_from,
+            current,
+        };
         if current > planned_from {
             let was_proposed = open.attempts > 0;
             if was_proposed && layout.plan_id() == next.plan_id() {
@@ -78,18 +82,12 @@ impl LayoutAgent {
                 open.plan = layout.plan(open.plan.change())?;
                 (open.resend_ms, open.attempts) = (now.elapsed_ms, 0);
             } else {
-                return Err(ApplyError::Stale {
-                    planned_from,
-                    current,
-                });
+                return Err(stale);
             }
         }
         if now.elapsed_ms >= open.deadline_ms {
             return Err(match open.attempts {
-                0 => ApplyError::Stale {
-                    planned_from,
-                    current,
-                },
+                0 => stale,
                 _ => ApplyError::OutcomeUnknown { timeout_ms },
             });
         }

@@ -53,15 +53,9 @@ impl Store {
         }
     }
 
-    pub(super) const fn is_running(&self) -> bool {
-        self.partition.is_some()
-    }
-
     /// Returns whether this node can change the key.
     pub(super) fn is_serving(&self) -> bool {
-        self.partition
-            .as_ref()
-            .is_some_and(|p| p.state() == State::Up)
+        self.partition().is_some_and(|p| p.state() == State::Up)
     }
 
     pub(super) const fn partition(&self) -> Option<&Partition<Register>> {
@@ -215,11 +209,7 @@ impl Store {
     fn execute(&mut self, step: Step, value: Option<Bytes>, now: Now) {
         let is_free = self.is_serving() && self.request.is_none();
         if let Some(partition) = self.partition.as_mut().filter(|_| is_free) {
-            let command = Command::Execute {
-                key: KEY,
-                write: RegisterWrite::Steps(vec![step]),
-                mode: Mode::Atomic,
-            };
+            let command = Command::execute(KEY, RegisterWrite::Steps(vec![step]), Mode::Atomic);
             self.request = Some(value);
             partition.handle_request(RequestId(0), Request::new(command, Level::Quorum), now);
         }

@@ -36,7 +36,7 @@ pub(super) struct AntiEntropy {
     transfer: Option<(u64, Cut<Bytes>)>,
     /// For each peer, the number of consecutive replies in which its log did not cover the gap.
     truncations: BTreeMap<NodeId, u32>,
-    audits: Audits,
+    pub(super) audits: Audits,
 }
 
 impl AntiEntropy {
@@ -61,11 +61,6 @@ impl AntiEntropy {
         let timeout_ms = 4 * cx.config.sync_interval_ms;
         let transfer = self.transfer.as_ref();
         transfer.is_some_and(|(at, _)| cx.now.elapsed_ms < at.saturating_add(timeout_ms))
-    }
-
-    /// Returns the peers that have the same causal context as this node but different data.
-    pub(super) fn disagreeing<P: Policy>(&self, cx: &Context<P>) -> Vec<NodeId> {
-        self.audits.disagreeing(&cx.members)
     }
 
     /// Starts the next sync interval if it is due, and returns whether it was.
@@ -112,17 +107,6 @@ impl AntiEntropy {
                 .trim_log(&cx.members.known_to_learners(known_to_all));
         }
         cx.local.limit_log(cx.config.max_log_events);
-    }
-
-    /// Compares a peer's checksum with the local one.
-    pub(super) fn handle_audit<P: Policy>(
-        &mut self,
-        cx: &mut Context<P>,
-        sender: ReplicaId,
-        digest: u128,
-        checksum: u128,
-    ) -> Result<(), Corrupt> {
-        self.audits.compare(cx, sender, digest, checksum)
     }
 
     /// Records the extent of a peer's reply. Returns whether only a full state transfer can help.

@@ -173,7 +173,8 @@ impl<P: Policy> Partition<P> {
             }
             Message::Probe { digest } => anti_entropy::answer_probe(cx, from, digest),
             Message::Audit { digest, checksum } => {
-                if let Err(Corrupt) = self.anti_entropy.handle_audit(cx, sender, digest, checksum) {
+                let audits = &mut self.anti_entropy.audits;
+                if let Err(Corrupt) = audits.compare(cx, sender, digest, checksum) {
                     cx.counters.damages_given_up += 1;
                     self.give_up_everything();
                 }

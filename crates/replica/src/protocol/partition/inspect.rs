@@ -191,7 +191,7 @@ impl<P: Policy> Partition<P> {
             tombstones: replica.tombstone_count(),
             log_events: replica.log().len(),
             lacks: cx.peers().bases().map(lacks).collect(),
-            disagreeing: self.anti_entropy.disagreeing(cx),
+            disagreeing: self.anti_entropy.audits.disagreeing(&cx.members),
             pending: self.coordinator.pending(),
             recovery: self.lifecycle.recovery().map(|r| r.progress(cx)),
             counters: cx.counters,

@@ -306,18 +306,15 @@ impl<P: Policy> Partition<P> {
         partitions: u32,
         identity: Identity,
     ) -> Result<(), StorageError> {
+        let config = &self.cx.config;
         // A layout may have changed the replication factor.
         let replication_factor = match self.cx.members.seating() {
             Some(_) => stored.replication_factor,
-            None => self.cx.config.replication_factor,
+            None => config.replication_factor,
         };
         let checked = [
-            ("node of the store", stored.node, self.cx.config.node.0),
-            (
-                "number of nodes of the store",
-                stored.nodes,
-                self.cx.config.nodes,
-            ),
+            ("node of the store", stored.node, config.node.0),
+            ("number of nodes of the store", stored.nodes, config.nodes),
             (
                 "owners of each key of the store",
                 stored.replication_factor,
@@ -326,17 +323,16 @@ impl<P: Policy> Partition<P> {
             (
                 "partition of the store",
                 stored.partition.0,
-                self.cx.config.partition.0,
+                config.partition.0,
             ),
             (
                 "number of partitions of the store",
                 partitions,
-                self.cx.config.partitions,
+                config.partitions,
             ),
         ];
         // A node that takes a new replica ID may start from the storage of another node.
         // Such storage may also have left partitions here that this node does not replicate.
-        let config = &self.cx.config;
         let is_foreign = || {
             let owners = config.placement().owners(config.partition);
             self.cx.members.seating().is_none() && !owners.contains(&config.node)

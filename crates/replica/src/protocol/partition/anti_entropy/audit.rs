@@ -22,7 +22,7 @@ use crate::protocol::partition::membership::Membership;
 pub(crate) struct Corrupt;
 
 #[derive(Debug, Default)]
-pub(super) struct Audits {
+pub(crate) struct Audits {
     /// When the next audit is due. `None` until the first tick.
     next_ms: Option<u64>,
     /// The local digest and checksum, as last computed.
@@ -32,7 +32,8 @@ pub(super) struct Audits {
 }
 
 impl Audits {
-    pub(super) fn disagreeing(&self, members: &Membership) -> Vec<NodeId> {
+    /// Returns the peers that have the same causal context as this node but different data.
+    pub(crate) fn disagreeing(&self, members: &Membership) -> Vec<NodeId> {
         let Some((digest, own)) = self.own else {
             return Vec::new();
         };
@@ -64,7 +65,8 @@ impl Audits {
         cx.send_to_peers(&Message::Audit { digest, checksum });
     }
 
-    pub(super) fn compare<P: Policy>(
+    /// Compares a peer's checksum with the local one.
+    pub(crate) fn compare<P: Policy>(
         &mut self,
         cx: &mut Context<P>,
         sender: ReplicaId,

@@ -46,9 +46,7 @@ impl<P: Policy> Partition<P> {
         remote: &Knowledge<Bytes>,
         want_entries: bool,
     ) {
-        if self.cx.local.lacks_own_events_of(remote)
-            || self.lifecycle.copied_id().lacks_events_of(remote)
-        {
+        if self.lacks_own_events_of(remote) {
             self.give_up_identity();
         }
         anti_entropy::note_base(&mut self.cx, sender, remote.base());
@@ -98,6 +96,12 @@ impl<P: Policy> Partition<P> {
         if is_ready && want_entries && !is_learner && !cx.local.knowledge().includes(remote) {
             cx.request_entries_unless_pending(from);
         }
+    }
+
+    /// Returns whether `remote` has an event of this node that the local data lacks.
+    fn lacks_own_events_of(&self, remote: &Knowledge<Bytes>) -> bool {
+        self.cx.local.lacks_own_events_of(remote)
+            || self.lifecycle.copied_id().lacks_events_of(remote)
     }
 
     /// Adds what the requester needs besides `answer`, as far as all nodes understand it.
@@ -152,14 +156,10 @@ impl<P: Policy> Partition<P> {
         if let Some(clock) = cx.members.peers_mut().clock_mut(from) {
             clock.note_reply(answer.unix_ms.max(origin.unix_ms));
         }
-        if cx.local.lacks_own_events_of(&answer.knowledge)
-            || self
-                .lifecycle
-                .copied_id()
-                .lacks_events_of(&answer.knowledge)
-        {
+        if self.lacks_own_events_of(&answer.knowledge) {
             return self.give_up_identity();
         }
+        let cx = &mut self.cx;
         if answer.extent != Extent::KnowledgeOnly {
             cx.members.peers_mut().reset_backoff(from);
         }
@@ -204,10 +204,8 @@ impl<P: Policy> Partition<P> {
                 .note_complete(from, sender, origin.view);
         }
         if P::EXPIRES && answer.extent == Extent::Complete && answer.reconciled {
-            let (base, unix_ms) = (
-                answer.knowledge.base().clone(),
-                origin.unix_ms.min(cx.now.unix_ms),
-            );
+            let base = answer.knowledge.base().clone();
+            let unix_ms = origin.unix_ms.min(cx.now.unix_ms);
             cx.members
                 .peers_mut()
                 .note_copied(from, sender, Copied { base, unix_ms });

@@ -86,7 +86,7 @@ impl Sources {
             _ => false,
         };
         if needs_transfer && may_transfer {
-            self.transfer = Some(Cut::BelowAll);
+            self.start_transfer();
             self.transfer_source = Some(from);
             self.reset_backoff();
             self.request_chunk(cx, &[from]);

@@ -29,7 +29,7 @@ pub(crate) struct Unsaved {
 }
 
 /// Collects changes if the node is durable, and ignores them otherwise.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Journal {
     unsaved: Option<Unsaved>,
     /// The numbers of each key's stored deltas. They apply on top of the key's stored cell.
@@ -82,10 +82,7 @@ impl Journal {
     pub(super) fn new(is_durable: bool, hash_seed: u64) -> Self {
         Self {
             unsaved: is_durable.then(|| Unsaved::new(FixedState::with_seed(hash_seed))),
-            rows: BTreeMap::new(),
-            next_row: 0,
-            ranges: BTreeMap::new(),
-            open: Vec::new(),
+            ..Self::default()
         }
     }
 
