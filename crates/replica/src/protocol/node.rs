@@ -236,12 +236,10 @@ impl<P: Policy> Node<P> {
     fn take_full_outputs(&mut self, outputs: &mut Vec<NodeOutput<P>>) {
         outputs.append(&mut self.outputs);
         self.take_replication(outputs);
+        for to in self.forwards.take_farewells() {
+            self.send(to, NodeMessage::Farewell);
+        }
         outputs.append(&mut self.outputs);
-        let farewells = self.forwards.take_farewells().into_iter();
-        outputs.extend(farewells.map(|to| NodeOutput::Send {
-            to,
-            message: NodeMessage::Farewell,
-        }));
     }
 
     /// Turns the tracking of changed keys on or off in every partition. See
@@ -446,21 +444,6 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    fn ask_partition(
-        &mut self,
-        partition: PartitionId,
-        origin: Origin,
-        request: Request<P::Write>,
-        now: Now,
-    ) {
-        self.next_request += 1;
-        let id = RequestId(self.next_request);
-        self.origins.insert(id, origin);
-        if let Some(partition) = self.partitions.get_mut(&partition) {
-            partition.handle_request(id, request, now);
-        }
-    }
-
     /// Returns whether the node has a layout that can change, and all nodes are upgraded.
     fn has_active_layout(&self) -> bool {
         self.layouts.as_ref().is_some_and(|l| l.is_upgraded)
@@ -472,10 +455,8 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    fn answer(&mut self, id: RequestId, result: Answer<P>) {
-        if let Some(origin) = self.origins.remove(&id) {
-            self.reply_to(origin, result);
-        }
+    fn send(&mut self, to: NodeId, message: MessageOf<P>) {
+        self.outputs.push(NodeOutput::Send { to, message });
     }
 
     fn reply_to(&mut self, origin: Origin, result: Answer<P>) {
@@ -487,9 +468,7 @@ impl<P: Policy> Node<P> {
 
     fn send_forward(&mut self, next: Option<forwarding::Next<P>>, now: Now) {
         match next {
-            Some(forwarding::Next::Send { to, message }) => {
-                self.outputs.push(NodeOutput::Send { to, message });
-            }
+            Some(forwarding::Next::Send { to, message }) => self.send(to, message),
             Some(forwarding::Next::Reply { request, result }) => {
                 self.outputs.push(NodeOutput::Reply { request, result });
             }

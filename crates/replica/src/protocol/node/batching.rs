@@ -27,16 +27,16 @@ impl<P: Policy> Node<P> {
 pub(super) struct OpenBatches(SmallVec<[(NodeId, BatchKind, usize); 4]>);
 
 impl OpenBatches {
-    /// Adds `envelope` to a batch in `outputs` and returns `true`, if that is possible. Otherwise the
+    /// Adds `next` to a batch in `outputs` and returns `true`, if that is possible. Otherwise the
     /// caller must append the envelope to `outputs`, where it may start a new batch.
     pub(super) fn absorb<P: Policy>(
         &mut self,
         outputs: &mut [NodeOutput<P>],
         to: NodeId,
-        envelope: &Envelope<P::Cell>,
+        next: &Envelope<P::Cell>,
         config: &Config,
     ) -> bool {
-        let Some(kind) = batch_kind::<P>(&envelope.message) else {
+        let Some(kind) = batch_kind::<P>(&next.message) else {
             return false;
         };
         let mut open = self.0.iter_mut();
@@ -45,13 +45,9 @@ impl OpenBatches {
             return false;
         };
         if let NodeOutput::Send { message, .. } = &mut outputs[*at]
-            && let NodeMessage::Partition {
-                envelope: batch, ..
-            }
-            | NodeMessage::Replication {
-                envelope: batch, ..
-            } = message
-            && extend_batch(batch, envelope, config)
+            && let NodeMessage::Partition { envelope, .. }
+            | NodeMessage::Replication { envelope, .. } = message
+            && extend_batch(envelope, next, config)
         {
             return true;
         }

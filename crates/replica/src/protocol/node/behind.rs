@@ -28,43 +28,23 @@ impl<P: Policy> Node<P> {
     /// Takes time logarithmic in the number of pending requests, and linear in the number of
     /// pending requests for the same key.
     pub fn requester_of_question(&self, message: &MessageOf<P>) -> Option<Requester> {
-        match message {
-            NodeMessage::Partition {
-                partition,
-                envelope,
-            }
-            | NodeMessage::Replication {
-                partition,
-                envelope,
-                ..
-            } => {
-                let partition = self.partitions.get(partition)?;
-                self.requester(partition.request_behind_question(&envelope.message)?)
-            }
-            NodeMessage::Forward { number, .. } => self.forwarder(*number),
-            _ => None,
+        if let NodeMessage::Forward { number, .. } = message {
+            return self.forwarder(*number);
         }
+        let (partition, envelope) = message.envelope()?;
+        let partition = self.partitions.get(&partition)?;
+        self.requester(partition.request_behind_question(&envelope.message)?)
     }
 
     /// Returns the origin of the pending request that the incoming `message` replies to, or `None`
     /// if there is no such request.
     pub fn requester_of_answer(&self, message: &MessageOf<P>) -> Option<Requester> {
-        match message {
-            NodeMessage::Partition {
-                partition,
-                envelope,
-            }
-            | NodeMessage::Replication {
-                partition,
-                envelope,
-                ..
-            } => {
-                let partition = self.partitions.get(partition)?;
-                self.requester(partition.request_behind_answer(&envelope.message)?)
-            }
-            NodeMessage::Answer { number, .. } => self.forwarder(*number),
-            _ => None,
+        if let NodeMessage::Answer { number, .. } = message {
+            return self.forwarder(*number);
         }
+        let (partition, envelope) = message.envelope()?;
+        let partition = self.partitions.get(&partition)?;
+        self.requester(partition.request_behind_answer(&envelope.message)?)
     }
 
     fn requester(&self, request: RequestId) -> Option<Requester> {

@@ -25,22 +25,18 @@ impl<P: Policy> Node<P> {
         if let Some(layouts) = &mut self.layouts {
             layouts.failed.insert(partition);
         }
-        if let Some(agent) = self
-            .agent_mut()
-            .filter(|_| partition == PartitionId::LAYOUT)
+        if partition == PartitionId::LAYOUT
+            && let Some(agent) = self.agent_mut()
         {
             agent.handle_storage_failure(error);
         }
         let node = self.config.node;
         let cause = error.to_string();
-        let failed = || {
-            let cause = cause.clone();
-            Err(RequestError::StorageFailed { node, cause })
-        };
+        let failed = Err(RequestError::StorageFailed { node, cause });
         for output in dropped {
             match output {
                 NodeOutput::Reply { request, .. } => {
-                    let result = failed();
+                    let result = failed.clone();
                     self.outputs.push(NodeOutput::Reply { request, result });
                 }
                 // What was kept for those who ask again has never been durable either.
@@ -48,10 +44,9 @@ impl<P: Policy> Node<P> {
                     to,
                     message: NodeMessage::Answer { number, .. },
                 } => {
-                    let result = failed();
+                    let result = failed.clone();
                     self.serving.replace_served(to, number, &result);
-                    let message = NodeMessage::Answer { number, result };
-                    self.outputs.push(NodeOutput::Send { to, message });
+                    self.send(to, NodeMessage::Answer { number, result });
                 }
                 NodeOutput::Send { .. } => {}
             }

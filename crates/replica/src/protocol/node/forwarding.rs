@@ -25,6 +25,7 @@ pub(super) struct Forwards<P: Policy> {
 }
 
 /// The nodes that requests are steered around, if others will do.
+#[derive(Default)]
 struct Avoided {
     unreachable: BTreeSet<NodeId>,
     suspected: BTreeSet<NodeId>,
@@ -33,23 +34,9 @@ struct Avoided {
 }
 
 impl Avoided {
-    const fn new() -> Self {
-        Self {
-            unreachable: BTreeSet::new(),
-            suspected: BTreeSet::new(),
-            leaving: BTreeSet::new(),
-        }
-    }
-
     fn contains(&self, node: NodeId) -> bool {
-        let Self {
-            unreachable,
-            suspected,
-            leaving,
-        } = self;
-        [unreachable, suspected, leaving]
-            .iter()
-            .any(|nodes| nodes.contains(&node))
+        let sets = [&self.unreachable, &self.suspected, &self.leaving];
+        sets.iter().any(|nodes| nodes.contains(&node))
     }
 }
 
@@ -93,14 +80,14 @@ pub(super) enum Next<P: Policy> {
 impl<P: Policy> Forwards<P> {
     /// Numbers start at random, so that answers to a former life of this node are not taken for answers
     /// to this one; in the lower half, so that they rise for longer than any node lives.
-    pub(super) const fn new(random: u64) -> Self {
+    pub(super) fn new(random: u64) -> Self {
         Self {
             pending: BTreeMap::new(),
             due_ms: None,
             next: random >> 1,
             life: random.rotate_left(32) ^ 0x5851_f42d_4c95_7f2d,
             lives: BTreeMap::new(),
-            avoided: Avoided::new(),
+            avoided: Avoided::default(),
             farewells: BTreeSet::new(),
             sent_again: 0,
         }
@@ -119,10 +106,6 @@ impl<P: Policy> Forwards<P> {
             self.avoided.leaving.remove(&node);
             self.forget_life(node);
         }
-    }
-
-    pub(super) fn reaches(&self, node: NodeId) -> bool {
-        !self.avoided.unreachable.contains(&node)
     }
 
     pub(super) const fn unreachable(&self) -> &BTreeSet<NodeId> {

@@ -92,8 +92,7 @@ impl<P: Policy> Node<P> {
         let sources = |id| source(&self.partitions, layouts?, id);
         let Expanded { is_dropped, reply } = self.histories.expand(from, message, &sources);
         if let Some(reply) = reply.filter(|_| self.has_active_layout()) {
-            let message = NodeMessage::History(reply);
-            self.outputs.push(NodeOutput::Send { to: from, message });
+            self.send(from, NodeMessage::History(reply));
         }
         !is_dropped
     }

@@ -130,11 +130,9 @@ impl<P: Policy> Node<P> {
     pub fn take_applied(&mut self) -> Vec<(RequestId, Result<u32, ApplyError>)> {
         let refused = self.unmanaged_plans.drain(..);
         let mut results: Vec<_> = refused.map(|id| (id, Err(ApplyError::Fixed))).collect();
-        results.extend(
-            self.agent_mut()
-                .into_iter()
-                .flat_map(LayoutAgent::take_applied),
-        );
+        if let Some(agent) = self.agent_mut() {
+            results.extend(agent.take_applied());
+        }
         results
     }
 
@@ -283,8 +281,10 @@ impl<P: Policy> Node<P> {
             }
         }
         for reply in replies {
-            if let Output::Reply { request, result } = reply {
-                self.answer(request, result);
+            if let Output::Reply { request, result } = reply
+                && let Some(origin) = self.origins.remove(&request)
+            {
+                self.reply_to(origin, result);
             }
         }
     }

@@ -18,7 +18,8 @@ impl<P: Policy> Node<P> {
             None if self.config.replication_factor < nodes => (1..=nodes).map(NodeId).collect(),
             None => Vec::new(),
         };
-        let may_await = |other: &NodeId| *other != node && self.forwards.reaches(*other);
+        let unreachable = self.forwards.unreachable();
+        let may_await = |other: &NodeId| *other != node && !unreachable.contains(other);
         let awaited_by = self
             .awaited_by
             .get_or_insert_with(|| others.into_iter().filter(may_await).collect());

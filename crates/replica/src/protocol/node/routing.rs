@@ -180,19 +180,14 @@ impl<P: Policy> Node<P> {
                 self.waiting.yield_limits.insert(key.clone(), until_ms);
                 self.waiting.wake_at(until_ms);
             }
-            match self.route(origin, partition, key, waiter.follows_forwards) {
-                route
-                    if !matches!(route, Route::Wait)
-                        && yields_until_ms.is_none()
-                        && waiter.paused_until_ms <= now.elapsed_ms =>
-                {
-                    waiter.request.timeout_ms = Some(left_ms);
-                    self.send_along(route, origin, partition, waiter.request, now);
-                }
-                _ => {
-                    self.waiting.note(&waiter, now);
-                    self.waiting.queue.push_back(waiter);
-                }
+            let route = self.route(origin, partition, key, waiter.follows_forwards);
+            let is_paused = yields_until_ms.is_some() || waiter.paused_until_ms > now.elapsed_ms;
+            if is_paused || matches!(route, Route::Wait) {
+                self.waiting.note(&waiter, now);
+                self.waiting.queue.push_back(waiter);
+            } else {
+                waiter.request.timeout_ms = Some(left_ms);
+                self.send_along(route, origin, partition, waiter.request, now);
             }
         }
     }
@@ -237,7 +232,14 @@ impl<P: Policy> Node<P> {
         now: Now,
     ) {
         match route {
-            Route::Local => self.ask_partition(partition, origin, request, now),
+            Route::Local => {
+                self.next_request += 1;
+                let id = RequestId(self.next_request);
+                self.origins.insert(id, origin);
+                if let Some(partition) = self.partitions.get_mut(&partition) {
+                    partition.handle_request(id, request, now);
+                }
+            }
             Route::Forward(id, owners) => {
                 let sent = self
                     .forwards

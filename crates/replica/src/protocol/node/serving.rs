@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::{Answer, Node, NodeMessage, NodeOutput, Origin};
+use super::{Answer, Node, NodeMessage, Origin};
 use crate::api::{MAX_NODES, NodeId, Policy, Request, RequestError};
 use crate::protocol::{Now, Partition, State};
 
@@ -71,24 +71,18 @@ impl<P: Policy> Node<P> {
             return;
         }
         let asked = (from, asker, number);
-        let is_new = match request.command.is_write() {
-            false => self.serving.serve_read(asked),
-            true => match self.serving.serve_write(asked, meant_for) {
-                Served::New => true,
-                Served::Pending => false,
+        if request.command.is_write() {
+            match self.serving.serve_write(asked, meant_for) {
+                Served::New => {}
+                Served::Pending => return,
                 Served::OtherLife(life) => {
-                    let message = NodeMessage::Life { number, life };
-                    self.outputs.push(NodeOutput::Send { to: from, message });
-                    false
+                    return self.send(from, NodeMessage::Life { number, life });
                 }
                 Served::Answered(result) => {
-                    let message = NodeMessage::Answer { number, result };
-                    self.outputs.push(NodeOutput::Send { to: from, message });
-                    false
+                    return self.send(from, NodeMessage::Answer { number, result });
                 }
-            },
-        };
-        if !is_new {
+            }
+        } else if !self.serving.serve_read(asked) {
             return;
         }
         // The partition would say that its storage has failed, which leaves a write undecided. This one is not begun, and
@@ -104,8 +98,7 @@ impl<P: Policy> Node<P> {
     pub(super) fn answer_peer(&mut self, (to, asker, number): Asked, result: Answer<P>) {
         let result = result.map_err(|error| error.into_sent(self.config.node));
         self.serving.note_served((to, asker, number), &result);
-        let message = NodeMessage::Answer { number, result };
-        self.outputs.push(NodeOutput::Send { to, message });
+        self.send(to, NodeMessage::Answer { number, result });
     }
 }
 

@@ -8,6 +8,9 @@ use crate::protocol::layout_agent::LayoutAgent;
 use crate::protocol::{Now, Partition, StandIn};
 use crate::storage::{Storage, StorageError};
 
+/// A function that starts a partition from its storage, or returns `None` if that is empty.
+type Load<P> = fn(Config, &dyn Storage, u64, Now) -> Result<Option<Partition<P>>, StorageError>;
+
 /// What a node may assume about its storage. See [`Node::open`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -208,7 +211,7 @@ impl<P: Policy> Node<P> {
         storage: impl Fn(PartitionId) -> Option<&'s dyn Storage>,
         random: u64,
         now: Now,
-        load: impl Fn(Config, &'s dyn Storage, u64, Now) -> Result<Option<Partition<P>>, StorageError>,
+        load: Load<P>,
     ) -> Result<Self, StorageError> {
         config.check_durable()?;
         Self::start(config, random, now, |config, random| {

@@ -28,7 +28,7 @@ pub(in crate::protocol::node) struct Tag {
 }
 
 /// The history of one partition at this node, and the histories that its peers have reported.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct History {
     partition: PartitionId,
     /// The partition's state at the last [`update`](Self::update).
@@ -58,15 +58,9 @@ struct Snapshot {
 
 impl History {
     pub(super) fn new(partition: PartitionId) -> Self {
-        let blank = <(Arc<OwnerView>, Arc<Closed>)>::default();
         Self {
             partition,
-            view: Arc::clone(&blank.0),
-            closed: Arc::clone(&blank.1),
-            current: None,
-            previous: VecDeque::new(),
-            peers: BTreeMap::new(),
-            blank,
+            ..Self::default()
         }
     }
 
