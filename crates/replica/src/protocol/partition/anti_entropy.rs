@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::context::Context;
-use crate::api::{Config, NodeId, Policy};
+use crate::api::{Config, NodeId, Policy, node_of};
 use crate::protocol::Now;
 use crate::protocol::message::{Extent, Message, StoreListing};
 use audit::Audits;
@@ -183,7 +183,7 @@ pub(super) fn answer_probe<P: Policy>(cx: &mut Context<P>, from: NodeId, digest:
 /// Records a peer's base causal context. A gossip node has too many peers for that.
 pub(super) fn note_base<P: Policy>(cx: &mut Context<P>, sender: ReplicaId, base: &CausalContext) {
     if !cx.is_gossip() {
-        let node = crate::api::node_of(sender);
+        let node = node_of(sender);
         cx.members.peers_mut().note_base(node, sender, base);
         cx.members.note_learner(node, base);
     }

@@ -10,7 +10,7 @@ use super::coordinator::{self, Query};
 use super::membership::{Admission, Role};
 use super::{Partition, State};
 use crate::api::identity::position_of;
-use crate::api::{NodeId, OperationId, Policy};
+use crate::api::{NodeId, OperationId, Policy, node_of};
 use crate::protocol::message::{Envelope, Message, StoreListing};
 use sync::Origin;
 
@@ -21,9 +21,7 @@ impl<P: Policy> Partition<P> {
         if cx.is_gossip() {
             // No node knows all members, so there is no view to merge and no sender to fence.
             cx.observe_clock(envelope.clock);
-            return envelope
-                .from
-                .is_some_and(|id| crate::api::node_of(id) == from);
+            return envelope.from.is_some_and(|id| node_of(id) == from);
         }
         if cx.members.role_of(from) == Some(Role::Learner) {
             // A learner only fetches data. Nothing that it knows reaches the replicas.

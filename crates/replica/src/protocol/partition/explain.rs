@@ -6,7 +6,7 @@ use std::fmt;
 #[cfg(doc)]
 use super::Partition;
 use super::State;
-use crate::api::{NodeId, PartitionId};
+use crate::api::{NodeId, PartitionId, node_of};
 
 /// A diagnostic report on the state of one key at one replica, returned by [`Partition::explain`].
 ///
@@ -91,11 +91,7 @@ impl<C> fmt::Display for Explanation<C> {
             writeln!(f, "it answers no reads: {:?}", self.state)?;
         }
         for dot in &self.live {
-            write!(
-                f,
-                "live: {dot}, written at {}",
-                crate::api::node_of(dot.replica)
-            )?;
+            write!(f, "live: {dot}, written at {}", node_of(dot.replica))?;
             match self.time {
                 Some(time) => writeln!(f, " with timestamp {}", time.0)?,
                 None => writeln!(f)?,
@@ -127,7 +123,7 @@ impl fmt::Display for TombstoneReport {
             return writeln!(f, "  kept for good: nobody knows all members");
         }
         for (replica, reason) in &self.held_back_by {
-            let node = crate::api::node_of(*replica);
+            let node = node_of(*replica);
             writeln!(f, "  held back by {node} as {replica}: {reason}")?;
         }
         for node in &self.unheard_of {

@@ -12,7 +12,7 @@ use super::TombstoneReport;
 use super::context::Context;
 use super::membership::Membership;
 use crate::api::identity::node_at;
-use crate::api::{NodeId, Policy};
+use crate::api::{NodeId, Policy, incarnation_number};
 use crate::protocol::clock::Clock;
 
 /// Tracks the writers' promises, and purges the tombstones below them.
@@ -134,12 +134,12 @@ fn with_unknown_incarnations<P: Policy>(cx: &Context<P>) -> Vec<NodeId> {
     let (view, retired) = (cx.members.view(), cx.members.retired_by_all());
     let is_known = |position, number| {
         let mut all = view.incarnations();
-        all.any(|(p, id)| p == position && crate::api::incarnation_number(id) == number)
+        all.any(|(p, id)| p == position && incarnation_number(id) == number)
     };
     let with_gaps = view.currents().filter(|(position, current)| {
         let first = retired.get(position);
-        let first = first.map_or(0, |id| crate::api::incarnation_number(*id));
-        let mut before = first..crate::api::incarnation_number(*current);
+        let first = first.map_or(0, |id| incarnation_number(*id));
+        let mut before = first..incarnation_number(*current);
         before.any(|number| !is_known(*position, number))
     });
     let with_gaps = with_gaps.map(|(position, _)| node_at(position));

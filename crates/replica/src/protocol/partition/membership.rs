@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::api::identity::{node_at, position_of};
-use crate::api::{ClockKind, Config, NodeId};
+use crate::api::{ClockKind, Config, NodeId, incarnation_number};
 use crate::protocol::message::StoreListing;
 pub(super) use peers::{Copied, Peers};
 pub(super) use retirement::{Retired, is_retired};
@@ -188,7 +188,7 @@ impl Membership {
             let is_first_hand = node == from || (node == self.node && !is_confirmed);
             position_of(id) == position
                 && self.may_have_written(position)
-                && (crate::api::incarnation_number(id) <= MAX_SECOND_HAND_NUMBER
+                && (incarnation_number(id) <= MAX_SECOND_HAND_NUMBER
                     || (is_first_hand && (self.epoch() == 0 || id != last_incarnation(position)))
                     || self.is_end_of_seat(id)
                     || self.view.current(position) >= Some(id))

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::contexts::{MAX_CONTEXTS, Shared, has_marks, replace_contexts};
 use super::{Digest, Unknown};
-use crate::api::{NodeId, PartitionId};
+use crate::api::{NodeId, PartitionId, incarnation_number};
 use crate::protocol::message::{Envelope, Message, SyncAnswer};
 
 /// The number of earlier histories that stay usable, for messages that were sent before a change.
@@ -156,7 +156,7 @@ impl Snapshot {
     /// Returns `None` if there is no previous incarnation and no ended seat.
     fn new(partition: PartitionId, view: &Arc<OwnerView>, closed: &Arc<Closed>) -> Option<Self> {
         let successors = view.currents();
-        let successors = successors.filter(|(_, id)| crate::api::incarnation_number(*id) > 0);
+        let successors = successors.filter(|(_, id)| incarnation_number(*id) > 0);
         let retired: BTreeMap<_, _> = successors.collect();
         if retired.is_empty() && closed.is_empty() {
             return None;

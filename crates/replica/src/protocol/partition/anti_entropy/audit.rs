@@ -11,7 +11,7 @@
 use crdt::ReplicaId;
 use std::collections::BTreeMap;
 
-use crate::api::{NodeId, Policy};
+use crate::api::{NodeId, Policy, node_of};
 use crate::protocol::checksum;
 use crate::protocol::message::Message;
 use crate::protocol::partition::context::Context;
@@ -76,7 +76,7 @@ impl Audits {
         if cx.config.audit_interval_ms == 0 {
             return Ok(());
         }
-        let from = crate::api::node_of(sender);
+        let from = node_of(sender);
         self.reported.insert(from, (sender, digest, checksum));
         if digest != cx.local.digest() {
             return Ok(());

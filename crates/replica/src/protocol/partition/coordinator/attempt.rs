@@ -4,7 +4,7 @@ use crdt::{Dot, ReplicaId, Timestamp};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-use crate::api::NodeId;
+use crate::api::{NodeId, node_of};
 use crate::protocol::message::StoreListing;
 
 /// An event that may complete requests, and the replies to it.
@@ -79,7 +79,7 @@ impl<C> Attempt<C> {
     /// effective, that includes those with a fence: they have joined it too.
     pub(super) fn reply_count(&self) -> usize {
         let objectors = self.objections.iter().filter(|_| self.is_effective);
-        let fenced = objectors.filter(|(id, _)| !self.has_reply_from(crate::api::node_of(*id)));
+        let fenced = objectors.filter(|(id, _)| !self.has_reply_from(node_of(*id)));
         self.replies.len() + fenced.count()
     }
 
@@ -89,13 +89,13 @@ impl<C> Attempt<C> {
 
     pub(super) fn has_reply_from(&self, node: NodeId) -> bool {
         let mut replies = self.replies.iter();
-        replies.any(|(id, _)| crate::api::node_of(*id) == node)
+        replies.any(|(id, _)| node_of(*id) == node)
     }
 
     /// Returns whether `node` has replied in any way.
     pub(super) fn has_heard_from(&self, node: NodeId) -> bool {
         let mut objections = self.objections.iter();
-        self.has_reply_from(node) || objections.any(|(id, _)| crate::api::node_of(*id) == node)
+        self.has_reply_from(node) || objections.any(|(id, _)| node_of(*id) == node)
     }
 
     /// Returns the number of replicas that do not count because of a fence.
@@ -105,7 +105,7 @@ impl<C> Attempt<C> {
         }
         let is_skipped = |(id, objection): &&(ReplicaId, Objection)| {
             matches!(objection, Objection::Skipped | Objection::Excluded)
-                && !self.has_reply_from(crate::api::node_of(*id))
+                && !self.has_reply_from(node_of(*id))
         };
         self.objections.iter().filter(is_skipped).count()
     }

@@ -19,7 +19,7 @@ use super::jobs::{Executed, Job, Jobs};
 use super::responder::{Query, judge_below_fence, send_state};
 use super::writes::reply_written;
 use super::{Context, clock_skew, sessions};
-use crate::api::{Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict};
+use crate::api::{Execution, Mode, NodeId, Outcome, Policy, RequestError, Verdict, node_of};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::ballot_log::Waiter;
 use crate::protocol::partition::fences::Fence;
@@ -79,7 +79,7 @@ impl<P: Policy> Jobs<P> {
         ballot: Timestamp,
         query: Query,
     ) {
-        let (from, key) = (crate::api::node_of(owner), &query.key);
+        let (from, key) = (node_of(owner), &query.key);
         if cx.fences.is_withdrawn(ballot, owner) {
             return;
         }
@@ -344,8 +344,8 @@ fn is_reserved<P: Policy>(cx: &Context<P>, key: &Bytes, owner: ReplicaId) -> boo
     let Some(fence) = cx.fences.of_key(key) else {
         return false;
     };
-    let holder = crate::api::node_of(fence.owner);
-    holder != crate::api::node_of(owner)
+    let holder = node_of(fence.owner);
+    holder != node_of(owner)
         && cx.peers().is_reachable(holder)
         && (fence.reserved_until_ms).is_some_and(|ms| cx.now.elapsed_ms < ms)
 }

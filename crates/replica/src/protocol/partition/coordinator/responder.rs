@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::Context;
 use super::write_backs::confirms_cell;
-use crate::api::{NodeId, OperationAnswer, OperationId, Policy, Verdict};
+use crate::api::{NodeId, OperationAnswer, OperationId, Policy, Verdict, node_of};
 use crate::protocol::message::Message;
 use crate::protocol::partition::ballot_log::{Fate, Waiter};
 
@@ -123,7 +123,7 @@ pub(super) fn fate<P: Policy>(cx: &Context<P>, key: &Bytes, event: (Dot, Timesta
     let is_reachable = |node| node == cx.config.node || cx.peers().is_reachable(node);
     match cx.fences.log.fate(key, event, is_live(cx, key, event.0)) {
         Fate::Open((.., owner), until_ms)
-            if until_ms <= cx.now.elapsed_ms || !is_reachable(crate::api::node_of(owner)) =>
+            if until_ms <= cx.now.elapsed_ms || !is_reachable(node_of(owner)) =>
         {
             Fate::Unknown
         }

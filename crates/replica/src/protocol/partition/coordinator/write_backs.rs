@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::Context;
 use super::jobs::Jobs;
 use super::pending_reads::{PendingReads, Purpose, Reader};
-use crate::api::{NodeId, Outcome, Policy, RequestError, RequestId};
+use crate::api::{NodeId, Outcome, Policy, RequestError, RequestId, node_of};
 use crate::protocol::message::{Message, StoreListing};
 use crate::protocol::partition::membership::Membership;
 
@@ -55,11 +55,7 @@ impl<P: Policy> WriteBack<P> {
             false => Arc::new(cx.local.replica().list_known(key.clone())),
         };
         for peer in cx.peers().all() {
-            if !self
-                .confirmed
-                .iter()
-                .any(|id| crate::api::node_of(*id) == peer)
-            {
+            if !self.confirmed.iter().any(|id| node_of(*id) == peer) {
                 let listing = Arc::clone(&listing);
                 cx.send(peer, Message::WriteBack { read, listing });
             }
@@ -122,7 +118,7 @@ pub(crate) fn answer_write_back<P: Policy>(
     // Another node's write-back of the event does not spare its coordinator this confirmation.
     if let Listing::Key(written) = listing
         && let Some(fence) = cx.fences.of_key(written.key())
-        && crate::api::node_of(fence.owner) == from
+        && node_of(fence.owner) == from
         && let Some(time) = P::time_of(written.cell())
     {
         cx.fences.release(written.key(), time, fence.owner);

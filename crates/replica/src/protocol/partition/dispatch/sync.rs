@@ -5,7 +5,7 @@ use crdt::{Closed, Cut, Knowledge, Listing, OwnerView, ReplicaId, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::api::{NodeId, Policy};
+use crate::api::{NodeId, Policy, node_of};
 use crate::protocol::message::{Extent, Message, StoreListing, SyncAnswer};
 use crate::protocol::partition::lifecycle::old_disks;
 use crate::protocol::partition::membership::{Copied, Role};
@@ -60,7 +60,7 @@ impl<P: Policy> Partition<P> {
         } else {
             (Vec::new(), Extent::KnowledgeOnly)
         };
-        let from = crate::api::node_of(sender);
+        let from = node_of(sender);
         if extent == Extent::Complete && listings.is_empty() && self.state() == State::Leaving {
             self.switch
                 .note_handed_over(from, self.cx.local.replica().own_counter());
@@ -149,7 +149,7 @@ impl<P: Policy> Partition<P> {
     /// Merges an anti-entropy reply.
     pub(super) fn handle_sync_answer(&mut self, origin: &Origin<'_>, answer: &SyncAnswer<P::Cell>) {
         let sender = origin.sender;
-        let (cx, from) = (&mut self.cx, crate::api::node_of(sender));
+        let (cx, from) = (&mut self.cx, node_of(sender));
         if answer.to != cx.local.id() || answer.life != cx.boot_id() {
             return;
         }
@@ -193,7 +193,7 @@ impl<P: Policy> Partition<P> {
             self.close_writers_that_others_closed();
         }
         let (cx, sender) = (&mut self.cx, origin.sender);
-        let from = crate::api::node_of(sender);
+        let from = node_of(sender);
         if let Some(promises) = &answer.promises {
             self.gc.merge(promises);
         }

@@ -4,7 +4,7 @@ use crdt::{CausalContext, Dot, Listing, OwnerView, ReplicaId, Timestamp};
 use std::sync::Arc;
 
 use super::{Origin, Partition, Query, State};
-use crate::api::{NodeId, OperationId, Policy};
+use crate::api::{NodeId, OperationId, Policy, node_of};
 use crate::protocol::message::{Message, StoreListing, batch_dots};
 
 impl<P: Policy> Partition<P> {
@@ -16,7 +16,7 @@ impl<P: Policy> Partition<P> {
         clock: Timestamp,
         view: &Arc<OwnerView>,
     ) {
-        let (cx, from) = (&mut self.cx, crate::api::node_of(sender));
+        let (cx, from) = (&mut self.cx, node_of(sender));
         let (state, mut origin) = (self.lifecycle.state(), Origin::new(sender, clock, view));
         let query = |read, key, held, with_knowledge, known| Query {
             read,

@@ -2,8 +2,8 @@
 
 use crdt::ReplicaId;
 
-use crate::api::Policy;
 use crate::api::identity::{incarnation_at, since_at};
+use crate::api::{Policy, incarnation_number};
 use crate::protocol::partition::context::Context;
 
 /// Returns the ID of a replica of a new cluster, which has the incarnation number 0.
@@ -27,7 +27,7 @@ pub(super) fn next<P: Policy>(cx: &mut Context<P>) -> ReplicaId {
     let position = cx.members.position(cx.config.node);
     let current = cx.members.view().current(position);
     let first = u16::from(since_at(position) > 0);
-    let highest = current.map_or(first, crate::api::incarnation_number);
+    let highest = current.map_or(first, incarnation_number);
     // After 65,535 losses of data, only the random bits distinguish incarnations.
     unused(cx, highest.saturating_add(1))
 }
@@ -67,6 +67,6 @@ mod tests {
         let listing = crdt::IntervalListing::new(crdt::Interval::all(), Vec::new(), spent.into());
         let listing = crdt::Listing::Interval(listing.expect("it is valid"));
         assert!(cx.local.join(&listing, cx.now, &mut cx.counters, |_| ()));
-        assert_eq!(crate::incarnation_number(unused(&mut cx, 1)), 2);
+        assert_eq!(incarnation_number(unused(&mut cx, 1)), 2);
     }
 }

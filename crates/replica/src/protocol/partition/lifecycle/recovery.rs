@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::entering::Entering;
 use super::returning::Returning;
 use super::sources::Sources;
-use crate::api::{NodeId, Policy};
+use crate::api::{NodeId, Policy, incarnation_number, node_of};
 use crate::protocol::Now;
 use crate::protocol::message::{Extent, Message, SyncAnswer};
 use crate::protocol::partition::context::Context;
@@ -261,7 +261,7 @@ impl Recovery {
         answer: &SyncAnswer<P::Cell>,
         (clock, is_sealed): (Timestamp, bool),
     ) -> bool {
-        let from = crate::api::node_of(sender);
+        let from = node_of(sender);
         let target = (sender, Arc::clone(&answer.knowledge));
         if let Goal::Enter(entering) = &mut self.goal {
             let is_new = entering.note_source(cx, from, answer, (clock, is_sealed));
@@ -276,7 +276,7 @@ impl Recovery {
         }
         // A node that keeps its replica ID keeps its clock. A node that has taken a new ID and has
         // not written under it counts as new, even if it has restarted since.
-        let is_renamed = crate::api::incarnation_number(cx.local.id()) > 0;
+        let is_renamed = incarnation_number(cx.local.id()) > 0;
         if !self.is_returning() || (is_renamed && cx.local.replica().own_counter() == 0) {
             cx.local.resume_clock(clock);
         }

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Membership, Peers};
-use crate::api::NodeId;
 use crate::api::identity::{incarnation_at, node_at, position_of, since_at};
+use crate::api::{NodeId, node_of};
 use crate::layout::{Assignment, Phase, ReplicaSet, Seat};
 
 /// What a node does at its seat.
@@ -108,7 +108,7 @@ impl Membership {
     /// Returns whether `id` marks the end of a seat that may have ended. Another replica can learn
     /// before this node that the leavers are gone.
     pub(crate) fn is_end_of_seat(&self, id: ReplicaId) -> bool {
-        let (position, node) = (position_of(id), crate::api::node_of(id));
+        let (position, node) = (position_of(id), node_of(id));
         let is_in_use = self.is_held(position) && self.is_replica(node);
         id == last_incarnation(position) && self.epoch() > 0 && !is_in_use
     }

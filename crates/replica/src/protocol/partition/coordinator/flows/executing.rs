@@ -11,7 +11,7 @@ use super::super::pending_reads::{PendingRead, Purpose, Reader};
 use super::super::write_backs::WriteBack;
 use super::super::writes::NewWrite;
 use super::super::{Context, Coordinator, sessions};
-use crate::api::{Mode, NodeId, Policy};
+use crate::api::{Mode, NodeId, Policy, node_of};
 use crate::protocol::message::StoreListing;
 use crate::protocol::partition::ballot_log::Ballot;
 
@@ -194,7 +194,7 @@ impl<P: Policy> Coordinator<P> {
             let waiting = cx.fences.log.issue(ballot, event, covered, is_named);
             answer_waiting(cx, key, waiting);
             self.review_writes(cx, key, cx.local.id());
-            self.pass_turn(cx, key, crate::api::node_of(event.replica));
+            self.pass_turn(cx, key, node_of(event.replica));
         }
     }
 
