@@ -91,8 +91,8 @@ fn parent(line: &str) -> Option<&str> {
     Some(path.trim_end_matches(':').rsplit_once("::")?.0)
 }
 
-/// Returns the lines that users can depend on. That excludes private tuple fields, and the methods of
-/// trait implementations, whose spelling depends on whether they are derived.
+/// Returns the lines that users can depend on. That excludes private tuple fields, and the methods
+/// of trait implementations, whose spelling depends on whether they are derived.
 fn promises(listing: &str) -> BTreeSet<&str> {
     let is_method = |line: &str| {
         let path = line
@@ -113,8 +113,8 @@ fn promises(listing: &str) -> BTreeSet<&str> {
     lines
 }
 
-/// Removes the module paths from a line. Rustdoc names a type by the module that defines it, which may
-/// be private and may change.
+/// Removes the module paths from a line. Rustdoc names a type by the module that defines it, which
+/// may be private and may change.
 fn without_paths(line: &str) -> String {
     let is_in_path = |c: char| c.is_alphanumeric() || "_:".contains(c);
     let shortened = line.split_inclusive(|c| !is_in_path(c)).map(|mut path| {
@@ -187,7 +187,8 @@ fn check(package: &str) {
     } else {
         assert!(
             current == snapshot,
-            "{package} has new public items: run this test with UPDATE_API=1 and commit the snapshot"
+            "{package} has new public items: run this test with UPDATE_API=1 and commit the \
+             snapshot"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! What a node is told at its start.
+//! The configuration of a node, and its validation.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,8 @@ pub const MAX_PARTITIONS: u32 = 1 << 16;
 /// partition must fit into one message to a recovering node.
 pub const MAX_OPERATION_MEMORY: usize = 1 << 14;
 
-/// The longest timeout or interval, in milliseconds: 34 years. Sums and multiples of such times do not overflow.
+/// The longest timeout or interval, in milliseconds: 34 years. Sums and multiples of such times do
+/// not overflow.
 const MAX_INTERVAL_MS: u64 = 1 << 40;
 
 /// The source of write timestamps.
@@ -370,7 +371,7 @@ impl Config {
         self.validate_intervals()
     }
 
-    /// What a write may make of a cell, in bytes.
+    /// Returns the size in bytes to which a write may grow a cell.
     pub(crate) fn cell_limit(&self) -> usize {
         let one_value = self
             .max_value_bytes
@@ -409,7 +410,7 @@ impl Config {
         self
     }
 
-    /// The configuration of a node of this cluster, which may have heard of other peers than the rest.
+    /// Returns this configuration for `node`, with that node's gossip peers from `peers`, if any.
     pub(crate) fn of_node(&self, node: NodeId, peers: &BTreeMap<NodeId, Vec<NodeId>>) -> Self {
         let mut config = Self {
             node,
@@ -426,13 +427,12 @@ impl Config {
         Placement::new(self.nodes, self.replication_factor, self.partitions)
     }
 
-    /// Whether each read quorum has an owner in common with each write quorum.
+    /// Returns whether every read quorum overlaps every write quorum.
     pub(crate) const fn reads_meet_writes(&self) -> bool {
         self.read_quorum + self.write_quorum > self.replication_factor
     }
 
-    /// Owners, the one that counts among them, of which one at least knows any write that a write quorum holds:
-    /// `K - W + 1`.
+    /// Returns `K - W + 1`, the smallest number of replicas that overlaps every write quorum.
     pub(crate) const fn owners_that_meet_writes(&self) -> usize {
         (self.replication_factor - self.write_quorum + 1) as usize
     }

@@ -1,4 +1,4 @@
-//! Names for writes, so that one that is asked for again happens once.
+//! Idempotency keys, with which a retried write executes at most once.
 
 use bytes::Bytes;
 use crdt::Dot;
@@ -31,7 +31,8 @@ impl OperationId {
         (self.high as u128) << 64 | self.low as u128
     }
 
-    /// The name under which owners keep it: an id that was used for two keys by mistake names two writes.
+    /// Returns the ID that replicas store. It depends on `key`, so an ID that a client uses for two
+    /// keys by mistake identifies two writes.
     pub(crate) fn of_key(self, key: &Bytes) -> Self {
         let low = XxHash3_128::oneshot_with_seed(self.low, key);
         let both = XxHash3_128::oneshot_with_seed(self.high, &low.to_be_bytes());

@@ -16,7 +16,8 @@ use crate::api::NodeId;
 pub struct PartitionId(pub u32);
 
 impl PartitionId {
-    /// The partition that stores the cluster's [layout](crate::layout). It holds no keys of clients.
+    /// The partition that stores the cluster's [layout](crate::layout). It holds no keys of
+    /// clients.
     pub const LAYOUT: Self = Self(u32::MAX);
 }
 

@@ -43,7 +43,8 @@ pub trait Policy: Debug + Send + Sync + 'static {
     #[doc(alias = "last writer wins")]
     const BY_TIME: bool;
 
-    /// Whether cells can have a [deadline](Self::deadline) or [remains](Self::has_remains).
+    /// Whether a cell can expire at a [deadline](Self::deadline), or keep metadata after its
+    /// deletion (its [remains](Self::has_remains)).
     ///
     /// A last-writer-wins policy that sets this constant may *amend* an entry: replace it with one
     /// that has the same [timestamp](Self::time_of), in [`Mode::AfterRead`](crate::Mode::AfterRead)
@@ -147,8 +148,9 @@ pub trait Policy: Debug + Send + Sync + 'static {
 
     /// Returns a write that gives an empty key the contents and timestamp of `cell`.
     ///
-    /// Replicas apply hints through this method. With the default, which returns `None`, no node can
-    /// stand in for a replica at [`Level::Sloppy`](crate::Level::Sloppy).
+    /// A replica uses this method in hinted handoff, to apply a write that another node has kept
+    /// for it. With the default, which returns `None`, only replicas count for a write at
+    /// [`Level::Sloppy`](crate::Level::Sloppy).
     fn write_of(cell: &Self::Cell) -> Option<Self::Write> {
         None
     }
@@ -427,7 +429,7 @@ pub(crate) fn encoded_size(value: &impl Serialize) -> postcard::Result<usize> {
     postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default())
 }
 
-/// What an event takes in a message, about, if it carries little.
+/// The approximate encoded size of an event with a small value.
 const EVENT_BYTES: usize = 32;
 
 impl<W: CausalWrite> Policy for CausalValue<W> {

@@ -1,4 +1,4 @@
-//! What a client asks of a node, and what it is told.
+//! Client requests, their consistency levels and their results.
 
 mod error;
 mod outcome;
@@ -75,23 +75,23 @@ pub enum Level {
     /// Quorum-Acknowledged Broadcasts*, 1997 (the multi-writer register).
     #[doc(alias = "strong consistency")]
     Linearizable,
-    /// A sloppy quorum with hinted handoff. Requests succeed while at least one replica of the key is
-    /// reachable, and for a write at least `W` nodes in all.
+    /// A sloppy quorum with hinted handoff. Requests succeed while at least one replica of the key
+    /// is reachable, and for a write at least `W` nodes in all.
     ///
     /// A write is acknowledged once `W` nodes hold it or a newer write. If too few replicas reply,
-    /// other nodes [stand in](crate::StandIn) for them. A stand-in keeps the write in memory and hands
-    /// it to the missing replicas when they return.
+    /// other nodes [stand in](crate::StandIn) for them. A stand-in keeps the write in memory and
+    /// hands it to the missing replicas when they return.
     ///
     /// A read returns the newest value among the reachable replicas, and among the stand-ins if a
-    /// replica is unreachable or late. It does not fail because of a missing quorum, so it can miss a
-    /// write that only unreachable nodes hold.
+    /// replica is unreachable or late. It does not fail because of a missing quorum, so it can miss
+    /// a write that only unreachable nodes hold.
     ///
-    /// A stand-in never counts for another level. Until the handoff, a read at `Quorum` can therefore
-    /// miss a write that was acknowledged at this level.
+    /// A stand-in never counts for another level. Until the handoff, a read at `Quorum` can
+    /// therefore miss a write that was acknowledged at this level.
     ///
-    /// This level requires [`ClockKind::Caller`](crate::ClockKind::Caller). The timestamp makes each
-    /// write idempotent, so the request must not have an idempotency key. In a cluster of several
-    /// processes, upgrade every node from 0.1.0 before you use this level.
+    /// This level requires [`ClockKind::Caller`](crate::ClockKind::Caller). The timestamp makes
+    /// each write idempotent, so the request must not have an idempotency key. In a cluster of
+    /// several processes, upgrade every node from 0.1.0 before you use this level.
     #[doc(alias = "sloppy quorum", alias = "hinted handoff")]
     Sloppy,
 }
@@ -343,7 +343,7 @@ impl fmt::Display for RequestId {
     }
 }
 
-/// A key or value of the stores whose clients have text.
+/// Converts a key or value of a store with a text interface to bytes.
 pub(crate) fn bytes_of(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }

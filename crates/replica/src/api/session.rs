@@ -1,4 +1,4 @@
-//! What a client has seen, and what it may ask not to fall behind.
+//! Session guarantees, and the token that records what a session has observed.
 
 use crdt::{CausalContext, Lattice as _, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -72,7 +72,7 @@ pub struct Token {
     read: Timestamp,
     /// The latest time that was written, in any partition.
     written: Timestamp,
-    /// Where nothing is left to be asked for there is no entry.
+    /// A partition in which the session depends on no write has no entry.
     partitions: BTreeMap<PartitionId, Position>,
 }
 
@@ -261,7 +261,8 @@ impl Session {
         &mut self.token
     }
 
-    /// Replaces the placement, for a session that was created before the cluster's was known.
+    /// Replaces the mapping of keys to partitions. Use this if the session was created before the
+    /// client knew the cluster's number of partitions.
     pub const fn set_placement(&mut self, placement: Placement) {
         self.placement = placement;
     }
@@ -303,7 +304,7 @@ impl Session {
         }
     }
 
-    /// What was read and what was written of the key's partition, as far as it is wanted.
+    /// Returns the session's reads, its writes or both in the partition of `key`.
     fn seen_of(&self, key: &[u8], read: bool, written: bool) -> CausalContext {
         let mut context = CausalContext::default();
         let partition = self.placement.partition_of(key);
@@ -348,7 +349,7 @@ impl Session {
             false => &mut self.token.read,
         };
         *time = seen.time.max(*time);
-        // Otherwise all of it would leave the token again.
+        // Stable writes would be pruned again at once.
         if !stable.includes(&seen.context) {
             let position = self.token.partitions.entry(partition).or_default();
             match is_write {

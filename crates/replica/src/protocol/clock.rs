@@ -21,7 +21,8 @@ pub struct Now {
 pub(crate) enum Clock {
     Lamport(LamportClock),
     Hybrid(HybridClock),
-    /// The horizon: writes at or below it are refused. No clock runs, timestamps come with the writes.
+    /// Clients supply the timestamps. The value is the garbage-collection watermark: writes at or
+    /// below it are rejected.
     Caller(Timestamp),
 }
 
@@ -55,7 +56,7 @@ impl Clock {
         }
     }
 
-    /// The next timestamp, above `above` too; an error if that lies beyond the drift bound.
+    /// Returns a new timestamp above `above`. Fails if that is beyond the drift bound.
     pub(crate) fn tick_above(
         &mut self,
         above: Timestamp,
@@ -65,8 +66,10 @@ impl Clock {
         self.tick(now)
     }
 
-    /// The next timestamp of a key that holds `held`, above `above` too. Where the key's time lies beyond the drift bound, and
-    /// nothing else does, the key goes on from there, and the clock stays where it is.
+    /// Returns a new timestamp above `above` and above the key's timestamp `held`.
+    ///
+    /// If `held` is the greater one and is beyond the drift bound, the result follows `held` and
+    /// the clock does not advance.
     pub(crate) fn tick_for_key(
         &mut self,
         held: Timestamp,
@@ -83,7 +86,7 @@ impl Clock {
         }
     }
 
-    /// The time that the clock would give now, in milliseconds since 1970, if it follows physical time.
+    /// Returns the reading of a hybrid clock, in milliseconds since the Unix epoch.
     pub(crate) fn unix_ms(&self, now: Now) -> Option<u64> {
         match self {
             Self::Hybrid(clock) => Some(HybridClock::unix_ms(clock.last()).max(now.unix_ms)),
@@ -91,7 +94,7 @@ impl Clock {
         }
     }
 
-    /// Takes note of a time seen in a message, unless it lies beyond the drift bound.
+    /// Advances the clock to a received timestamp, unless that is beyond the drift bound.
     pub(crate) fn observe(&mut self, seen: Timestamp, now: Now) -> Result<(), ClockError> {
         match self {
             Self::Lamport(clock) => {
@@ -103,7 +106,7 @@ impl Clock {
         }
     }
 
-    /// Continues after `last` whatever physical time says.
+    /// Advances the clock to `last`, regardless of the drift bound.
     pub(crate) fn resume(&mut self, last: Timestamp) {
         match self {
             Self::Lamport(clock) => clock.observe(last),

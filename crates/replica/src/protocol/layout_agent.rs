@@ -106,7 +106,8 @@ impl LayoutMessage {
 }
 
 impl LayoutAgent {
-    /// Starts with the layout in `storage`, or with layout 0. The caller must have checked `config`.
+    /// Starts with the layout in `storage`, or with layout 0. The caller must have checked
+    /// `config`.
     pub(crate) fn open(
         config: &Config,
         start: Start,

@@ -269,7 +269,8 @@ pub enum Message<C = StoredCell> {
         /// The highest ballot that may apply to the key.
         fence: Timestamp,
     },
-    /// Replies to a [`Message::Write`] that the replica has joined but may not confirm.
+    /// Replies to a [`Message::Write`] that the replica has merged but cannot acknowledge, because
+    /// it has promised a ballot (the *fence*) to an atomic operation.
     ///
     /// If the write's timestamp is above `fence`, this reply means [`Message::Superseded`].
     Fenced {
@@ -296,7 +297,8 @@ pub enum Message<C = StoredCell> {
     Handover {
         /// The reply.
         answer: Box<SyncAnswer<C>>,
-        /// Whether the sender has all that it acknowledged in earlier epochs, and does not serve.
+        /// Whether the sender has stopped serving, and has every write that it acknowledged in
+        /// earlier epochs.
         is_sealed: bool,
         /// A ballot that covers the sender's promises for all keys that are not in `fences`.
         fence: Timestamp,
@@ -311,7 +313,8 @@ pub enum Message<C = StoredCell> {
         /// The delta of each write.
         listings: Vec<StoreListing<C>>,
     },
-    /// Up to 64 [`Message::Acknowledged`]s with consecutive dots, each of which is held itself.
+    /// Up to 64 [`Message::Acknowledged`]s with consecutive dots. In each of them, `held` equals
+    /// `dot`.
     Acknowledgements {
         /// The first acknowledged dot.
         first: Dot,

@@ -75,13 +75,13 @@ pub struct Node<P: Policy = Lww> {
     histories: Histories,
     /// The stand-in's messages to other nodes.
     hints: Vec<(NodeId, PartitionId, Envelope<P::Cell>)>,
-    /// Whose request each request at a partition is.
+    /// The origin of each request that a local partition coordinates.
     origins: HashMap<RequestId, Origin, FixedState>,
     next_request: u64,
-    /// Once the node leaves: who may still await an answer of it.
+    /// During a graceful shutdown, the peers that may still wait for a reply from this node.
     awaited_by: Option<BTreeSet<NodeId>>,
     outputs: Vec<NodeOutput<P>>,
-    /// Empty between calls, with room for what a partition has to say.
+    /// A buffer for the outputs of a partition. It is empty between calls.
     taken: Vec<Output<P::Cell>>,
     /// `None` if the configuration determines the replicas for good.
     layouts: Option<Box<Layouts>>,
@@ -150,8 +150,8 @@ impl<P: Policy> Node<P> {
         self.partitions.get(&partition).filter(|p| p.is_owner())
     }
 
-    /// Returns the state machine of the partition that `key` belongs to, or `None` if this node is not
-    /// a replica of the key.
+    /// Returns the state machine of the partition that `key` belongs to, or `None` if this node is
+    /// not a replica of the key.
     pub fn partition_for(&self, key: &[u8]) -> Option<&Partition<P>> {
         self.partition(self.placement.partition_of(key))
     }
@@ -400,8 +400,8 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    /// Adds `node` to the [peers](crate::Gossip::peers) of a gossip node, or removes it. Does nothing
-    /// without gossip.
+    /// Adds `node` to the [peers](crate::Gossip::peers) of a gossip node, or removes it. Does
+    /// nothing without gossip.
     pub fn handle_gossip_peer(&mut self, node: NodeId, is_peer: bool) {
         for partition in self.partitions.values_mut() {
             partition.handle_gossip_peer(node, is_peer);

@@ -8,8 +8,8 @@
 //!
 //! | Part | Owns |
 //! |---|---|
-//! | [`LocalState`](local_state::LocalState) | the map and the clock; it is the only writer of the map |
-//! | [`Membership`](membership::Membership) | the view of incarnations, and what peers have reported |
+//! | [`LocalState`](local_state::LocalState) | the clock, and the map, which only it writes |
+//! | [`Membership`](membership::Membership) | the view of incarnations, and the peers' reports |
 //! | [`Fences`](fences::Fences) | the ballots of atomic operations that this replica has promised |
 //! | [`Coordinator`] | requests in flight and idempotency keys |
 //! | [`AntiEntropy`] | periodic exchanges, full state transfers and audits |
@@ -176,9 +176,9 @@ impl<P: Policy> Partition<P> {
     /// replicas.
     ///
     /// A hedged read queries only as many replicas as its quorum needs: those that recently replied
-    /// first. It queries the others if no reply has arrived after twice the usual response time, plus
-    /// 2 ms. The guarantees are the same, with fewer messages. Read repair reaches only the queried
-    /// replicas, and anti-entropy updates the others.
+    /// first. It queries the others if no reply has arrived after twice the usual response time,
+    /// plus 2 ms. The guarantees are the same, with fewer messages. Read repair reaches only the
+    /// queried replicas, and anti-entropy updates the others.
     #[doc(alias = "speculative retry")]
     pub fn hedge_reads(&mut self, is_hedging: bool) {
         self.coordinator.hedge_reads(is_hedging);

@@ -1,4 +1,5 @@
-//! The stand-in's side of sloppy quorums. The replica's side is in `partition/coordinator/sloppy.rs`.
+//! The stand-in's side of sloppy quorums. The replica's side is in
+//! `partition/coordinator/sloppy.rs`.
 
 use bytes::Bytes;
 use crdt::{CausalContext, DotStore as _, Listing, Timestamp};
@@ -23,8 +24,9 @@ const WINDOW: usize = 64;
 /// [`Partition`](crate::Partition)s directly gives each node one `StandIn`, and passes it the
 /// messages for partitions that the node does not replicate.
 ///
-/// A stand-in keeps one *hint* per key: the delta of the newest write that it was given. It generates
-/// no dots, and drops a hint only when every replica has confirmed it or a newer write replaces it.
+/// A stand-in keeps one *hint* per key: the delta of the newest write that it was given. It
+/// generates no dots, and drops a hint only when every replica has confirmed it or a newer write
+/// replaces it.
 ///
 /// Hints are kept in memory only, up to [`Config::max_pending`] keys and 256 MiB. A full stand-in
 /// does not acknowledge further writes.

@@ -1,4 +1,4 @@
-//! Why a request came to nothing.
+//! The errors with which a request can fail.
 
 use crdt::{CausalContext, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -123,7 +123,9 @@ pub enum RequestError {
     #[error(
         "the write needs a timestamp {ahead_ms} ms ahead of this node's clock, but the drift bound \
          is {bound_ms} ms; check the nodes' clocks{}",
-        if *.may_take_effect { "; the write may still take effect, but lose to that timestamp" } else { "" }
+        if *.may_take_effect {
+            "; the write may still take effect, but lose to that timestamp"
+        } else { "" }
     )]
     TimestampAhead {
         /// How far the timestamp is ahead of this node's wall clock, in milliseconds.
@@ -346,7 +348,8 @@ pub enum RequestError {
     )]
     SloppyNotOffered,
     /// The request needs a feature that nodes of version 0.1.0 lack, and the driver has not
-    /// [reported](crate::Partition::handle_upgraded) that no such node remains. Nothing was changed.
+    /// [reported](crate::Partition::handle_upgraded) that no such node remains. Nothing was
+    /// changed.
     #[error(
         "this operation needs every node to run a version later than 0.1.0; upgrade the remaining \
          nodes"
@@ -385,7 +388,7 @@ pub enum RequestError {
 }
 
 impl RequestError {
-    /// Whether nothing was changed, and another owner may do better.
+    /// Returns whether nothing was changed, and the request may succeed at another replica.
     pub(crate) const fn is_of_one_owner(&self) -> bool {
         matches!(
             self,

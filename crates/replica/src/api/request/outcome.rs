@@ -1,4 +1,4 @@
-//! What a request came to.
+//! The results of successful requests.
 
 use bytes::Bytes;
 use crdt::{CausalContext, Dot, Timestamp};
@@ -122,8 +122,8 @@ impl<C> Outcome<C> {
         }
     }
 
-    /// Returns the reply of a [`Command::Execute`](super::Command::Execute), or `None` for any other
-    /// command.
+    /// Returns the reply of a [`Command::Execute`](super::Command::Execute), or `None` for any
+    /// other command.
     pub const fn reply(&self) -> Option<&Bytes> {
         match self {
             Self::Executed { reply, .. } => Some(reply),

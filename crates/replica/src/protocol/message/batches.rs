@@ -74,8 +74,8 @@ pub(crate) fn batch_kind<P: Policy>(message: &Message<P::Cell>) -> Option<BatchK
 
 /// Adds `next` to `batch` and returns `true`, or returns `false` and changes nothing.
 ///
-/// Both must go to the same replica in the same epoch. `next` must have a [`batch_kind`], and `batch`
-/// must have begun as a message of that kind.
+/// Both must go to the same replica in the same epoch. `next` must have a [`batch_kind`], and
+/// `batch` must have begun as a message of that kind.
 pub(crate) fn extend_batch<C: Clone>(
     batch: &mut Envelope<C>,
     next: &Envelope<C>,

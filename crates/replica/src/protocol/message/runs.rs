@@ -1,7 +1,7 @@
-//! The listings of an answer on the wire: in runs, so that most entries travel as key and cell alone.
+//! The encoding of the deltas in an anti-entropy reply.
 //!
-//! Nearly every listing of an answer says of one key that its live events, and no others, are newly covered,
-//! and nothing that its cell does not prove. A run of these names the form once.
+//! Most deltas are for one key, cover exactly its live events, and need no causal context. A *run*
+//! of such deltas has one tag, followed by only their keys and cells.
 
 use bytes::Bytes;
 use crdt::{Cell, Claim, KeyListing, Listing};
@@ -10,16 +10,16 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::StoreListing;
 
-/// Listings that follow each other and have one form.
+/// Consecutive deltas with the same encoding.
 #[derive(Serialize, Deserialize)]
 enum Run<E, L> {
-    /// Cells that prove themselves, each with its key; their live events are what is covered.
+    /// The keys and cells of deltas that need no causal context and cover their live events.
     Entries(Vec<E>),
-    /// Any others.
+    /// Deltas in their full encoding.
     Listings(Vec<L>),
 }
 
-/// The key and the cell of a listing that says nothing else.
+/// Returns the key and the cell of `listing`, if they determine the whole delta.
 fn as_entry<C: Cell>(listing: &StoreListing<C>) -> Option<(&Bytes, &C)> {
     let Listing::Key(listing) = listing else {
         return None;

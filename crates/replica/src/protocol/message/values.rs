@@ -1,8 +1,8 @@
 //! The values in messages, for transports that move large ones without copying them.
 //!
-//! A transport that writes a message asks which large values are in it ([`visit_values`]) and writes these from where
-//! they are. One that reads a message may leave a large value out when it decodes, and put a slice of what it has
-//! received in its place ([`map_values`]). Both go through the values in the order in which they are encoded.
+//! The sender finds the large values with [`visit_values`], and writes them from their own buffers.
+//! The receiver skips them while decoding, and inserts slices of its receive buffer with
+//! [`map_values`]. Both functions visit the values in the order of their encoding.
 
 use bytes::Bytes;
 use crdt::{IntervalListing, InvalidBytes, KeyListing, Listing};

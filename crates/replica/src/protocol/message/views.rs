@@ -1,7 +1,7 @@
-//! Owner views as they come over a wire.
+//! Decoding membership views, with a cache for each thread.
 //!
-//! A view travels with every message and hardly ever changes. Reading it makes no new one where one that says the
-//! same was read before on this thread: whoever keeps it sees by its address that it is the same.
+//! Every message carries a view, and views rarely change. Equal views therefore share one
+//! allocation, so that a partition can compare them by address.
 
 use crdt::{OwnerView, ReplicaId};
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
@@ -10,10 +10,10 @@ use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
 
-/// Views that are remembered; a node has one for each of its partitions.
+/// The number of cached views. A node has one view for each of its partitions.
 const SLOTS: usize = 256;
 
-/// Incarnations in a view that is remembered, at most.
+/// The most incarnations in a cached view.
 const MAX_INCARNATIONS: usize = 64;
 
 thread_local! {
@@ -28,7 +28,7 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
     Ok(positions.known())
 }
 
-/// The form of [`OwnerView`].
+/// The encoding of an [`OwnerView`].
 #[derive(serde::Deserialize)]
 struct Wire {
     positions: Positions,

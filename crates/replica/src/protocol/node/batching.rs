@@ -12,8 +12,8 @@ impl<P: Policy> Node<P> {
     ///
     /// With batching, the small writes of one partition that are pending when the driver takes the
     /// outputs become one [`Message::Writes`](crate::Message::Writes) per peer. Their
-    /// acknowledgements become one message too. No write waits for a batch to fill, so a driver gains
-    /// only if it passes in several inputs before it takes the outputs.
+    /// acknowledgements become one message too. No write waits for a batch to fill, so a driver
+    /// gains only if it passes in several inputs before it takes the outputs.
     ///
     /// Batching starts once [all nodes are upgraded](Self::handle_upgraded). A batch has no single
     /// [requester](Self::requester_of_question).

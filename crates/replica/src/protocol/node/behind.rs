@@ -1,4 +1,4 @@
-//! Whose request a message is about: for who follows a request through the nodes.
+//! Finding the request that a message belongs to, for request tracing.
 
 use super::{MessageOf, Node, NodeMessage, Origin};
 use crate::api::{NodeId, Policy, RequestId};

@@ -39,7 +39,7 @@ impl<P: Policy> Node<P> {
                     let result = failed.clone();
                     self.outputs.push(NodeOutput::Reply { request, result });
                 }
-                // What was kept for those who ask again has never been durable either.
+                // The cached reply must change too, because the write never became durable.
                 NodeOutput::Send {
                     to,
                     message: NodeMessage::Answer { number, .. },

@@ -1,4 +1,4 @@
-//! Requests that another node carries out, on the side that asks; [`serving`](super::serving) is the other.
+//! Forwarding requests to a replica. [`serving`](super::serving) is the replica's side.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,26 +10,26 @@ use crate::protocol::Now;
 /// The requests that this node has forwarded.
 pub(super) struct Forwards<P: Policy> {
     pending: BTreeMap<u64, Pending<P>>,
-    /// Nothing is due before this time; it may be earlier than the first is.
+    /// No timer fires before this time. It may be earlier than the first timer.
     due_ms: Option<u64>,
     next: u64,
-    /// A random number that stands for this life of the node.
+    /// A random number that identifies this start of the node.
     life: u64,
-    /// The lives of the owners that have told theirs.
+    /// The forwarding epoch that each replica has reported.
     lives: BTreeMap<NodeId, u64>,
     avoided: Avoided,
-    /// Nodes that leave and are still to be told that this one awaits nothing of them.
+    /// The nodes that are shutting down and have not been sent a farewell yet.
     farewells: BTreeSet<NodeId>,
     /// How often a request was sent again.
     sent_again: u64,
 }
 
-/// The nodes that requests are steered around, if others will do.
+/// The nodes that get a request only if no other replica is available.
 #[derive(Default)]
 struct Avoided {
     unreachable: BTreeSet<NodeId>,
     suspected: BTreeSet<NodeId>,
-    /// Those that have said that they leave, until they are gone.
+    /// The nodes that have announced their shutdown and are still reachable.
     leaving: BTreeSet<NodeId>,
 }
 
@@ -47,11 +47,11 @@ struct Pending<P: Policy> {
     owners: Vec<NodeId>,
     /// Which of the owners was asked last.
     asked: usize,
-    /// The life of that owner that it was sent to; a write is carried out in no other.
+    /// The epoch of that replica. It executes the write only in this epoch.
     life: Option<u64>,
     /// How many owners have refused one after the other, without a silent one between them.
     refusals: usize,
-    /// Whether an owner that was asked before, or another life of it, may have carried out the write.
+    /// Whether the write may have been executed by another replica, or in an earlier epoch.
     is_doubtful: bool,
     /// Whether the partition may have other replicas than those that were asked.
     has_moved: bool,
@@ -78,8 +78,8 @@ pub(super) enum Next<P: Policy> {
 }
 
 impl<P: Policy> Forwards<P> {
-    /// Numbers start at random, so that answers to a former life of this node are not taken for answers
-    /// to this one; in the lower half, so that they rise for longer than any node lives.
+    /// Request numbers start at random, so that a reply from before a restart matches no new
+    /// request. They start in the lower half of the range, so they do not wrap.
     pub(super) fn new(random: u64) -> Self {
         Self {
             pending: BTreeMap::new(),
@@ -93,7 +93,7 @@ impl<P: Policy> Forwards<P> {
         }
     }
 
-    /// A random number that stands for this life of the node.
+    /// Returns the random number that identifies this start of the node.
     pub(super) const fn life(&self) -> u64 {
         self.life
     }
@@ -141,21 +141,23 @@ impl<P: Policy> Forwards<P> {
         }
     }
 
-    /// An owner that was gone may come back in another life. A write that is sent to no life is carried out in
-    /// none, so it is sent once more to the one that the owner tells; one that is sent to a life that has ended
-    /// fails, since that life may have carried it out.
+    /// Forgets the epoch of a replica that may restart.
+    ///
+    /// A write without an epoch is never executed, so this node can safely resend it. A write with
+    /// an expired epoch must fail, because it may have been executed in that epoch.
     fn forget_life(&mut self, node: NodeId) {
         self.lives.remove(&node);
     }
 
-    /// An owner is about to be stopped: requests go around it, and it is told once those that it has are answered.
+    /// Avoids a replica that is shutting down. It gets a farewell once it has replied to all
+    /// requests.
     pub(super) fn note_leaving(&mut self, node: NodeId) {
         self.avoided.leaving.insert(node);
         self.forget_life(node);
         self.farewells.insert(node);
     }
 
-    /// Those that leave and of which nothing is awaited any more.
+    /// Takes the nodes that are shutting down and owe this node no reply.
     pub(super) fn take_farewells(&mut self) -> BTreeSet<NodeId> {
         if self.farewells.is_empty() {
             return BTreeSet::new();
@@ -167,12 +169,12 @@ impl<P: Policy> Forwards<P> {
         free
     }
 
-    /// Nothing is due before this.
+    /// Returns a time before which no timer fires.
     pub(super) const fn next_due(&self) -> Option<u64> {
         self.due_ms
     }
 
-    /// The client's request that is on its way under this number.
+    /// Returns the client request that was forwarded with this number.
     pub(super) fn request_of(&self, number: u64) -> Option<RequestId> {
         self.pending.get(&number).map(|pending| pending.request)
     }
@@ -220,7 +222,8 @@ impl<P: Policy> Forwards<P> {
         Some(next)
     }
 
-    /// An owner's answer: passed on, unless it refused and changed nothing, and others are left to ask.
+    /// Passes a reply on to the client. After a refusal that changed nothing, tries the next
+    /// replica instead, if one remains.
     pub(super) fn note_answer(
         &mut self,
         from: NodeId,
@@ -231,7 +234,7 @@ impl<P: Policy> Forwards<P> {
         let pending = self.pending.get_mut(&number)?;
         let is_refusal = result.as_ref().is_err_and(RequestError::is_of_one_owner);
         if is_refusal && pending.owners.get(pending.asked) != Some(&from) {
-            // A late refusal of one that is no longer asked.
+            // The request has already moved on to another replica.
             return None;
         }
         pending.has_moved |= matches!(result, Err(RequestError::Moving { .. }));
@@ -252,8 +255,10 @@ impl<P: Policy> Forwards<P> {
         Some(Next::Reply { request, result })
     }
 
-    /// An owner has not carried out a write that was meant for another life of it. If it was never told
-    /// which, it is now; otherwise that other life may have carried it out.
+    /// Handles a replica's rejection of a write that lacked its current `epoch`.
+    ///
+    /// The write is resent if it had no epoch or is safe to retry. Otherwise its outcome is
+    /// unknown.
     pub(super) fn note_life(
         &mut self,
         from: NodeId,
@@ -261,7 +266,7 @@ impl<P: Policy> Forwards<P> {
         life: u64,
         now: Now,
     ) -> Option<Next<P>> {
-        // Without one, this is late, and may have been told to a former life of this node.
+        // Without a pending request, the message may predate a restart of this node.
         let pending = self.pending.get_mut(&number)?;
         self.lives.insert(from, life);
         if pending.owners.get(pending.asked) != Some(&from) || pending.life == Some(life) {
@@ -283,8 +288,8 @@ impl<P: Policy> Forwards<P> {
         Some(Next::Reply { request, result })
     }
 
-    /// Gives up what is past its deadline and asks again for the rest: for a read, and for a write that has a
-    /// name, another owner.
+    /// Fails the requests that are past their deadline, and retransmits the others if due. A read,
+    /// or a write that is safe to retry, goes to the next replica.
     pub(super) fn expire(&mut self, now: Now) -> Vec<Next<P>> {
         let mut next = Vec::new();
         let now_ms = now.elapsed_ms;
@@ -329,15 +334,15 @@ impl<P: Policy> Forwards<P> {
         next
     }
 
-    /// How often a request was sent again, since no answer had come in time.
+    /// Returns the number of retransmissions.
     pub(super) const fn sent_again(&self) -> u64 {
         self.sent_again
     }
 }
 
 impl<P: Policy> Pending<P> {
-    /// Turns a write into a retry of itself, which any owner may see to; false unless it has an idempotency key or is
-    /// idempotent, as a sloppy write is.
+    /// Marks a write as a retry, which any replica may handle. Returns `false` unless the write has
+    /// an idempotency key or is idempotent, as a sloppy write is.
     const fn become_retry(&mut self) -> bool {
         match &mut self.forwarded.operation {
             Some(operation) => {
@@ -348,7 +353,8 @@ impl<P: Policy> Pending<P> {
         }
     }
 
-    /// What the asker is told of an error: an owner speaks for itself, and not for one that was asked before.
+    /// Returns the error for the client. One replica's refusal does not rule out that an earlier
+    /// attempt was executed.
     fn as_far_as_known(&self, error: RequestError) -> RequestError {
         match self.is_doubtful && !error.may_take_effect() {
             true => RequestError::OutcomeUnknown {
@@ -372,7 +378,7 @@ impl<P: Policy> Pending<P> {
         self.life = lives.get(&self.owners[self.asked]).copied();
     }
 
-    /// The request, with the time that is left for it, to the owner whose turn it is.
+    /// Builds the message to the current replica, with the remaining time as its timeout.
     fn send(&self, number: u64, asker: u64, now: Now) -> Next<P> {
         let mut request = self.forwarded.clone();
         request.timeout_ms = Some(self.deadline_ms.saturating_sub(now.elapsed_ms));

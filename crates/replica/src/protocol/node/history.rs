@@ -22,8 +22,8 @@ use forwarded::{Received, Reference};
 use replication::History;
 pub(super) use replication::Tag;
 
-/// The most forwarded requests whose reference is remembered. A request that gets no reply leaves its
-/// entry behind, so all entries are dropped at this limit. Their replies are then sent in full.
+/// The most forwarded requests whose reference is remembered. A request that gets no reply leaves
+/// its entry behind, so all entries are dropped at this limit. Their replies are then sent in full.
 const MAX_SERVING: usize = 65_536;
 
 /// The content of a [`NodeMessage::History`]. Drivers only carry it.

@@ -1,5 +1,5 @@
-//! Leaving: before a node is stopped the others turn to other owners, so that nothing they have forwarded to it stays
-//! undecided.
+//! Graceful shutdown. Peers first turn to other replicas, so that no forwarded write is left with
+//! an unknown outcome.
 
 use super::{Node, NodeMessage, NodeOutput};
 use crate::api::{NodeId, Policy};
@@ -36,7 +36,7 @@ impl<P: Policy> Node<P> {
         self.awaited_by.as_ref().is_some_and(|by| !by.is_empty())
     }
 
-    /// A node awaits nothing of this one, or cannot be told any more.
+    /// Records that `from` waits for no further reply, or has become unreachable.
     pub(super) fn note_farewell(&mut self, from: NodeId) {
         if let Some(awaited_by) = &mut self.awaited_by {
             awaited_by.remove(&from);

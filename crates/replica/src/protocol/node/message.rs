@@ -88,7 +88,7 @@ pub struct Header {
     /// The layout version in which the partition's replicas or quorums last changed. A replica
     /// ignores the messages of other epochs.
     pub epoch: u32,
-    /// The sender's history, or `None` if the partition has none.
+    /// The digest of the sender's history, or `None` if the partition has none.
     pub(super) history: Option<Tag>,
 }
 

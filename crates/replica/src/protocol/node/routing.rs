@@ -95,16 +95,17 @@ impl<P: Policy> Waiting<P> {
 }
 
 impl<P: Policy> Node<P> {
-    /// Returns whether a write of `key` that needs no read waits so that another operation on the
-    /// key can complete. Requests for other keys start meanwhile.
+    /// Returns whether this node is delaying an unconditional write of `key`, so that a
+    /// read-modify-write operation on that key can complete. Requests for other keys are not
+    /// delayed, and can overtake the write.
     pub fn is_yielding(&self, key: &Bytes) -> bool {
         let has_queued_write = |partition: &Partition<P>| partition.has_queued_overwrite(key);
         self.waiting.yield_limits.contains_key(key)
             || self.partition_for(key).is_some_and(has_queued_write)
     }
 
-    /// Starts the writes of `key` that are [yielding](Self::is_yielding), in their order. They
-    /// overtake the key's operations that read first.
+    /// Starts the [delayed](Self::is_yielding) writes of `key` now, in the order of their arrival.
+    /// They overtake the key's pending read-modify-write operations.
     ///
     /// A driver that keeps a client's writes in order across keys calls this before that client's
     /// next write. Such a driver must not submit a client's write while an operation of that client

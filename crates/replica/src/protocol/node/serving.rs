@@ -1,4 +1,9 @@
-//! Requests that another node has [forwarded](super::forwarding) to this one: a write is carried out once, however often it comes.
+//! Serving [forwarded](super::forwarding) requests. A write executes at most once, however often it
+//! arrives.
+//!
+//! A replica caches its replies until it or the forwarding node restarts. Either restart begins a
+//! new *epoch* between the two nodes, which is unrelated to the epochs of a layout. A write
+//! executes only if it carries the current epoch, so a delayed copy cannot execute again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -6,37 +11,34 @@ use super::{Answer, Node, NodeMessage, Origin};
 use crate::api::{MAX_NODES, NodeId, Policy, Request, RequestError};
 use crate::protocol::{Now, Partition, State};
 
-/// A forwarded request: who asks, in which life, and the number in that life.
+/// Identifies a forwarded request: the forwarding node, its boot ID, and the request number.
 pub(super) type Asked = (NodeId, u64, u64);
 
 /// The requests that were forwarded to this node.
 pub(super) struct Serving<P: Policy> {
-    /// A random number that stands for this life of the node.
+    /// A random number that identifies this start of the node. All epochs derive from it.
     life: u64,
-    /// Writes that were forwarded to this node by the present lives of their askers, with the answers that are
-    /// kept.
+    /// The writes of the current epochs, each with its cached reply once it has completed.
     served: BTreeMap<Asked, Option<Answer<P>>>,
-    /// Those of them that were answered, the oldest first.
+    /// The completed writes in `served`, oldest first.
     answered: VecDeque<Asked>,
-    /// Reads that were forwarded to this node and are not answered. One that is asked for again is made again.
+    /// The reads in flight. A read that arrives again after its reply is executed again.
     reading: BTreeSet<Asked>,
-    /// Who has forwarded writes to this node.
+    /// The nodes that have forwarded writes to this node.
     askers: BTreeMap<NodeId, Asker>,
-    /// How many answers are kept.
+    /// The most replies that are cached.
     max_kept: usize,
 }
 
-/// What is remembered of a node that has forwarded writes to this one: of its present life alone.
+/// The current epoch of a node that has forwarded writes to this node.
 ///
-/// A write that an earlier life has sent could come late and be carried out once more. So what this node calls its
-/// own life towards an asker changes with each life of the asker: such a write is meant for another. A life of an
-/// asker begins here with its first write for the life that comes next, and not with what was sent before it was
-/// told of that one: that may be late, too, and would end the present life.
+/// The next epoch begins with the first write that carries it. Another boot ID alone does not end
+/// the current epoch, because its message may be a delayed one from an earlier start.
 struct Asker {
     life: u64,
-    /// How many lives it has had here, this one included.
+    /// The number of epochs so far, including the current one.
     count: u64,
-    /// The highest number whose answer was forgotten.
+    /// The highest request number whose reply was evicted.
     forgotten: Option<u64>,
 }
 
@@ -44,14 +46,13 @@ struct Asker {
 enum Served<P: Policy> {
     New,
     Pending,
-    /// A write that is meant for another life than this one, the one that it has for the asker.
+    /// The write lacks this epoch, which its sender must use.
     OtherLife(u64),
     Answered(Answer<P>),
 }
 
 impl<P: Policy> Node<P> {
-    /// Carries out what a peer has forwarded; once, however often it comes, and a write only in the life
-    /// that it is meant for: what an earlier life has carried out is not remembered.
+    /// Starts a forwarded request, unless it is a duplicate or a write of another epoch.
     pub(super) fn serve(
         &mut self,
         (from, asker, number): Asked,
@@ -85,8 +86,8 @@ impl<P: Policy> Node<P> {
         } else if !self.serving.serve_read(asked) {
             return;
         }
-        // The partition would say that its storage has failed, which leaves a write undecided. This one is not begun, and
-        // another owner may do better.
+        // The partition would report a storage failure, which leaves the outcome of a write
+        // unknown. This request has not started, so another replica can take it.
         let has_failed = own == Some(State::StorageFailed);
         let failure = has_failed.then_some(RequestError::NodeFailed(self.config.node));
         match failure.or_else(|| refusal.filter(|_| request.command.is_write())) {
@@ -114,13 +115,12 @@ impl<P: Policy> Serving<P> {
         }
     }
 
-    /// Takes note of a forwarded read; false if it is being made.
+    /// Records a forwarded read. Returns `false` if it is already in flight.
     fn serve_read(&mut self, asked: Asked) -> bool {
         self.reading.insert(asked)
     }
 
-    /// Takes note of a forwarded write. It is carried out in the life that it is meant for, and once: what other
-    /// lives have carried out is not remembered.
+    /// Records a forwarded write that carries the epoch `meant_for`, and returns its status.
     fn serve_write(&mut self, asked: Asked, meant_for: Option<u64>) -> Served<P> {
         let (from, asker, number) = asked;
         let life = self.life_for(from, asker);
@@ -132,7 +132,7 @@ impl<P: Policy> Serving<P> {
         match self.served.get(&asked) {
             Some(Some(answer)) => Served::Answered(answer.clone()),
             Some(None) => Served::Pending,
-            // Its answer may be forgotten, or it has been on its way for as long: nobody knows.
+            // Either the reply was evicted, or the write was delayed and never executed.
             None if forgotten.is_some_and(|last| number <= last) => {
                 let (denied, owners) = (0, 1);
                 Served::Answered(Err(RequestError::OutcomeUnknown { denied, owners }))
@@ -144,7 +144,7 @@ impl<P: Policy> Serving<P> {
         }
     }
 
-    /// What this node calls its own life towards a life of an asker: towards any but the present one, the next.
+    /// Returns the current epoch of `from` if `boot_id` is its known one, or else the next epoch.
     fn life_for(&self, from: NodeId, asker: u64) -> u64 {
         let before = match self.askers.get(&from) {
             Some(known) if known.life == asker => known.count - 1,
@@ -155,7 +155,7 @@ impl<P: Policy> Serving<P> {
         self.life.wrapping_add(step)
     }
 
-    /// Takes an asker's life for its present one. What was kept for its other lives is forgotten.
+    /// Begins the next epoch of `from` if `boot_id` is new, and drops the node's cached replies.
     fn begin_life(&mut self, from: NodeId, asker: u64) {
         let known = self.askers.get(&from);
         if known.is_some_and(|known| known.life == asker) {
@@ -171,12 +171,12 @@ impl<P: Policy> Serving<P> {
         self.answered.retain(|(node, ..)| *node != from);
     }
 
-    /// Keeps the answer to a forwarded write for those who ask again.
+    /// Records that a request has completed, and caches the reply if it is a write.
     fn note_served(&mut self, asked: Asked, answer: &Answer<P>) {
         if self.reading.remove(&asked) {
             return;
         }
-        // Whoever asked has started anew since, if it is not there.
+        // The entry is missing if the forwarding node has restarted since.
         let Some(kept) = self.served.get_mut(&asked) else {
             return;
         };
@@ -194,7 +194,7 @@ impl<P: Policy> Serving<P> {
         }
     }
 
-    /// The answer that was kept was never durable: the asker is told this one.
+    /// Replaces the cached reply of a write that never became durable.
     pub(super) fn replace_served(&mut self, to: NodeId, number: u64, answer: &Answer<P>) {
         let kept = self.served.iter_mut();
         for (_, kept) in kept.filter(|((from, _, n), _)| (*from, *n) == (to, number)) {

@@ -61,7 +61,8 @@ fn get(key: &Bytes, level: Level) -> Request {
     Request::new(Command::get(key.clone()), level)
 }
 
-/// Delivers everything until nothing is under way; what clients were told, and which messages went by.
+/// Delivers messages until none is in flight. Returns the clients' replies and the kinds of the
+/// messages.
 fn run(nodes: &mut [Node]) -> (BTreeMap<u64, Reply>, Vec<&'static str>) {
     let (mut replies, mut kinds) = (BTreeMap::new(), Vec::new());
     loop {

@@ -180,7 +180,8 @@ impl BallotLog {
         self.lose_until(highest);
     }
 
-    /// Drops the ballots that ended at least `timeout_ms` ago. All ballots up to `ended` have ended.
+    /// Drops the ballots that ended at least `timeout_ms` ago. All ballots up to `ended` have
+    /// ended.
     pub(super) fn forget(&mut self, ended: Timestamp, now_ms: u64, timeout_ms: u64) {
         if let Some((last, _)) = self.next.take_if(|(_, due_ms)| *due_ms <= now_ms) {
             self.entries.retain(|(_, ballot, _), _| *ballot > last);

@@ -63,7 +63,8 @@ pub(super) fn check<P: Policy>(cx: &Context<P>) -> Result<(), RequestError> {
     clock.map_or(Ok(()), |clock| check_lead(cx, clock))
 }
 
-/// Rejects a write that takes the value of `key` for expired, if this node's clock is too far ahead.
+/// Rejects a write that takes the value of `key` for expired, if this node's clock is too far
+/// ahead.
 ///
 /// Deadlines depend on the wall clock even if the timestamps do not.
 pub(super) fn check_deadline<P: Policy>(cx: &Context<P>, key: &Bytes) -> Result<(), RequestError> {

@@ -121,8 +121,8 @@ impl<P: Policy> LocalState<P> {
         self.cell(key).and_then(P::time_of).unwrap_or_default()
     }
 
-    /// Loads the entries that `listings` will change into the processor's cache. The cache misses of
-    /// this short loop overlap, and those of separate joins do not.
+    /// Loads the entries that `listings` will change into the processor's cache. The cache misses
+    /// of this short loop overlap, and those of separate joins do not.
     pub(super) fn prefetch(&self, listings: &[StoreListing<P::Cell>]) {
         for listing in listings {
             if let Listing::Key(listing) = listing {

@@ -282,7 +282,8 @@ impl<P: Policy> Partition<P> {
         Ok(tenure)
     }
 
-    /// Decodes the state, the number of partitions that it was written with, and the highest ballot.
+    /// Decodes the state, the number of partitions that it was written with, and the highest
+    /// ballot.
     fn decode_state(
         &self,
         bytes: &[u8],

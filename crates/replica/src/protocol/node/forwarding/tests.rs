@@ -36,7 +36,7 @@ fn ask(forwards: &mut Forwards<Lww>, id: u64, request: Request) -> Option<Next<L
     forwards.start(id, PartitionId(7), owners, request, &config(), START)
 }
 
-/// Whom a request is sent to, its number, the life that it is meant for, and the time left for it.
+/// Returns the destination, number, epoch and timeout of a forwarded request.
 fn sent(next: Option<Next<Lww>>) -> (NodeId, u64, Option<u64>, Option<u64>) {
     match next {
         Some(Next::Send {
@@ -152,7 +152,7 @@ fn one_owner_that_refuses_again_and_again_does_not_speak_for_a_slow_one() {
     }
 }
 
-/// Found by seed 105813 of system C: the first owner had carried out the write and was cut off.
+/// The first replica may have executed the write before it became unreachable.
 #[test]
 fn owners_that_refuse_do_not_speak_for_one_that_was_asked_before() {
     let mut forwards = Forwards::<Lww>::new(7);
@@ -316,7 +316,7 @@ fn a_read_goes_round_among_its_owners() {
     assert_eq!(asked, [OWNERS[1], OWNERS[2], OWNERS[0]]);
 }
 
-/// Seed 20656 of system B.
+/// The report may predate a restart of the forwarding node.
 #[test]
 fn a_life_that_is_told_for_no_pending_request_is_not_believed() {
     let mut asker = Forwards::<Lww>::new(2);
@@ -345,8 +345,8 @@ fn a_read_goes_round_also_where_every_owner_is_suspected() {
     assert_eq!(forwards.sent_again(), 3);
 }
 
-/// A write with a name is sent on as a retry where its owner has started anew. What its former life has done is open from
-/// then on, however often that happens; what was meant for no life was never done.
+/// A write with an idempotency key is retried after each restart of its replica, and may have been
+/// executed before that restart. A write without an epoch was never executed.
 #[test]
 fn owners_that_refuse_do_not_speak_for_a_life_that_has_ended() {
     for lives in 1..=3 {

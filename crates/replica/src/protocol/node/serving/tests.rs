@@ -1,4 +1,4 @@
-//! What was forwarded to a node, step by step.
+//! Tests of the reply cache and its epochs.
 
 use super::*;
 use crate::Lww;
@@ -6,7 +6,7 @@ use crate::protocol::node::tests::{refusal, written};
 
 const KEPT: usize = 20;
 
-/// Asks for a write until it is meant for the present life, as an asker does.
+/// Sends a write without an epoch and then with the reported one, as a forwarding node does.
 fn serve(serving: &mut Serving<Lww>, asked: Asked) -> Served<Lww> {
     match serving.serve_write(asked, None) {
         Served::OtherLife(life) => serving.serve_write(asked, Some(life)),
@@ -107,7 +107,7 @@ fn what_an_earlier_life_has_sent_is_not_carried_out_and_takes_no_room() {
             Served::New
         ));
         serving.note_served(asked, &written(asker));
-        // The answer to an earlier life comes late.
+        // A write of an earlier epoch completes late.
         serving.note_served(slow, &written(8));
         let sizes = (serving.served.len(), serving.answered.len());
         assert_eq!((sizes, serving.askers.len()), ((1, 1), 1));
@@ -123,8 +123,7 @@ fn what_an_earlier_life_has_sent_is_not_carried_out_and_takes_no_room() {
     );
 }
 
-/// Seed 20656 of system B: what an ended life of the asker has sent came late, again and again, and each time the write
-/// that was under way was taken for one that another life of the owner may have carried out.
+/// If each delayed write began an epoch, the write in flight would fail with an unknown outcome.
 #[test]
 fn what_an_earlier_life_has_sent_does_not_disturb_the_present_one() {
     let (from, old, new) = (NodeId(9), 100, 101);

@@ -212,8 +212,8 @@ impl<P: Policy> Jobs<P> {
     /// Delays the next round of `key` by a random time of about one round trip, or longer after
     /// several refusals.
     ///
-    /// A refused ballot can keep its reservations while it waits for a slow replica. The pauses must
-    /// be able to outgrow that wait, or three coordinators can block each other in turn.
+    /// A refused ballot can keep its reservations while it waits for a slow replica. The pauses
+    /// must be able to outgrow that wait, or three coordinators can block each other in turn.
     fn pause(&mut self, cx: &mut Context<P>, key: &Bytes) {
         let Some(queue) = self.get_mut(key) else {
             return;
@@ -273,7 +273,8 @@ fn execute<P: Policy>(
 }
 
 /// Returns the events that an operation on `key` sees and that their writers may still repeat: the
-/// live event, and the write that it amends. Also returns the ballots' events that lost a tie to it.
+/// live event, and the write that it amends. Also returns the ballots' events that lost a tie to
+/// it.
 fn live_writes<P: Policy>(cx: &Context<P>, key: &Bytes) -> Vec<Dot> {
     let (cell, mut dots) = (cx.local.cell(key), Vec::new());
     let time = cell.and_then(P::time_of).unwrap_or_default();

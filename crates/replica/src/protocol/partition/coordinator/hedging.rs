@@ -62,8 +62,8 @@ impl Hedging {
         }
     }
 
-    /// Returns whether any quorum of replies completes `read`. A session may need events that only one
-    /// replica has, and the other purposes involve all replicas anyway.
+    /// Returns whether any quorum of replies completes `read`. A session may need events that only
+    /// one replica has, and the other purposes involve all replicas anyway.
     fn applies_to<P: Policy>(&self, cx: &Context<P>, read: &PendingRead<P>) -> bool {
         self.is_on
             && matches!(read.purpose, Some(Purpose::Reply(_) | Purpose::Write(_)))

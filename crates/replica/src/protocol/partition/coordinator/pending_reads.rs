@@ -17,8 +17,8 @@ use crate::protocol::partition::membership::Membership;
 
 /// The reads that this node coordinates, by number.
 ///
-/// A completed read stays until every queried and reachable replica has replied or the deadline has passed, so
-/// that late replicas are repaired too. Replicas may be silent for long, so at most
+/// A completed read stays until every queried and reachable replica has replied or the deadline has
+/// passed, so that late replicas are repaired too. Replicas may be silent for long, so at most
 /// [`max_pending`](crate::Config::max_pending) completed reads stay.
 #[derive(Debug)]
 pub(crate) struct PendingReads<P: Policy> {

@@ -226,7 +226,8 @@ impl<W, C: Clone> PendingWrites<W, C> {
     /// Returns the write to reissue now that the newest event `dot` has lost, with the event that
     /// it waits for. That is the latest write that `dot` would have completed and that has to win.
     ///
-    /// A read may have returned a linearizable write, unless `intersecting` replicas have excluded it.
+    /// A read may have returned a linearizable write, unless `intersecting` replicas have excluded
+    /// it.
     pub(super) fn to_reissue(
         &self,
         dot: Dot,

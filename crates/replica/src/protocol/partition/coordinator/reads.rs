@@ -89,9 +89,8 @@ impl<P: Policy> PendingReads<P> {
 
     /// Records a replica's reply to a read, and returns whether the reply counts.
     ///
-    /// If it does, the caller must join `listing` and then call
-    /// `Coordinator::continue_read`. `operation` is the replica's report for a retry, and
-    /// whether the replica's view equalled this node's.
+    /// If it does, the caller must join `listing` and then call `Coordinator::continue_read`.
+    /// `operation` is the replica's report for a retry, and whether its view equalled this node's.
     #[must_use]
     pub(crate) fn note_reply(
         &mut self,

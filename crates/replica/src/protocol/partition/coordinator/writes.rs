@@ -43,7 +43,8 @@ pub(super) struct NewWrite<W> {
     /// The mode, if the request is an execution.
     pub(super) mode: Option<Mode>,
     /// Whether the operation has read the key, and is complete if it changes nothing. A causal
-    /// value must be at a write quorum for that, because it may already hold the operation's effect.
+    /// value must be at a write quorum for that, because it may already hold the operation's
+    /// effect.
     pub(super) is_stored: bool,
     /// The guarantees to report to the client.
     pub(super) met: Met,
@@ -201,7 +202,7 @@ impl<P: Policy> Writes<P> {
         }
     }
 
-    /// Returns the hint's key, unless the hint is not a write to this partition.
+    /// Applies a hinted write and returns its key, unless it is not a write to this partition.
     pub(super) fn apply_hint(
         &mut self,
         cx: &mut Context<P>,

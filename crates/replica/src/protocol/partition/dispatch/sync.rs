@@ -220,7 +220,8 @@ impl<P: Policy> Partition<P> {
         }
     }
 
-    /// Sends the request that follows a merged reply. `grew` says whether the reply had anything new.
+    /// Sends the request that follows a merged reply. `grew` says whether the reply had anything
+    /// new.
     fn ask_for_more(
         &mut self,
         from: NodeId,

@@ -8,7 +8,8 @@ use crate::api::{NodeId, OperationId, Policy, node_of};
 use crate::protocol::message::{Message, StoreListing, batch_dots};
 
 impl<P: Policy> Partition<P> {
-    /// Handles a message that only an upgraded cluster uses. `clock` and `view` are from its header.
+    /// Handles a message that only an upgraded cluster uses. `clock` and `view` are from its
+    /// header.
     pub(super) fn dispatch_upgraded(
         &mut self,
         sender: ReplicaId,

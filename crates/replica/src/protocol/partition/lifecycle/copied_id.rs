@@ -20,7 +20,8 @@ const MAX_NUMBER: u16 = 512;
 pub(crate) struct CopiedId {
     /// Whether the current ID is such an ID.
     is_current: bool,
-    /// The last event of each ID that the node replaced before peers confirmed the data, oldest first.
+    /// The last event of each ID that the node replaced before peers confirmed the data, oldest
+    /// first.
     unconfirmed: Vec<Dot>,
     #[serde(skip)]
     is_unsaved: bool,

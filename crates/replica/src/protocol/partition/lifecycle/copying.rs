@@ -19,7 +19,8 @@ pub(crate) struct Copying {
     /// The replica that sent the latest chunk. Chunks of one replica leave the fewest gaps.
     source: Option<NodeId>,
     requests: Backoff,
-    /// Whether a serving replica has sent all that the copy lacked, at some time since the transfer.
+    /// Whether a serving replica has sent all that the copy lacked, at some time since the
+    /// transfer.
     is_complete: bool,
     /// The size of the chunks that the node has not counted against its rate limit yet.
     received_bytes: Option<usize>,

@@ -1,7 +1,7 @@
 //! What a replica must know before it serves a new epoch.
 //!
-//! A replica is *whole* if it has everything that its seat has ever acknowledged. It has *sealed* an
-//! epoch once it has adopted a later one. A whole replica enters the new epoch when it has the
+//! A replica is *whole* if it has everything that its seat has ever acknowledged. It has *sealed*
+//! an epoch once it has adopted a later one. A whole replica enters the new epoch when it has the
 //! events, idempotency keys and fences of enough whole, sealed replicas of the previous epoch, or
 //! of one replica that has entered. A replica that is not whole recovers as after any loss of data.
 //!
@@ -31,8 +31,8 @@ pub(super) struct Entering {
     sources: BTreeMap<NodeId, (bool, Retired)>,
     /// The events that any source has reported.
     reported: CausalContext,
-    /// The nodes that have reported in this epoch, and under the current view, that they have no data.
-    /// One that recovers in the previous epoch afterwards changes the view.
+    /// The nodes that have reported in this epoch, and under the current view, that they have no
+    /// data. One that recovers in the previous epoch afterwards changes the view.
     pub(super) empty: BTreeSet<NodeId>,
     ticks: u32,
 }

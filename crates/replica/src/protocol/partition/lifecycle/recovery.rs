@@ -111,7 +111,8 @@ impl Recovery {
         let (count, needed) = self.progress(cx);
         let covered = || self.sources.covered(cx);
         match &self.goal {
-            // After an operator has accepted loss, the hellos determine how many sources are needed.
+            // After an operator has accepted loss, the hellos determine how many sources are
+            // needed.
             Goal::Rebuild => {
                 count >= needed && (!self.is_loss_accepted || self.has_enough_hellos(cx))
             }

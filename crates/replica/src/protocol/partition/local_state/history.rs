@@ -33,7 +33,8 @@ pub(super) struct History<C> {
     start: Version,
     steps: VecDeque<(Step<C>, Version)>,
     step_bytes: usize,
-    /// The weight of the value when it was last [outgrown](Self::is_outgrown), and of all steps since.
+    /// The weight of the value when it was last [outgrown](Self::is_outgrown), and of all steps
+    /// since.
     measured_bytes: usize,
     added_bytes: usize,
     /// An upper estimate of the value's weight.

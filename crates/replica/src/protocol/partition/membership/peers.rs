@@ -117,8 +117,8 @@ impl Peers {
         })
     }
 
-    /// Returns the events of `own` that are causally stable: every peer has seen them, and this node
-    /// has every event that a peer issued without having seen them.
+    /// Returns the events of `own` that are causally stable: every peer has seen them, and this
+    /// node has every event that a peer issued without having seen them.
     pub(crate) fn settled(&self, own: &CausalContext) -> CausalContext {
         let peers = self.peers.values();
         peers.fold(own.clone(), |all, peer| match &peer.copied {

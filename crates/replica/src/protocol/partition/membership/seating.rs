@@ -158,7 +158,8 @@ impl Membership {
         self.is_unsaved = true;
     }
 
-    /// Ends the seats in the view that the assignment does not list. Returns whether there were any.
+    /// Ends the seats in the view that the assignment does not list. Returns whether there were
+    /// any.
     pub(crate) fn end_unlisted_seats(&mut self) -> bool {
         if self.epoch() == 0 {
             return false;

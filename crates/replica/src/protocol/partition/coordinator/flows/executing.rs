@@ -52,8 +52,7 @@ impl<P: Policy> Coordinator<P> {
         }
     }
 
-    /// Starts all queued overwrites of `key`, ahead of its other
-    /// operations.
+    /// Starts all queued overwrites of `key`, ahead of its other operations.
     pub(crate) fn start_queued_overwrites(&mut self, cx: &mut Context<P>, key: &Bytes) {
         while let Some((index, queue)) = self.jobs.queued_overwrite(key).zip(self.jobs.get(key)) {
             match sessions::check_nothing_lost(cx, &queue.jobs()[index].floor) {

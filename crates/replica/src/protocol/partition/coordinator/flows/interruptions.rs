@@ -1,8 +1,8 @@
 //! Timeouts, aborts and new epochs, which affect all requests in flight.
 //!
-//! Replies count within one epoch only. A request therefore drops its replies and asks the new
-//! replicas, with the same event or ballot. Until this node has entered the epoch, its own state
-//! counts for nothing either, so the requests can only time out.
+//! Replies count within one epoch only. In a new epoch, a request therefore drops its replies and
+//! asks the new replicas, with the same event or ballot. Until this node has entered the epoch, its
+//! own state counts for nothing either, so the requests can only time out.
 
 use bytes::Bytes;
 use crdt::{Dot, Listing};

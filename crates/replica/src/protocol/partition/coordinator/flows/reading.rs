@@ -132,7 +132,8 @@ impl<P: Policy> Coordinator<P> {
         }
     }
 
-    /// Turns a linearizable read that has met a fence into an atomic operation that changes nothing.
+    /// Turns a linearizable read that has met a fence into an atomic operation that changes
+    /// nothing.
     pub(super) fn repeat_read_atomically(&mut self, cx: &mut Context<P>, read: u64) {
         if let Some(pending) = self.reads.remove(read)
             && let Some(Purpose::WriteBack(back)) = pending.purpose

@@ -20,7 +20,7 @@ use crate::protocol::partition::membership::Role;
 impl<P: Policy> Coordinator<P> {
     /// Starts a client's write, after a query phase if the local state does not suffice.
     ///
-    /// The query phase either [orders](Self::needs_query_phase) the write, or fetches events that
+    /// The query phase either [orders](Writes::needs_query_phase) the write, or fetches events that
     /// the client has seen. Without those events, the write would become their sibling.
     pub(in super::super) fn prepare_write(
         &mut self,
