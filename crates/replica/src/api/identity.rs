@@ -1,4 +1,23 @@
 //! Nodes, and the incarnations under which they write.
+//!
+//! # Reserved IDs
+//!
+//! Node IDs start at 1, so no node writes under a replica ID below 2^32. These IDs have a fixed
+//! meaning in messages, session tokens or stored data:
+//!
+//! | Replica ID | Constant | Meaning |
+//! |---|---|---|
+//! | 0 | `local_state::NO_ID` | the node has no replica ID yet |
+//! | 0 | `NO_REPLICA` in `replicad` | the marker that tells the two encodings of a record apart |
+//! | 0 | `Anchor::ROOT` in `crdt` | the root of a sequence |
+//! | 0 | `syncable::NODE` in `crdt` | a delta in a document's log came from a node |
+//! | 1 | `sessions::EPOCHS` | the epochs that a session depends on |
+//! | 2 | `contexts::MARKS` | the events that an abbreviated causal context omits |
+//! | 3 | `forwarded::DIGESTS` | the digest of the events that a forwarded request may omit |
+//! | 4 | `forwarded::NUMBERS` | the number of the mark that replaces those events |
+//!
+//! One partition ID is reserved too: [`PartitionId::LAYOUT`](crate::api::PartitionId::LAYOUT),
+//! which is `u32::MAX`, stores the cluster's layout.
 
 use crdt::ReplicaId;
 use serde::{Deserialize, Serialize};
