@@ -330,7 +330,7 @@ impl<P: Policy> Node<P> {
                 request,
             } => self.serve((from, asker, number), life, request, refusal, now),
             NodeMessage::Life { number, life } => {
-                let next = self.forwards.note_life(from, number, life, now);
+                let next = self.forwards.note_epoch(from, number, life, now);
                 self.send_forward(next, now);
                 self.release_any(now);
             }

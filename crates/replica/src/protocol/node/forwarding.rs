@@ -14,9 +14,9 @@ pub(super) struct Forwards<P: Policy> {
     due_ms: Option<u64>,
     next: u64,
     /// A random number that identifies this start of the node.
-    life: u64,
+    boot_id: u64,
     /// The forwarding epoch that each replica has reported.
-    lives: BTreeMap<NodeId, u64>,
+    epochs: BTreeMap<NodeId, u64>,
     avoided: Avoided,
     /// The nodes that are shutting down and have not been sent a farewell yet.
     farewells: BTreeSet<NodeId>,
@@ -48,7 +48,7 @@ struct Pending<P: Policy> {
     /// Which of the owners was asked last.
     asked: usize,
     /// The epoch of that replica. It executes the write only in this epoch.
-    life: Option<u64>,
+    epoch: Option<u64>,
     /// How many owners have refused one after the other, without a silent one between them.
     refusals: usize,
     /// Whether the write may have been executed by another replica, or in an earlier epoch.
@@ -85,8 +85,8 @@ impl<P: Policy> Forwards<P> {
             pending: BTreeMap::new(),
             due_ms: None,
             next: random >> 1,
-            life: random.rotate_left(32) ^ 0x5851_f42d_4c95_7f2d,
-            lives: BTreeMap::new(),
+            boot_id: random.rotate_left(32) ^ 0x5851_f42d_4c95_7f2d,
+            epochs: BTreeMap::new(),
             avoided: Avoided::default(),
             farewells: BTreeSet::new(),
             sent_again: 0,
@@ -94,8 +94,8 @@ impl<P: Policy> Forwards<P> {
     }
 
     /// Returns the random number that identifies this start of the node.
-    pub(super) const fn life(&self) -> u64 {
-        self.life
+    pub(super) const fn boot_id(&self) -> u64 {
+        self.boot_id
     }
 
     pub(super) fn set_reachable(&mut self, node: NodeId, reachable: bool) {
@@ -104,7 +104,7 @@ impl<P: Policy> Forwards<P> {
         } else {
             self.avoided.unreachable.insert(node);
             self.avoided.leaving.remove(&node);
-            self.forget_life(node);
+            self.forget_epoch(node);
         }
     }
 
@@ -135,7 +135,7 @@ impl<P: Policy> Forwards<P> {
     pub(super) fn set_suspected(&mut self, node: NodeId, suspected: bool) {
         if suspected {
             self.avoided.suspected.insert(node);
-            self.forget_life(node);
+            self.forget_epoch(node);
         } else {
             self.avoided.suspected.remove(&node);
         }
@@ -145,15 +145,15 @@ impl<P: Policy> Forwards<P> {
     ///
     /// A write without an epoch is never executed, so this node can safely resend it. A write with
     /// an expired epoch must fail, because it may have been executed in that epoch.
-    fn forget_life(&mut self, node: NodeId) {
-        self.lives.remove(&node);
+    fn forget_epoch(&mut self, node: NodeId) {
+        self.epochs.remove(&node);
     }
 
     /// Avoids a replica that is shutting down. It gets a farewell once it has replied to all
     /// requests.
     pub(super) fn note_leaving(&mut self, node: NodeId) {
         self.avoided.leaving.insert(node);
-        self.forget_life(node);
+        self.forget_epoch(node);
         self.farewells.insert(node);
     }
 
@@ -200,10 +200,10 @@ impl<P: Policy> Forwards<P> {
         let first = owners.iter().position(|o| !self.avoided.contains(*o));
         let number = self.next;
         self.next = self.next.wrapping_add(1);
-        let life = self.lives.get(&owners[first.unwrap_or(0)]).copied();
+        let epoch = self.epochs.get(&owners[first.unwrap_or(0)]).copied();
         let pending = Pending {
             request,
-            life,
+            epoch,
             partition,
             forwarded,
             owners,
@@ -215,7 +215,7 @@ impl<P: Policy> Forwards<P> {
             resend_ms: now.elapsed_ms + config.resend_ms,
             resend_after_ms: config.resend_ms,
         };
-        let next = pending.send(number, self.life, now);
+        let next = pending.send(number, self.boot_id, now);
         let due_ms = pending.due_ms();
         self.due_ms = Some(self.due_ms.map_or(due_ms, |held| held.min(due_ms)));
         self.pending.insert(number, pending);
@@ -240,8 +240,8 @@ impl<P: Policy> Forwards<P> {
         pending.has_moved |= matches!(result, Err(RequestError::Moving { .. }));
         if is_refusal && pending.refusals + 1 < pending.owners.len() {
             pending.refusals += 1;
-            pending.ask_next(&self.lives, &self.avoided);
-            return Some(pending.send(number, self.life, now));
+            pending.ask_next(&self.epochs, &self.avoided);
+            return Some(pending.send(number, self.boot_id, now));
         }
         let mut pending = self.pending.remove(&number)?;
         if is_refusal && pending.has_moved && !pending.is_doubtful {
@@ -259,24 +259,24 @@ impl<P: Policy> Forwards<P> {
     ///
     /// The write is resent if it had no epoch or is safe to retry. Otherwise its outcome is
     /// unknown.
-    pub(super) fn note_life(
+    pub(super) fn note_epoch(
         &mut self,
         from: NodeId,
         number: u64,
-        life: u64,
+        epoch: u64,
         now: Now,
     ) -> Option<Next<P>> {
         // Without a pending request, the message may predate a restart of this node.
         let pending = self.pending.get_mut(&number)?;
-        self.lives.insert(from, life);
-        if pending.owners.get(pending.asked) != Some(&from) || pending.life == Some(life) {
+        self.epochs.insert(from, epoch);
+        if pending.owners.get(pending.asked) != Some(&from) || pending.epoch == Some(epoch) {
             return None;
         }
-        let is_new = pending.life.is_none();
+        let is_new = pending.epoch.is_none();
         if is_new || pending.become_retry() {
             pending.is_doubtful |= !is_new;
-            pending.life = Some(life);
-            return Some(pending.send(number, self.life, now));
+            pending.epoch = Some(epoch);
+            return Some(pending.send(number, self.boot_id, now));
         }
         let pending = self.pending.remove(&number)?;
         let (request, partition) = (pending.request, pending.partition);
@@ -325,9 +325,9 @@ impl<P: Policy> Forwards<P> {
                 if !is_write || pending.become_retry() {
                     pending.is_doubtful |= is_write;
                     pending.refusals = 0;
-                    pending.ask_next(&self.lives, &self.avoided);
+                    pending.ask_next(&self.epochs, &self.avoided);
                 }
-                next.push(pending.send(*number, self.life, now));
+                next.push(pending.send(*number, self.boot_id, now));
             }
         }
         self.due_ms = self.pending.values().map(Pending::due_ms).min();
@@ -370,24 +370,24 @@ impl<P: Policy> Pending<P> {
     }
 
     /// Turns to the next owner, one that is not avoided if there is one.
-    fn ask_next(&mut self, lives: &BTreeMap<NodeId, u64>, avoided: &Avoided) {
+    fn ask_next(&mut self, epochs: &BTreeMap<NodeId, u64>, avoided: &Avoided) {
         let count = self.owners.len();
         let mut others = (1..count).map(|step| (self.asked + step) % count);
         let usable = others.find(|next| !avoided.contains(self.owners[*next]));
         self.asked = usable.unwrap_or((self.asked + 1) % count);
-        self.life = lives.get(&self.owners[self.asked]).copied();
+        self.epoch = epochs.get(&self.owners[self.asked]).copied();
     }
 
     /// Builds the message to the current replica, with the remaining time as its timeout.
-    fn send(&self, number: u64, asker: u64, now: Now) -> Next<P> {
+    fn send(&self, number: u64, boot_id: u64, now: Now) -> Next<P> {
         let mut request = self.forwarded.clone();
         request.timeout_ms = Some(self.deadline_ms.saturating_sub(now.elapsed_ms));
         Next::Send {
             to: self.owners[self.asked],
             message: NodeMessage::Forward {
                 number,
-                asker,
-                life: self.life,
+                asker: boot_id,
+                life: self.epoch,
                 request,
             },
         }

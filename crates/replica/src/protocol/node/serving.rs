@@ -17,7 +17,7 @@ pub(super) type Asked = (NodeId, u64, u64);
 /// The requests that were forwarded to this node.
 pub(super) struct Serving<P: Policy> {
     /// A random number that identifies this start of the node. All epochs derive from it.
-    life: u64,
+    boot_id: u64,
     /// The writes of the current epochs, each with its cached reply once it has completed.
     served: BTreeMap<Asked, Option<Answer<P>>>,
     /// The completed writes in `served`, oldest first.
@@ -25,7 +25,7 @@ pub(super) struct Serving<P: Policy> {
     /// The reads in flight. A read that arrives again after its reply is executed again.
     reading: BTreeSet<Asked>,
     /// The nodes that have forwarded writes to this node.
-    askers: BTreeMap<NodeId, Asker>,
+    forwarders: BTreeMap<NodeId, Forwarder>,
     /// The most replies that are cached.
     max_kept: usize,
 }
@@ -34,8 +34,8 @@ pub(super) struct Serving<P: Policy> {
 ///
 /// The next epoch begins with the first write that carries it. Another boot ID alone does not end
 /// the current epoch, because its message may be a delayed one from an earlier start.
-struct Asker {
-    life: u64,
+struct Forwarder {
+    boot_id: u64,
     /// The number of epochs so far, including the current one.
     count: u64,
     /// The highest request number whose reply was evicted.
@@ -47,7 +47,7 @@ enum Served<P: Policy> {
     New,
     Pending,
     /// The write lacks this epoch, which its sender must use.
-    OtherLife(u64),
+    OtherEpoch(u64),
     Answered(Answer<P>),
 }
 
@@ -55,7 +55,7 @@ impl<P: Policy> Node<P> {
     /// Starts a forwarded request, unless it is a duplicate or a write of another epoch.
     pub(super) fn serve(
         &mut self,
-        (from, asker, number): Asked,
+        (from, boot_id, number): Asked,
         meant_for: Option<u64>,
         request: Request<P::Write>,
         refusal: Option<RequestError>,
@@ -71,12 +71,12 @@ impl<P: Policy> Node<P> {
         } else if own.is_none() || !(1..=self.config.nodes).contains(&from.0) {
             return;
         }
-        let asked = (from, asker, number);
+        let asked = (from, boot_id, number);
         if request.command.is_write() {
             match self.serving.serve_write(asked, meant_for) {
                 Served::New => {}
                 Served::Pending => return,
-                Served::OtherLife(life) => {
+                Served::OtherEpoch(life) => {
                     return self.send(from, NodeMessage::Life { number, life });
                 }
                 Served::Answered(result) => {
@@ -96,21 +96,21 @@ impl<P: Policy> Node<P> {
         }
     }
 
-    pub(super) fn answer_peer(&mut self, (to, asker, number): Asked, result: Answer<P>) {
+    pub(super) fn answer_peer(&mut self, (to, boot_id, number): Asked, result: Answer<P>) {
         let result = result.map_err(|error| error.into_sent(self.config.node));
-        self.serving.note_served((to, asker, number), &result);
+        self.serving.note_served((to, boot_id, number), &result);
         self.send(to, NodeMessage::Answer { number, result });
     }
 }
 
 impl<P: Policy> Serving<P> {
-    pub(super) const fn new(life: u64, max_kept: usize) -> Self {
+    pub(super) const fn new(boot_id: u64, max_kept: usize) -> Self {
         Self {
-            life,
+            boot_id,
             served: BTreeMap::new(),
             answered: VecDeque::new(),
             reading: BTreeSet::new(),
-            askers: BTreeMap::new(),
+            forwarders: BTreeMap::new(),
             max_kept,
         }
     }
@@ -122,13 +122,13 @@ impl<P: Policy> Serving<P> {
 
     /// Records a forwarded write that carries the epoch `meant_for`, and returns its status.
     fn serve_write(&mut self, asked: Asked, meant_for: Option<u64>) -> Served<P> {
-        let (from, asker, number) = asked;
-        let life = self.life_for(from, asker);
-        if meant_for != Some(life) {
-            return Served::OtherLife(life);
+        let (from, boot_id, number) = asked;
+        let epoch = self.epoch_for(from, boot_id);
+        if meant_for != Some(epoch) {
+            return Served::OtherEpoch(epoch);
         }
-        self.begin_life(from, asker);
-        let forgotten = self.askers.get(&from).and_then(|asker| asker.forgotten);
+        self.begin_epoch(from, boot_id);
+        let forgotten = self.forwarders.get(&from).and_then(|known| known.forgotten);
         match self.served.get(&asked) {
             Some(Some(answer)) => Served::Answered(answer.clone()),
             Some(None) => Served::Pending,
@@ -145,28 +145,28 @@ impl<P: Policy> Serving<P> {
     }
 
     /// Returns the current epoch of `from` if `boot_id` is its known one, or else the next epoch.
-    fn life_for(&self, from: NodeId, asker: u64) -> u64 {
-        let before = match self.askers.get(&from) {
-            Some(known) if known.life == asker => known.count - 1,
+    fn epoch_for(&self, from: NodeId, boot_id: u64) -> u64 {
+        let before = match self.forwarders.get(&from) {
+            Some(known) if known.boot_id == boot_id => known.count - 1,
             Some(known) => known.count,
             None => 0,
         };
         let step = before.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        self.life.wrapping_add(step)
+        self.boot_id.wrapping_add(step)
     }
 
     /// Begins the next epoch of `from` if `boot_id` is new, and drops the node's cached replies.
-    fn begin_life(&mut self, from: NodeId, asker: u64) {
-        let known = self.askers.get(&from);
-        if known.is_some_and(|known| known.life == asker) {
+    fn begin_epoch(&mut self, from: NodeId, boot_id: u64) {
+        let known = self.forwarders.get(&from);
+        if known.is_some_and(|known| known.boot_id == boot_id) {
             return;
         }
-        let begun = Asker {
-            life: asker,
+        let begun = Forwarder {
+            boot_id,
             count: known.map_or(0, |known| known.count) + 1,
             forgotten: None,
         };
-        self.askers.insert(from, begun);
+        self.forwarders.insert(from, begun);
         self.served.retain(|(node, ..), _| *node != from);
         self.answered.retain(|(node, ..)| *node != from);
     }
@@ -188,8 +188,8 @@ impl<P: Policy> Serving<P> {
             };
             self.served.remove(&oldest);
             let (from, _, number) = oldest;
-            if let Some(asker) = self.askers.get_mut(&from) {
-                asker.forgotten = asker.forgotten.max(Some(number));
+            if let Some(known) = self.forwarders.get_mut(&from) {
+                known.forgotten = known.forgotten.max(Some(number));
             }
         }
     }

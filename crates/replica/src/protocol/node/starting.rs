@@ -251,7 +251,7 @@ impl<P: Policy> Node<P> {
     ) -> Self {
         let forwards = Forwards::new(random);
         Self {
-            serving: Serving::new(forwards.life(), config.max_kept_answers),
+            serving: Serving::new(forwards.boot_id(), config.max_kept_answers),
             forwards,
             stand_in: StandIn::new(&config, random),
             histories: Histories::new(config.placement()),

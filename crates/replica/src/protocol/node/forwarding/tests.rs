@@ -198,17 +198,17 @@ fn a_write_is_sent_again_in_the_life_that_its_owner_tells_and_in_no_other() {
     let mut forwards = Forwards::new(1);
     let (_, number, life, _) = sent(ask(&mut forwards, 1, put()));
     assert_eq!(life, None);
-    let other = forwards.note_life(OWNERS[1], number, 20, START);
+    let other = forwards.note_epoch(OWNERS[1], number, 20, START);
     assert!(other.is_none(), "it was not asked");
-    let told = sent(forwards.note_life(OWNERS[0], number, 10, START));
+    let told = sent(forwards.note_epoch(OWNERS[0], number, 10, START));
     assert_eq!(told, (OWNERS[0], number, Some(10), Some(1_000)));
-    let copy = forwards.note_life(OWNERS[0], number, 10, START);
+    let copy = forwards.note_epoch(OWNERS[0], number, 10, START);
     assert!(copy.is_none(), "it was sent to that life");
     let (.., life, _) = sent(ask(&mut forwards, 2, put()));
     assert_eq!(life, Some(10), "lives are remembered");
-    let elsewhere = forwards.note_life(OWNERS[1], number, 21, START);
+    let elsewhere = forwards.note_epoch(OWNERS[1], number, 21, START);
     assert!(elsewhere.is_none(), "another owner starts again");
-    let next = forwards.note_life(OWNERS[0], number, 11, START);
+    let next = forwards.note_epoch(OWNERS[0], number, 11, START);
     assert_eq!(reply(next), (1, unreachable(true)));
     let refused = forwards.note_answer(OWNERS[0], number + 1, refusal(OWNERS[0]), START);
     assert_eq!(sent(refused).2, Some(21), "the latest life of the second");
@@ -224,7 +224,7 @@ fn an_owner_that_was_gone_is_asked_for_its_life_again() {
     for hint in hints {
         let mut forwards = Forwards::new(1);
         let (_, number, ..) = sent(ask(&mut forwards, 1, put()));
-        let told = sent(forwards.note_life(OWNERS[0], number, 10, START));
+        let told = sent(forwards.note_epoch(OWNERS[0], number, 10, START));
         assert_eq!((told.0, told.2), (OWNERS[0], Some(10)));
         hint(&mut forwards, false);
         let (.., life, _) = sent(ask(&mut forwards, 2, put()));
@@ -233,7 +233,7 @@ fn an_owner_that_was_gone_is_asked_for_its_life_again() {
         hint(&mut forwards, false);
         let (_, number, life, _) = sent(ask(&mut forwards, 3, put()));
         assert_eq!(life, None, "it may have ended meanwhile");
-        let again = sent(forwards.note_life(OWNERS[0], number, 11, START));
+        let again = sent(forwards.note_epoch(OWNERS[0], number, 11, START));
         assert_eq!((again.0, again.2), (OWNERS[0], Some(11)));
     }
 }
@@ -321,14 +321,14 @@ fn a_read_goes_round_among_its_owners() {
 fn a_life_that_is_told_for_no_pending_request_is_not_believed() {
     let mut asker = Forwards::<Lww>::new(2);
     let (owner, number, ..) = sent(ask(&mut asker, 1, put()));
-    assert!(asker.note_life(owner, number + 1, 10, START).is_none());
+    assert!(asker.note_epoch(owner, number + 1, 10, START).is_none());
     let (.., life, _) = sent(ask(&mut asker, 2, put()));
     assert_eq!(life, None);
 }
 
 #[test]
 fn each_life_has_a_number_of_its_own() {
-    let lives = [1, 2, 3].map(|random| Forwards::<Lww>::new(random).life);
+    let lives = [1, 2, 3].map(|random| Forwards::<Lww>::new(random).boot_id);
     assert!(lives[0] != lives[1] && lives[1] != lives[2]);
 }
 
@@ -355,7 +355,7 @@ fn owners_that_refuse_do_not_speak_for_a_life_that_has_ended() {
         let (mut asked, number, life, _) = sent(ask(&mut forwards, 1, named));
         assert_eq!(life, None);
         for life in 0..lives {
-            let again = sent(forwards.note_life(asked, number, 10 + life, START));
+            let again = sent(forwards.note_epoch(asked, number, 10 + life, START));
             assert_eq!((again.0, again.2), (asked, Some(10 + life)));
         }
         for _ in 1..OWNERS.len() {

@@ -9,21 +9,21 @@ const KEPT: usize = 20;
 /// Sends a write without an epoch and then with the reported one, as a forwarding node does.
 fn serve(serving: &mut Serving<Lww>, asked: Asked) -> Served<Lww> {
     match serving.serve_write(asked, None) {
-        Served::OtherLife(life) => serving.serve_write(asked, Some(life)),
-        _ => panic!("a write for no life is not carried out"),
+        Served::OtherEpoch(epoch) => serving.serve_write(asked, Some(epoch)),
+        _ => panic!("a write without an epoch is not executed"),
     }
 }
 
 #[test]
 fn a_write_that_was_served_is_not_served_again() {
-    let (from, asker) = (NodeId(9), 3);
+    let (from, boot_id) = (NodeId(9), 3);
     let mut serving = Serving::<Lww>::new(1, KEPT);
-    let ask = |serving: &mut Serving<Lww>, number| serve(serving, (from, asker, number));
+    let ask = |serving: &mut Serving<Lww>, number| serve(serving, (from, boot_id, number));
     assert!(matches!(ask(&mut serving, 5), Served::New));
     assert!(matches!(ask(&mut serving, 5), Served::Pending));
     assert!(matches!(ask(&mut serving, 6), Served::New));
     for number in [5, 6] {
-        serving.note_served((from, asker, number), &written(number));
+        serving.note_served((from, boot_id, number), &written(number));
     }
     let served = |serving: &mut Serving<Lww>, number| match ask(serving, number) {
         Served::Answered(answer) => answer,
@@ -49,16 +49,16 @@ fn a_read_is_made_once_at_a_time_and_its_answer_is_not_kept() {
 
 #[test]
 fn the_oldest_answers_are_forgotten_and_not_carried_out_again() {
-    let (from, asker) = (NodeId(9), 3);
+    let (from, boot_id) = (NodeId(9), 3);
     let mut serving = Serving::<Lww>::new(1, KEPT);
     let mut write = |number| {
         assert!(matches!(
-            serve(&mut serving, (from, asker, number)),
+            serve(&mut serving, (from, boot_id, number)),
             Served::New
         ));
-        serving.note_served((from, asker, number), &written(number));
+        serving.note_served((from, boot_id, number), &written(number));
         [1, 2].map(|early| {
-            let early = serve(&mut serving, (from, asker, early));
+            let early = serve(&mut serving, (from, boot_id, early));
             let unknown = RequestError::OutcomeUnknown {
                 denied: 0,
                 owners: 1,
@@ -74,7 +74,7 @@ fn the_oldest_answers_are_forgotten_and_not_carried_out_again() {
     }
     // The first is still being carried out.
     assert_eq!(write(kept + 2), [false, true]);
-    let kept = serve(&mut serving, (from, asker, 3));
+    let kept = serve(&mut serving, (from, boot_id, 3));
     assert!(matches!(kept, Served::Answered(_)));
 }
 
@@ -82,14 +82,14 @@ fn the_oldest_answers_are_forgotten_and_not_carried_out_again() {
 fn what_an_earlier_life_has_sent_is_not_carried_out_and_takes_no_room() {
     let from = NodeId(9);
     let mut serving = Serving::<Lww>::new(1, KEPT);
-    let life_for = |serving: &mut Serving<Lww>, asker| {
-        let asked = (from, asker, 0);
+    let epoch_for = |serving: &mut Serving<Lww>, boot_id| {
+        let asked = (from, boot_id, 0);
         match serving.serve_write(asked, None) {
-            Served::OtherLife(life) => life,
-            _ => panic!("a write for no life is not carried out"),
+            Served::OtherEpoch(epoch) => epoch,
+            _ => panic!("a write without an epoch is not executed"),
         }
     };
-    let first = life_for(&mut serving, 100);
+    let first = epoch_for(&mut serving, 100);
     let old = (from, 100, 7);
     assert!(matches!(serving.serve_write(old, Some(first)), Served::New));
     serving.note_served(old, &written(7));
@@ -98,28 +98,31 @@ fn what_an_earlier_life_has_sent_is_not_carried_out_and_takes_no_room() {
         serving.serve_write(slow, Some(first)),
         Served::New
     ));
-    for asker in 101..200 {
-        let life = life_for(&mut serving, asker);
-        assert_ne!(life, first, "what it has told others is of no use any more");
-        let asked = (from, asker, 7);
+    for boot_id in 101..200 {
+        let epoch = epoch_for(&mut serving, boot_id);
+        assert_ne!(
+            epoch, first,
+            "what it has told others is of no use any more"
+        );
+        let asked = (from, boot_id, 7);
         assert!(matches!(
-            serving.serve_write(asked, Some(life)),
+            serving.serve_write(asked, Some(epoch)),
             Served::New
         ));
-        serving.note_served(asked, &written(asker));
+        serving.note_served(asked, &written(boot_id));
         // A write of an earlier epoch completes late.
         serving.note_served(slow, &written(8));
         let sizes = (serving.served.len(), serving.answered.len());
-        assert_eq!((sizes, serving.askers.len()), ((1, 1), 1));
+        assert_eq!((sizes, serving.forwarders.len()), ((1, 1), 1));
     }
     // A copy of the first write arrives at last: its effect would come a second time.
     let late = serving.serve_write(old, Some(first));
-    assert!(matches!(late, Served::OtherLife(life) if life != first));
-    let again = life_for(&mut serving, 199);
+    assert!(matches!(late, Served::OtherEpoch(epoch) if epoch != first));
+    let again = epoch_for(&mut serving, 199);
     let copy = serving.serve_write((from, 199, 7), Some(again));
     assert!(
         matches!(copy, Served::Answered(_)),
-        "the present life has lost nothing by it"
+        "the present epoch has lost nothing by it"
     );
 }
 
@@ -129,17 +132,17 @@ fn what_an_earlier_life_has_sent_does_not_disturb_the_present_one() {
     let (from, old, new) = (NodeId(9), 100, 101);
     let mut serving = Serving::<Lww>::new(1, KEPT);
     assert!(matches!(serve(&mut serving, (from, old, 1)), Served::New));
-    let Served::OtherLife(life) = serving.serve_write((from, new, 1), None) else {
-        panic!("a write for no life is not carried out");
+    let Served::OtherEpoch(epoch) = serving.serve_write((from, new, 1), None) else {
+        panic!("a write without an epoch is not executed");
     };
     assert!(matches!(
-        serving.serve_write((from, new, 1), Some(life)),
+        serving.serve_write((from, new, 1), Some(epoch)),
         Served::New
     ));
-    for late in [None, Some(life)] {
+    for late in [None, Some(epoch)] {
         let late = serving.serve_write((from, old, 2), late);
-        assert!(matches!(late, Served::OtherLife(other) if other != life));
-        let next = serving.serve_write((from, new, 1), Some(life));
+        assert!(matches!(late, Served::OtherEpoch(other) if other != epoch));
+        let next = serving.serve_write((from, new, 1), Some(epoch));
         assert!(matches!(next, Served::Pending));
     }
 }
