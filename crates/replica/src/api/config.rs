@@ -570,7 +570,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused() {
+    fn invalid_configuration_is_rejected() {
         assert_eq!(
             Config::new(NodeId(1), 0).validate(),
             Err(ConfigError::Nodes { nodes: 0 })
@@ -609,7 +609,7 @@ mod tests {
     }
 
     #[test]
-    fn every_part_has_its_bounds() {
+    fn settings_outside_their_bounds_are_rejected() {
         let partitions = |count, own| {
             changed(|config| (config.partitions, config.partition) = (count, PartitionId(own)))
         };
@@ -647,7 +647,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_gossips_has_all_keys_everywhere_and_knows_whom_it_may_ask() {
+    fn gossip_requires_full_replication_and_known_peers() {
         let gossip = |fanout, peers: &[u32]| {
             let peers = peers.iter().copied().map(NodeId).collect();
             Some(Gossip { fanout, peers })

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_gives_back_what_it_was_made_of() {
+    fn replica_id_yields_its_node_and_incarnation_number() {
         for (node, number) in [(1, 0), (7, 3), (1_023, 0xffff)] {
             let id = incarnation(NodeId(node), number, 0xa5a5);
             assert_eq!(

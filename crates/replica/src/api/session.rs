@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_token_is_looked_at_and_bytes_after_it_are_refused() {
+    fn token_at_the_size_limit_is_decoded_and_trailing_bytes_are_rejected() {
         let bytes = vec![0; Token::MAX_BYTES];
         assert!(matches!(
             Token::from_bytes(&bytes),
@@ -515,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn what_every_owner_has_leaves_the_token_and_its_time_stays() {
+    fn token_drops_stable_writes_and_keeps_its_timestamps() {
         let placement = Placement::new(3, 3, 1);
         let mut session = Session::new(placement, Guarantees::default());
         session.note(b"k", &read(1)).expect("small");

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_view_is_refused_by_name() {
+    fn malformed_view_is_rejected_with_the_reason() {
         for (text, expected) in [
             (r#"{"positions": 5}"#, "expected incarnations by position"),
             (r#"{"positions": {"5": 5}}"#, "expected incarnations"),

@@ -582,7 +582,7 @@ fn an_owner_that_begins_no_write_serves_a_forwarded_read() {
 }
 
 #[test]
-fn what_a_stranger_forwards_or_what_others_own_is_not_taken_up() {
+fn forward_from_a_non_member_or_for_a_foreign_partition_is_ignored() {
     let mut node = node(config(1));
     let (owned, other) = owned_and_not(&node);
     for (from, partition, answers) in [(2, owned[0], 1), (9, owned[0], 0), (2, other, 0)] {

@@ -154,7 +154,7 @@ fn one_owner_that_refuses_again_and_again_does_not_speak_for_a_slow_one() {
 
 /// The first replica may have executed the write before it became unreachable.
 #[test]
-fn owners_that_refuse_do_not_speak_for_one_that_was_asked_before() {
+fn refusals_after_a_silent_replica_leave_the_outcome_unknown() {
     let mut forwards = Forwards::<Lww>::new(7);
     let named = put().named(OperationId::new(5));
     let (first, number, ..) = sent(ask(&mut forwards, 1, named));
@@ -178,7 +178,7 @@ fn owners_that_refuse_do_not_speak_for_one_that_was_asked_before() {
 }
 
 #[test]
-fn an_answer_counts_from_whoever_gives_it() {
+fn reply_from_any_replica_completes_the_request() {
     let mut forwards = Forwards::new(1);
     let (_, number, ..) = sent(ask(&mut forwards, 1, get()));
     let next = forwards.note_answer(OWNERS[0], number, refusal(OWNERS[0]), START);
@@ -194,7 +194,7 @@ fn an_answer_counts_from_whoever_gives_it() {
 }
 
 #[test]
-fn a_write_is_sent_again_in_the_life_that_its_owner_tells_and_in_no_other() {
+fn write_is_resent_only_in_the_first_epoch_that_its_replica_reports() {
     let mut forwards = Forwards::new(1);
     let (_, number, life, _) = sent(ask(&mut forwards, 1, put()));
     assert_eq!(life, None);
@@ -215,7 +215,7 @@ fn a_write_is_sent_again_in_the_life_that_its_owner_tells_and_in_no_other() {
 }
 
 #[test]
-fn an_owner_that_was_gone_is_asked_for_its_life_again() {
+fn epoch_of_an_unavailable_replica_is_requested_again() {
     type Hint = fn(&mut Forwards<Lww>, bool);
     let hints: [Hint; 2] = [
         |forwards, is_gone| forwards.set_reachable(OWNERS[0], !is_gone),
@@ -239,7 +239,7 @@ fn an_owner_that_was_gone_is_asked_for_its_life_again() {
 }
 
 #[test]
-fn silence_is_asked_again_ever_more_rarely_until_the_deadline() {
+fn retransmissions_back_off_until_the_deadline() {
     for (request, next_owner) in [(get(), OWNERS[1]), (put(), OWNERS[0])] {
         let is_write = request.command.is_write();
         let mut forwards = Forwards::new(1);
@@ -261,7 +261,7 @@ fn silence_is_asked_again_ever_more_rarely_until_the_deadline() {
 }
 
 #[test]
-fn a_deadline_is_told_from_owners_that_cannot_be_reached() {
+fn timeout_and_unreachable_replicas_give_different_errors() {
     let mut forwards = Forwards::new(1);
     let given_up = |forwards: &mut Forwards<Lww>| {
         ask(forwards, 1, put());
@@ -318,7 +318,7 @@ fn a_read_goes_round_among_its_owners() {
 
 /// The report may predate a restart of the forwarding node.
 #[test]
-fn a_life_that_is_told_for_no_pending_request_is_not_believed() {
+fn epoch_reported_for_no_pending_request_is_ignored() {
     let mut asker = Forwards::<Lww>::new(2);
     let (owner, number, ..) = sent(ask(&mut asker, 1, put()));
     assert!(asker.note_epoch(owner, number + 1, 10, START).is_none());
@@ -327,7 +327,7 @@ fn a_life_that_is_told_for_no_pending_request_is_not_believed() {
 }
 
 #[test]
-fn each_life_has_a_number_of_its_own() {
+fn each_start_has_its_own_boot_id() {
     let lives = [1, 2, 3].map(|random| Forwards::<Lww>::new(random).boot_id);
     assert!(lives[0] != lives[1] && lives[1] != lives[2]);
 }
@@ -348,7 +348,7 @@ fn a_read_goes_round_also_where_every_owner_is_suspected() {
 /// A write with an idempotency key is retried after each restart of its replica, and may have been
 /// executed before that restart. A write without an epoch was never executed.
 #[test]
-fn owners_that_refuse_do_not_speak_for_a_life_that_has_ended() {
+fn refusals_after_a_replica_restart_leave_the_outcome_unknown() {
     for lives in 1..=3 {
         let mut forwards = Forwards::<Lww>::new(1);
         let named = put().named(OperationId::new(5));

@@ -79,7 +79,7 @@ fn the_oldest_answers_are_forgotten_and_not_carried_out_again() {
 }
 
 #[test]
-fn what_an_earlier_life_has_sent_is_not_carried_out_and_takes_no_room() {
+fn write_of_an_earlier_epoch_is_neither_executed_nor_cached() {
     let from = NodeId(9);
     let mut serving = Serving::<Lww>::new(1, KEPT);
     let epoch_for = |serving: &mut Serving<Lww>, boot_id| {
@@ -128,7 +128,7 @@ fn what_an_earlier_life_has_sent_is_not_carried_out_and_takes_no_room() {
 
 /// If each delayed write began an epoch, the write in flight would fail with an unknown outcome.
 #[test]
-fn what_an_earlier_life_has_sent_does_not_disturb_the_present_one() {
+fn delayed_write_does_not_end_the_current_epoch() {
     let (from, old, new) = (NodeId(9), 100, 101);
     let mut serving = Serving::<Lww>::new(1, KEPT);
     assert!(matches!(serve(&mut serving, (from, old, 1)), Served::New));
@@ -148,7 +148,7 @@ fn what_an_earlier_life_has_sent_does_not_disturb_the_present_one() {
 }
 
 #[test]
-fn askers_do_not_disturb_each_other() {
+fn restart_of_one_forwarding_node_keeps_the_replies_of_another() {
     let mut serving = Serving::<Lww>::new(1, KEPT);
     let (one, other) = ((NodeId(8), 1, 5), (NodeId(9), 1, 5));
     assert!(matches!(serve(&mut serving, one), Served::New));
