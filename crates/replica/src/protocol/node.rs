@@ -124,7 +124,8 @@ pub enum NodeOutput<P: Policy> {
 
 /// The pending work of a [`Node`]. The driver commits `persist` first, and then sends `outputs`.
 #[derive(Debug)]
-#[must_use = "outputs are lost unless they are released, and must not be released before they are durable"]
+#[must_use = "outputs are lost unless they are released, and must not be released before they \
+              are durable"]
 pub struct NodeReady<P: Policy> {
     /// The state changes of each partition. All of them must be durable before the driver sends any
     /// of the outputs.

@@ -97,7 +97,8 @@ pub struct Partition<P: Policy = Lww> {
 /// The pending work of a [`Partition`]. The driver commits `persist` first, and then sends
 /// `outputs`.
 #[derive(Debug)]
-#[must_use = "outputs are lost unless they are released, and must not be released before they are durable"]
+#[must_use = "outputs are lost unless they are released, and must not be released before they \
+              are durable"]
 pub struct Ready<C = StoredCell> {
     /// The state changes that must be durable before the driver sends any of the outputs.
     pub persist: Option<WriteBatch>,
