@@ -133,12 +133,15 @@ impl<P: Policy> Jobs<P> {
             }
             true
         });
-        if let Err(error) = &written {
-            self.fail_round(cx, key, error);
-            return None;
-        }
+        let written = match written {
+            Ok(written) => written,
+            Err(error) => {
+                self.fail_round(cx, key, &error);
+                return None;
+            }
+        };
         cx.fences.close(ballot);
-        let (round, (_, update)) = queue.round.as_mut().zip(written.ok()?)?;
+        let (round, (_, update)) = queue.round.as_mut().zip(written)?;
         (round.ballot, round.results) = (None, results.into());
         let listing = covering(update.listing, seen);
         notify_leavers(cx, queue.turns.rivals(), &listing);
