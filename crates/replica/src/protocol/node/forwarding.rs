@@ -144,7 +144,7 @@ impl<P: Policy> Forwards<P> {
     /// Forgets the epoch of a replica that may restart.
     ///
     /// A write without an epoch is never executed, so this node can safely resend it. A write with
-    /// an expired epoch must fail, because it may have been executed in that epoch.
+    /// an expired epoch may have been executed in it, and so fails unless it is safe to retry.
     fn forget_epoch(&mut self, node: NodeId) {
         self.epochs.remove(&node);
     }

@@ -1,9 +1,9 @@
 //! Serving [forwarded](super::forwarding) requests. A write executes at most once, however often it
 //! arrives.
 //!
-//! A replica caches its replies until it or the forwarding node restarts. Either restart begins a
-//! new *epoch* between the two nodes, which is unrelated to the epochs of a layout. A write
-//! executes only if it carries the current epoch, so a delayed copy cannot execute again.
+//! A replica caches its latest replies until it or the forwarding node restarts. Either restart
+//! begins a new *epoch* between the two nodes, which is unrelated to the epochs of a layout. A
+//! write executes only if it carries the current epoch, so a delayed copy cannot execute again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
