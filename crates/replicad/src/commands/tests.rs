@@ -20,12 +20,17 @@ use super::*;
 use crate::backend::BoxFuture;
 use crate::backend::fake::ClusterMode::{self, Legacy, Upgraded};
 use crate::backend::fake::Fake;
+use crate::backpressure::share::{Allowance, Unread};
+use crate::config::ClientOptions;
 use crate::limits::Limits;
+use crate::model::password::{Password, Queue};
 use crate::model::store::{Operation, StoreRequest};
+use crate::resp::reply::Protocol;
 use crdt::{Dot, ReplicaId, Timestamp};
-use replica::{Floor, NodeId, PartitionId, RequestError};
+use replica::{Floor, Level, NodeId, PartitionId, RequestError};
 use script::{Real, START_MS, real_and_legacy};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::task::{Context, Waker};
 
 struct Connection<B: ?Sized = Fake> {
