@@ -1,12 +1,12 @@
 //! A node in memory, for tests: answers at once unless told to hold its answers back.
 
+mod state;
 mod steps;
 
 use bytes::Bytes;
-use crdt::{CausalReplica, ObjectId, ReplicaId, Timestamp};
 use replica::layout::{ApplyError, Layout, LayoutStatus, Plan, Stage};
-use replica::{CausalWrite as _, Config, Floor, Level, NodeId, Placement, RequestError};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use replica::{Config, Floor, NodeId, Placement, RequestError};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -21,13 +21,13 @@ use crate::backend::{
 };
 use crate::backpressure::share::{Allowance, Share};
 use crate::limits::Limits;
-use crate::model::policies::{MadeWrite, StorePolicy as _, StoredRecord, TypedWrite, Types};
+use crate::model::policies::{StorePolicy as _, StoredRecord, Types};
 use crate::model::store::{
-    Absence, ConflictPolicy, Contents, Effect, Executed, KeyPage, Kinds, NotUpgraded, Operation,
-    PendingAnswer, PendingSteps, Record, RecordProbe, ScannedPage, Space, StepError, StepRequest,
-    StoreAnswer, StoreRequest,
+    ConflictPolicy, Contents, Executed, KeyPage, Kinds, NotUpgraded, PendingAnswer, PendingSteps,
+    RecordProbe, ScannedPage, Space, StepError, StepRequest, StoreAnswer, StoreRequest,
 };
 use replica_runtime::disk::SnapshotReport;
+pub(crate) use state::{State, Typed};
 
 type Answer = Result<StoreAnswer, RequestError>;
 
@@ -71,84 +71,6 @@ pub(crate) enum ClusterMode {
 pub(crate) struct Fake {
     limits: Limits,
     state: Mutex<State>,
-}
-
-/// What the fake node holds, open to the tests.
-#[derive(Debug, Default)]
-pub(crate) struct State {
-    /// Its strings.
-    pub(crate) values: BTreeMap<Bytes, Bytes>,
-    /// Its counters and sets.
-    pub(crate) records: BTreeMap<Bytes, Typed>,
-    /// Its hashes.
-    pub(crate) hashes: BTreeMap<Bytes, BTreeMap<Bytes, Bytes>>,
-    /// The deadlines of its keys.
-    pub(crate) deadlines: BTreeMap<(Space, Bytes), u64>,
-    /// Its clock, which only tests advance.
-    pub(crate) unix_ms: u64,
-    /// Whether its cluster is upgraded.
-    pub(crate) mode: ClusterMode,
-    /// Every list of steps submitted.
-    pub(crate) submitted_steps: Vec<StepRequest>,
-    /// The key of every write submitted, including lists of steps.
-    pub(crate) written_keys: Vec<Bytes>,
-    /// Concurrent values beside those in `values`.
-    pub(crate) siblings: BTreeMap<Bytes, Vec<Bytes>>,
-    /// The highest timestamp of each key, where callers bring them.
-    pub(crate) times: BTreeMap<Bytes, Timestamp>,
-    /// What it does with concurrent writes of strings.
-    pub(crate) conflict: ConflictPolicy,
-    /// What every answer says that it has seen.
-    pub(crate) seen: Floor,
-    /// Whether it waits for a cluster to begin.
-    pub(crate) waits: bool,
-    /// Whether it owns no key and asks another node for everything.
-    pub(crate) forwards: bool,
-    /// What its lagging local replica shows under every key, instead of the true contents.
-    pub(crate) stale_kinds: Option<Kinds>,
-    /// The keys on which the replicas disagree in a scan.
-    pub(crate) disputed: BTreeSet<Bytes>,
-    /// Every request submitted.
-    pub(crate) submitted: Vec<StoreRequest>,
-    /// Answers to requests whose key starts with a byte, instead of doing them.
-    pub(crate) failures: BTreeMap<u8, RequestError>,
-    /// The position of one request that fails among all requests and lists of steps, and its error.
-    pub(crate) failing: Option<(usize, RequestError)>,
-    /// Whether answers are held back.
-    pub(crate) holding: bool,
-    /// Whether it answers reads without a request too, whatever their level is.
-    pub(crate) reads_here: bool,
-    /// The answers held back.
-    pub(crate) held: VecDeque<Held>,
-    /// The nodes that have failed.
-    pub(crate) failed: Vec<NodeId>,
-    /// The conditions under which it claims to reject writes.
-    pub(crate) impairments: Vec<Impairment>,
-    /// Whether node 3 counts as recovering.
-    pub(crate) recovering: bool,
-    /// The layout of the latest plan that was applied. Its change never makes progress.
-    pub(crate) layout: Option<Layout>,
-}
-
-/// What a key of counters and sets holds.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Typed {
-    /// The counter, if there is one.
-    pub(crate) counter: Option<i64>,
-    /// The set, if there is one.
-    pub(crate) members: Option<BTreeSet<Bytes>>,
-}
-
-impl Typed {
-    fn record(&self) -> Record {
-        let mut replica = CausalReplica::<StoredRecord>::new(ObjectId(1), ReplicaId(1));
-        let add = TypedWrite::Add(self.members.iter().flatten().cloned().collect());
-        let _delta = replica.change(|record| MadeWrite::from(add).apply(record));
-        Record {
-            counter: self.counter,
-            members: replica.state().store().1.clone(),
-        }
-    }
 }
 
 impl Fake {
@@ -205,171 +127,6 @@ impl Fake {
                 vec![]
             },
             checksum: (!failed).then(|| "00ff".into()),
-        }
-    }
-}
-
-impl State {
-    /// Returns the number of requests submitted, including lists of steps.
-    pub(crate) fn request_count(&self) -> usize {
-        self.submitted.len() + self.submitted_steps.len()
-    }
-
-    fn apply(&mut self, request: StoreRequest) -> Answer {
-        let StoreRequest {
-            key,
-            operation,
-            level,
-            ..
-        } = request;
-        if operation.space() == Space::Types && level == Level::Linearizable {
-            return Err(RequestError::WritesHaveNoOrder);
-        }
-        self.check_failure(&key)?;
-        let seen = self.seen.clone();
-        let (mut effect, mut took_effect) = (None, true);
-        let mut timestamp = None;
-        match operation {
-            Operation::Get => {
-                let mut values: Vec<_> = self.values.get(&key).cloned().into_iter().collect();
-                values.extend(self.siblings.get(&key).into_iter().flatten().cloned());
-                let timestamp = self.times.get(&key).copied();
-                return Ok(StoreAnswer::Values {
-                    values,
-                    timestamp,
-                    seen,
-                    stable: Arc::default(),
-                    share: Share::default(),
-                });
-            }
-            Operation::Look => {
-                let record = self.records.get(&key).map(Typed::record);
-                let record = record.unwrap_or_default();
-                return Ok(StoreAnswer::Record {
-                    record,
-                    seen,
-                    stable: Arc::default(),
-                    share: Share::default(),
-                });
-            }
-            Operation::Put {
-                value,
-                timestamp: time,
-            } => {
-                (took_effect, timestamp) = self.wins(&key, time);
-                if took_effect {
-                    self.siblings.remove(&key);
-                    self.deadlines.remove(&(Space::Strings, key.clone()));
-                    self.values.insert(key, value);
-                }
-            }
-            Operation::Delete { timestamp: time } => {
-                (took_effect, timestamp) = self.wins(&key, time);
-                if took_effect {
-                    self.siblings.remove(&key);
-                    self.deadlines.remove(&(Space::Strings, key.clone()));
-                    self.values.remove(&key);
-                }
-            }
-            Operation::Increment { by } if self.sum(&key).checked_add(by).is_none() => {
-                took_effect = false;
-            }
-            change => effect = Some(self.change(key, change)).filter(|_| !self.forwards),
-        }
-        Ok(StoreAnswer::Written {
-            took_effect,
-            timestamp,
-            acknowledged: 2,
-            seen,
-            stable: Arc::default(),
-            effect,
-        })
-    }
-
-    fn check_failure(&self, key: &Bytes) -> Result<(), RequestError> {
-        let failure = key.first().and_then(|byte| self.failures.get(byte));
-        failure.cloned().map_or(Ok(()), Err)
-    }
-
-    /// Returns the error of the next request, if that is the one that fails.
-    fn next_failure(&mut self) -> Option<RequestError> {
-        let number = self.request_count();
-        let failing = self.failing.take_if(|(failing, _)| *failing == number);
-        failing.map(|(_, error)| error)
-    }
-
-    fn send_or_hold(&mut self, held: Held) {
-        if self.holding {
-            self.held.push_back(held);
-        } else {
-            send(held);
-        }
-    }
-
-    fn report_absence(&self, key: &Bytes, probe: Option<&RecordProbe>) {
-        if let Some(probe) =
-            probe.filter(|_| self.mode == ClusterMode::Upgraded && !self.kinds(key).has_record())
-        {
-            probe.report(Absence {
-                seen: self.seen.clone(),
-                stable: Arc::default(),
-            });
-        }
-    }
-
-    /// Whether a write under the caller's timestamp wins, and the timestamp that has won.
-    fn wins(&mut self, key: &Bytes, time: Option<Timestamp>) -> (bool, Option<Timestamp>) {
-        let Some(time) = time else {
-            return (true, None);
-        };
-        let latest = self.times.entry(key.clone()).or_default();
-        let wins = time > *latest;
-        *latest = time.max(*latest);
-        (wins, Some(*latest))
-    }
-
-    fn sum(&self, key: &Bytes) -> i64 {
-        let record = self.records.get(key);
-        record.and_then(|record| record.counter).unwrap_or(0)
-    }
-
-    fn change(&mut self, key: Bytes, change: Operation) -> Effect {
-        let mut record = self.records.remove(&key).unwrap_or_default();
-        let mut effect = Effect::default();
-        let mut set = record.members.take().unwrap_or_default();
-        match change {
-            Operation::Increment { by } => record.counter = Some(record.counter.unwrap_or(0) + by),
-            Operation::Add { members } => {
-                effect.added = members
-                    .into_iter()
-                    .filter(|m| set.insert(m.clone()))
-                    .count();
-            }
-            Operation::Remove { members } => {
-                effect.removed = members.iter().filter(|m| set.remove(*m)).count();
-            }
-            _ => {
-                (record.counter, set) = Default::default();
-                self.hashes.remove(&key);
-            }
-        }
-        effect.counter = record.counter;
-        record.members = (!set.is_empty()).then_some(set);
-        if record != Typed::default() {
-            self.records.insert(key, record);
-        } else if !self.hashes.contains_key(&key) {
-            self.deadlines.remove(&(Space::Types, key));
-        }
-        effect
-    }
-
-    fn kinds(&self, key: &Bytes) -> Kinds {
-        let record = self.records.get(key);
-        Kinds {
-            hash: self.hashes.contains_key(key),
-            string: self.values.contains_key(key),
-            counter: record.is_some_and(|record| record.counter.is_some()),
-            set: record.is_some_and(|record| record.members.is_some()),
         }
     }
 }
