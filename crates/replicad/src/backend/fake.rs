@@ -62,7 +62,7 @@ pub(crate) enum ClusterMode {
     /// The mode of every new cluster: the node executes steps and reports to probes.
     #[default]
     Upgraded,
-    /// Node 3 runs an old version, so counters and sets use `commands::legacy`.
+    /// Node 3 runs an old version, so counters and sets use plain requests.
     Legacy,
 }
 

@@ -118,11 +118,6 @@ impl Asker {
         }
     }
 
-    /// Asks an owner of a key that this node does not own what that holds, as this node would look at its own copy.
-    pub(super) fn ask_owner(&self, key: &Bytes, operation: Operation) -> Asked {
-        self.send(StoreRequest::new(key.clone(), operation).at(Level::One))
-    }
-
     /// Reads a key at level `One`, if that takes nobody but the local replica and no waiting. `None` says that it is
     /// to be asked for.
     pub(super) fn look(&self, key: &Bytes, operation: Operation) -> Option<StoreAnswer> {
@@ -322,9 +317,9 @@ impl Asked {
     }
 
     /// Awaits a counter and a set.
-    pub(super) async fn record(self) -> Result<(Record, Floor), Reply> {
+    pub(super) async fn record(self) -> Result<Record, Reply> {
         match self.answer().await? {
-            StoreAnswer::Record { record, seen, .. } => Ok((record, seen)),
+            StoreAnswer::Record { record, .. } => Ok(record),
             other => Err(unexpected(&other)),
         }
     }

@@ -6,9 +6,8 @@
 use bytes::Bytes;
 use replica::policies::register::Step;
 
-use super::legacy::counters::add;
 use super::plan::{Op, Plan};
-use super::table::{Keys, Spec, WRITE, command};
+use super::table::{Keys, Spec, WRITE, planned};
 use super::types::DataType;
 use super::{errors, integer};
 use crate::model::store::Space;
@@ -24,50 +23,46 @@ pub(super) static TYPE: DataType = DataType {
 };
 
 static COMMANDS: &[Spec] = &[
-    command(
+    planned(
         "INCR key",
         2,
         WRITE,
         Keys::ONE,
         "string",
         "Increments a counter or an integer string by one and returns the new value.",
-        |session, arguments| add(session, &arguments[0], Ok(1)),
+        |_, arguments| Ok(plan(&arguments[0], 1)),
     )
-    .once_upgraded(|_, arguments| Ok(plan(&arguments[0], 1)))
-    .of(&TYPE),
-    command(
+    .plain_until_upgraded(&TYPE),
+    planned(
         "DECR key",
         2,
         WRITE,
         Keys::ONE,
         "string",
         "Decrements a counter or an integer string by one and returns the new value.",
-        |session, arguments| add(session, &arguments[0], Ok(-1)),
+        |_, arguments| Ok(plan(&arguments[0], -1)),
     )
-    .once_upgraded(|_, arguments| Ok(plan(&arguments[0], -1)))
-    .of(&TYPE),
-    command(
+    .plain_until_upgraded(&TYPE),
+    planned(
         "INCRBY key increment",
         3,
         WRITE,
         Keys::ONE,
         "string",
         "Increments a counter or an integer string by an integer and returns the new value.",
-        |session, arguments| add(session, &arguments[0], integer(&arguments[1])),
+        |_, arguments| Ok(plan(&arguments[0], integer(&arguments[1])?)),
     )
-    .once_upgraded(|_, arguments| Ok(plan(&arguments[0], integer(&arguments[1])?)))
-    .of(&TYPE),
-    command(
+    .plain_until_upgraded(&TYPE),
+    planned(
         "DECRBY key decrement",
         3,
         WRITE,
         Keys::ONE,
         "string",
         "Decrements a counter or an integer string by an integer and returns the new value.",
-        |session, arguments| add(session, &arguments[0], negated(&arguments[1])),
+        |_, arguments| Ok(plan(&arguments[0], negated(&arguments[1])?)),
     )
-    .once_upgraded(|_, arguments| Ok(plan(&arguments[0], negated(&arguments[1])?)))
-    .of(&TYPE),
+    .plain_until_upgraded(&TYPE),
 ];
 
 fn negated(word: &[u8]) -> Result<i64, Reply> {

@@ -12,8 +12,7 @@ use super::ask::records::{Age, RecordRead, remove_hidden};
 use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
 use super::errors::{Writes, check_delete};
 use super::plan::{Op, OpResult, Plan};
-use super::table::{Keys, READ, Removal, Spec, WRITE, command};
-use super::types::DataType;
+use super::table::{Keys, READ, Removal, Spec, WRITE, command, planned};
 use super::{Session, Started};
 use crate::backend::BoxFuture;
 use crate::model::store::{ConflictPolicy, Kinds, Operation, Space, StoreAnswer};
@@ -63,21 +62,16 @@ pub(super) static COMMANDS: &[Spec] = &[
         exists,
     )
     .in_transaction(|_, keys| Ok(exists_plan(keys))),
-    command(
+    planned(
         "TYPE key",
         2,
         READ,
         Keys::ONE,
         "generic",
         "Returns the type of a key: string, set, hash or none. A counter is a string, as in Redis.",
-        type_of,
+        |_, arguments| Ok(type_plan(&arguments[0])),
     )
-    .in_transaction(|_, arguments| {
-        let ops = [Op::Key(Step::Exists)];
-        Ok(Plan::new(&arguments[0], ops, |found| {
-            type_name(found.data_type)
-        }))
-    }),
+    .plain_outside_transactions(),
 ];
 
 /// A read of both keyspaces.
@@ -95,21 +89,12 @@ pub(super) struct Found {
 }
 
 impl KeyRead {
-    fn start(asker: &Asker, key: &Bytes) -> Self {
+    pub(super) fn start(asker: &Asker, key: &Bytes) -> Self {
         let (strings, record) = RecordRead::beside(asker, key, |probe| asker.get(key, probe));
         Self {
             key: key.clone(),
             strings,
             record,
-        }
-    }
-
-    /// Reads one replica's copy, for a node that is not a replica of the key.
-    pub(super) fn of_owner(asker: &Asker, key: &Bytes) -> Self {
-        Self {
-            key: key.clone(),
-            strings: asker.ask_owner(key, Operation::Get),
-            record: RecordRead::start(&asker.of_one_replica(), key),
         }
     }
 
@@ -268,19 +253,10 @@ fn exists(session: &mut Session, arguments: &[Bytes]) -> Started {
     reply.of_keys(arguments.len())
 }
 
-fn type_of(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let asker = session.asker();
-    let read = KeyRead::start(&asker, &arguments[0]);
-    Started::waiting(async move {
-        match read.found(&asker).await {
-            Ok(found) => type_name(DataType::of(found.kinds)),
-            Err(error) => error,
-        }
+fn type_plan(key: &Bytes) -> Plan {
+    Plan::new(key, [Op::Key(Step::Exists)], |found| {
+        Reply::Simple(found.data_type.map_or("none", |it| it.name))
     })
-}
-
-fn type_name(data_type: Option<&DataType>) -> Reply {
-    Reply::Simple(data_type.map_or("none", |it| it.name))
 }
 
 fn del_plan(keys: &[Bytes]) -> Plan {

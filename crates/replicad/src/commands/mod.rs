@@ -14,7 +14,6 @@ mod glob;
 mod hashes;
 mod keys;
 mod keyspace;
-mod legacy;
 mod options;
 mod order;
 mod pipeline;
@@ -99,17 +98,14 @@ fn check_state(session: &Session, spec: &Spec) -> Result<(), Reply> {
 
 /// Runs a command that has passed its checks.
 fn run(session: &mut Session, spec: &'static Spec, words: &[Bytes]) -> Started {
-    match spec.plain_start(words.len(), session) {
-        Some(start) if session.backend().owns_everything() => {
-            order::start_here(session, (spec, start), words)
-        }
-        Some(start) => order::start(session, (spec, start), words),
-        None => run_plan(session, spec, &words[1..]).unwrap_or_else(Started::from),
+    match spec.uses_steps(words.len(), session) {
+        true => run_plan(session, spec, &words[1..]).unwrap_or_else(Started::from),
+        false => order::start_plain(session, spec, words),
     }
 }
 
 fn run_plan(session: &mut Session, spec: &Spec, arguments: &[Bytes]) -> Result<Started, Reply> {
-    let plan = spec.plan.ok_or_else(errors::mismatch)?(&session.shared, arguments)?;
+    let plan = spec.parse(session, arguments)?;
     if !session.is_upgraded {
         let name = match (spec.start, arguments.get(2)) {
             (Some(_), Some(option)) => format!("{} {}", spec.name, quoted(option).to_uppercase()),

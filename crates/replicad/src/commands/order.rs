@@ -33,7 +33,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 use super::plan::detached;
-use super::table::{Removal, Spec, Start};
+use super::table::{Removal, Spec};
 use super::types::{DataType, TYPE_COUNT};
 use super::{Session, Started};
 use crate::backend::BoxFuture;
@@ -351,74 +351,21 @@ pub(super) fn turn(session: &Session, kind: Kind, keys: KeyList) -> Option<BoxFu
     Some(Box::pin(async move { under_way.until(is_free).await }))
 }
 
-/// Starts plain requests at a node that stores every key.
-pub(super) fn start_here(
-    session: &mut Session,
-    (spec, start): (&'static Spec, Start),
-    words: &[Bytes],
-) -> Started {
+/// Starts a command with plain requests, behind the commands that it must not overtake.
+pub(super) fn start_plain(session: &mut Session, spec: &'static Spec, words: &[Bytes]) -> Started {
     let (kind, keys) = (Kind::of(spec), keys_of(spec, words));
+    let forwards = !session.backend().owns_everything();
+    let is_alone = forwards && (keys.is_empty() || session.guarantees.is_some());
     // A command that lists the keys would overtake steps that are still reading.
-    let lists_keys = keys.is_empty() && spec.is_about_data();
-    let is_free = move |under_way: &UnderWay, keys: &[Bytes]| match lists_keys {
-        true => under_way.is_idle(),
-        false => !under_way.holds_up(kind, keys),
-    };
-    if is_free(&session.under_way, &keys) {
-        return noted(session, (spec, start), words, keys);
-    }
-    let (under_way, words) = (Arc::clone(&session.under_way), words.to_vec());
-    Started::resumed(async move {
-        under_way.until(|under_way| is_free(under_way, &keys)).await;
-        move |session: &mut Session| noted(session, (spec, start), &words, keys)
-    })
-}
-
-/// Starts a command, under way until its reply is known.
-fn noted(
-    session: &mut Session,
-    (spec, start): (&Spec, Start),
-    words: &[Bytes],
-    keys: KeyList,
-) -> Started {
-    let kind = Kind::of(spec);
-    if keys.is_empty() {
-        return start(session, &words[1..]);
-    }
-    if spec.removal == Some(Removal::AfterRead) {
-        let (read, share) = (start(session, &words[1..]), session.share.clone());
-        return session.under_way.enqueue(kind, keys, share, || read);
-    }
-    // Forwarded writes have no order across keys.
-    if session.under_way.must_queue(kind) && session.backend().owns_everything() {
-        let (mut copy, arguments) = (session.for_later_write(), words[1..].to_vec());
-        let start = move || start(&mut copy, &arguments);
-        return session
-            .under_way
-            .enqueue(kind, keys, session.share.clone(), start);
-    }
-    let started = start(session, &words[1..]);
-    match started {
-        Started::Ready(_) => started,
-        _ => guarded(started, session.under_way.begin(kind, keys)),
-    }
-}
-
-/// Starts plain requests at a node that forwards, behind those that it must not overtake.
-pub(super) fn start(
-    session: &mut Session,
-    (spec, start): (&'static Spec, Start),
-    words: &[Bytes],
-) -> Started {
-    let keys = keys_of(spec, words);
-    let is_alone = keys.is_empty() || session.guarantees.is_some();
-    let is_free = move |under_way: &UnderWay, keys: &[Bytes]| match is_alone {
-        true => under_way.is_idle(),
-        false => !under_way.touches(keys),
+    let waits_for_all = is_alone || keys.is_empty() && spec.is_about_data();
+    let is_free = move |under_way: &UnderWay, keys: &[Bytes]| match (waits_for_all, forwards) {
+        (true, _) => under_way.is_idle(),
+        (false, true) => !under_way.touches(keys),
+        (false, false) => !under_way.holds_up(kind, keys),
     };
     let begin = move |session: &mut Session, words: &[Bytes], keys| match is_alone {
-        true => start(session, &words[1..]).awaited(),
-        false => noted(session, (spec, start), words, keys),
+        true => spec.start_plain(session, &words[1..]).awaited(),
+        false => noted(session, spec, words, keys),
     };
     if is_free(&session.under_way, &keys) {
         return begin(session, words, keys);
@@ -428,6 +375,32 @@ pub(super) fn start(
         under_way.until(|under_way| is_free(under_way, &keys)).await;
         move |session: &mut Session| begin(session, &words, keys)
     })
+}
+
+/// Starts a command, and counts it as in flight until its reply is known.
+fn noted(session: &mut Session, spec: &'static Spec, words: &[Bytes], keys: KeyList) -> Started {
+    let kind = Kind::of(spec);
+    if keys.is_empty() {
+        return spec.start_plain(session, &words[1..]);
+    }
+    if spec.removal == Some(Removal::AfterRead) {
+        let read = spec.start_plain(session, &words[1..]);
+        let share = session.share.clone();
+        return session.under_way.enqueue(kind, keys, share, || read);
+    }
+    // Forwarded writes have no order across keys.
+    if session.under_way.must_queue(kind) && session.backend().owns_everything() {
+        let (mut copy, arguments) = (session.for_later_write(), words[1..].to_vec());
+        let start = move || spec.start_plain(&mut copy, &arguments);
+        return session
+            .under_way
+            .enqueue(kind, keys, session.share.clone(), start);
+    }
+    let started = spec.start_plain(session, &words[1..]);
+    match started {
+        Started::Ready(_) => started,
+        _ => guarded(started, session.under_way.begin(kind, keys)),
+    }
 }
 
 /// The same, under way until the reply is known.

@@ -6,9 +6,11 @@
 //! 1. [`batch`] groups the operations by key, and waits for the connection's earlier commands.
 //! 2. [`run`] finds out what a key holds, and submits its steps.
 //! 3. [`route`] decides which of the two keyspaces executes each operation.
+//!
+//! Without steps, [`plain`] runs the plan instead.
 
 mod batch;
-mod plain;
+pub(super) mod plain;
 mod route;
 mod run;
 

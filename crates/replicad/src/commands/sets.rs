@@ -2,11 +2,10 @@
 
 use bytes::Bytes;
 
-use super::legacy::sets as legacy;
 use super::plan::{Op, Plan};
 use super::scans;
 use super::strings::all_stored;
-use super::table::{Keys, READ, READ_MUCH, Removal, Spec, Values, WRITE, command, planned};
+use super::table::{Keys, READ, READ_MUCH, Removal, Spec, Values, WRITE, planned};
 use super::types::DataType;
 use crate::model::policies::RecordStep;
 use crate::model::store::Space;
@@ -22,75 +21,69 @@ pub(super) static TYPE: DataType = DataType {
 };
 
 static COMMANDS: &[Spec] = &[
-    command(
+    planned(
         "SADD key member [member ...]",
         -3,
         WRITE,
         Keys::ONE,
         "set",
         "Adds members to a set and returns how many were new.",
-        legacy::sadd,
+        |_, arguments| Ok(with_members(arguments, RecordStep::SetAdd)),
     )
-    .once_upgraded(|_, arguments| Ok(with_members(arguments, RecordStep::SetAdd)))
-    .of(&TYPE)
+    .plain_until_upgraded(&TYPE)
     .with_values(Values::Rest),
-    command(
+    planned(
         "SREM key member [member ...]",
         -3,
         WRITE,
         Keys::ONE,
         "set",
         "Removes members from a set and returns how many were present.",
-        legacy::srem,
+        |_, arguments| Ok(with_members(arguments, RecordStep::SetRemove)),
     )
-    .once_upgraded(|_, arguments| Ok(with_members(arguments, RecordStep::SetRemove)))
-    .of(&TYPE)
+    .plain_until_upgraded(&TYPE)
     .with_values(Values::Rest)
     .removes(Removal::AfterRead),
-    command(
+    planned(
         "SMEMBERS key",
         2,
         READ_MUCH,
         Keys::ONE,
         "set",
         "Returns the members of a set, sorted bytewise.",
-        legacy::smembers,
+        |_, arguments| Ok(members(&arguments[0])),
     )
-    .once_upgraded(|_, arguments| Ok(members(&arguments[0])))
-    .of(&TYPE),
-    command(
+    .plain_until_upgraded(&TYPE),
+    planned(
         "SISMEMBER key member",
         3,
         READ,
         Keys::ONE,
         "set",
         "Returns 1 if the member is in the set, otherwise 0.",
-        legacy::sismember,
+        |_, arguments| Ok(contains(arguments)),
     )
-    .once_upgraded(|_, arguments| Ok(contains(arguments)))
-    .of(&TYPE),
-    command(
+    .plain_until_upgraded(&TYPE),
+    planned(
         "SMISMEMBER key member [member ...]",
         -3,
         READ,
         Keys::ONE,
         "set",
         "Returns 1 or 0 for each given member, depending on whether it is in the set.",
-        legacy::smismember,
+        |_, arguments| Ok(with_members(arguments, RecordStep::SetContains)),
     )
-    .once_upgraded(|_, arguments| Ok(with_members(arguments, RecordStep::SetContains)))
-    .of(&TYPE),
-    command(
+    .plain_until_upgraded(&TYPE),
+    planned(
         "SCARD key",
         2,
         READ,
         Keys::ONE,
         "set",
         "Returns the number of members in a set.",
-        legacy::scard,
+        |_, arguments| Ok(Plan::collection(&arguments[0], RecordStep::SetLen)),
     )
-    .once_upgraded(|_, arguments| Ok(Plan::collection(&arguments[0], RecordStep::SetLen)))
-    .of(&TYPE),
+    .plain_until_upgraded(&TYPE),
     planned(
         "SSCAN key cursor [MATCH pattern] [COUNT n]",
         -3,

@@ -32,6 +32,13 @@ impl Started {
         Self::Held(Box::pin(future))
     }
 
+    /// Holds the next command like [`held`](Self::held). An error becomes the reply.
+    pub(super) fn try_held(
+        future: impl Future<Output = Result<Self, Reply>> + Send + 'static,
+    ) -> Self {
+        Self::held(async { future.await.unwrap_or_else(Self::Ready) })
+    }
+
     pub(super) fn resumed<R>(future: impl Future<Output = R> + Send + 'static) -> Self
     where
         R: FnOnce(&mut Session) -> Self + Send + 'static,

@@ -11,7 +11,7 @@ use super::ask::records::{Age, RecordRead};
 use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
 use super::errors::{Writes, check_put, reply_too_large, request_error, siblings, wrong_type};
 use super::plan::{Op, OpResult, Outcome, Plan};
-use super::table::{Keys, READ, Spec, Values, WRITE, command};
+use super::table::{Keys, READ, Spec, Values, WRITE, command, planned};
 use super::types::DataType;
 use super::{Session, Started, conditional, wrong_arity};
 use crate::model::store::{Kinds, Operation, Space, StoreAnswer, StoreRequest};
@@ -73,19 +73,16 @@ static COMMANDS: &[Spec] = &[
     .in_transaction(|_, arguments| mset_plan(arguments))
     .of(&TYPE)
     .with_values(Values::Rest),
-    command(
+    planned(
         "STRLEN key",
         2,
         READ,
         Keys::ONE,
         "string",
         "Returns the length of a value in bytes.",
-        strlen,
+        |_, arguments| Ok(Plan::new(&arguments[0], [GET], length)),
     )
-    .in_transaction(|_, arguments| {
-        let length = |found: Outcome| Reply::count(found.value.map_or(0, |value| value.len()));
-        Ok(Plan::new(&arguments[0], [GET], length))
-    }),
+    .plain_outside_transactions(),
 ];
 
 const GET: Op = Op::String(Step::Get);
@@ -95,7 +92,7 @@ const GET: Op = Op::String(Step::Get);
 const COPIED_BELOW_BYTES: usize = 16 * 1024;
 
 /// What a key holds for those who ask for a string.
-enum Text {
+pub(super) enum Text {
     Absent,
     Value(Bytes),
     Siblings(usize),
@@ -111,19 +108,33 @@ impl Text {
         }
     }
 
-    /// The reply to GET.
-    fn bulk(self) -> Reply {
-        match self {
-            Self::Absent => Reply::Null,
-            Self::Value(value) => Reply::Bulk(value),
-            Self::Siblings(count) => siblings(count),
-            Self::Other(other) => wrong_type(other.noun),
+    /// Returns the text of a string's concurrent values, or `None` if there is no string.
+    fn of_values(mut values: Vec<Bytes>) -> Option<Self> {
+        match values.len() {
+            0 | 1 => values.pop().map(Self::Value),
+            more => Some(Self::Siblings(more)),
         }
+    }
+
+    /// Returns the value, if any. Fails for siblings and for other types.
+    pub(super) fn into_value(self) -> Result<Option<Bytes>, Reply> {
+        match self {
+            Self::Absent => Ok(None),
+            Self::Value(value) => Ok(Some(value)),
+            Self::Siblings(count) => Err(siblings(count)),
+            Self::Other(other) => Err(wrong_type(other.noun)),
+        }
+    }
+
+    /// Returns the reply to GET.
+    fn bulk(self) -> Reply {
+        let bulk = |value: Option<Bytes>| value.map_or(Reply::Null, Reply::Bulk);
+        self.into_value().map_or_else(|error| error, bulk)
     }
 }
 
 /// A read of a key as a string: a value, or the sum of a counter.
-struct TextRead {
+pub(super) struct TextRead {
     asker: Asker,
     key: Bytes,
     strings: Asked,
@@ -132,7 +143,7 @@ struct TextRead {
 }
 
 impl TextRead {
-    fn start(asker: &Asker, key: &Bytes) -> Self {
+    pub(super) fn start(asker: &Asker, key: &Bytes) -> Self {
         let (strings, record) = match asker.shared.backend.peek(Space::Strings, key) {
             true => (asker.get(key, None), None),
             false => {
@@ -149,12 +160,9 @@ impl TextRead {
         }
     }
 
-    async fn text(self) -> Result<Text, Reply> {
-        let mut values = self.strings.values().await?;
-        match values.len() {
-            0 => {}
-            1 => return Ok(Text::Value(values.remove(0))),
-            more => return Ok(Text::Siblings(more)),
+    pub(super) async fn text(self) -> Result<Text, Reply> {
+        if let Some(text) = Text::of_values(self.strings.values().await?) {
+            return Ok(text);
         }
         let (asker, key) = (&self.asker, &self.key);
         let record = self.record.unwrap_or_else(|| RecordRead::start(asker, key));
@@ -174,12 +182,10 @@ fn look(session: &Session, key: &Bytes) -> Option<Text> {
         return None;
     }
     let asker = session.asker();
-    if let StoreAnswer::Values { mut values, .. } = asker.look(key, Operation::Get)? {
-        match values.len() {
-            0 => {}
-            1 => return Some(Text::Value(values.remove(0))),
-            more => return Some(Text::Siblings(more)),
-        }
+    if let StoreAnswer::Values { values, .. } = asker.look(key, Operation::Get)?
+        && let Some(text) = Text::of_values(values)
+    {
+        return Some(text);
     }
     match asker.look(key, Operation::Look)? {
         StoreAnswer::Record { record, .. } => {
@@ -200,25 +206,11 @@ fn get(session: &mut Session, arguments: &[Bytes]) -> Started {
         return text.bulk().into();
     }
     let read = TextRead::start(&session.asker(), &arguments[0]);
-    Started::waiting(async move {
-        match read.text().await {
-            Ok(text) => text.bulk(),
-            Err(error) => error,
-        }
-    })
+    Started::waiting(async move { read.text().await.map_or_else(|error| error, Text::bulk) })
 }
 
-fn strlen(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let read = TextRead::start(&session.asker(), &arguments[0]);
-    Started::waiting(async move {
-        match read.text().await {
-            Ok(Text::Absent) => Reply::count(0),
-            Ok(Text::Value(value)) => Reply::count(value.len()),
-            Ok(Text::Siblings(count)) => siblings(count),
-            Ok(Text::Other(other)) => wrong_type(other.noun),
-            Err(error) => error,
-        }
-    })
+fn length(found: Outcome) -> Reply {
+    Reply::count(found.value.map_or(0, |value| value.len()))
 }
 
 fn mget(session: &mut Session, arguments: &[Bytes]) -> Started {

@@ -5,11 +5,11 @@ use bytes::Bytes;
 use replica::Level;
 use std::sync::{Arc, LazyLock};
 
-use super::plan::Plan;
+use super::plan::{Plan, plain};
 use super::types::{DataType, TYPES};
 use super::{
-    Session, Shared, Started, admin, auth, conditional, connection, expiry, extensions, keys,
-    keyspace, server, transactions,
+    Session, Shared, Started, admin, auth, conditional, connection, errors, expiry, extensions,
+    keys, keyspace, server, transactions,
 };
 use crate::resp::reply::Reply;
 use crate::telemetry::metrics::Watch;
@@ -80,15 +80,15 @@ pub(super) enum Removal {
 }
 
 /// Starts a command with plain requests, given the words after its name.
-pub(super) type Start = fn(&mut Session, &[Bytes]) -> Started;
+type Start = fn(&mut Session, &[Bytes]) -> Started;
 
 /// Parses the words after a command's name into its plan.
 type Parse = fn(&Arc<Shared>, &[Bytes]) -> Result<Plan, Reply>;
 
-/// When a command that has both [`Spec::start`] and [`Spec::plan`] runs its plan. Inside a
-/// transaction it always does.
+/// When a command runs its plan as steps. Inside a transaction it always does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Planning {
+    Always,
     InTransaction,
     /// It has more than the minimum number of arguments.
     WithOptions,
@@ -141,7 +141,8 @@ pub(super) const fn command(
     }
 }
 
-/// A command that always runs as steps, and therefore needs an upgraded cluster.
+/// Declares a command that has only a plan. By default it runs as steps, and therefore needs an
+/// upgraded cluster.
 pub(super) const fn planned(
     syntax: &'static str,
     arity: i64,
@@ -151,7 +152,7 @@ pub(super) const fn planned(
     summary: &'static str,
     plan: Parse,
 ) -> Spec {
-    spec(syntax, arity, flags, keys, group, summary).once_upgraded(plan)
+    spec(syntax, arity, flags, keys, group, summary).with_plan(Planning::Always, plan)
 }
 
 const fn spec(
@@ -199,9 +200,16 @@ impl Spec {
         self.with_plan(Planning::WithOptions, plan)
     }
 
-    /// Declares the plan that the command runs in an upgraded cluster.
-    pub(super) const fn once_upgraded(self, plan: Parse) -> Self {
-        self.with_plan(Planning::OnceUpgraded, plan)
+    /// Runs the plan with [`plain`] requests for `data_type` until the cluster is upgraded.
+    pub(super) const fn plain_until_upgraded(mut self, data_type: &'static DataType) -> Self {
+        self.planning = Planning::OnceUpgraded;
+        self.of(data_type)
+    }
+
+    /// Runs the plan with [`plain`] requests, which overlap with a pipelined SET of the key.
+    pub(super) const fn plain_outside_transactions(mut self) -> Self {
+        self.planning = Planning::InTransaction;
+        self
     }
 
     /// Declares the plan that the command runs in a transaction, and at level `Linearizable`.
@@ -214,17 +222,30 @@ impl Spec {
         self
     }
 
-    /// Returns the function that starts a command of this many words outside a transaction, or
-    /// `None` if the command runs its plan.
-    pub(super) fn plain_start(&self, words: usize, session: &Session) -> Option<Start> {
-        self.start.filter(|_| match self.planning {
-            Planning::InTransaction => true,
-            Planning::WithOptions => words as u64 == self.arity.unsigned_abs(),
-            Planning::OnceUpgraded => !session.is_upgraded,
-            Planning::IfLinearizable => {
-                !session.is_upgraded || session.level != Level::Linearizable
-            }
-        })
+    /// Returns whether a command of this many words runs as steps outside a transaction.
+    pub(super) fn uses_steps(&self, words: usize, session: &Session) -> bool {
+        match self.planning {
+            Planning::Always => true,
+            Planning::InTransaction => false,
+            Planning::WithOptions => words as u64 != self.arity.unsigned_abs(),
+            Planning::OnceUpgraded => session.is_upgraded,
+            Planning::IfLinearizable => session.is_upgraded && session.level == Level::Linearizable,
+        }
+    }
+
+    /// Parses the words after the command's name into its plan.
+    pub(super) fn parse(&self, session: &Session, arguments: &[Bytes]) -> Result<Plan, Reply> {
+        self.plan.ok_or_else(errors::mismatch)?(&session.shared, arguments)
+    }
+
+    /// Starts the command without steps, given the words after its name.
+    pub(super) fn start_plain(&self, session: &mut Session, arguments: &[Bytes]) -> Started {
+        if let Some(start) = self.start {
+            return start(session, arguments);
+        }
+        let plan = self.parse(session, arguments);
+        let started = plan.and_then(|plan| plain::start(session.asker(), plan));
+        started.unwrap_or_else(Started::from)
     }
 
     /// Declares the only type that the command reads or writes.

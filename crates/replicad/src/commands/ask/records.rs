@@ -4,9 +4,8 @@ use bytes::Bytes;
 use replica::Floor;
 use replica::policies::register::Step;
 
-use super::steps::Executed;
+use super::steps::{Executed, Pending};
 use super::{Asked, Asker};
-use crate::backend::BoxFuture;
 use crate::commands::errors::{self, although};
 use crate::commands::expiry::now_ms;
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
@@ -45,7 +44,7 @@ impl Age {
 pub(in crate::commands) enum RecordRead {
     /// A read of the whole record, in a cluster that is not upgraded.
     Whole(Asked),
-    Summary(BoxFuture<Result<Executed<RecordResult>, Reply>>),
+    Summary(Pending<RecordResult>),
     /// The read of the key's string reports whether the record must be read at all.
     Probed(RecordProbe),
 }

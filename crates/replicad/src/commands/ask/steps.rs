@@ -19,7 +19,8 @@ pub(in crate::commands) struct Executed<T> {
     pub(in crate::commands) seen: Floor,
 }
 
-type Pending<T> = BoxFuture<Result<Executed<T>, Reply>>;
+/// The future results of a submitted list of steps.
+pub(in crate::commands) type Pending<T> = BoxFuture<Result<Executed<T>, Reply>>;
 
 impl Asker {
     /// Submits steps on a key's string. An empty list needs no request.

@@ -9,7 +9,7 @@ use super::{Op, OpResult, Outcome, plain};
 use crate::backend::BoxFuture;
 use crate::commands::ask::Asker;
 use crate::commands::ask::records::{Age, RecordRead, record_remains, remove_hidden};
-use crate::commands::ask::steps::Executed;
+use crate::commands::ask::steps::Pending;
 use crate::commands::errors::{although, mismatch};
 use crate::commands::expiry::now_ms;
 use crate::commands::order::{Entry, Kind};
@@ -45,8 +45,6 @@ pub(super) struct KeyRun {
     seen_records: Floor,
     has_changed: bool,
 }
-
-type Pending<T> = BoxFuture<Result<Executed<T>, Reply>>;
 
 /// A read of whether a key has a string, and of what its record holds.
 struct Survey {
@@ -363,7 +361,7 @@ impl KeyRun {
         let floor = self.seen_strings.clone();
         match self.rules.has_string_steps() || steps.is_empty() {
             true => self.asker.string_steps(&self.key, steps, floor, probe),
-            false => plain::start(&self.asker, &self.key, steps),
+            false => plain::string_steps(&self.asker, &self.key, steps),
         }
     }
 
