@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use super::plan::{self, Budget, Op, Plan, may_have_passed};
 use super::table::{self, Spec};
 use super::{Session, Started, check, errors, size_of_command};
-use crate::model::store::ConflictPolicy;
+use crate::model::store::has_string_steps;
 use crate::resp::reply::Reply;
 
 /// Starts as many of `commands` as can run as one plan, and returns the state of each. Returns
@@ -55,19 +55,16 @@ fn plans(session: &mut Session, commands: &[Vec<Bytes>]) -> Vec<Plan> {
         if bytes > limit {
             break;
         }
-        let parse = check(session, words).ok().and_then(|spec| spec.plan);
-        match parse.map(|parse| parse(&session.shared, &words[1..])) {
-            Some(Ok(plan)) if plan.only_op().is_some_and(|op| may_follow(&plans, op)) => {
+        match check(session, words).and_then(|spec| spec.parse(session, &words[1..])) {
+            Ok(plan) if plan.only_op().is_some_and(|op| may_follow(&plans, op)) => {
                 plans.push(plan);
             }
             _ => break,
         }
     }
     let mut ops = plans.iter().filter_map(Plan::only_op);
-    let has_steps = matches!(
-        session.backend().conflict(),
-        ConflictPolicy::Hybrid | ConflictPolicy::Lamport
-    ) || ops.clone().take(1).all(Op::is_for_record);
+    let has_steps = has_string_steps(session.backend().conflict())
+        || ops.clone().take(1).all(Op::is_for_record);
     // Writes to a counter, set or hash overlap anyway.
     if plans.len() < 2 || !has_steps || ops.all(Op::is_for_record) {
         plans.clear();

@@ -28,8 +28,7 @@ pub use replica_runtime::disk::Space;
 pub(crate) use scans::ListedPartition;
 pub use scans::{NodePage, ScanError};
 pub use session::{InvalidSession, StoreSession};
-pub(crate) use steps::Executed;
-pub(crate) use steps::overwrites;
+pub(crate) use steps::{Executed, has_string_steps, overwrites};
 pub use steps::{PendingSteps, StepAnswer, StepError, StepRequest, StepResults, Steps};
 pub use upgrade::NotUpgraded;
 

@@ -10,7 +10,7 @@ use crate::commands::errors::{self, although};
 use crate::commands::expiry::now_ms;
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordSummary};
 use crate::model::store::{
-    ConflictPolicy, Operation, RecordProbe, Space, StoreAnswer, StoreRequest,
+    Operation, RecordProbe, Space, StoreAnswer, StoreRequest, has_string_steps,
 };
 use crate::resp::reply::Reply;
 
@@ -179,13 +179,11 @@ pub(in crate::commands) async fn remove_hidden(
 }
 
 async fn has_string(asker: &Asker, key: &Bytes) -> Result<bool, Reply> {
-    Ok(match asker.shared.backend.conflict() {
-        ConflictPolicy::Hybrid | ConflictPolicy::Lamport if asker.is_upgraded => {
-            let found = asker.string_steps(key, vec![Step::Exists], Floor::default(), None);
-            found.await?.results.iter().any(|exists| exists.applied)
-        }
-        _ => !asker.get(key, None).values().await?.is_empty(),
-    })
+    if asker.is_upgraded && has_string_steps(asker.shared.backend.conflict()) {
+        let found = asker.string_steps(key, vec![Step::Exists], Floor::default(), None);
+        return Ok(found.await?.results.iter().any(|exists| exists.applied));
+    }
+    Ok(!asker.get(key, None).values().await?.is_empty())
 }
 
 pub(in crate::commands) fn record_remains(error: Reply) -> Reply {

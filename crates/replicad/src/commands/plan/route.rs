@@ -12,8 +12,7 @@ use crate::commands::errors::{self, request_error, wrong_type};
 use crate::commands::types::DataType;
 use crate::commands::{counters, expiry, strings};
 use crate::model::policies::{RecordError, RecordReply, RecordResult, RecordStep, RecordSummary};
-use crate::model::store::overwrites;
-use crate::model::store::{ConflictPolicy, Kinds};
+use crate::model::store::{ConflictPolicy, Kinds, has_string_steps, overwrites};
 use crate::resp::reply::Reply;
 
 /// A deadline this close to the local clock may already have passed at the coordinator.
@@ -73,12 +72,8 @@ pub(super) struct Router {
 }
 
 impl Rules {
-    /// Returns whether strings support all steps: the nodes assign the timestamps.
     pub(super) const fn has_string_steps(self) -> bool {
-        matches!(
-            self.conflict,
-            ConflictPolicy::Hybrid | ConflictPolicy::Lamport
-        )
+        has_string_steps(self.conflict)
     }
 
     fn is_linearizable(self) -> bool {

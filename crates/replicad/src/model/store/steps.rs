@@ -6,7 +6,7 @@ use replica::policies::register;
 use replica::{Floor, Level, Mode, Outcome, RequestError};
 use std::sync::Arc;
 
-use super::{Allowance, RecordProbe, Refusal, SHORT_BYTES, Share, Space};
+use super::{Allowance, ConflictPolicy, RecordProbe, Refusal, SHORT_BYTES, Share, Space};
 use crate::model::BoxFuture;
 use crate::model::policies::{RecordResult, RecordStep};
 
@@ -124,6 +124,11 @@ pub(crate) struct Executed {
 pub(crate) struct Shape {
     space: Space,
     count: usize,
+}
+
+/// Returns whether strings support all steps, which requires that the nodes assign the timestamps.
+pub(crate) const fn has_string_steps(conflict: ConflictPolicy) -> bool {
+    matches!(conflict, ConflictPolicy::Hybrid | ConflictPolicy::Lamport)
 }
 
 /// Returns whether a step writes a string without depending on what the key holds.
