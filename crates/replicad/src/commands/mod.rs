@@ -34,6 +34,7 @@ use bytes::Bytes;
 
 use crate::backend::Backend;
 use crate::limits::Limits;
+use crate::model::parse_integer;
 use crate::resp::admit::Refusal;
 use crate::resp::reply::Reply;
 
@@ -264,11 +265,7 @@ fn number(bytes: &[u8]) -> Option<u64> {
 
 /// Parses an integer as Redis does: no plus sign, leading zeros or spaces.
 fn integer(word: &[u8]) -> Result<i64, Reply> {
-    let parsed = std::str::from_utf8(word)
-        .ok()
-        .and_then(|it| it.parse().ok());
-    let canonical = parsed.filter(|number: &i64| number.to_string().as_bytes() == word);
-    canonical.ok_or_else(errors::not_an_integer)
+    parse_integer(word).ok_or_else(errors::not_an_integer)
 }
 
 fn syntax_error() -> Reply {

@@ -5,6 +5,7 @@ use crdt::{CausalContext, Dot, DotFun, DotMap, DotStore as _, Edit};
 use serde::{Deserialize, Serialize};
 
 use super::RecordError;
+use crate::model::parse_integer;
 use crate::model::policies::MEMBER_BYTES;
 
 /// The fields of a hash, in ascending order.
@@ -62,7 +63,7 @@ enum Role {
 pub(super) fn value(field: &Field) -> Bytes {
     let base = base(field);
     let added = added_to(&base, roles(field));
-    match (added != 0).then(|| integer(&base.value)).flatten() {
+    match (added != 0).then(|| parse_integer(&base.value)).flatten() {
         Some(start) => {
             let sum = added.saturating_add(start.into());
             sum.clamp(i64::MIN.into(), i64::MAX.into())
@@ -75,7 +76,9 @@ pub(super) fn value(field: &Field) -> Bytes {
 
 /// Returns the value that the field `name` would have after adding `by`.
 pub(super) fn sum(hash: &Hash, name: &Bytes, by: i64) -> Result<i64, RecordError> {
-    let current = hash.get(name).map_or(Some(0), |it| integer(&value(it)));
+    let current = hash
+        .get(name)
+        .map_or(Some(0), |it| parse_integer(&value(it)));
     let sum = current.ok_or(RecordError::NotAnInteger)?.checked_add(by);
     sum.ok_or(RecordError::Overflow)
 }
@@ -153,10 +156,4 @@ fn roles(field: &Field) -> impl Iterator<Item = (Dot, &Entry, Role)> {
         };
         (dot, entry, role)
     })
-}
-
-/// Parses an integer as Redis does: without a plus sign, leading zeros or spaces.
-fn integer(text: &[u8]) -> Option<i64> {
-    let number: i64 = std::str::from_utf8(text).ok()?.parse().ok()?;
-    (number.to_string().as_bytes() == text).then_some(number)
 }
