@@ -165,7 +165,7 @@ impl Asker {
         if let Some(guarantees) = &self.guarantees {
             let seen = lock(guarantees);
             if let Some(error) = &seen.full {
-                return Asked::Refused(session_full(error));
+                return Asked(Err(session_full(error)));
             }
             request = seen.session.follow(request);
             note = Some(Box::new(Note {
@@ -186,7 +186,7 @@ impl Asker {
         let may_write = !is_read && !self.shared.backend.has_failed();
         request.share = self.share.upgrade();
         request.allowance = self.allowance.clone();
-        Asked::Pending {
+        Asked(Ok(Submitted {
             answer: match probe {
                 Some(probe) => self.shared.backend.submit_probing(request, probe),
                 None => self.shared.backend.submit(request),
@@ -194,7 +194,7 @@ impl Asker {
             may_write,
             note,
             again,
-        }
+        }))
     }
 }
 
@@ -215,14 +215,14 @@ fn kind(operation: &Operation) -> Operation {
 }
 
 /// What a session has to be told when the answer is there.
-pub(super) struct Note {
+struct Note {
     guarantees: Guarantees,
     key: Bytes,
     kind: Operation,
 }
 
 /// What it takes to ask again for a read whose answer had no room until it was its turn.
-pub(super) struct Again {
+struct Again {
     shared: Arc<Shared>,
     key: Bytes,
     space: Space,
@@ -245,19 +245,16 @@ impl Again {
     }
 }
 
-/// A request under way.
-pub(super) enum Asked {
-    /// It was not submitted.
-    Refused(Reply),
-    /// Its answer follows.
-    Pending {
-        answer: PendingAnswer,
-        /// Whether the request can change data.
-        may_write: bool,
-        note: Option<Box<Note>>,
-        /// Of a read.
-        again: Option<Again>,
-    },
+/// A request in flight, or the error reply if it was not submitted.
+pub(super) struct Asked(Result<Submitted, Reply>);
+
+struct Submitted {
+    answer: PendingAnswer,
+    /// Whether the request can change data.
+    may_write: bool,
+    note: Option<Box<Note>>,
+    /// Set for a read that may be repeated.
+    again: Option<Again>,
 }
 
 /// The answer to a write.
@@ -273,8 +270,8 @@ impl Asked {
     /// A removal on a replica needs only the causal context of its read: the local replica then
     /// holds everything that the read found. A second read would wait for a commit.
     pub(super) fn without_repeat(mut self) -> Self {
-        if let Self::Pending { again, .. } = &mut self {
-            *again = None;
+        if let Ok(request) = &mut self.0 {
+            request.again = None;
         }
         self
     }
@@ -282,28 +279,15 @@ impl Asked {
     /// Awaits the answer, whatever was asked. It is the connection's turn to send it: if there was no room for it until
     /// now it is asked for again, and that answer waits for nobody.
     pub(super) async fn answer(self) -> Result<StoreAnswer, Reply> {
-        let (answer, may_write, note, again) = match self {
-            Self::Refused(reply) => return Err(reply),
-            Self::Pending {
-                answer,
-                may_write,
-                note,
-                again,
-            } => (answer, may_write, note, again),
-        };
-        let mut answer = errors::answer(answer.await, may_write)?;
-        if let (StoreAnswer::Later { seen, .. }, Some(again)) = (&answer, again) {
+        let request = self.0?;
+        let mut answer = errors::answer(request.answer.await, request.may_write)?;
+        if let (StoreAnswer::Later { seen, .. }, Some(again)) = (&answer, request.again) {
             // The refusal is held until the new answer is there.
             answer = errors::answer(again.ask(seen.clone()).await, false)?;
         }
-        if let Some(Note {
-            guarantees,
-            key,
-            kind,
-        }) = note.map(|note| *note)
-        {
-            let mut seen = lock(&guarantees);
-            seen.full = seen.session.note(&key, &kind, &answer).err();
+        if let Some(note) = request.note {
+            let mut seen = lock(&note.guarantees);
+            seen.full = seen.session.note(&note.key, &note.kind, &answer).err();
         }
         Ok(answer)
     }

@@ -26,7 +26,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         GROUP,
         "Returns all concurrent values of a string, its timestamp and the causal context of the \
          read.",
-        get,
+        |session, arguments| get(session, arguments).unwrap_or_else(Started::from),
     ),
     command(
         "R.PUT key value [TIMESTAMP t] [LEVEL level] [TIMEOUT ms]",
@@ -36,7 +36,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         GROUP,
         "Writes a string, with a client timestamp if the store uses them. Returns 1 if the write \
          took effect.",
-        put,
+        |session, arguments| put(session, arguments).unwrap_or_else(Started::from),
     )
     .of(&strings::TYPE)
     .with_values(Values::Second),
@@ -48,7 +48,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         GROUP,
         "Writes a string that replaces the values an earlier R.GET returned. Concurrent values \
          are kept.",
-        set,
+        |session, arguments| set(session, arguments).unwrap_or_else(Started::from),
     )
     .of(&strings::TYPE)
     .with_values(Values::Second),
@@ -60,7 +60,7 @@ pub(super) static COMMANDS: &[Spec] = &[
         GROUP,
         "Deletes a string, optionally at a client timestamp or with a causal context. Returns 1 \
          if the delete took effect.",
-        del,
+        |session, arguments| del(session, arguments).unwrap_or_else(Started::from),
     )
     .of(&strings::TYPE)
     .removes(Removal::Blind),
@@ -116,19 +116,14 @@ fn request(
 }
 
 /// `R.GET key [LEVEL level] [TIMEOUT ms]`
-fn get(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let options = match Options::parse(
-        &arguments[0],
-        &arguments[1..],
-        &[Kind::Level, Kind::Timeout],
-    ) {
-        Ok(options) => options,
-        Err(refusal) => return refusal.into(),
-    };
+fn get(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
+    let kinds = [Kind::Level, Kind::Timeout];
+    let options = Options::parse(&arguments[0], &arguments[1..], &kinds)?;
     let get = request(session, &arguments[0], Operation::Get, &options);
     let asked = session.asker().send(get);
     let key = arguments[0].clone();
-    Started::waiting(async move { values(&key, asked).await.unwrap_or_else(|error| error) })
+    let reply = async move { values(&key, asked).await.unwrap_or_else(|error| error) };
+    Ok(Started::waiting(reply))
 }
 
 async fn values(key: &[u8], asked: Asked) -> Result<Reply, Reply> {
@@ -154,35 +149,29 @@ async fn values(key: &[u8], asked: Asked) -> Result<Reply, Reply> {
 }
 
 /// `R.PUT key value [TIMESTAMP t] [LEVEL level] [TIMEOUT ms]`
-fn put(session: &mut Session, arguments: &[Bytes]) -> Started {
+fn put(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
     let kinds = [Kind::Timestamp, Kind::Level, Kind::Timeout];
-    match Options::parse(&arguments[0], &arguments[2..], &kinds) {
-        Ok(options) => write(session, &arguments[0], Some(&arguments[1]), &options),
-        Err(refusal) => refusal.into(),
-    }
+    let options = Options::parse(&arguments[0], &arguments[2..], &kinds)?;
+    Ok(write(session, &arguments[0], Some(&arguments[1]), &options))
 }
 
 /// `R.SET key value CONTEXT context [LEVEL level] [TIMEOUT ms]`
-fn set(session: &mut Session, arguments: &[Bytes]) -> Started {
+fn set(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
     let kinds = [Kind::Context, Kind::Level, Kind::Timeout];
-    match Options::parse(&arguments[0], &arguments[2..], &kinds) {
-        Ok(Options { context: None, .. }) => Reply::error(
-            "R.SET requires the CONTEXT returned by R.GET; use R.PUT to write without a \
-                 context",
-        )
-        .into(),
-        Ok(options) => write(session, &arguments[0], Some(&arguments[1]), &options),
-        Err(refusal) => refusal.into(),
+    let options = Options::parse(&arguments[0], &arguments[2..], &kinds)?;
+    if options.context.is_none() {
+        return Err(Reply::error(
+            "R.SET requires the CONTEXT returned by R.GET; use R.PUT to write without a context",
+        ));
     }
+    Ok(write(session, &arguments[0], Some(&arguments[1]), &options))
 }
 
 /// `R.DEL key [TIMESTAMP t] [CONTEXT context] [LEVEL level] [TIMEOUT ms]`
-fn del(session: &mut Session, arguments: &[Bytes]) -> Started {
+fn del(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
     let kinds = [Kind::Timestamp, Kind::Context, Kind::Level, Kind::Timeout];
-    match Options::parse(&arguments[0], &arguments[1..], &kinds) {
-        Ok(options) => write(session, &arguments[0], None, &options),
-        Err(refusal) => refusal.into(),
-    }
+    let options = Options::parse(&arguments[0], &arguments[1..], &kinds)?;
+    Ok(write(session, &arguments[0], None, &options))
 }
 
 /// Writes a value or deletes it, and answers whether that took effect. A value replaces a counter or a set
@@ -206,20 +195,15 @@ fn write(session: &Session, key: &Bytes, value: Option<&Bytes>, options: &Option
     };
     let asker = session.asker();
     let request = request(session, &key, operation, options);
-    let answer = |written: Result<bool, Reply>| match written {
-        Ok(took_effect) => Reply::Integer(i64::from(took_effect)),
-        Err(error) => error,
-    };
-    if value.is_none() {
-        let asked = asker.send(request);
-        return Started::waiting(async move {
-            answer(asked.written().await.map(|written| written.took_effect))
-        });
+    let flag = |took_effect: bool| Reply::Integer(took_effect.into());
+    if value.is_some() {
+        return Put::start(&asker, request).reply(flag);
     }
-    let put = Put::start(&asker, request);
-    let replaces = put.replaces();
-    let reply = Started::waiting(async move { answer(put.written().await) });
-    if replaces { reply.awaited() } else { reply }
+    let asked = asker.send(request);
+    Started::waiting(async move {
+        let written = asked.written().await;
+        written.map_or_else(|error| error, |it| flag(it.took_effect))
+    })
 }
 
 /// `R.LEVEL [level]`
@@ -241,12 +225,8 @@ fn level(session: &mut Session, arguments: &[Bytes]) -> Started {
 /// `R.SESSION [ON | OFF | TOKEN [token]]`
 fn session_command(session: &mut Session, arguments: &[Bytes]) -> Started {
     match arguments {
-        [] => Reply::Simple(if session.guarantees.is_some() {
-            "ON"
-        } else {
-            "OFF"
-        })
-        .into(),
+        [] if session.guarantees.is_some() => Reply::Simple("ON").into(),
+        [] => Reply::Simple("OFF").into(),
         [word] if is(word, "on") => {
             session.guarantees = Some(Seen::new(new_session(session)));
             Reply::OK.into()
@@ -330,12 +310,7 @@ fn explain(session: &mut Session, arguments: &[Bytes]) -> Started {
     let told = session.backend().explain(arguments[0].clone());
     Started::waiting(async move {
         match told.await {
-            Ok(spaces) => Reply::text(
-                spaces
-                    .into_iter()
-                    .map(|space| space.text)
-                    .collect::<String>(),
-            ),
+            Ok(spaces) => Reply::text(String::from_iter(spaces.into_iter().map(|it| it.text))),
             Err(error) => request_error(&error),
         }
     })

@@ -9,7 +9,7 @@ use replica::policies::register::Step;
 use std::collections::BTreeSet;
 
 use super::ask::records::{Age, RecordRead, remove_hidden};
-use super::ask::{Ahead, Asked, Asker, KEYS_AT_A_TIME};
+use super::ask::{Ahead, Asked, Asker};
 use super::errors::{Writes, check_delete};
 use super::plan::{Op, OpResult, Plan};
 use super::table::{Keys, READ, Removal, Spec, WRITE, command, planned};
@@ -155,14 +155,7 @@ fn del(session: &mut Session, arguments: &[Bytes]) -> Started {
     let copied = arguments.iter().map(|key| Bytes::copy_from_slice(key));
     let keys: BTreeSet<Bytes> = copied.collect();
     let (total, deleting) = (keys.len(), read_and_delete(&session.asker(), keys));
-    Started::held(async move {
-        match deleting.await {
-            // The commands behind it are to see none of the keys.
-            Ok(reply) if total > KEYS_AT_A_TIME => Started::Waiting(reply).awaited(),
-            Ok(reply) => Started::Waiting(reply),
-            Err(error) => error.into(),
-        }
-    })
+    Started::try_held(async move { Ok(Started::Waiting(deleting.await?).of_keys(total)) })
 }
 
 /// Starts the reads of a deletion. The future submits the deletes, and yields their future reply.

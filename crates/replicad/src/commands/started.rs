@@ -46,8 +46,8 @@ impl Started {
         Self::Resumed(Box::pin(async { Box::new(future.await) as Resume }))
     }
 
-    /// Holds the next command if a read has too many keys to submit at once. The read could otherwise
-    /// observe that command.
+    /// Holds the next command if this one has too many keys to submit at once. The next command
+    /// could otherwise overtake the remaining keys.
     pub(super) fn of_keys(self, keys: usize) -> Self {
         match keys > ask::KEYS_AT_A_TIME {
             true => self.awaited(),

@@ -269,13 +269,7 @@ fn set(session: &mut Session, arguments: &[Bytes]) -> Started {
     if let Err(refusal) = check_put(session.backend().conflict()) {
         return refusal.into();
     }
-    let put = write(&session.asker(), &arguments[0], &arguments[1]);
-    let replaces = put.replaces();
-    let reply = Started::waiting(async move {
-        let error = put.written().await.err();
-        error.unwrap_or(Reply::OK)
-    });
-    if replaces { reply.awaited() } else { reply }
+    write(&session.asker(), &arguments[0], &arguments[1]).reply(|_| Reply::OK)
 }
 
 fn mset(session: &mut Session, arguments: &[Bytes]) -> Started {
@@ -349,15 +343,24 @@ impl Put {
         Self { asked, replaced }
     }
 
+    /// Replies with `reply`, which gets whether the value took effect. Holds the next command if
+    /// the write replaces a record.
+    pub(super) fn reply(self, reply: impl FnOnce(bool) -> Reply + Send + 'static) -> Started {
+        let replaces = self.replaces();
+        let reply =
+            Started::waiting(async { self.written().await.map_or_else(|error| error, reply) });
+        if replaces { reply.awaited() } else { reply }
+    }
+
     /// Whether there is something to be replaced here. A node that forwards keeps commands of one key in order anyway.
-    pub(super) fn replaces(&self) -> bool {
+    fn replaces(&self) -> bool {
         self.replaced
             .as_ref()
             .is_some_and(|it| it.age == Age::Older)
     }
 
     /// Whether the value has taken effect.
-    pub(super) async fn written(self) -> Result<bool, Reply> {
+    async fn written(self) -> Result<bool, Reply> {
         if !self.asked.written().await?.took_effect {
             return Ok(false);
         }
