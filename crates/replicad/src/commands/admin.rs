@@ -16,19 +16,16 @@
 //! | `REPLICAD RECOVER n [ACCEPT-LOSS]` | `OK` once node n has come back empty and is catching up |
 //! | `REPLICAD HELP` | these lines |
 
-mod layout;
-
 use bytes::Bytes;
 use replica::NodeId;
 use serde::Serialize;
-use std::path::PathBuf;
-use std::sync::Arc;
+use serde::de::DeserializeOwned;
 
 use super::errors::request_error;
 use super::options;
 use super::table::{ADMIN, Keys, Spec, command};
 use super::{Session, Started, is, number, quoted, unknown_subcommand, wrong_arity};
-use crate::backend::AdminError;
+use crate::backend::{AdminError, Backend, BoxFuture};
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[command(
@@ -39,7 +36,7 @@ pub(super) static COMMANDS: &[Spec] = &[command(
     "server",
     "Administers the cluster: status, verification, snapshots, bootstrap, layout changes, node \
      failure and recovery.",
-    replicad,
+    |session, arguments| replicad(session, arguments).unwrap_or_else(Started::from),
 )];
 
 const HELP: &[&str] = &[
@@ -70,158 +67,90 @@ const HELP: &[&str] = &[
     "    Prints this help.",
 ];
 
-fn replicad(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let (subcommand, rest) = (&arguments[0], &arguments[1..]);
-    if is(subcommand, "status") {
-        return if rest.is_empty() {
-            status(session)
-        } else {
-            wrong_arity("replicad|status").into()
-        };
-    }
-    if is(subcommand, "explain") {
-        return match rest {
-            [key] => explain(session, key.clone()),
-            _ => wrong_arity("replicad|explain").into(),
-        };
-    }
-    if is(subcommand, "verify") {
-        return match rest {
-            [] => verify(session, false),
-            [option] if is(option, "stores") => verify(session, true),
-            _ => wrong_arity("replicad|verify").into(),
-        };
-    }
-    if is(subcommand, "snapshot") {
-        return match rest {
-            [path] => snapshot(session, path),
-            _ => wrong_arity("replicad|snapshot").into(),
-        };
-    }
-    if is(subcommand, "horizon") {
-        return match rest {
-            [timestamp] => horizon(session, timestamp),
-            _ => wrong_arity("replicad|horizon").into(),
-        };
-    }
-    if is(subcommand, "bootstrap") {
-        return match rest {
-            [] => bootstrap(session),
-            _ => wrong_arity("replicad|bootstrap").into(),
-        };
-    }
-    if is(subcommand, "layout") {
-        return layout::layout(session, rest);
-    }
-    if is(subcommand, "fail") {
-        return match rest {
-            [node] => fail(session, node),
-            _ => wrong_arity("replicad|fail").into(),
-        };
-    }
-    if is(subcommand, "recover") {
-        return match rest {
-            [node] => recover(session, node, false),
-            [node, option] if is(option, "accept-loss") => recover(session, node, true),
-            [_, option] => {
-                Reply::error(format!("unknown option '{}' of RECOVER", quoted(option))).into()
-            }
-            _ => wrong_arity("replicad|recover").into(),
-        };
-    }
-    if is(subcommand, "help") {
-        return Reply::Array(HELP.iter().map(|line| Reply::Simple(line)).collect()).into();
-    }
-    unknown_subcommand("REPLICAD", subcommand).into()
-}
-
-fn status(session: &Session) -> Started {
-    let shared = Arc::clone(&session.shared);
-    Started::held(async move { json(shared.backend.status().await) })
-}
-
-fn explain(session: &Session, key: Bytes) -> Started {
-    let shared = Arc::clone(&session.shared);
-    Started::held(async move {
-        match shared.backend.explain(key).await {
-            Ok(spaces) => json(Ok(spaces)),
-            Err(error) => request_error(&error).into(),
+fn replicad(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
+    let backend = session.backend();
+    let name = quoted(&arguments[0]).to_lowercase();
+    let ok = |()| Reply::OK;
+    Ok(match (&*name, &arguments[1..]) {
+        ("status", []) => answer(backend.status(), json),
+        ("explain", [key]) => {
+            let spaces = backend.explain(key.clone());
+            Started::try_held(async {
+                Ok(json(spaces.await.map_err(|error| request_error(&error))?).into())
+            })
         }
+        ("verify", []) => answer(backend.verify(false), json),
+        ("verify", [option]) if is(option, "stores") => answer(backend.verify(true), json),
+        ("snapshot", [path]) => match str::from_utf8(path) {
+            Ok(path) => answer(backend.snapshot(path.into()), json),
+            Err(_) => Reply::error("the snapshot path must be valid UTF-8").into(),
+        },
+        ("horizon", [time]) => answer(backend.raise_horizon(options::timestamp(time)?), json),
+        ("bootstrap", []) => answer(backend.bootstrap(), Reply::text),
+        ("layout", rest) => layout(backend, rest)?,
+        ("fail", [node]) => answer(backend.fail(node_id(node)?), ok),
+        ("recover", [node]) => answer(backend.recover(node_id(node)?, false), ok),
+        ("recover", [node, option]) => match is(option, "accept-loss") {
+            true => answer(backend.recover(node_id(node)?, true), ok),
+            false => Reply::error(format!("unknown option '{}' of RECOVER", quoted(option))).into(),
+        },
+        ("help", _) => Reply::Array(HELP.iter().map(|line| Reply::Simple(line)).collect()).into(),
+        (
+            "status" | "explain" | "verify" | "snapshot" | "horizon" | "bootstrap" | "fail"
+            | "recover",
+            _,
+        ) => wrong_arity(&format!("replicad|{name}")).into(),
+        _ => unknown_subcommand("REPLICAD", &arguments[0]).into(),
     })
 }
 
-fn verify(session: &Session, stores: bool) -> Started {
-    let shared = Arc::clone(&session.shared);
-    Started::held(async move { json(shared.backend.verify(stores).await) })
-}
-
-fn snapshot(session: &Session, path: &Bytes) -> Started {
-    let Ok(path) = std::str::from_utf8(path) else {
-        return Reply::error("the snapshot path must be valid UTF-8").into();
-    };
-    let (shared, path) = (Arc::clone(&session.shared), PathBuf::from(path));
-    Started::held(async move { json(shared.backend.snapshot(path).await) })
-}
-
-fn horizon(session: &Session, timestamp: &Bytes) -> Started {
-    let timestamp = match options::timestamp(timestamp) {
-        Ok(timestamp) => timestamp,
-        Err(refusal) => return refusal.into(),
-    };
-    let shared = Arc::clone(&session.shared);
-    Started::held(async move { json(shared.backend.raise_horizon(timestamp).await) })
-}
-
-fn json(answer: Result<impl Serialize, AdminError>) -> Started {
-    let answer = match answer {
-        Ok(answer) => answer,
-        Err(error) => return Reply::error(error).into(),
-    };
-    match serde_json::to_string(&answer) {
-        Ok(json) => Reply::text(json).into(),
-        Err(error) => Reply::error(error).into(),
-    }
-}
-
-fn bootstrap(session: &Session) -> Started {
-    let shared = Arc::clone(&session.shared);
-    Started::held(async move {
-        match shared.backend.bootstrap().await {
-            Ok(cluster) => Reply::text(cluster).into(),
-            Err(error) => Reply::error(error).into(),
+/// Runs `REPLICAD LAYOUT`. Layouts, changes and plans travel as the JSON of the types in
+/// [`replica::layout`].
+fn layout(backend: &dyn Backend, arguments: &[Bytes]) -> Result<Started, Reply> {
+    const ACTIONS: [&str; 4] = ["show", "status", "plan", "apply"];
+    Ok(match arguments {
+        [action] if is(action, "show") => json(&*backend.layout().map_err(Reply::error)?).into(),
+        [action] if is(action, "status") => answer(backend.layout_status(), json),
+        [action, change] if is(action, "plan") => {
+            let plan = backend.plan_layout(parse("change", change)?);
+            plan.map_or_else(Reply::error, json).into()
         }
+        // The plan of a cluster with many partitions is over the limit for one argument.
+        [action, parts @ ..] if is(action, "apply") && !parts.is_empty() => {
+            let applied = backend.apply_layout(parse("plan", &parts.concat())?);
+            answer(applied, |version| Reply::Integer(version.into()))
+        }
+        [action, ..] if !ACTIONS.iter().any(|name| is(action, name)) => {
+            unknown_subcommand("REPLICAD LAYOUT", action).into()
+        }
+        _ => wrong_arity("replicad|layout").into(),
     })
 }
 
-fn fail(session: &Session, node: &Bytes) -> Started {
-    let Some(node) = node_id(node) else {
-        return not_a_node(node).into();
-    };
-    let shared = Arc::clone(&session.shared);
-    Started::held(async move { done(shared.backend.fail(node).await) })
+/// Holds the connection's next command until the node has a result, and replies with that.
+fn answer<T: 'static>(result: BoxFuture<Result<T, AdminError>>, reply: fn(T) -> Reply) -> Started {
+    Started::held(async move { result.await.map_or_else(Reply::error, reply).into() })
 }
 
-fn recover(session: &Session, node: &Bytes, accept_loss: bool) -> Started {
-    let Some(node) = node_id(node) else {
-        return not_a_node(node).into();
-    };
-    let shared = Arc::clone(&session.shared);
-    Started::held(async move { done(shared.backend.recover(node, accept_loss).await) })
+fn json(value: impl Serialize) -> Reply {
+    serde_json::to_string(&value).map_or_else(Reply::error, Reply::text)
 }
 
-fn node_id(word: &[u8]) -> Option<NodeId> {
-    number(word)
-        .and_then(|number| u32::try_from(number).ok())
-        .map(NodeId)
+fn node_id(word: &[u8]) -> Result<NodeId, Reply> {
+    let id = number(word).and_then(|number| u32::try_from(number).ok());
+    let invalid = || Reply::error(format!("'{}' is not a valid node number", quoted(word)));
+    id.map(NodeId).ok_or_else(invalid)
 }
 
-fn not_a_node(word: &[u8]) -> Reply {
-    Reply::error(format!("'{}' is not a valid node number", quoted(word)))
-}
-
-fn done(result: Result<(), AdminError>) -> Started {
-    match result {
-        Ok(()) => Reply::OK.into(),
-        Err(error) => Reply::error(error).into(),
-    }
+/// Parses an argument. The error gives a position, because serde's message can quote any amount of
+/// the argument.
+fn parse<T: DeserializeOwned>(what: &str, text: &[u8]) -> Result<T, Reply> {
+    serde_json::from_slice(text).map_err(|error| {
+        Reply::error(format!(
+            "the argument is not a {what} in this version's JSON format (line {}, column {}); use \
+             `replicad layout` of the same version as the node",
+            error.line(),
+            error.column()
+        ))
+    })
 }

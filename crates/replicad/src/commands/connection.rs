@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::auth::client_name;
 use super::errors::unhealthy;
 use super::table::{Keys, OPEN, READ, Spec, TALK, command};
-use super::{Session, Started, is, number, quoted, refused, unknown_subcommand, wrong_arity};
+use super::{Session, Started, is, number, quoted, unknown_subcommand, wrong_arity};
 use crate::resp::reply::Reply;
 
 pub(super) static COMMANDS: &[Spec] = &[
@@ -98,55 +98,35 @@ pub(super) fn no_database() -> Reply {
 }
 
 fn client(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let (subcommand, rest) = (&arguments[0], &arguments[1..]);
-    if is(subcommand, "id") && rest.is_empty() {
-        return Reply::Integer(i64::try_from(session.id).unwrap_or(i64::MAX)).into();
-    }
-    if is(subcommand, "info") && rest.is_empty() {
-        let (id, name) = (session.id, String::from_utf8_lossy(&session.name));
-        let version = session.protocol.version();
-        return Reply::text(format!(
-            "id={id} name={name} db=0 user=default resp={version}\n"
-        ))
-        .into();
-    }
-    if is(subcommand, "getname") && rest.is_empty() {
-        let name = session.name.clone();
-        return match name.is_empty() {
-            true => Reply::Null.into(),
-            false => Reply::Bulk(name).into(),
-        };
-    }
-    if is(subcommand, "setname")
-        && let [name] = rest
-    {
-        return match client_name(name) {
+    let subcommand = quoted(&arguments[0]).to_lowercase();
+    let reply = match (&*subcommand, &arguments[1..]) {
+        ("id", []) => Reply::Integer(i64::try_from(session.id).unwrap_or(i64::MAX)),
+        ("info", []) => {
+            let (id, name) = (session.id, String::from_utf8_lossy(&session.name));
+            let version = session.protocol.version();
+            Reply::text(format!(
+                "id={id} name={name} db=0 user=default resp={version}\n"
+            ))
+        }
+        ("getname", []) if session.name.is_empty() => Reply::Null,
+        ("getname", []) => Reply::Bulk(session.name.clone()),
+        ("setname", [name]) => match client_name(name) {
             Ok(name) => {
                 session.name = name;
-                Reply::OK.into()
+                Reply::OK
             }
-            Err(error) => error.into(),
-        };
-    }
-    if is(subcommand, "setinfo")
-        && let [attribute, _] = rest
-    {
-        return if is(attribute, "lib-name") || is(attribute, "lib-ver") {
-            Reply::OK.into()
-        } else {
-            Reply::error(format!("unrecognized option '{}'", quoted(attribute))).into()
-        };
-    }
-    if ["id", "info", "getname", "setname", "setinfo"]
-        .iter()
-        .any(|known| is(subcommand, known))
-    {
-        return wrong_arity(&format!("client|{}", quoted(subcommand).to_lowercase())).into();
-    }
-    match refused::part("CLIENT", subcommand) {
-        Some(refusal) => refusal.into(),
-        None => unknown_subcommand("CLIENT", subcommand).into(),
-    }
+            Err(error) => error,
+        },
+        ("setinfo", [option, _]) if is(option, "lib-name") || is(option, "lib-ver") => Reply::OK,
+        ("setinfo", [option, _]) => {
+            Reply::error(format!("unrecognized option '{}'", quoted(option)))
+        }
+        ("id" | "info" | "getname" | "setname" | "setinfo", _) => {
+            wrong_arity(&format!("client|{subcommand}"))
+        }
+        _ => unknown_subcommand("CLIENT", &arguments[0]),
+    };
+    reply.into()
 }
 
 fn reset(session: &mut Session, _: &[Bytes]) -> Started {

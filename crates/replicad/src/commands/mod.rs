@@ -236,6 +236,9 @@ fn unknown_command(name: &[u8], arguments: &[Bytes]) -> Reply {
 
 /// The reply to a subcommand that a command does not know. `HELP` says which it does.
 fn unknown_subcommand(family: &str, name: &[u8]) -> Reply {
+    if let Some(refusal) = refused::part(family, name) {
+        return refusal;
+    }
     if is(name, "help")
         && let Some(spec) = table::find(family.as_bytes())
     {

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
 use super::table::{self, ADMIN, Keys, READ, READ_MUCH, Spec, command};
-use super::{Session, Started, glob, is, order, refused, syntax, unknown_subcommand, wrong_arity};
+use super::{Session, Started, glob, is, order, quoted, syntax, unknown_subcommand, wrong_arity};
 use crate::backend::{Impairment, NodeState};
 use crate::backpressure::memory;
 use crate::resp::reply::Reply;
@@ -149,35 +149,26 @@ fn commands(_: &mut Session, arguments: &[Bytes]) -> Started {
     let Some((subcommand, names)) = arguments.split_first() else {
         return Reply::Array(table::all().map(description).collect()).into();
     };
-    if is(subcommand, "count") && names.is_empty() {
-        return Reply::count(table::all().count()).into();
-    }
-    if is(subcommand, "list") && names.is_empty() {
-        let names = table::all().map(|spec| Reply::text(spec.name.to_lowercase()));
-        return Reply::Array(names.collect()).into();
-    }
-    if is(subcommand, "getkeys")
-        && let Some(name) = names.first()
-    {
-        return keys_of(name, names).into();
-    }
-    if is(subcommand, "info") {
-        let described = if names.is_empty() {
-            table::all().map(description).collect()
-        } else {
-            names
-                .iter()
-                .map(|name| table::find(name).map_or(Reply::Null, description))
-                .collect()
-        };
-        return Reply::Array(described).into();
-    }
-    if is(subcommand, "docs") {
-        let wanted =
-            |spec: &&'static Spec| names.is_empty() || names.iter().any(|name| is(name, spec.name));
-        return Reply::Map(table::all().filter(wanted).map(documentation).collect()).into();
-    }
-    unknown_subcommand("COMMAND", subcommand).into()
+    let reply = match (&*quoted(subcommand).to_lowercase(), names) {
+        ("count", []) => Reply::count(table::all().count()),
+        ("list", []) => {
+            let names = table::all().map(|spec| Reply::text(spec.name.to_lowercase()));
+            Reply::Array(names.collect())
+        }
+        ("getkeys", [name, ..]) => keys_of(name, names),
+        ("info", []) => Reply::Array(table::all().map(description).collect()),
+        ("info", _) => {
+            let described = |name: &Bytes| table::find(name).map_or(Reply::Null, description);
+            Reply::Array(names.iter().map(described).collect())
+        }
+        ("docs", _) => {
+            let wanted =
+                |spec: &&Spec| names.is_empty() || names.iter().any(|it| is(it, spec.name));
+            Reply::Map(table::all().filter(wanted).map(documentation).collect())
+        }
+        _ => unknown_subcommand("COMMAND", subcommand),
+    };
+    reply.into()
 }
 
 /// The keys among the words of a command.
@@ -194,14 +185,13 @@ fn keys_of(name: &[u8], words: &[Bytes]) -> Reply {
 
 /// What `COMMAND INFO` says of one command, in the ten fields of Redis 7.
 fn description(spec: &Spec) -> Reply {
-    let position = |word: usize| Reply::count(word);
     Reply::Array(vec![
         Reply::text(spec.name.to_lowercase()),
         Reply::Integer(spec.arity),
         Reply::Array(spec.flags.iter().map(|flag| Reply::Simple(flag)).collect()),
-        position(spec.keys.first),
+        Reply::count(spec.keys.first),
         Reply::Integer(spec.keys.last),
-        position(spec.keys.step),
+        Reply::count(spec.keys.step),
         Reply::Array(Vec::new()),
         Reply::Array(Vec::new()),
         Reply::Array(Vec::new()),
@@ -232,10 +222,7 @@ fn time(_: &mut Session, _: &[Bytes]) -> Started {
 fn config(session: &mut Session, arguments: &[Bytes]) -> Started {
     let (subcommand, patterns) = (&arguments[0], &arguments[1..]);
     if !is(subcommand, "get") {
-        return match refused::part("CONFIG", subcommand) {
-            Some(refusal) => refusal.into(),
-            None => unknown_subcommand("CONFIG", subcommand).into(),
-        };
+        return unknown_subcommand("CONFIG", subcommand).into();
     }
     if patterns.is_empty() {
         return wrong_arity("config|get").into();
