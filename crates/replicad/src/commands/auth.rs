@@ -93,20 +93,16 @@ struct Greeting {
 
 /// `HELLO [version [AUTH user password] [SETNAME name]]`. Nothing is changed if any part of it is refused.
 fn hello(session: &mut Session, arguments: &[Bytes]) -> Started {
-    let Greeting {
-        protocol,
-        name,
-        pair,
-    } = match greeting(session, arguments) {
+    let greeting = match greeting(session, arguments) {
         Ok(greeting) => greeting,
         Err(error) => return error.into(),
     };
     let accept = move |session: &mut Session| {
-        session.protocol = protocol;
-        session.name = name;
+        session.protocol = greeting.protocol;
+        session.name = greeting.name;
         introduction(session)
     };
-    match pair {
+    match greeting.pair {
         Some((user, password)) => checked(session, &user, &password, accept),
         None if session.is_stranger => Reply::Error(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
@@ -161,20 +157,14 @@ fn greeting(session: &Session, arguments: &[Bytes]) -> Result<Greeting, Reply> {
 
 fn introduction(session: &Session) -> Reply {
     let id = i64::try_from(session.id).unwrap_or(i64::MAX);
-    Reply::Map(vec![
-        (Reply::text("server"), Reply::text("replicad")),
-        (
-            Reply::text("version"),
-            Reply::text(env!("CARGO_PKG_VERSION")),
-        ),
-        (
-            Reply::text("proto"),
-            Reply::Integer(session.protocol.version()),
-        ),
-        (Reply::text("id"), Reply::Integer(id)),
-        (Reply::text("mode"), Reply::text("standalone")),
-        (Reply::text("role"), Reply::text("master")),
-        (Reply::text("modules"), Reply::Array(Vec::new())),
+    Reply::fields([
+        ("server", Reply::text("replicad")),
+        ("version", Reply::text(env!("CARGO_PKG_VERSION"))),
+        ("proto", Reply::Integer(session.protocol.version())),
+        ("id", Reply::Integer(id)),
+        ("mode", Reply::text("standalone")),
+        ("role", Reply::text("master")),
+        ("modules", Reply::Array(Vec::new())),
     ])
 }
 

@@ -138,13 +138,10 @@ async fn values(key: &[u8], asked: Asked) -> Result<Reply, Reply> {
     };
     let values = values.into_iter().map(Reply::Bulk).collect();
     let timestamp = timestamp.map_or(Reply::Null, |time| Reply::text(time.0.to_string()));
-    Ok(Reply::Map(vec![
-        (Reply::text("values"), Reply::Array(values)),
-        (Reply::text("timestamp"), timestamp),
-        (
-            Reply::text("context"),
-            Reply::text(options::context_text(key, &seen)),
-        ),
+    Ok(Reply::fields([
+        ("values", Reply::Array(values)),
+        ("timestamp", timestamp),
+        ("context", Reply::text(options::context_text(key, &seen))),
     ]))
 }
 

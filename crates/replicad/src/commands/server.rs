@@ -201,14 +201,14 @@ fn description(spec: &Spec) -> Reply {
 
 fn documentation(spec: &Spec) -> (Reply, Reply) {
     let mut fields = vec![
-        (Reply::text("summary"), Reply::text(spec.summary)),
-        (Reply::text("since"), Reply::text("0.1.0")),
-        (Reply::text("group"), Reply::text(spec.group)),
-        (Reply::text("syntax"), Reply::text(spec.syntax)),
+        ("summary", Reply::text(spec.summary)),
+        ("since", Reply::text("0.1.0")),
+        ("group", Reply::text(spec.group)),
+        ("syntax", Reply::text(spec.syntax)),
     ];
     let arguments = syntax::arguments(spec.syntax);
-    fields.extend(arguments.map(|arguments| (Reply::text("arguments"), arguments)));
-    (Reply::text(spec.name.to_lowercase()), Reply::Map(fields))
+    fields.extend(arguments.map(|arguments| ("arguments", arguments)));
+    (Reply::text(spec.name.to_lowercase()), Reply::fields(fields))
 }
 
 fn time(_: &mut Session, _: &[Bytes]) -> Started {

@@ -142,11 +142,11 @@ impl Argument {
 
     fn reply(&self) -> Reply {
         let mut fields = vec![
-            (Reply::text("name"), Reply::text(&self.name)),
-            (Reply::text("type"), Reply::text(self.kind)),
+            ("name", Reply::text(&self.name)),
+            ("type", Reply::text(self.kind)),
         ];
         if let Some(token) = &self.token {
-            fields.push((Reply::text("token"), Reply::text(token)));
+            fields.push(("token", Reply::text(token)));
         }
         let flags = [
             ("optional", self.is_optional),
@@ -155,12 +155,12 @@ impl Argument {
         let flags = flags.iter().filter(|(_, is_set)| *is_set);
         let flags: Vec<_> = flags.map(|(flag, _)| Reply::Simple(flag)).collect();
         if !flags.is_empty() {
-            fields.push((Reply::text("flags"), Reply::Set(flags)));
+            fields.push(("flags", Reply::Set(flags)));
         }
         if !self.parts.is_empty() {
-            fields.push((Reply::text("arguments"), replies(&self.parts)));
+            fields.push(("arguments", replies(&self.parts)));
         }
-        Reply::Map(fields)
+        Reply::fields(fields)
     }
 }
 

@@ -59,6 +59,12 @@ impl Reply {
         Self::Bulk(Bytes::from(text.into()))
     }
 
+    /// Creates a map whose keys are fixed names.
+    pub(crate) fn fields(fields: impl IntoIterator<Item = (&'static str, Self)>) -> Self {
+        let named = |(name, value)| (Self::text(name), value);
+        Self::Map(fields.into_iter().map(named).collect())
+    }
+
     /// A count.
     pub(crate) fn count(count: usize) -> Self {
         Self::Integer(i64::try_from(count).unwrap_or(i64::MAX))
