@@ -89,7 +89,7 @@ struct Common {
 }
 
 pub(super) fn cert(options: &CertOptions) -> Result<(), CliError> {
-    let written = make(&options.what).map_err(|error| CliError::Other(error.to_string()))?;
+    let written = make(&options.what).map_err(CliError::other)?;
     let mut written = written.iter();
     written.try_for_each(|(what, path)| say(format_args!("{what}  {}", path.display())))
 }

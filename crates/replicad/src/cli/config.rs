@@ -29,11 +29,10 @@ pub(super) fn config(options: &ConfigOptions) -> Result<(), CliError> {
         set: options.set.clone(),
         ..ConfigArgs::default()
     };
-    let wrong = |errors: crate::config::SettingsErrors| CliError::Other(errors.to_string());
-    let (settings, clients) = arguments.load_all().map_err(wrong)?;
+    let (settings, clients) = arguments.load_all().map_err(CliError::other)?;
     match options.joining {
-        true => settings.check_joining().map_err(wrong)?,
-        false => settings.check().map_err(wrong)?,
+        true => settings.check_joining().map_err(CliError::other)?,
+        false => settings.check().map_err(CliError::other)?,
     }
     super::start::options(&settings, false)?;
     say(format_args!("{} is valid", path.display()))?;

@@ -265,9 +265,5 @@ fn field<'a>(reply: &'a Value, name: &[u8]) -> Option<&'a Value> {
 }
 
 fn cannot_write(cause: io::Error) -> CliError {
-    CliError::File {
-        action: "write to",
-        path: "standard output".into(),
-        cause,
-    }
+    CliError::file("write to", "standard output")(cause)
 }

@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use super::table::escaped;
-use super::{CliError, Target, info, optional_info, say};
+use super::{CliError, Target, info, limit, optional_info, say};
 use entry::{Found, Limits, Reader};
 use server::{Server, ServerError};
 use source::SourceOptions;
@@ -119,16 +119,10 @@ async fn connect(target: &Target) -> Result<(Server, Limits), CliError> {
     if let Some(problem) = problem {
         return Err(refused(problem));
     }
-    let mut limit = async |name| {
-        info(&mut client, name)
-            .await?
-            .parse()
-            .map_err(CliError::other)
-    };
     let limits = Limits {
-        key_bytes: limit("max_key_bytes").await?,
-        value_bytes: limit("max_value_bytes").await?,
-        collection_bytes: limit("max_collection_bytes").await?,
+        key_bytes: limit(&mut client, "max_key_bytes").await?,
+        value_bytes: limit(&mut client, "max_value_bytes").await?,
+        collection_bytes: limit(&mut client, "max_collection_bytes").await?,
     };
     Ok((Server::new("the cluster".into(), client), limits))
 }

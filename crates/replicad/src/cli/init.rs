@@ -73,7 +73,7 @@ fn write_all(options: &InitOptions, places: &[Place]) -> Result<(), CliError> {
     let mut random = [0; 16];
     getrandom::fill(&mut random).map_err(CliError::other)?;
     let password = format!("{:032x}\n", u128::from_le_bytes(random));
-    let copy = |from: &Path, to: PathBuf| fs::copy(from, &to).map_err(failed("write", &to));
+    let copy = |from: &Path, to: PathBuf| fs::copy(from, &to).map_err(CliError::file("write", &to));
     let directory = |name: &str| {
         let directory = out.join(name);
         create_private_directory(&directory)?;
@@ -210,13 +210,13 @@ fn create_private_directory(path: &Path) -> Result<(), CliError> {
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     let parent = path.parent().map_or(Ok(()), fs::create_dir_all);
-    parent.map_err(failed("create", path))?;
+    parent.map_err(CliError::file("create", path))?;
     builder.create(path).map_err(|cause| match cause.kind() {
         io::ErrorKind::AlreadyExists => CliError::Other(format!(
             "{} already exists, and nothing was changed; choose a new directory with --out",
             path.display()
         )),
-        _ => failed("create", path)(cause),
+        _ => CliError::file("create", path)(cause),
     })
 }
 
@@ -226,13 +226,5 @@ fn write_private(path: &Path, text: &str) -> Result<(), CliError> {
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let file = options.write(true).create_new(true).open(path);
     let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
-    written.map_err(failed("write", path))
-}
-
-fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> CliError {
-    move |cause| CliError::File {
-        action,
-        path: path.display().to_string(),
-        cause,
-    }
+    written.map_err(CliError::file("write", path))
 }

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use super::status::cluster_status;
 use super::table::escaped;
 use super::target::Connection;
-use super::{CliError, Target, ask_json, info, print_json, say};
+use super::{CliError, Target, ask_json, info, limit, print_json, say};
 use crate::backend::NodeState;
 use crate::client::{Client, ClientError, Value};
 use change::{ChangeArgs, node_id};
@@ -242,13 +242,10 @@ async fn status(wait: &WaitArgs, common: &Common) -> Result<(), CliError> {
 /// Sends a plan, and returns the version that the nodes have agreed on.
 async fn send(client: &mut Client, plan: &Plan) -> Result<u32, CliError> {
     let text = serde_json::to_vec(plan).map_err(CliError::other)?;
-    let mut part_bytes = 1;
-    for limit in ["max_key_bytes", "max_value_bytes"] {
-        let limit = info(client, limit).await?.parse();
-        part_bytes = part_bytes.max(limit.map_err(CliError::other)?);
-    }
+    let key_bytes = limit(client, "max_key_bytes").await?;
+    let value_bytes = limit(client, "max_value_bytes").await?;
     let mut words: Vec<&[u8]> = vec![b"REPLICAD", b"LAYOUT", b"APPLY"];
-    words.extend(text.chunks(part_bytes));
+    words.extend(text.chunks(key_bytes.max(value_bytes).max(1)));
     match client.call(&words).await {
         Ok(Value::Integer(version)) => u32::try_from(version).map_err(CliError::other),
         Ok(other) => Err(other.unexpected("REPLICAD LAYOUT APPLY").into()),

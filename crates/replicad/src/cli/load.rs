@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::rows::{Content, Decoded, ReadOptions, Row, Rows, Words, memory_of};
-use super::{CliError, Target, info, say};
+use super::{CliError, Target, info, limit, say};
 use crate::backpressure::share::{Bound, Share};
 use crate::client::{Client, Value};
 use crate::model::store::ConflictPolicy;
@@ -134,11 +134,7 @@ impl LoadOptions {
     }
 
     fn cannot_read(&self, cause: io::Error) -> CliError {
-        CliError::File {
-            action: "read",
-            path: self.file.display().to_string(),
-            cause,
-        }
+        CliError::file("read", &self.file)(cause)
     }
 }
 
@@ -150,10 +146,10 @@ async fn load_rows(
 ) -> Result<Outcome, CliError> {
     let mut client = options.target.connect().await?;
     let conflict = info(&mut client, "conflict").await?;
-    let max_value_bytes = info(&mut client, "max_value_bytes").await?.parse();
+    let max_value_bytes = limit(&mut client, "max_value_bytes").await?;
     let mut loading = Loading {
         client,
-        max_value_bytes: max_value_bytes.map_err(CliError::other)?,
+        max_value_bytes,
         held: HeldDeadlines::default(),
         refusal: None,
         times: Times {

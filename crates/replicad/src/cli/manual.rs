@@ -37,9 +37,5 @@ pub(super) fn man(options: &ManOptions) -> Result<(), CliError> {
     };
     let created = std::fs::create_dir_all(directory);
     let written = created.and_then(|()| clap_mangen::generate_to(Cli::command(), directory));
-    written.map_err(|cause| CliError::File {
-        action: "write",
-        path: directory.display().to_string(),
-        cause,
-    })
+    written.map_err(CliError::file("write", directory))
 }

@@ -31,10 +31,12 @@ use target::Target;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use std::fmt::Display;
+use std::path::Path;
 use std::process::ExitCode;
 
 use crate::client::{Client, ClientError, Value};
 use crate::program::output;
+use crate::program::run::run_with_page;
 use crate::program::run_options::PageOptions;
 use crate::telemetry::logs;
 
@@ -156,15 +158,20 @@ impl CliError {
     fn other(error: impl Display) -> Self {
         Self::Other(error.to_string())
     }
+
+    /// Returns a function that turns an I/O error into "cannot `action` `path`".
+    fn file(action: &'static str, path: impl AsRef<Path>) -> impl FnOnce(std::io::Error) -> Self {
+        move |cause| Self::File {
+            action,
+            path: path.as_ref().display().to_string(),
+            cause,
+        }
+    }
 }
 
 /// Writes a line, or lines, of the output of a subcommand.
 fn say(text: impl Display) -> Result<(), CliError> {
-    output::say(text).map_err(|cause| CliError::File {
-        action: "write",
-        path: "standard output".into(),
-        cause,
-    })
+    output::say(text).map_err(CliError::file("write", "standard output"))
 }
 
 /// Prints an answer as JSON.
@@ -177,6 +184,11 @@ fn print_json(answer: &impl serde::Serialize) -> Result<(), CliError> {
 async fn info(client: &mut Client, name: &str) -> Result<String, CliError> {
     let field = optional_info(client, name).await?;
     field.ok_or_else(|| CliError::Other(format!("the node's reply to INFO has no field {name}")))
+}
+
+/// Returns a size limit from the section `Node` of INFO.
+async fn limit(client: &mut Client, name: &str) -> Result<usize, CliError> {
+    info(client, name).await?.parse().map_err(CliError::other)
 }
 
 /// Returns a field of the section `Node` of INFO, or `None` if the node's version lacks the field.
@@ -212,18 +224,12 @@ async fn ask_json<T: serde::de::DeserializeOwned>(
 /// if that is not known.
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
-    let Some(command) = cli.command else {
-        return match crate::program::run::run_with_page(cli.run, cli.page) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => failure(error),
-        };
+    let success = |()| ExitCode::SUCCESS;
+    let command = match cli.command {
+        None => return run_with_page(cli.run, cli.page).map_or_else(failure, success),
+        Some(Command::Start(node)) => return start::start(&node).map_or_else(failure, success),
+        Some(command) => command,
     };
-    if let Command::Start(arguments) = &command {
-        return match start::start(arguments) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => failure(error),
-        };
-    }
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

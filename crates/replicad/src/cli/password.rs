@@ -21,14 +21,11 @@ pub(super) fn password() -> Result<(), CliError> {
 }
 
 fn hash_line(input: impl BufRead) -> Result<String, CliError> {
-    let line = first_line(input.take(MAX_LINE_BYTES)).map_err(|cause| CliError::File {
-        action: "read",
-        path: "standard input".into(),
-        cause,
-    })?;
+    let line =
+        first_line(input.take(MAX_LINE_BYTES)).map_err(CliError::file("read", "standard input"))?;
     let end = line.iter().rposition(|byte| !matches!(byte, b'\n' | b'\r'));
     let password = &line[..end.map_or(0, |last| last + 1)];
-    password::hash(password).map_err(|error| CliError::Other(error.to_string()))
+    password::hash(password).map_err(CliError::other)
 }
 
 /// Reads the first line. Input with a byte order mark is decoded like a password file.

@@ -106,8 +106,7 @@ fn address(text: &str) -> Result<String, &'static str> {
 }
 
 pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptions, CliError> {
-    let transport = settings.transport();
-    let transport = transport.map_err(|error| CliError::Other(error.to_string()))?;
+    let transport = settings.transport().map_err(other)?;
     let listed = settings.cluster.nodes.iter();
     let listed = listed.filter_map(|node| Some((NodeId(node.id), node.client.clone()?)));
     let addresses = [(transport.node, settings.listen.clients.clone())];
@@ -135,7 +134,7 @@ pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptio
         expiries: settings.certificate_expiries(),
         data_dir: settings.node.data_dir.clone(),
         snapshot_dir: settings.storage.snapshot_dir.clone(),
-        liveness: liveness.map_err(|error| CliError::Other(error.to_string()))?,
+        liveness: liveness.map_err(other)?,
         store: StoreSettings {
             policy: match settings.storage.sync {
                 SyncMode::Always => SyncPolicy::Always,
@@ -164,8 +163,7 @@ pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptio
 
 /// What clients have to bring.
 fn access(settings: &Settings) -> Result<Access, CliError> {
-    let tls = settings.client_tls();
-    let tls = tls.map_err(|error| CliError::Other(error.to_string()))?;
+    let tls = settings.client_tls().map_err(other)?;
     let hash = settings.auth.password_hash.as_deref();
     let password = hash.map(Password::from_hash).transpose();
     Ok(Access {

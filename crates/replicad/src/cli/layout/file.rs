@@ -53,19 +53,11 @@ pub(super) fn write(path: &Path, cluster: &str, plan: &Plan) -> Result<(), CliEr
         plan: plan.clone(),
     };
     let text = serde_json::to_string_pretty(&file).map_err(CliError::other)?;
-    fs::write(path, text + "\n").map_err(|cause| CliError::File {
-        action: "write the plan to",
-        path: path.display().to_string(),
-        cause,
-    })
+    fs::write(path, text + "\n").map_err(CliError::file("write the plan to", path))
 }
 
 pub(super) fn read(path: &Path) -> Result<PlanFile, CliError> {
-    let text = read_text(path).map_err(|cause| CliError::File {
-        action: "read the plan from",
-        path: path.display().to_string(),
-        cause,
-    })?;
+    let text = read_text(path).map_err(CliError::file("read the plan from", path))?;
     parse(&text).map_err(|problem| {
         CliError::Other(format!(
             "{} {problem}; nothing was changed; run `replicad layout plan --out FILE` again",

@@ -153,11 +153,7 @@ impl Configured {
 }
 
 pub(in crate::cli) fn password_in(path: &Path) -> Result<String, CliError> {
-    read_password(path).map_err(|cause| CliError::File {
-        action: "read the password from",
-        path: path.display().to_string(),
-        cause,
-    })
+    read_password(path).map_err(CliError::file("read the password from", path))
 }
 
 #[cfg(test)]
