@@ -107,6 +107,29 @@ impl Value {
         let reply = format!("{self:?}").chars().take(200).collect();
         ClientError::Unexpected { command, reply }
     }
+
+    /// Splits the reply to a scan into its cursor and its items.
+    pub(crate) fn page(&self) -> Option<(Bytes, Vec<Bytes>)> {
+        let Self::Array(parts) = self else {
+            return None;
+        };
+        let [Self::Bytes(cursor), items] = &parts[..] else {
+            return None;
+        };
+        Some((cursor.clone(), items.strings()?))
+    }
+
+    /// Returns the items of an array of strings.
+    pub(crate) fn strings(&self) -> Option<Vec<Bytes>> {
+        let Self::Array(items) = self else {
+            return None;
+        };
+        let string = |item: &Self| match item {
+            Self::Bytes(bytes) => Some(bytes.clone()),
+            _ => None,
+        };
+        items.iter().map(string).collect()
+    }
 }
 
 impl fmt::Debug for Value {

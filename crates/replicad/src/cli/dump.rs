@@ -7,7 +7,7 @@ use clap::Args;
 use std::io::{self, BufWriter, Write};
 use std::process::ExitCode;
 
-use super::keys::{Keys, page_of};
+use super::keys::Keys;
 use super::{CliError, Format, Target, info};
 use crate::client::{Client, ClientError, Value};
 use crate::commands::read_command;
@@ -213,8 +213,8 @@ impl<W: Write> Dump<'_, W> {
         let mut pager = None;
         loop {
             let page = reply.accepted()?;
-            let (cursor, words) = page_of(&page).ok_or_else(|| page.unexpected(kind.scan()))?;
-            let wants_more = self.rows.add(&mut collection, &Vec::from(words));
+            let (cursor, words) = page.page().ok_or_else(|| page.unexpected(kind.scan()))?;
+            let wants_more = self.rows.add(&mut collection, &words);
             if !wants_more.map_err(cannot_write)? || &cursor[..] == b"0" {
                 return self.rows.close(collection).map_err(cannot_write);
             }

@@ -131,7 +131,9 @@ impl Import {
     async fn run(&mut self, options: &SourceOptions) -> Result<(), ServerError> {
         let mut cursor = Bytes::from_static(b"0");
         loop {
-            let (next, mut keys) = self.source.server.scan(&[b"SCAN"], &cursor).await?;
+            let server = &mut self.source.server;
+            let reply = server.scan(&[b"SCAN"], &cursor).await?;
+            let (next, mut keys) = reply.page().ok_or_else(|| server.unexpected(&reply))?;
             keys.sort();
             keys.dedup();
             let sizes = self.source.estimate_sizes(&keys).await?;

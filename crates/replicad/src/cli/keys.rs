@@ -61,9 +61,9 @@ impl Scan {
                 words.push(b"LOCAL");
             }
             let reply = self.client.call(&words).await?;
-            let (next, keys) = page_of(&reply).ok_or_else(|| reply.unexpected("SCAN"))?;
+            let (next, keys) = reply.page().ok_or_else(|| reply.unexpected("SCAN"))?;
             self.cursor = (&next[..] != b"0").then_some(next);
-            self.page = keys;
+            self.page = keys.into();
             // A node stops listing a partition that has moved away.
             if self.cursor.is_none() && layout_version(&mut self.client).await? != self.version {
                 return Err(CliError::other(LAYOUT_CHANGED));
@@ -71,21 +71,6 @@ impl Scan {
         }
         Ok(())
     }
-}
-
-/// Returns the cursor and the items in a reply to `SCAN`, `SSCAN` or `HSCAN`.
-pub(super) fn page_of(reply: &Value) -> Option<(Bytes, VecDeque<Bytes>)> {
-    let Value::Array(parts) = reply else {
-        return None;
-    };
-    let [Value::Bytes(cursor), Value::Array(keys)] = &parts[..] else {
-        return None;
-    };
-    let keys = keys.iter().map(|key| match key {
-        Value::Bytes(key) => Some(key.clone()),
-        _ => None,
-    });
-    Some((cursor.clone(), keys.collect::<Option<_>>()?))
 }
 
 /// Fails if `client` has reached another node, which would then count twice towards a quorum. That

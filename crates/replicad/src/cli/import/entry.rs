@@ -4,7 +4,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
 
-use super::server::{Server, ServerError, page, strings};
+use super::server::{Server, ServerError};
 use crate::client::Value;
 use crate::model::policies::MEMBER_BYTES;
 
@@ -214,7 +214,7 @@ impl Reader {
             entry.add(match reply {
                 Value::Bytes(value) => vec![value.clone()],
                 Value::Null => Vec::new(),
-                other => strings(other)?,
+                other => other.strings()?,
             });
             Some(entry.items.is_empty().then_some(Found::Absent))
         })
@@ -235,8 +235,8 @@ impl Reader {
         };
         let (mut cursor, mut bytes) = (Bytes::from_static(b"0"), 0);
         loop {
-            let reply = self.server.scan_reply(&[command, key], &cursor).await?;
-            let Some((next, items)) = page(&reply) else {
+            let reply = self.server.scan(&[command, key], &cursor).await?;
+            let Some((next, items)) = reply.page() else {
                 return self.interrupted(&reply).map(Some);
             };
             bytes += items

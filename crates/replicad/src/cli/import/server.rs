@@ -1,6 +1,5 @@
 //! One side of an import: pipelined commands, with a timeout and with errors that name the side.
 
-use bytes::Bytes;
 use std::time::Duration;
 use tokio::time;
 
@@ -72,17 +71,8 @@ impl Server {
         Ok(self.replies().await?.pop().unwrap_or(Value::Null))
     }
 
-    /// Reads one page of `SCAN`, `SSCAN` or `HSCAN`. Returns the next cursor and the items.
+    /// Requests one page of `SCAN`, `SSCAN` or `HSCAN`.
     pub(super) async fn scan(
-        &mut self,
-        command: &[&[u8]],
-        cursor: &[u8],
-    ) -> Result<(Bytes, Vec<Bytes>), ServerError> {
-        let reply = self.scan_reply(command, cursor).await?;
-        page(&reply).ok_or_else(|| self.unexpected(&reply))
-    }
-
-    pub(super) async fn scan_reply(
         &mut self,
         command: &[&[u8]],
         cursor: &[u8],
@@ -105,27 +95,4 @@ impl Server {
         let server = self.name.clone();
         ServerError { server, cause }
     }
-}
-
-/// Splits the reply to a scan into its cursor and its items.
-pub(super) fn page(reply: &Value) -> Option<(Bytes, Vec<Bytes>)> {
-    let Value::Array(parts) = reply else {
-        return None;
-    };
-    let [Value::Bytes(cursor), items] = &parts[..] else {
-        return None;
-    };
-    Some((cursor.clone(), strings(items)?))
-}
-
-/// Returns the items of an array of strings.
-pub(super) fn strings(reply: &Value) -> Option<Vec<Bytes>> {
-    let Value::Array(items) = reply else {
-        return None;
-    };
-    let string = |item: &Value| match item {
-        Value::Bytes(bytes) => Some(bytes.clone()),
-        _ => None,
-    };
-    items.iter().map(string).collect()
 }
