@@ -8,7 +8,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -303,24 +303,16 @@ impl Client {
         let mut stream = Pin::new(&mut *self.stream);
         while !self.output.is_empty() {
             self.is_flushed = false;
-            match poll_write_buf(stream.as_mut(), context, &mut self.output) {
-                Poll::Ready(Ok(0)) => {
-                    return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
-                }
-                Poll::Ready(Ok(_)) => {}
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
+            match poll_write_buf(stream.as_mut(), context, &mut self.output)? {
+                Poll::Ready(0) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                Poll::Ready(_) => {}
                 Poll::Pending => break,
             }
         }
         if self.output.is_empty() && !self.is_flushed {
-            match stream.as_mut().poll_flush(context) {
-                Poll::Ready(Ok(())) => self.is_flushed = true,
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
-                Poll::Pending => {}
-            }
+            self.is_flushed = stream.as_mut().poll_flush(context)?.is_ready();
         }
-        let read = ready!(poll_read_buf(stream, context, &mut self.input));
-        Poll::Ready(read)
+        poll_read_buf(stream, context, &mut self.input)
     }
 
     /// Takes a whole reply off the input, if there is one.

@@ -32,14 +32,7 @@ pub fn client(input: &[u8]) {
     let Some((piece, bytes)) = input.split_first() else {
         return;
     };
-    let limits = Limits {
-        max_key_bytes: 64,
-        max_value_bytes: 256,
-        max_arguments: 16,
-        max_frame_bytes: 1024,
-        max_skipped_bytes: 4096,
-        ..Limits::default()
-    };
+    let limits = small_limits();
     let whole = admitted(bytes, bytes.len().max(1), &limits);
     let pieces = admitted(bytes, usize::from(*piece).max(1), &limits);
     assert_eq!(whole, pieces, "cutting at {piece} changes what is admitted");
@@ -47,6 +40,21 @@ pub fn client(input: &[u8]) {
         if let Admitted::Command(words) = command {
             assert!(words.len() <= limits.max_arguments, "{} words", words.len());
         }
+    }
+}
+
+/// Returns limits that short inputs can exceed.
+#[inline]
+fn small_limits() -> Limits {
+    Limits {
+        max_key_bytes: 64,
+        max_value_bytes: 256,
+        max_arguments: 16,
+        max_frame_bytes: 1024,
+        max_skipped_bytes: 4096,
+        max_reply_bytes: 4096,
+        scan_cursors: 4,
+        ..Limits::default()
     }
 }
 
@@ -90,16 +98,7 @@ pub fn commands(input: &[u8]) {
 }
 
 fn commands_of<S: StringPolicy>(conflict: ConflictPolicy, owners: u32, bytes: &[u8]) {
-    let limits = Limits {
-        max_key_bytes: 64,
-        max_value_bytes: 256,
-        max_arguments: 16,
-        max_frame_bytes: 1024,
-        max_skipped_bytes: 4096,
-        max_reply_bytes: 4096,
-        scan_cursors: 4,
-        ..Limits::default()
-    };
+    let limits = small_limits();
     let (commands, ended) = admitted(bytes, bytes.len().max(1), &limits);
     let cluster = Arc::new(Stepped::<S>::new(conflict, owners, limits));
     let backend = Arc::clone(&cluster) as Arc<dyn Backend>;
@@ -213,22 +212,16 @@ fn peer_of<S: StringPolicy + PartialEq>(frame: &[u8]) {
     }
     let again = PeerMessage::<S>::decode(&bytes).map(|message| message.encode());
     assert_eq!(again, Ok(bytes), "it does not come back as it went");
+    let (PeerMessage::Space(message) | PeerMessage::Named(_, message)) = message else {
+        return;
+    };
     match message {
-        PeerMessage::Space(
-            KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message),
-        )
-        | PeerMessage::Named(
-            _,
-            KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message),
-        ) => {
-            let put = Operation::put(Bytes::from_static(b"value"));
-            told::<S>(&message, &put);
+        KeyspaceMessage::Strings(message) | KeyspaceMessage::Probed(message) => {
+            told::<S>(&message, &Operation::put(Bytes::from_static(b"value")));
         }
-        PeerMessage::Space(KeyspaceMessage::Records(message))
-        | PeerMessage::Named(_, KeyspaceMessage::Records(message)) => {
+        KeyspaceMessage::Records(message) => {
             told::<Records>(&message, &Operation::Increment { by: 1 });
         }
-        _ => {}
     }
 }
 
