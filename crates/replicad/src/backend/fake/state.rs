@@ -65,7 +65,8 @@ pub(crate) struct State {
     pub(crate) held: VecDeque<Held>,
     /// The nodes that have failed.
     pub(crate) failed: Vec<NodeId>,
-    /// The conditions under which it claims to reject writes.
+    /// The conditions under which it claims to reject writes. A full disk also rejects the steps
+    /// that add data.
     pub(crate) impairments: Vec<Impairment>,
     /// Whether node 3 counts as recovering.
     pub(crate) recovering: bool,

@@ -8,6 +8,7 @@ use replica::{Command, Execution, Level, Mode, Policy, RequestError};
 use std::sync::Arc;
 
 use super::{ClusterMode, State, Typed};
+use crate::backend::Impairment;
 use crate::backpressure::share::Share;
 use crate::model::policies::{RecordReply, RecordResult, RecordStep, RecordWrite, Records};
 use crate::model::store::{
@@ -80,6 +81,15 @@ impl State {
             && request.steps.is_write()
         {
             return Err(RequestError::TimestampNeeded.into());
+        }
+        if self.impairments.contains(&Impairment::DiskFull) && request.steps.adds_data() {
+            let (node, free, reserve) = (replica::NodeId(1), 0, 1);
+            return Err(RequestError::NoRoom {
+                node,
+                free,
+                reserve,
+            }
+            .into());
         }
         self.check_failure(key)?;
         self.report_absence(key, request.probe.as_ref());

@@ -2,6 +2,7 @@
 
 use super::removals::{converse, repeated, rounds};
 use super::*;
+use crate::backend::Impairment;
 use proptest::prelude::*;
 use proptest::sample::select;
 
@@ -34,6 +35,26 @@ async fn compare_and_set_of_an_existing_string_needs_no_read() {
             [1]
         );
     }
+}
+
+#[tokio::test]
+async fn pipelined_hset_and_expire_on_a_full_disk_reply_like_one_at_a_time() {
+    let commands = ["HSET k g w\n", "EXPIRE k 100\n", "TTL k\n", "HLEN k\n"];
+    let [pipelined, serial] = [(); 2].map(|()| Arc::new(Fake::default()));
+    for fake in [&pipelined, &serial] {
+        converse(fake, "HSET k f v\n").await;
+        fake.state().impairments.push(Impairment::DiskFull);
+    }
+    let mut replies = Vec::new();
+    for command in commands {
+        replies.push(converse(&serial, command).await);
+    }
+    assert!(replies[0].starts_with("-NOROOM "), "{replies:?}");
+    assert_eq!(replies[1..], [":1\r\n", ":100\r\n", ":1\r\n"]);
+    assert_eq!(
+        converse(&pipelined, &commands.concat()).await,
+        replies.concat()
+    );
 }
 
 const COMMANDS: &[&str] = &[
