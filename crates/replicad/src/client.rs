@@ -1,4 +1,4 @@
-//! A small client of the protocol, for the subcommands.
+//! A minimal Redis client (RESP2) with pipelining and TLS. The `replicad` subcommands use it.
 
 use bytes::{Bytes, BytesMut};
 use redis_protocol::resp2::{decode::decode_bytes_mut, types::BytesFrame};
@@ -19,7 +19,7 @@ use tokio_util::io::{poll_read_buf, poll_write_buf};
 const MAX_REPLY_BYTES: usize = 512 * 1024 * 1024;
 const READ_BYTES: usize = 64 * 1024;
 
-/// Why a server could not be asked.
+/// The reason why a connection or a command failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
@@ -28,29 +28,29 @@ pub enum ClientError {
     Connect {
         /// The address tried.
         address: String,
-        /// What the system said.
+        /// The I/O error.
         #[source]
         cause: io::Error,
     },
-    /// The connection broke. Whatever was not answered may or may not have taken effect.
+    /// The connection broke. Commands without a reply may or may not have taken effect.
     #[error("lost the connection to {address}: {cause}")]
     Lost {
         /// The address of the server.
         address: String,
-        /// What the system said.
+        /// The I/O error.
         #[source]
         cause: io::Error,
     },
-    /// No encrypted conversation came about.
+    /// The TLS handshake failed.
     #[error("cannot establish a TLS connection to {address}: {cause}")]
     Tls {
         /// The address of the server.
         address: String,
-        /// What was wrong.
+        /// The error of the handshake.
         #[source]
         cause: io::Error,
     },
-    /// The server does not speak the protocol, or speaks it behind TLS.
+    /// The reply is not valid in the Redis protocol. The server may require TLS.
     #[error(
         "{address} did not send a valid Redis protocol reply: {reason}; if the node uses TLS, \
          pass --tls-ca"
@@ -58,18 +58,18 @@ pub enum ClientError {
     Protocol {
         /// The address of the server.
         address: String,
-        /// What was wrong with the answer.
+        /// The flaw in the reply.
         reason: String,
     },
     /// The server refused a command.
     #[error("{0}")]
     Refused(String),
-    /// The server answered something that the command does not answer.
+    /// The reply has a form that does not match the command.
     #[error("unexpected reply to {command}: {reply}")]
     Unexpected {
         /// The command.
         command: &'static str,
-        /// The answer.
+        /// The start of the reply, as text.
         reply: String,
     },
 }
@@ -77,24 +77,24 @@ pub enum ClientError {
 /// One reply of the server.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Value {
-    /// A status or any bytes.
+    /// A simple string such as `OK`, or a bulk string.
     Bytes(Bytes),
     /// A number.
     Integer(i64),
-    /// Nothing is there.
+    /// The null reply, as for a missing key.
     Null,
-    /// A sequence.
+    /// An array of replies.
     Array(Vec<Value>),
-    /// The command was refused, and why. The general code `ERR` is left out, others are part of it.
+    /// An error message. It starts with its error code, unless that is the generic `ERR`.
     Error(String),
 }
 
 impl Value {
-    /// The value, with a refusal as an error.
+    /// Turns an error reply into `Err`, and returns any other reply unchanged.
     ///
     /// # Errors
     ///
-    /// If the command was refused.
+    /// [`ClientError::Refused`] if the reply is [`Value::Error`].
     pub fn accepted(self) -> Result<Self, ClientError> {
         match self {
             Self::Error(message) => Err(ClientError::Refused(message)),
@@ -102,7 +102,7 @@ impl Value {
         }
     }
 
-    /// The error for a reply that `command` does not give.
+    /// Creates the error that reports this value as an unexpected reply to `command`.
     pub fn unexpected(&self, command: &'static str) -> ClientError {
         let reply = format!("{self:?}").chars().take(200).collect();
         ClientError::Unexpected { command, reply }
@@ -175,13 +175,15 @@ trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
-/// A connection to one node. Commands are queued and their replies received in the same order;
-/// several may be under way.
+/// A connection to one node.
+///
+/// [`call`](Self::call) runs one command. To pipeline commands, [`queue`](Self::queue) them and
+/// then [`receive`](Self::receive) their replies in the same order.
 pub struct Client {
     address: String,
     stream: Box<dyn Stream>,
     output: BytesMut,
-    /// Whether all that was written has left this process. TLS keeps some back until it is told.
+    /// Whether the stream was flushed after the latest write. TLS buffers its output.
     is_flushed: bool,
     input: BytesMut,
 }
@@ -211,7 +213,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If nothing listens there.
+    /// Fails if no TCP connection can be established.
     pub async fn connect(port: u16) -> Result<Self, ClientError> {
         Self::connect_to(&format!("{}:{port}", Ipv4Addr::LOCALHOST)).await
     }
@@ -220,17 +222,17 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If nothing listens there.
+    /// Fails if no TCP connection can be established.
     pub async fn connect_to(address: &str) -> Result<Self, ClientError> {
         let stream = open(address).await?;
         Ok(Self::over(address.to_owned(), Box::new(stream)))
     }
 
-    /// Connects to an address, and speaks TLS with whoever has a certificate for `name` there.
+    /// Connects to `host:port` with TLS. The server's certificate must be valid for `name`.
     ///
     /// # Errors
     ///
-    /// If nothing listens there, or the server is not who it should be.
+    /// Fails if no TCP connection can be established, or if the TLS handshake fails.
     pub async fn connect_in_tls(
         address: &str,
         name: &str,
@@ -258,12 +260,12 @@ impl Client {
         }
     }
 
-    /// Queues a command; it is sent when a reply is waited for.
+    /// Queues a command, given its name and arguments. [`receive`](Self::receive) sends it.
     pub fn queue(&mut self, words: &[&[u8]]) {
         encode(words, &mut self.output);
     }
 
-    /// Bytes of queued commands that have not been sent.
+    /// Returns how many bytes of the queued commands have not been sent yet.
     pub fn unsent_bytes(&self) -> usize {
         self.output.len()
     }
@@ -273,7 +275,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If the connection breaks or the server does not speak the protocol.
+    /// Fails if the connection breaks, or if the reply is not valid in the Redis protocol.
     pub async fn receive(&mut self) -> Result<Value, ClientError> {
         loop {
             if let Some(value) = self.decode()? {
@@ -288,17 +290,17 @@ impl Client {
         }
     }
 
-    /// Sends one command and waits for its reply; a refusal is an error.
+    /// Sends one command and waits for its reply.
     ///
     /// # Errors
     ///
-    /// If the command is refused or cannot be asked.
+    /// Fails like [`receive`](Self::receive), and also if the server replies with an error.
     pub async fn call(&mut self, words: &[&[u8]]) -> Result<Value, ClientError> {
         self.queue(words);
         self.receive().await?.accepted()
     }
 
-    /// Writes what the server takes, and reads what there is: the bytes that came, 0 at the end.
+    /// Sends queued bytes, and reads. Returns the number of bytes read, or 0 at the end of input.
     fn advance(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let mut stream = Pin::new(&mut *self.stream);
         while !self.output.is_empty() {

@@ -1,5 +1,5 @@
-//! What the fuzz targets of this crate do with an input: ordinary functions, so that a test replays the
-//! committed inputs without the fuzzer. Each panics on a finding.
+//! The bodies of this crate's fuzz targets. Each function takes arbitrary bytes and panics if it
+//! finds a bug. A test can therefore replay saved inputs without the fuzzer.
 //!
 //! Every function here is generic or `#[inline]`, so only a crate that calls it generates its code.
 //! Otherwise each release build would compile a second copy of the nodes and of the connection.
@@ -25,8 +25,10 @@ use crate::resp::reply::Protocol;
 use crate::server::connection;
 use replica_runtime::net::tcp::check_first_frame;
 
-/// Bytes of a client: the commands that are admitted are the same however the bytes are cut into pieces, and
-/// none is over the limits. The first byte says where the cuts are.
+/// Fuzzes the parser of client commands. The first byte of `input` is a chunk size.
+///
+/// Checks that the remaining bytes yield the same commands whole and in chunks, and that no command
+/// has too many arguments.
 #[inline]
 pub fn client(input: &[u8]) {
     let Some((piece, bytes)) = input.split_first() else {
@@ -80,9 +82,11 @@ fn admitted(
     (commands, Ok(()))
 }
 
-/// Bytes of a client of a cluster of three nodes: each command that is admitted gets one reply, in the form that was
-/// agreed on, and no replica breaks an invariant. The first byte chooses the conflict policy and how many nodes hold each
-/// key.
+/// Fuzzes the execution of client commands on an in-memory cluster of three nodes. The first byte
+/// of `input` chooses the conflict policy and the replication factor.
+///
+/// Checks that each command gets one reply in the negotiated protocol version, and that the
+/// replicas keep their invariants.
 #[inline]
 pub fn commands(input: &[u8]) {
     let Some((first, bytes)) = input.split_first() else {
@@ -132,7 +136,7 @@ fn commands_of<S: StringPolicy>(conflict: ConflictPolicy, owners: u32, bytes: &[
     cluster.check_invariants();
 }
 
-/// All that a node answers to these bytes.
+/// Returns all replies of a node to these bytes.
 #[inline]
 fn replies(backend: Arc<dyn Backend>, bytes: &[u8]) -> Vec<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -149,7 +153,7 @@ fn replies(backend: Arc<dyn Backend>, bytes: &[u8]) -> Vec<u8> {
     replies
 }
 
-/// The form of the reply to a command, which may be what changes it.
+/// Returns the protocol version of a command's reply. HELLO and RESET can change it.
 #[inline]
 fn protocol_behind(words: &[Bytes], before: Protocol, reply: &[u8]) -> Protocol {
     let is = |at: usize, text: &str| {
@@ -169,7 +173,7 @@ fn protocol_behind(words: &[Bytes], before: Protocol, reply: &[u8]) -> Protocol 
     }
 }
 
-/// What follows a reply, or why there is none at the head of the bytes.
+/// Skips one reply and returns the remaining bytes.
 #[inline]
 fn after_reply(bytes: &[u8], protocol: Protocol) -> Result<&[u8], String> {
     let length = match protocol {
@@ -185,8 +189,11 @@ fn after_reply(bytes: &[u8], protocol: Protocol) -> Result<&[u8], String> {
     }
 }
 
-/// A frame of a peer: refused, or a message that comes back as it went and that no node minds, the same however much of
-/// it is copied. The first byte chooses the conflict policy. The same bytes are read as a handshake too.
+/// Fuzzes the handshake and the messages between nodes. The first byte of `input` chooses the
+/// conflict policy.
+///
+/// If the remaining bytes decode as a message, checks that it survives an encoding round trip, with
+/// and without copying its values. A node that receives it must keep its invariants.
 #[inline]
 pub fn peer(input: &[u8]) {
     check_first_frame(input.get(1..).unwrap_or_default());
@@ -225,7 +232,7 @@ fn peer_of<S: StringPolicy + PartialEq>(frame: &[u8]) {
     }
 }
 
-/// Tells a node that serves and one that recovers.
+/// Delivers a message to a serving node and to a recovering node.
 fn told<P: StorePolicy>(message: &replica::MessageOf<P>, write: &Operation) {
     let now = |elapsed_ms| Now {
         elapsed_ms,

@@ -1,69 +1,81 @@
-//! Every bound of the client-facing half, in one place.
+//! The limits on client connections, commands and buffers.
 
 use std::time::Duration;
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
-/// What one node accepts from its clients and holds on their behalf. Every queue, buffer and table of
-/// the front end is bounded by one of these.
+/// The limits on the clients of one node. They bound every queue, buffer and table of the Redis
+/// front end.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes of a key. Keys stay in memory, tombstones included, so they are kept short.
+    /// The maximum size of a key, in bytes. Keys stay in memory, even those of tombstones.
     pub max_key_bytes: usize,
-    /// Bytes of a value. A value is one message between nodes and one entry on disk, and neither is
-    /// split.
+    /// The maximum size of a value, in bytes. A value must fit into one message between nodes and
+    /// one entry on disk.
     pub max_value_bytes: usize,
-    /// Arguments of one command, its name included. Each costs tens of bytes before it is looked at.
+    /// The maximum number of arguments of a command, including its name. Even an empty argument
+    /// takes tens of bytes of memory.
     pub max_arguments: usize,
-    /// Bytes of one command that are buffered. A longer command is refused and its bytes dropped as
-    /// they arrive.
+    /// The maximum size of a command, in bytes. The node rejects a larger command and discards its
+    /// bytes as they arrive.
     pub max_frame_bytes: usize,
-    /// Bytes of one refused command that are dropped to keep the connection usable. A client that
-    /// announces more is disconnected.
+    /// The most bytes of a rejected command that the node discards to keep the connection usable.
+    /// The node disconnects a client that announces a larger command.
     pub max_skipped_bytes: usize,
-    /// Bytes of one reply that holds several values, such as a reply to `MGET` or `HGETALL`. The
-    /// client gets an error instead of a larger reply.
+    /// The maximum size in bytes of a reply with several values, such as a reply to `MGET` or
+    /// `HGETALL`. The client gets an error instead of a larger reply.
     pub max_reply_bytes: usize,
-    /// Client connections of one node. Each holds two buffers and one task.
+    /// The maximum number of client connections. Each holds two buffers and one task.
     pub max_connections: usize,
-    /// Client connections from one address. As many as of all addresses, unless it is set lower.
+    /// The maximum number of client connections from one IP address.
     pub max_connections_per_address: usize,
-    /// Wrong passwords from one address that may wait for their check while the right one is let in at once. So many can be tried
-    /// faster than the hash allows; beyond it honest clients of that address wait too.
+    /// The number of password attempts from one IP address that may be in progress together.
+    ///
+    /// The node accepts a password that it has already verified without the slow hash, so a client
+    /// can rule out this many guesses quickly. Further attempts from that address wait, even those
+    /// with the right password.
     pub max_guesses_per_address: usize,
-    /// How long a new connection has for the handshake of TLS, and again for the password where there is one.
+    /// The timeout for the TLS handshake. A client then has the same time to authenticate.
     pub handshake_timeout: Duration,
-    /// How long a connection may rest with a command half sent, or with a reply that the client does not
-    /// read. It is cut off then, as it holds memory.
+    /// How long a client may pause in the middle of a command, or leave a reply unread. The node
+    /// then disconnects the client to free its buffers.
     pub stall_timeout: Duration,
-    /// How long a connection may do nothing, with nothing half sent and no reply outstanding. `None`, as
-    /// in Redis, for any time: pools of clients keep connections in reserve.
+    /// How long a connection may be idle before the node closes it. The default is no timeout, as
+    /// in Redis, because connection pools keep idle connections.
     pub idle_timeout: Option<Duration>,
-    /// Commands of one connection that are started and not answered. The connection is not read
-    /// further until one is. The keys of commands with many are bounded by the same number.
+    /// The maximum number of commands in flight on one connection. At the limit, the node stops
+    /// reading from the connection. This number also bounds the keys in flight of multi-key
+    /// commands.
     pub max_pipeline: usize,
-    /// Bytes of the started and unanswered commands of one connection, with the same effect; replies that are known at
-    /// once count with them. As many again may be taken by the answers of the node that wait for the client to read those
-    /// before. A single command or answer may go beyond it. An answer that finds no room is dropped, and asked for again
-    /// when it is its turn.
+    /// The most bytes of commands in flight on one connection, including replies that need no
+    /// request. At the limit, the node stops reading from the connection.
+    ///
+    /// Read results that wait behind earlier replies have a separate budget of the same size. The
+    /// node drops a result that does not fit, and repeats the read when its reply is due. A single
+    /// command or result may exceed the limit.
     pub max_pipeline_bytes: usize,
-    /// Bytes of the commands of 64 KiB and longer that are in progress in all connections together. Connections with
-    /// more wait and are not read meanwhile, so that long values do not pile up in front of short ones.
+    /// The most bytes of large commands (64 KiB or more) in flight on all connections together.
+    /// Further large commands wait, so that they do not queue up in front of small ones.
     pub max_long_bytes: usize,
-    /// The longest pause after a command or a reply of 64 KiB and longer, before the next one of any connection goes on.
-    /// Pauses are made while short requests wait for the processor beside those. Zero for none.
+    /// The longest pause between two large commands or replies (64 KiB or more), across all
+    /// connections. The node pauses only while small requests wait for the CPU. Zero disables the
+    /// pauses.
     pub max_long_pause: Duration,
-    /// Bytes that have come of commands of 64 KiB and longer which have not started, in all connections together. A command that finds no
-    /// room is refused, and its bytes dropped: if it waited, commands that are half there could wait for each other.
+    /// The most bytes of partially received large commands (64 KiB or more) on all connections
+    /// together. The node rejects a command that does not fit, because partial commands that waited
+    /// for each other's memory could deadlock.
     pub max_unfinished_bytes: usize,
-    /// Bytes of answers that clients have not read, in all connections together, beside 64 KiB of each. Beyond it answers
-    /// that would wait for their turn are dropped, and asked for again then, and clients that have read nothing for two
-    /// seconds are cut off. Those that read wait for nobody.
+    /// The most bytes of unread replies on all connections together.
+    ///
+    /// Above the limit, a connection with at least 64 KiB unread buffers no more read results: the
+    /// node repeats each read when its reply is due. The node closes such a connection if its
+    /// client reads nothing for two seconds. No client waits for another client to read.
     pub max_unread_bytes: usize,
-    /// Bytes of encoded replies at which a connection stops encoding until the client has read them.
+    /// The size of a connection's output buffer, in bytes. The node encodes no more replies while
+    /// the buffer is full.
     pub output_buffer_bytes: usize,
-    /// Positions of unfinished scans that a node remembers. The oldest is forgotten first.
+    /// The number of scan cursors that the node remembers. The oldest cursor expires first.
     pub scan_cursors: usize,
 }
 

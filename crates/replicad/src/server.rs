@@ -1,4 +1,4 @@
-//! The port of one node: accepts connections, bounds their number, and closes them in order.
+//! Accepts and serves the Redis client connections of one node.
 
 pub(crate) mod connection;
 mod tls;
@@ -44,17 +44,17 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 pub struct BindError {
     /// The port.
     pub port: u16,
-    /// What the system said.
+    /// The error from the operating system.
     #[source]
     pub cause: io::Error,
 }
 
-/// What a client has to bring. Nothing, by default.
+/// The encryption and authentication that clients must use. The default requires neither.
 #[derive(Clone, Default)]
 pub struct Access {
-    /// Speaks TLS on the port, and only that.
+    /// If set, the port accepts only TLS connections.
     pub tls: Option<TlsAcceptor>,
-    /// The password, which a client names with `AUTH` or `HELLO` before anything else.
+    /// If set, a client must first send this password with `AUTH` or `HELLO`.
     pub password: Option<Password>,
 }
 
@@ -67,20 +67,21 @@ impl std::fmt::Debug for Access {
     }
 }
 
-/// Opens a port on loopback. Connections queue up from here on and are served by [`serve`].
+/// Listens on a port of 127.0.0.1. Connections wait until the listener is passed to [`serve`].
 ///
 /// # Errors
 ///
-/// If the port is in use or may not be opened.
+/// Fails if the port is in use, or if the process may not open it.
 pub async fn bind(port: u16) -> Result<TcpListener, BindError> {
     listen((Ipv4Addr::LOCALHOST, port))
         .await
         .map_err(|cause| BindError { port, cause })
 }
 
-/// Serves clients of one node until `shutdown` holds `true` or its sender is gone. Then no further
-/// command starts, the replies to those that did are sent, and the connections are closed; clients
-/// that do not read theirs are cut off after five seconds.
+/// Serves the clients of one node until `shutdown` holds `true` or its sender is dropped.
+///
+/// At shutdown, the server starts no more commands, sends the outstanding replies and closes the
+/// connections. Clients have five seconds to read those replies.
 pub async fn serve(
     listener: TcpListener,
     backend: Arc<dyn Backend>,
@@ -167,7 +168,7 @@ struct Server {
 /// An address that clients come from.
 struct Address {
     connections: usize,
-    /// Where they wait until their passwords are checked.
+    /// The queue for the password checks of this address.
     auth_queue: Queue,
 }
 
@@ -239,7 +240,7 @@ fn accept(
     });
 }
 
-/// Tells a client over a limit so, if that takes no waiting.
+/// Sends an error to a client that exceeds a connection limit, if the socket is ready.
 fn refuse(stream: &TcpStream) {
     let mut bytes = bytes::BytesMut::new();
     // Client libraries compare the whole text.

@@ -1,5 +1,4 @@
-//! What a request holds of the bytes that may be in progress at a node, and its answer of those that may wait for a
-//! client.
+//! Memory budgets for commands in flight, and for replies that wait to be sent.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,7 +7,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Aside;
 
-/// A part of the bytes that may be in progress, or nothing. It is given back when the last copy is dropped.
+/// A memory permit: bytes reserved from a budget until the last clone is dropped. The default value
+/// reserves nothing.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Share(Aside<Option<Arc<Part>>>);
 
@@ -20,8 +20,8 @@ struct Part {
 }
 
 impl Share {
-    /// Takes a part as soon as there is room for it; those who wait are served in turn. More than there is in all
-    /// counts as all. Nothing once the bytes are no longer given out.
+    /// Reserves `bytes`, or the whole budget if that is smaller. Callers wait in order of arrival.
+    /// Returns an empty permit if the budget is closed.
     pub(crate) async fn take(bytes: usize, of: &Bound) -> Self {
         let permit = Arc::clone(&of.room)
             .acquire_many_owned(of.part(bytes))
@@ -29,7 +29,7 @@ impl Share {
         permit.map_or_else(|_| Self::default(), |permit| Self::of(permit, None))
     }
 
-    /// The same if there is room now.
+    /// Reserves bytes like [`take`](Self::take) if that needs no waiting.
     pub(crate) fn try_take(bytes: usize, of: &Bound) -> Option<Self> {
         let permit = Arc::clone(&of.room).try_acquire_many_owned(of.part(bytes));
         Some(Self::of(permit.ok()?, None))
@@ -47,7 +47,7 @@ impl Share {
         self.0.0.is_none()
     }
 
-    /// The same for those who may use it as long as somebody holds it.
+    /// Returns a reference that does not keep the bytes reserved.
     pub(crate) fn weak(&self) -> WeakShare {
         WeakShare(self.0.0.as_ref().map(Arc::downgrade))
     }
@@ -75,7 +75,8 @@ impl fmt::Debug for Share {
     }
 }
 
-/// The bytes that answers may take while they wait for a client to read those before them. The default has no bounds.
+/// One connection's memory budget for read replies that wait to be sent to the client. The default
+/// value is unlimited.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Allowance(Aside<Option<Arc<Allowed>>>);
 
@@ -87,8 +88,10 @@ struct Allowed {
     refusals: Arc<()>,
 }
 
-/// The word that there was no room for an answer. As long as a copy is held every later answer is refused too: it would
-/// be older than the one that takes the place of this.
+/// A token that stands for a read reply that did not fit into its [`Allowance`].
+///
+/// Hold the token until the read has been repeated. While any clone exists, the allowance also
+/// refuses later replies, which could otherwise be older than the repeated read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal(Aside<Arc<()>>);
 
@@ -136,9 +139,10 @@ impl Allowance {
 /// What a connection may leave unread whatever the others do.
 const GRANTED_BYTES: usize = 64 * 1024;
 
-/// Bytes of long answers that wait for a client to read, and for all clients together. They may be more than the limit: no
-/// client waits for others to read. But for those who hold much no answer is taken before its turn then, and if they read
-/// nothing they are cut off soon.
+/// Counts the unread bytes of large replies, for one connection and for all together.
+///
+/// The total may exceed the limit, because no client waits for another. A connection with many
+/// unread bytes then buffers no more results, and is closed soon if its client does not read.
 #[derive(Debug)]
 pub(crate) struct Unread {
     own: AtomicUsize,

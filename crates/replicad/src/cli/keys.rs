@@ -51,7 +51,7 @@ impl Scan {
         Ok(scan)
     }
 
-    /// Has the next key in the page, if there is one.
+    /// Fetches pages until a key is buffered or the scan has ended.
     async fn turn(&mut self) -> Result<(), CliError> {
         while self.page.is_empty()
             && let Some(cursor) = &self.cursor

@@ -154,7 +154,7 @@ enum CliError {
 }
 
 impl CliError {
-    /// An error of another part, in its words.
+    /// Wraps the message of any error.
     fn other(error: impl Display) -> Self {
         Self::Other(error.to_string())
     }
@@ -203,7 +203,7 @@ async fn optional_info(client: &mut Client, name: &str) -> Result<Option<String>
     Ok(field.map(|(_, value)| value.to_owned()))
 }
 
-/// Asks a question whose answer is JSON.
+/// Sends a command and parses its reply as JSON.
 async fn ask_json<T: serde::de::DeserializeOwned>(
     client: &mut Client,
     command: &'static str,
@@ -219,9 +219,11 @@ async fn ask_json<T: serde::de::DeserializeOwned>(
     }
 }
 
-/// Does what the command line says. The exit status is 0 on success, 1 on failure (of `load` and `dump`: also if
-/// anything was left out) and 2 if the command line is wrong; of `verify` also 3 if something is damaged and 4
-/// if that is not known.
+/// Runs the `replicad` program with the arguments of this process, and returns its exit status.
+///
+/// The status is 0 on success, 1 on failure and 2 for invalid arguments. `load`, `import` and
+/// `dump` also return 1 if they skipped data. `verify` returns 3 if it finds corruption, and 4 if
+/// nodes lag or do not respond. `horizon` also returns 4 if nodes do not respond.
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
     let success = |()| ExitCode::SUCCESS;

@@ -161,7 +161,7 @@ pub(super) fn options(settings: &Settings, bootstrap: bool) -> Result<StartOptio
     })
 }
 
-/// What clients have to bring.
+/// Returns the TLS configuration and the password for clients.
 fn access(settings: &Settings) -> Result<Access, CliError> {
     let tls = settings.client_tls().map_err(other)?;
     let hash = settings.auth.password_hash.as_deref();
@@ -173,7 +173,7 @@ fn access(settings: &Settings) -> Result<Access, CliError> {
     })
 }
 
-/// Says the word to a node.
+/// Asks a node to create a new cluster.
 pub(super) async fn bootstrap(arguments: &BootstrapArgs) -> Result<(), CliError> {
     let mut client = arguments.target.connect().await?;
     let reply = client.call(&[b"REPLICAD", b"BOOTSTRAP"]).await?;

@@ -1,4 +1,4 @@
-//! Asking the node on behalf of a connection: at its level, and for no less than its session has seen.
+//! Submits requests for a connection, at its level and with its session's causal dependencies.
 
 pub(super) mod records;
 pub(super) mod steps;
@@ -37,12 +37,12 @@ impl Seen {
     }
 }
 
-/// What is inside is whole after each change, so a panic elsewhere does not spoil it.
+/// Locks a session. Each change leaves it consistent, so poisoning is harmless.
 pub(super) fn lock(guarantees: &Guarantees) -> MutexGuard<'_, Seen> {
     guarantees.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What it takes to ask the node for one connection.
+/// The context with which one command submits its requests.
 #[derive(Clone)]
 pub(super) struct Asker {
     pub(super) shared: Arc<Shared>,
@@ -50,8 +50,7 @@ pub(super) struct Asker {
     /// Whether the cluster executes steps.
     pub(super) is_upgraded: bool,
     pub(super) guarantees: Option<Guarantees>,
-    /// What is held for the command until the node has answered what it asks. A reply that waits for its client to
-    /// read holds nothing.
+    /// The command's memory permit. Requests hold it until they complete, but replies do not.
     pub(super) share: WeakShare,
     /// What the answers may take while they wait to be sent.
     pub(super) allowance: Allowance,
@@ -67,7 +66,7 @@ impl Asker {
         self.send(StoreRequest::new(key.clone(), operation).at(self.level))
     }
 
-    /// Asks for an operation on what has been read.
+    /// Submits an operation that must observe `floor`.
     pub(super) fn ask_after(&self, key: &Bytes, operation: Operation, floor: Floor) -> Asked {
         let request = StoreRequest::new(key.clone(), operation);
         self.send(request.at(self.level).after(floor))
@@ -118,8 +117,8 @@ impl Asker {
         }
     }
 
-    /// Reads a key at level `One`, if that takes nobody but the local replica and no waiting. `None` says that it is
-    /// to be asked for.
+    /// Reads a key from the local replica without waiting. Returns `None` if the read must be
+    /// submitted instead.
     pub(super) fn look(&self, key: &Bytes, operation: Operation) -> Option<StoreAnswer> {
         let request = StoreRequest::new(key.clone(), operation).at(Level::One);
         let Some(guarantees) = &self.guarantees else {
@@ -139,7 +138,7 @@ impl Asker {
         Some(answer)
     }
 
-    /// A read that went past the inbox of the node is in the logs too, under a number of its own.
+    /// Logs a local read, which bypasses the node's inbox and so needs its own request number.
     fn note_read_here(&self, request: &StoreRequest) {
         if !tracing::enabled!(tracing::Level::DEBUG) {
             return;
@@ -204,7 +203,7 @@ fn session_full(error: &TokenTooLarge) -> Reply {
     ))
 }
 
-/// An operation of the same space and direction, without what it carries.
+/// Returns an operation without data that a session treats like `operation`.
 fn kind(operation: &Operation) -> Operation {
     match (operation.space(), operation.is_write()) {
         (Space::Strings, false) => Operation::Get,
@@ -214,14 +213,14 @@ fn kind(operation: &Operation) -> Operation {
     }
 }
 
-/// What a session has to be told when the answer is there.
+/// The request that a session records when the answer arrives.
 struct Note {
     guarantees: Guarantees,
     key: Bytes,
     kind: Operation,
 }
 
-/// What it takes to ask again for a read whose answer had no room until it was its turn.
+/// The parameters for repeating a read whose answer exceeded the reply budget.
 struct Again {
     shared: Arc<Shared>,
     key: Bytes,
@@ -231,8 +230,7 @@ struct Again {
 }
 
 impl Again {
-    /// Asks for no less than the first answer had seen. The node has joined what the others said, so it need not ask them
-    /// again, unless the read is to take effect at one moment: another may have seen more meanwhile.
+    /// Repeats the read. It observes at least the writes in `seen`, which come from the first read.
     fn ask(self, seen: Floor) -> PendingAnswer {
         let operation = match self.space {
             Space::Strings => Operation::Get,
@@ -276,8 +274,8 @@ impl Asked {
         self
     }
 
-    /// Awaits the answer, whatever was asked. It is the connection's turn to send it: if there was no room for it until
-    /// now it is asked for again, and that answer waits for nobody.
+    /// Awaits the answer, whose reply must be the connection's next. Repeats a read that exceeded
+    /// the reply budget, this time without a budget.
     pub(super) async fn answer(self) -> Result<StoreAnswer, Reply> {
         let request = self.0?;
         let mut answer = errors::answer(request.answer.await, request.may_write)?;
@@ -338,11 +336,11 @@ fn unexpected(answer: &StoreAnswer) -> Reply {
     ))
 }
 
-/// Keys of one command that are under way at a time: one with very many must not take all the room of a node.
+/// The most keys of one command in flight, so that one command cannot fill the node's queue.
 pub(super) const KEYS_AT_A_TIME: usize = 1_000;
 
-/// What is asked for each key of a command, in order. So many keys are asked for at once, and one more for each whose turn
-/// has come.
+/// A sliding window over the requests for a command's keys. It submits [`KEYS_AT_A_TIME`] requests
+/// at first, and another for each one that the caller takes.
 pub(super) struct Ahead<I: Iterator> {
     asked: VecDeque<I::Item>,
     rest: Option<I>,
@@ -356,7 +354,7 @@ impl<I: Iterator> Ahead<I> {
         }
     }
 
-    /// What has been asked, and whose turn has not come.
+    /// Iterates over the submitted requests that the caller has not taken yet.
     pub(super) fn asked(&self) -> impl Iterator<Item = &I::Item> {
         self.asked.iter()
     }

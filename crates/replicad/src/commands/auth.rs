@@ -1,4 +1,4 @@
-//! Who the client is: AUTH and HELLO.
+//! Authentication and protocol negotiation: AUTH and HELLO.
 
 use bytes::Bytes;
 
@@ -30,7 +30,7 @@ pub(super) static COMMANDS: &[Spec] = &[
 /// The one user there is.
 const USER: &str = "default";
 
-/// The reply to anything else of a client that has not named the password.
+/// Returns the error for a command that needs authentication.
 pub(super) fn required() -> Reply {
     Reply::Error("NOAUTH Authentication required.".into())
 }
@@ -56,7 +56,7 @@ fn auth(session: &mut Session, arguments: &[Bytes]) -> Started {
     checked(session, user, password, |_| Reply::OK)
 }
 
-/// Checks the pair, and answers what `accepted` says if it is right. The commands behind it wait.
+/// Checks the user and password, and replies with `accepted` if they match. Later commands wait.
 fn checked(
     session: &Session,
     user: &[u8],

@@ -1,4 +1,4 @@
-//! What Redis has no words for: the R. family.
+//! The `R.` commands: consistency levels, sessions, causal contexts and client timestamps.
 
 use bytes::Bytes;
 use std::sync::Arc;
@@ -264,14 +264,14 @@ fn token(session: &Session) -> Started {
     Started::waiting(async move { Reply::text(lock(&guarantees).session.to_text() + &mark) })
 }
 
-/// What the tokens of this cluster end with: a point, and the last digits of its id. The events in that of another cluster would be
-/// waited for at every request, and never come.
+/// Returns the suffix of this cluster's tokens: a dot and the last digits of the cluster ID. With a
+/// token of another cluster, every request would wait for writes that never arrive.
 fn cluster_mark(session: &Session) -> Option<String> {
     let cluster = session.backend().cluster()?;
     Some(format!(".{:08x}", cluster.0 as u32))
 }
 
-/// A token without its mark, if it has one: that is what begins with its second point.
+/// Checks and removes a token's cluster suffix, which starts at the second dot if there is one.
 fn unmarked<'t>(session: &Session, token: &'t [u8]) -> Result<&'t [u8], Reply> {
     let second = (0..token.len()).filter(|at| token[*at] == b'.').nth(1);
     let (text, mark) = token.split_at(second.unwrap_or(token.len()));

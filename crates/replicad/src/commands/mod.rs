@@ -1,4 +1,4 @@
-//! The commands of the protocol: the table they are looked up in, and one file per group.
+//! Checks and starts client commands. Each group of commands has its own file.
 
 mod admin;
 mod ask;
@@ -127,7 +127,8 @@ pub(crate) fn size_of_command(words: &[Bytes]) -> usize {
     sizes.sum()
 }
 
-/// How many keys of a command are under way at a time, if it has more than two arguments and may have any number of keys; else none.
+/// Returns how many keys a multi-key command has in flight at a time. Returns 0 for other commands,
+/// and for those with at most two arguments.
 pub(crate) fn many_keys(words: &[Bytes]) -> usize {
     // Most commands are told from these without a look-up.
     let spec = words
@@ -171,7 +172,7 @@ pub(crate) fn not_admitted(session: &mut Session, refusal: &Refusal) -> Reply {
     }
 }
 
-/// What a word of a command is, and how long it may be.
+/// Returns the name of an argument's role, and its size limit.
 fn limit_of(limits: &Limits, spec: &Spec, index: usize) -> (&'static str, usize) {
     if spec.is_key(index) {
         ("key", limits.max_key_bytes)
@@ -234,7 +235,7 @@ fn unknown_command(name: &[u8], arguments: &[Bytes]) -> Reply {
     Reply::error(message.trim_end())
 }
 
-/// The reply to a subcommand that a command does not know. `HELP` says which it does.
+/// Returns the reply to an unknown or unsupported subcommand, or to `HELP`.
 fn unknown_subcommand(family: &str, name: &[u8]) -> Reply {
     if let Some(refusal) = refused::part(family, name) {
         return refusal;

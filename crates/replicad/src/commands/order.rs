@@ -49,7 +49,7 @@ pub(super) type KeyList = SmallVec<[Bytes; 1]>;
 /// The keys for which an idle connection keeps memory.
 const KEPT_KEYS: usize = 16;
 
-/// The keys of the commands of a connection that are under way. Their number is bounded as that of the commands is.
+/// The keys of a connection's commands in flight. The pipeline limits bound their number.
 #[derive(Debug, Default)]
 pub(super) struct UnderWay {
     keys: Mutex<HashMap<Bytes, Touched>>,
@@ -269,7 +269,7 @@ impl UnderWay {
         }
     }
 
-    /// What is inside is whole after each change.
+    /// Locks the keys. Each change leaves them consistent, so poisoning is harmless.
     fn keys(&self) -> MutexGuard<'_, HashMap<Bytes, Touched>> {
         self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -403,7 +403,7 @@ fn noted(session: &mut Session, spec: &'static Spec, words: &[Bytes], keys: KeyL
     }
 }
 
-/// The same, under way until the reply is known.
+/// Keeps a command's `entry` until its reply is known.
 fn guarded(started: Started, entry: Entry) -> Started {
     match started {
         Started::Waiting(reply) => Started::waiting(async move {

@@ -20,29 +20,29 @@ use crate::model::password::{Password, Queue};
 use crate::resp::reply::Protocol;
 use crate::telemetry::metrics::RequestMetrics;
 
-/// What the connections of one node share.
+/// The state that the connections of one node share.
 pub(crate) struct Shared {
     /// The node.
     pub(crate) backend: Arc<dyn Backend>,
     /// Connections open now.
     pub(crate) connections: AtomicUsize,
-    /// What is counted of them.
+    /// The metrics of connections and commands.
     pub(crate) metrics: Arc<RequestMetrics>,
-    /// Bytes of long commands that may be in progress.
+    /// The memory budget for large commands in flight.
     pub(crate) long: Bound,
-    /// Bytes of long commands that may have come and not started.
+    /// The memory budget for large commands that are partially received or queued.
     pub(crate) unfinished: Bound,
     /// Bytes of long answers that their clients have not read.
     pub(crate) unread: Unread,
-    /// Whose turn it is to read more of a long command.
+    /// The fairness gate for reading large commands.
     pub(crate) rota: Rota,
-    /// Whose turn it is to start a long command, or to write a long reply.
+    /// Slows down large commands and replies in favour of small ones.
     pub(crate) throttle: Throttle,
     next_client: AtomicU64,
     /// Reads that were answered without the node's inbox, as far as they were logged.
     pub(super) reads_here: AtomicU64,
     pub(super) cursors: Cursors,
-    /// What clients have to name before anything else.
+    /// The password with which clients must authenticate.
     pub(super) password: Option<Password>,
     pub(super) options: ClientOptions,
     pub(super) memory: MemoryLimit,
@@ -91,9 +91,9 @@ pub(crate) struct Session {
     pub(super) id: u64,
     /// The name that the client gave itself.
     pub(super) name: Bytes,
-    /// How replies are spelled from here on.
+    /// The protocol version of the following replies.
     pub(super) protocol: Protocol,
-    /// Whether the password is still to be named.
+    /// Whether the client has yet to authenticate.
     pub(super) is_stranger: bool,
     /// The transaction that the client has started with MULTI and has not ended.
     pub(super) transaction: Option<Transaction>,
@@ -103,24 +103,24 @@ pub(crate) struct Session {
     pub(super) has_failed_select: bool,
     /// Whether WATCH was refused. The client may believe that its next transaction is guarded.
     pub(super) has_failed_watch: bool,
-    /// Where clients of its address wait until their passwords are checked.
+    /// The queue for the password checks of the client's address.
     pub(super) auth_queue: Queue,
-    /// How many owners must agree, unless a command says otherwise.
+    /// The consistency level, unless a command names another.
     pub(super) level: Level,
     /// What the connection has seen, if it asked for session guarantees.
     pub(super) guarantees: Option<Guarantees>,
     /// Whether a command before the next one has not been answered by the node yet.
     pub(super) is_behind: bool,
-    /// What is held for the next command until the node has answered what it asks.
+    /// The memory permit that the next command holds until its requests complete.
     pub(super) share: Share,
-    /// What the answers to its reads may take while they wait to be sent.
+    /// The memory budget for read replies that wait to be sent.
     allowance: Allowance,
     /// Commands that must not be overtaken.
     pub(super) under_way: Arc<UnderWay>,
 }
 
 impl Session {
-    /// A new connection to the node. In `auth_queue` clients of its address wait until their passwords are checked.
+    /// Creates the state of a new connection.
     pub(crate) fn new(shared: Arc<Shared>, auth_queue: Queue) -> Self {
         let id = shared.next_client.fetch_add(1, Ordering::Relaxed);
         Self::with_id(shared, auth_queue, id)
@@ -149,7 +149,7 @@ impl Session {
         }
     }
 
-    /// Forgets everything that was negotiated, the password too. What is under way is not overtaken for it.
+    /// Resets the connection's settings and authentication. Commands in flight keep their order.
     pub(super) fn reset(&mut self) {
         let new = Self::with_id(Arc::clone(&self.shared), self.auth_queue.clone(), self.id);
         *self = Self {
@@ -176,28 +176,28 @@ impl Session {
         self.under_way.guard()
     }
 
-    /// Whether the client has still to name the password.
+    /// Returns whether the client has yet to authenticate.
     pub(crate) fn is_stranger(&self) -> bool {
         self.is_stranger
     }
 
-    /// Says whether a command before the next one has not been answered by the node yet. The next one is not
-    /// answered past it then.
+    /// Records whether an earlier command is in flight. A local read must not overtake that
+    /// command.
     pub(crate) const fn set_behind(&mut self, is_behind: bool) {
         self.is_behind = is_behind;
     }
 
-    /// Holds something for the next command until the node has answered what it asks.
+    /// Sets the memory permit of the next command.
     pub(crate) fn set_share(&mut self, share: Share) {
         self.share = share;
     }
 
-    /// Bounds what the answers to its reads take while they wait to be sent.
+    /// Sets the memory budget for read replies that wait to be sent.
     pub(crate) fn set_allowance(&mut self, allowance: Allowance) {
         self.allowance = allowance;
     }
 
-    /// How the reply to the last command that was started is spelled.
+    /// Returns the protocol version for the reply to the latest command.
     pub(crate) fn protocol(&self) -> Protocol {
         self.protocol
     }
@@ -220,7 +220,7 @@ impl Session {
         &*self.shared.backend
     }
 
-    /// What it takes to ask the node, now and later.
+    /// Returns the context with which the current command submits its requests.
     pub(super) fn asker(&self) -> Asker {
         Asker {
             shared: Arc::clone(&self.shared),

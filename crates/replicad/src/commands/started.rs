@@ -55,7 +55,7 @@ impl Started {
         }
     }
 
-    /// The same, and the next command may start when the reply is known.
+    /// Holds the next command until the reply is known.
     pub(super) fn awaited(self) -> Self {
         match self {
             Self::Waiting(reply) => Self::held(async { Self::Ready(reply.await) }),

@@ -1,7 +1,8 @@
 //! Values: GET, SET, MGET, MSET, STRLEN.
 //!
-//! A command with several keys submits many of them before it awaits the first answer. Each key is an
-//! operation of its own; only the order of submission is kept.
+//! A command with several keys submits many requests before it awaits the first answer. Each key is
+//! independent; only the order of submission is kept. Outside a transaction, MGET and MSET do not
+//! use their plans, which would hold a result for every key and continue after an error.
 
 use bytes::Bytes;
 use replica::policies::register::{Expiry, Step};
@@ -91,7 +92,7 @@ const GET: Op = Op::String(Step::Get);
 /// slice of it would keep all of it in memory for as long as the value lives.
 const COPIED_BELOW_BYTES: usize = 16 * 1024;
 
-/// What a key holds for those who ask for a string.
+/// The result of reading a key as a string.
 pub(super) enum Text {
     Absent,
     Value(Bytes),
@@ -100,7 +101,7 @@ pub(super) enum Text {
 }
 
 impl Text {
-    /// What is there if there is no string.
+    /// Returns the result for a key without a string.
     fn of(kinds: Kinds, counter: Option<i64>) -> Self {
         match counter {
             Some(sum) => Self::Value(sum.to_string().into()),
@@ -176,7 +177,7 @@ impl TextRead {
     }
 }
 
-/// The value of a key at level `One`, if it can be told at once.
+/// Reads a key at level `One` from the local replica, if that needs no waiting.
 fn look(session: &Session, key: &Bytes) -> Option<Text> {
     if session.level != Level::One || session.is_behind {
         return None;
@@ -352,7 +353,8 @@ impl Put {
         if replaces { reply.awaited() } else { reply }
     }
 
-    /// Whether there is something to be replaced here. A node that forwards keeps commands of one key in order anyway.
+    /// Returns whether the write replaces a record of the local replica. A forwarding node keeps
+    /// the commands on one key in order anyway.
     fn replaces(&self) -> bool {
         self.replaced
             .as_ref()

@@ -1,5 +1,4 @@
-//! What clients may ask about a command, and the groups in which commands are looked up. The commands
-//! themselves are listed in the file of their group.
+//! The description of a command, and the lookup by name. Each group's file lists its commands.
 
 use bytes::Bytes;
 use replica::Level;
@@ -51,7 +50,7 @@ pub(super) const READ_MUCH: Flags = &["readonly"];
 pub(super) const WRITE: Flags = &["write"];
 /// It is about the connection.
 pub(super) const TALK: Flags = &["noscript", "fast"];
-/// The same, and open to clients that have not named the password.
+/// It is about the connection, and needs no authentication.
 pub(super) const OPEN: Flags = &["noscript", "fast", "no_auth"];
 /// It is about the cluster or its settings.
 pub(super) const ADMIN: Flags = &["admin", "noscript"];
@@ -113,7 +112,7 @@ pub(super) struct Spec {
     pub(super) group: &'static str,
     /// What it does.
     pub(super) summary: &'static str,
-    /// Starts it with plain requests.
+    /// Starts it without a plan.
     pub(super) start: Option<Start>,
     /// Parses it into steps.
     pub(super) plan: Option<Parse>,

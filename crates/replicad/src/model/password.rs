@@ -1,4 +1,4 @@
-//! The password of clients: kept as a hash, compared in constant time, never shown.
+//! Hashes and verifies the password with which clients authenticate.
 
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
@@ -20,14 +20,13 @@ const MAX_PASSES: u32 = 64;
 /// that guess must not take the machine from those that have been let in.
 const CHECKS_AT_A_TIME: usize = 1;
 
-/// The password that clients have to name, known by its hash.
+/// A verifier for the client password. It stores only hashes and compares them in constant time.
 ///
-/// The hash is slow to compute, which is what makes guessing slow. A client that has named the right
-/// password is remembered for the life of the process by a second hash of it that is quick to compute and has a
-/// random salt of its own, so that thousands of connections that come back do not wait for one another, nor for those
-/// who guess from other addresses.
+/// The Argon2 hash is slow to compute, which slows down guessing. After the first successful check,
+/// the verifier also keeps a fast, separately salted hash in memory. Clients with the right
+/// password then wait neither for each other nor for guesses from other addresses.
 ///
-/// Its `Debug` form shows nothing of either.
+/// The `Debug` output contains neither hash.
 #[derive(Clone)]
 pub struct Password {
     inner: Arc<Inner>,
@@ -67,7 +66,7 @@ impl Default for Queue {
     }
 }
 
-/// A password or a hash that cannot be used. Says nothing of what it was.
+/// The reason why a password or its hash is unusable. The error contains neither of them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PasswordError {
@@ -77,37 +76,37 @@ pub enum PasswordError {
          password`"
     )]
     NotAHash,
-    /// The hash names a cost above the limits.
+    /// Verifying the hash would take too much memory or time.
     #[error(
         "the password hash is too expensive to verify: it needs {memory_kib} KiB and {passes} \
          passes, but the limits are {MAX_MEMORY_KIB} KiB and {MAX_PASSES} passes; generate a new \
          one with `replicad password`"
     )]
     TooCostly {
-        /// Memory that each check takes.
+        /// The memory that one check takes, in KiB.
         memory_kib: u32,
-        /// Passes over it.
+        /// The number of Argon2 passes over that memory.
         passes: u32,
     },
-    /// There is no password.
+    /// The password is empty.
     #[error("the password is empty")]
     Empty,
     /// The password is too long.
     #[error("the password is {bytes} bytes long; the limit is {MAX_PASSWORD_BYTES} bytes")]
     TooLong {
-        /// Its length.
+        /// The length of the password in bytes.
         bytes: usize,
     },
-    /// The system gave no random salt, or no memory.
+    /// The operating system could not provide a random salt or enough memory.
     #[error("cannot hash the password: {0}")]
     System(String),
 }
 
 impl Password {
-    /// The password of this hash, as [`hash`] makes it.
+    /// Creates a verifier from the text that [`hash`] returns.
     ///
     /// # Errors
-    /// If the text is not such a hash, or checking it would cost too much.
+    /// Fails if `text` is not an Argon2 hash, or if verifying it would cost too much.
     pub fn from_hash(text: &str) -> Result<Self, PasswordError> {
         let hash = PasswordHash::new(text.trim()).map_err(|_| PasswordError::NotAHash)?;
         let known = Algorithm::try_from(hash.algorithm.as_str()).is_ok();
@@ -196,10 +195,11 @@ fn quick_hasher() -> Argon2<'static> {
     Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
 }
 
-/// The hash of a password, with a random salt: argon2id with the costs that its library recommends.
+/// Hashes a password with Argon2id, a random salt and the default costs of the `argon2` crate.
 ///
 /// # Errors
-/// If the password is empty or too long, or the system refuses.
+/// Fails if the password is empty or longer than 1,024 bytes, or if the operating system provides
+/// no salt or memory.
 pub fn hash(password: &[u8]) -> Result<String, PasswordError> {
     match password.len() {
         0 => return Err(PasswordError::Empty),

@@ -1,4 +1,5 @@
-//! The policies of a node's two spaces, and how what clients ask is said to each.
+//! The conflict policies of a node's two keyspaces: one for strings, and [`Records`] for counters,
+//! sets and hashes.
 
 mod counter;
 mod members;
@@ -26,19 +27,19 @@ pub use record::{
 pub(crate) use types::Told;
 pub use types::{MAX_SET_BYTES, MadeWrite, StoredRecord, TypedWrite, Types};
 
-/// A conflict policy of `replica` as one space of a store: what an operation means to it, and what its
-/// outcome means to a client.
+/// A [`Policy`] that can serve one keyspace of the server. It translates a [`StoreRequest`] into a
+/// request of the replication protocol, and the outcome into a [`StoreAnswer`].
 pub trait StorePolicy: Policy {
-    /// The space that it is for.
+    /// The keyspace that this policy serves.
     const SPACE: Space;
 
-    /// The write that an operation asks for; `None` for a read.
+    /// Converts an operation into this policy's write. Returns `None` for a read.
     fn write(operation: Operation) -> Option<Self::Write>;
 
-    /// The answer to a read.
+    /// Builds the reply to a read that found `cell`, the stored state of a key.
     fn read_answer(cell: Self::Cell, seen: Floor, stable: Arc<CausalContext>) -> StoreAnswer;
 
-    /// What a key with this cell holds.
+    /// Returns the kinds of value in the stored state of a key, except for a hash.
     fn contents(cell: &Self::Cell) -> Contents;
 
     /// Returns the kinds of value in a cell, including a hash. The cell's deadline is ignored.
@@ -46,7 +47,7 @@ pub trait StorePolicy: Policy {
         Self::contents(cell).into()
     }
 
-    /// The request as the protocol has it.
+    /// Converts a client's request into a request of the replication protocol.
     fn request(request: StoreRequest) -> Request<Self::Write> {
         let StoreRequest {
             key,
@@ -76,7 +77,7 @@ pub trait StorePolicy: Policy {
         request
     }
 
-    /// The outcome as a client is told it.
+    /// Converts an outcome of the replication protocol into the reply for the client.
     fn answer(outcome: Outcome<Self::Cell>) -> StoreAnswer {
         match outcome {
             Outcome::Read {
@@ -117,7 +118,7 @@ pub trait StorePolicy: Policy {
 
 /// A policy for the strings of a store.
 pub trait StringPolicy: StorePolicy {
-    /// Whether this is the one that a store with this setting uses.
+    /// Returns whether this policy implements the setting `conflict`.
     fn serves(conflict: ConflictPolicy) -> bool;
 
     /// Returns the command that executes `steps` on `key`, or `None` if the policy has no steps.

@@ -1,8 +1,9 @@
-//! What the front end asks of a node and what it is told, whatever the store's conflict policy is.
+//! The requests that the Redis front end sends to a node, and their replies.
 //!
-//! A node holds two key spaces beside each other: [`Space::Strings`], whose concurrent writes are resolved by
-//! the store's [`ConflictPolicy`], and [`Space::Types`], whose values merge by themselves. The words here
-//! are translated into those of `replica` by the policies.
+//! A node has two keyspaces. [`Space::Strings`] resolves concurrent writes by the store's
+//! [`ConflictPolicy`]. [`Space::Types`] holds *records*: counters, sets and hashes, whose
+//! concurrent writes merge. The [`policies`](crate::model::policies) translate these requests into
+//! those of the `replica` crate.
 
 mod kinds;
 mod probe;
@@ -32,31 +33,34 @@ pub(crate) use steps::{Executed, has_string_steps, overwrites};
 pub use steps::{PendingSteps, StepAnswer, StepError, StepRequest, StepResults, Steps};
 pub use upgrade::NotUpgraded;
 
-/// One operation on one key, with what it is asked for.
+/// A request to read or write one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreRequest {
     /// The key.
     pub key: Bytes,
-    /// What to do.
+    /// The read or write to execute.
     pub operation: Operation,
-    /// How many owners must agree.
+    /// The consistency level, which determines how many replicas must respond.
     pub level: Level,
-    /// What the answer must not be older than, in the space of the operation.
+    /// The causal dependencies: writes in the operation's keyspace that the request must observe.
     pub floor: Floor,
-    /// What the author of a write had read of the key, which is what the write replaces or removes; `None`
-    /// for all that the coordinator holds. Strings by time have no use for it.
+    /// The causal context of the client's earlier read. A write replaces or removes only the values
+    /// in this context, or with `None` all that the coordinator holds. Last-writer-wins strings
+    /// ignore the context.
     pub context: Option<CausalContext>,
-    /// How long it may take, in milliseconds, if that is less than the store's own limit.
+    /// The timeout in milliseconds, if it is shorter than the store's own.
     pub timeout_ms: Option<u64>,
-    /// What is held for it until it is answered.
+    /// The memory permit that the request holds until it completes.
     pub share: Share,
-    /// What the answer to a read may take while it waits for its client. If that is spent it is [`StoreAnswer::Later`],
-    /// and so are all that come after it until it has been asked for again.
+    /// The memory budget for read replies that wait to be sent to the client.
+    ///
+    /// If the budget is exhausted, the node replies with [`StoreAnswer::Later`]. It does the same
+    /// for all later reads on this budget until this read has been repeated.
     pub allowance: Allowance,
 }
 
 impl StoreRequest {
-    /// A request at level `Quorum`, without a session.
+    /// Creates a request at level `Quorum`, without causal dependencies.
     pub fn new(key: Bytes, operation: Operation) -> Self {
         Self {
             key,
@@ -70,21 +74,21 @@ impl StoreRequest {
         }
     }
 
-    /// The same at another level.
+    /// Sets the consistency level.
     #[must_use]
     pub const fn at(mut self, level: Level) -> Self {
         self.level = level;
         self
     }
 
-    /// The same, not older than `floor`.
+    /// Sets the causal dependencies: the writes that the request must observe.
     #[must_use]
     pub fn after(mut self, floor: Floor) -> Self {
         self.floor = floor;
         self
     }
 
-    /// The same as a write that replaces or removes only what is in `context`.
+    /// Restricts a write to replacing or removing the values in `context`.
     #[must_use]
     pub fn having_read(mut self, context: CausalContext) -> Self {
         self.context = Some(context);
@@ -92,11 +96,11 @@ impl StoreRequest {
     }
 }
 
-/// What is done to a key.
+/// A read or write of one key.
 ///
-/// **Removing.** A coordinator removes what it holds. What was acknowledged elsewhere may not have reached
-/// it yet: a command that has to remove that too reads first, at a level that sees it, and makes the removal
-/// with the answer's `seen` as its floor, so that the coordinator fetches what it lacks.
+/// A removal affects only the data that its coordinator holds, which may lack acknowledged writes.
+/// To remove those too, first read the key at a level that observes them. Then pass the reply's
+/// [`seen`](StoreAnswer::seen) to [`StoreRequest::after`], so that the coordinator fetches them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Operation {
     /// Reads a string.
@@ -105,19 +109,19 @@ pub enum Operation {
     Put {
         /// The value.
         value: Bytes,
-        /// The caller's timestamp, where the store takes them.
+        /// The client's timestamp, in a store with [`ConflictPolicy::Caller`].
         timestamp: Option<Timestamp>,
     },
     /// Deletes a string.
     Delete {
-        /// The caller's timestamp, where the store takes them.
+        /// The client's timestamp, in a store with [`ConflictPolicy::Caller`].
         timestamp: Option<Timestamp>,
     },
     /// Reads the counter and the set of a key.
     Look,
-    /// Adds to the counter of a key. It does not take effect by zero, or if the sum would be none of 64 bits.
+    /// Adds to the counter of a key. Has no effect if `by` is zero or the sum overflows an `i64`.
     Increment {
-        /// How much, which may be negative.
+        /// The amount, which may be negative.
         by: i64,
     },
     /// Adds members to the set of a key. It does not take effect if that would take the set over
@@ -136,19 +140,19 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// A write of a string under a timestamp of the store.
+    /// Creates a write of a string whose timestamp the node assigns.
     pub const fn put(value: Bytes) -> Self {
         let timestamp = None;
         Self::Put { value, timestamp }
     }
 
-    /// A deletion of a string under a timestamp of the store.
+    /// Creates a deletion of a string whose timestamp the node assigns.
     pub const fn delete() -> Self {
         let timestamp = None;
         Self::Delete { timestamp }
     }
 
-    /// The space that it works on.
+    /// Returns the keyspace that the operation works on.
     pub const fn space(&self) -> Space {
         match self {
             Self::Get | Self::Put { .. } | Self::Delete { .. } => Space::Strings,
@@ -179,7 +183,7 @@ impl Operation {
         matches!(self, Self::Delete { .. } | Self::Remove { .. } | Self::Drop)
     }
 
-    /// Whether it changes the store.
+    /// Returns whether the operation can change data.
     pub const fn is_write(&self) -> bool {
         !matches!(self, Self::Get | Self::Look)
     }
@@ -190,51 +194,54 @@ impl Operation {
 pub enum StoreAnswer {
     /// The answer to [`Operation::Get`].
     Values {
-        /// What the key holds: nothing, one value, or siblings.
+        /// The key's values: none, one, or several concurrent ones (siblings).
         values: Vec<Bytes>,
-        /// When the value was written or deleted, in a store by time.
+        /// The timestamp of the latest write or deletion, in a last-writer-wins store.
         timestamp: Option<Timestamp>,
-        /// What the answer has seen: the context of a write that replaces it, and the floor of later reads.
+        /// The writes that the read observed. They are the context for a write that replaces these
+        /// values, and the causal dependencies of later reads.
         seen: Floor,
-        /// What every owner has: a session need not ask for it any more.
+        /// The writes that every replica has. A session can drop them from its token.
         stable: Arc<CausalContext>,
-        /// What it takes of its request's [`Allowance`].
+        /// The part of the request's [`Allowance`] that this reply takes.
         share: Share,
     },
     /// The answer to [`Operation::Look`].
     Record {
-        /// What the key holds.
+        /// The key's counter and set.
         record: Record,
-        /// What the answer has seen.
+        /// The writes that the read observed.
         seen: Floor,
-        /// What every owner has: a session need not ask for it any more.
+        /// The writes that every replica has. A session can drop them from its token.
         stable: Arc<CausalContext>,
-        /// What it takes of its request's [`Allowance`].
+        /// The part of the request's [`Allowance`] that this reply takes.
         share: Share,
     },
-    /// In place of the answer to a read whose [`Allowance`] was spent. It is to be asked for again when it is its turn.
+    /// The result of a read was dropped, because the request's [`Allowance`] was exhausted. Repeat
+    /// the read once the earlier replies have been sent to the client.
     Later {
-        /// What the answer had seen.
+        /// The writes that the read observed.
         seen: Floor,
-        /// What every owner has.
+        /// The writes that every replica has. A session can drop them from its token.
         stable: Arc<CausalContext>,
-        /// To be held until the new answer is there.
+        /// The token to hold until the repeated read has completed.
         refusal: Refusal,
     },
     /// The answer to a write.
     Written {
-        /// Whether it changed the key.
+        /// Whether the write changed the key.
         took_effect: bool,
-        /// The timestamp under which it took effect, or of what has won over it, in a store by time.
+        /// In a last-writer-wins store, the timestamp of this write, or of the write that it lost
+        /// to.
         timestamp: Option<Timestamp>,
-        /// How many owners hold it, the coordinator included.
+        /// The number of replicas that have acknowledged the write, including the coordinator.
         acknowledged: usize,
-        /// What later reads must have seen.
+        /// The writes that the session's later reads must observe.
         seen: Floor,
-        /// What every owner has: a session need not ask for it any more.
+        /// The writes that every replica has. A session can drop them from its token.
         stable: Arc<CausalContext>,
-        /// What a write of [`Space::Types`] did where it was made; `None` if that is another node than the
-        /// one asked, which does not own the key. [`Operation::Look`] with `seen` as its floor tells then.
+        /// The effect of a write to a counter or set, or `None` if the node forwarded the write. In
+        /// that case, read the result with [`Operation::Look`] and `seen` as the request's floor.
         effect: Option<Effect>,
     },
 }
@@ -243,7 +250,7 @@ pub enum StoreAnswer {
 const SHORT_BYTES: usize = 1024;
 
 impl StoreAnswer {
-    /// The same with its share of what it may take, or word that nothing is left for it.
+    /// Charges a read's reply to `allowance`, or replaces it with `Later` if that is exhausted.
     #[must_use]
     pub(crate) fn within(mut self, allowance: &Allowance) -> Self {
         let (bytes, share) = match &mut self {
@@ -265,7 +272,7 @@ impl StoreAnswer {
         }
     }
 
-    /// What the operation has seen.
+    /// Returns the writes that the operation observed or made.
     pub const fn seen(&self) -> &Floor {
         match self {
             Self::Values { seen, .. }
@@ -275,7 +282,7 @@ impl StoreAnswer {
         }
     }
 
-    /// What every owner of the key has.
+    /// Returns the writes that every replica of the key has.
     pub const fn stable(&self) -> &Arc<CausalContext> {
         match self {
             Self::Values { stable, .. }
@@ -289,9 +296,9 @@ impl StoreAnswer {
 /// The counter and the set of a key.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Record {
-    /// The counter, if anything was counted since it was last removed. Sums beyond the range saturate.
+    /// The counter's value, clamped to an `i64`, or `None` if the key has no counter.
     pub counter: Option<i64>,
-    /// The set, without members if there is none.
+    /// The members of the set. They are empty if the key has no set.
     pub members: Members,
 }
 
@@ -306,19 +313,19 @@ impl Record {
     }
 }
 
-/// What a write of [`Space::Types`] did at its coordinator. What happens elsewhere at the same time is not
-/// in it.
+/// The effect of a write on the coordinator's copy of a counter or set. It excludes concurrent
+/// writes on other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Effect {
     /// The counter after the write.
     pub counter: Option<i64>,
-    /// How many of its members were not in the set before.
+    /// The number of new members that the write added.
     pub added: usize,
-    /// How many of its members were in the set before.
+    /// The number of members that the write removed.
     pub removed: usize,
 }
 
-/// What a key holds, by kind.
+/// The kinds of value that a key holds, except for hashes. [`Kinds`] includes those.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Contents {
     /// A string, or siblings.
@@ -330,12 +337,12 @@ pub struct Contents {
 }
 
 impl Contents {
-    /// Whether the key holds nothing.
+    /// Returns whether the key holds no string, counter or set.
     pub const fn is_empty(self) -> bool {
         !(self.string || self.counter || self.set)
     }
 
-    /// All kinds that are in either.
+    /// Returns the kinds that are in `self` or in `other`.
     #[must_use]
     pub const fn union(self, other: Self) -> Self {
         Self {
@@ -351,20 +358,20 @@ impl Contents {
 pub struct ScannedKey {
     /// The key.
     pub key: Bytes,
-    /// What it holds: something.
+    /// The kinds of value under the key. There is at least one.
     pub contents: Contents,
 }
 
 /// A page of the keys of the local replica.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ScannedPage {
-    /// Keys that hold something, ascending.
+    /// The keys that hold a value, in ascending order.
     pub keys: Vec<ScannedKey>,
-    /// Behind which key the next page begins; `None` if there are no more.
+    /// The key after which the next page starts, or `None` on the last page.
     pub next: Option<Bytes>,
 }
 
-/// Where the answer to a submitted request arrives. A dropped sender means that the node stopped.
+/// The future reply to a submitted [`StoreRequest`]. A receive error means that the node stopped.
 pub type PendingAnswer = oneshot::Receiver<Result<StoreAnswer, RequestError>>;
 
 #[cfg(test)]

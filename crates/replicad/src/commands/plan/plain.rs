@@ -31,6 +31,7 @@ struct PlainRun {
 /// Starts a plan with one operation. The first request is submitted before this function returns.
 ///
 /// A `Get` reports only the value, and an `Exists` only the type.
+///
 /// A write that must read first is [held](Started::Held) until the write itself is submitted.
 pub(in crate::commands) fn start(asker: Asker, plan: Plan) -> Result<Started, Reply> {
     let Plan { ops, finish } = plan;

@@ -10,13 +10,13 @@ use std::sync::{Arc, LazyLock, OnceLock};
 
 use crate::backpressure::Aside;
 
-/// What a member takes beside its own bytes, about.
+/// The overhead in bytes that each member of a set counts towards size limits.
 pub const MEMBER_BYTES: usize = 16;
 
 /// The members of a set.
 ///
-/// A clone takes the same time however many there are: it shares them until one side changes them, which copies them
-/// once. So a node answers with the set that it holds, and whoever asked looks into it.
+/// Cloning takes constant time, because clones share the members until one of them changes. A node
+/// can therefore reply to a read without copying the set.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Members(Arc<Held>);
 
@@ -34,7 +34,8 @@ struct Held {
 }
 
 impl Members {
-    /// Their bytes, each member with [`MEMBER_BYTES`]. Counted once after each change.
+    /// Returns the total size of the members, plus [`MEMBER_BYTES`] for each. The result is cached
+    /// until the set changes.
     pub fn bytes(&self) -> usize {
         let size = |member: &Bytes| member.len() + MEMBER_BYTES;
         let Held { set, bytes, .. } = &*self.0;

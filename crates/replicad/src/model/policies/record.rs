@@ -25,8 +25,8 @@ pub use write::RecordWrite;
 
 /// The policy of [`Space::Types`]: a counter, a set or a hash that can expire.
 ///
-/// `Records` is a superset of [`Types`]. The states and writes of that policy have the same
-/// postcard encoding in both, so a store needs no migration.
+/// `Records` is a superset of [`Types`](super::Types), the policy of version 0.1.0. The states and
+/// writes of that policy have the same postcard encoding in both, so a store needs no migration.
 ///
 /// | Concurrent operations | Outcome |
 /// |---|---|
@@ -39,6 +39,10 @@ pub use write::RecordWrite;
 /// | writes of different kinds | a counter hides a set, and both hide a hash |
 ///
 /// [`Expiring`] states the rules for deadlines.
+///
+/// The hash merges differently from [`FieldMap`](replica::policies::table::FieldMap), which is the
+/// recommended map for library users. Here a write of a field wins over a concurrent increment. In
+/// a `FieldMap`, a put of an integer and a concurrent increment add up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Records;
 

@@ -15,7 +15,7 @@ use crate::backpressure::Aside;
 use crate::backpressure::share::Share;
 use crate::model::store::{Contents, Effect, Operation, Record, Space, StoreAnswer};
 
-/// The state of one key under the [`Types`] policy: a counter and a set.
+/// A counter and a set: the stored state of a key that has no hash and no deadline.
 pub type StoredRecord = (Counter, Members);
 
 /// The policy of [`Space::Types`] in version 0.1.0. Nodes use its superset [`Records`](super::Records).
@@ -25,29 +25,28 @@ pub type Types = CausalValue<MadeWrite>;
 /// counts with [`MEMBER_BYTES`]. Concurrent additions can exceed the limit.
 pub const MAX_SET_BYTES: usize = 1 << 20;
 
-/// What a client does to a counter or a set.
+/// A write to the counter or the set of a key.
 ///
 /// | concurrent operations | outcome |
 /// |---|---|
 /// | two increments | the sum |
 /// | an increment and a removal of the key | the increment alone |
-/// | adding and removing a member | it is there: the removal had not seen the add |
+/// | adding and removing a member | the member stays |
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TypedWrite {
-    /// Adds to the counter; does nothing if its sum would be none of 64 bits.
+    /// Adds to the counter. Does nothing if the sum would overflow an `i64`.
     Increment(i64),
     /// Adds members to the set; does nothing if they would not fit into [`MAX_SET_BYTES`].
     Add(Vec<Bytes>),
-    /// Removes members from the set, as far as the author has seen them.
+    /// Removes members from the set. Concurrent additions survive.
     Remove(Vec<Bytes>),
-    /// Removes counter and set, as far as the author has seen them.
+    /// Removes the counter and the set. Concurrent increments and additions survive.
     Drop,
 }
 
-/// A write that tells what it did to whoever has asked for it at the node where it is made.
+/// The write of the [`Types`] policy: a [`TypedWrite`] that records its [`Effect`] when applied.
 ///
-/// That is known there and then alone: before, others may still have to be heard, and after it the key goes on. Between
-/// nodes it travels as the bare [`TypedWrite`].
+/// The effect stays on the node that applies the write. The encoding is that of the [`TypedWrite`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct MadeWrite {
@@ -56,7 +55,7 @@ pub struct MadeWrite {
     told: Told,
 }
 
-/// Where a write tells its effect, once it is made.
+/// The slot in which a write reports its effect when it is applied.
 pub(crate) type Told = Aside<Arc<OnceLock<Effect>>>;
 
 impl From<TypedWrite> for MadeWrite {

@@ -1,4 +1,4 @@
-//! What a client has seen of both spaces.
+//! Session guarantees across both keyspaces.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -7,18 +7,21 @@ use replica::{Floor, Guarantees, InvalidToken, Placement, Session, Token, TokenT
 
 use super::{Operation, Space, StoreAnswer, StoreRequest};
 
-/// A client's session with a store: one of `replica` for each space.
+/// The writes that one client has observed, as one [`Session`] for each keyspace.
+///
+/// Pass each request through [`follow`](Self::follow) and each reply to [`note`](Self::note). The
+/// client then reads its own writes and never sees older data again, on any node.
 #[derive(Debug, Clone)]
 pub struct StoreSession {
     strings: Session,
     types: Session,
 }
 
-/// Text that is not the token of a session.
+/// The reason why a text is not a valid session token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidSession {
-    /// Longer than any token.
+    /// The text is longer than [`StoreSession::MAX_TEXT_BYTES`].
     #[error("a session token of {bytes} bytes is over the limit of {limit}")]
     TooLong {
         /// Length of the text in bytes.
@@ -26,10 +29,10 @@ pub enum InvalidSession {
         /// The limit in bytes.
         limit: usize,
     },
-    /// Not base64 of the URL-safe alphabet, or not two parts.
+    /// The text is not two URL-safe base64 strings separated by a dot.
     #[error("not a session token: expected two URL-safe base64 strings separated by a dot")]
     NotText,
-    /// One of the parts is no token.
+    /// One of the two base64 strings does not decode to a token.
     #[error(transparent)]
     Token(#[from] InvalidToken),
 }
@@ -38,7 +41,7 @@ impl StoreSession {
     /// The longest text that [`resume`](Self::resume) reads, in bytes.
     pub const MAX_TEXT_BYTES: usize = 1 << 20;
 
-    /// A session that has seen nothing.
+    /// Creates an empty session, given the placement of each keyspace.
     pub fn new(strings: Placement, types: Placement) -> Self {
         let guarantees = Guarantees::default();
         Self {
@@ -47,10 +50,11 @@ impl StoreSession {
         }
     }
 
-    /// A session that goes on from a token: its own, or one that another client has handed over.
+    /// Restores a session from the output of [`to_text`](Self::to_text), which may come from
+    /// another client.
     ///
     /// # Errors
-    /// If the text is not a token.
+    /// Fails if `text` is not a valid session token.
     pub fn resume(
         strings: Placement,
         types: Placement,
@@ -75,28 +79,28 @@ impl StoreSession {
         })
     }
 
-    /// Takes over what another session has seen.
+    /// Adds the writes that `other` has observed to this session.
     pub fn join(&mut self, other: &Self) {
         self.strings.token_mut().join(other.strings.token());
         self.types.token_mut().join(other.types.token());
     }
 
-    /// Whether the session is small enough to go on.
+    /// Checks that the session's tokens are within their size limit.
     ///
     /// # Errors
-    /// If the token of one of its spaces has outgrown its limit.
+    /// Fails if the token of either keyspace is too large.
     pub fn check_size(&self) -> Result<(), TokenTooLarge> {
         self.strings.check_size()?;
         self.types.check_size()
     }
 
-    /// What it has seen, as text: letters, digits, `-`, `_` and one point.
+    /// Encodes the session as a token: two URL-safe base64 strings separated by a dot.
     pub fn to_text(&self) -> String {
         let part = |session: &Session| URL_SAFE_NO_PAD.encode(session.token().to_bytes());
         format!("{}.{}", part(&self.strings), part(&self.types))
     }
 
-    /// The request, asking for no less than the session has seen.
+    /// Adds the session's causal dependencies to the `floor` of a request.
     #[must_use]
     pub fn follow(&self, mut request: StoreRequest) -> StoreRequest {
         let (space, is_write) = (request.operation.space(), request.operation.is_write());
@@ -114,11 +118,11 @@ impl StoreSession {
         }
     }
 
-    /// Takes note of the answer to an operation on a key, and drops what every owner has: what is left of a session, however
-    /// long it is, is what it has seen lately.
+    /// Records the writes that a reply has observed. The session drops the writes that every
+    /// replica has, so its size depends only on recent activity.
     ///
     /// # Errors
-    /// If the token has outgrown its limit. The session has taken note all the same.
+    /// Fails if the token has outgrown its limit. The session still records the writes.
     pub fn note(
         &mut self,
         key: &[u8],

@@ -1,4 +1,6 @@
 //! The hash of a record: fields that can be written and incremented.
+//!
+//! A write wins over a concurrent increment, whereas the two add up in the library's `FieldMap`.
 
 use bytes::Bytes;
 use crdt::{CausalContext, Dot, DotFun, DotMap, DotStore as _, Edit};
