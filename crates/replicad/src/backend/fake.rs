@@ -21,7 +21,7 @@ use crate::backend::{
 };
 use crate::backpressure::share::{Allowance, Share};
 use crate::limits::Limits;
-use crate::model::policies::{StorePolicy as _, StoredRecord, Types};
+use crate::model::policies::{RecordCell, Records, StorePolicy as _};
 use crate::model::store::{
     ConflictPolicy, Contents, Executed, KeyPage, Kinds, NotUpgraded, PendingAnswer, PendingSteps,
     RecordProbe, ScannedPage, Space, StepError, StepRequest, StoreAnswer, StoreRequest,
@@ -163,8 +163,8 @@ impl Backend for Fake {
             state.written_keys.push(request.key.clone());
         }
         let answer = failure.map_or_else(|| state.execute(request), |error| Err(error.into()));
-        let placeholder = Ok(Types::read_answer(
-            StoredRecord::default(),
+        let placeholder = Ok(Records::read_answer(
+            RecordCell::default(),
             Floor::default(),
             Arc::default(),
         ));

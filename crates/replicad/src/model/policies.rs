@@ -25,7 +25,9 @@ pub use record::{
     Records, ScanRange,
 };
 pub(crate) use types::Told;
-pub use types::{MAX_SET_BYTES, MadeWrite, StoredRecord, TypedWrite, Types};
+pub use types::{MAX_SET_BYTES, StoredRecord, TypedWrite};
+#[expect(deprecated, reason = "the released paths stay")]
+pub use types::{MadeWrite, Types};
 
 /// A [`Policy`] that can serve one keyspace of the server. It translates a [`StoreRequest`] into a
 /// request of the replication protocol, and the outcome into a [`StoreAnswer`].

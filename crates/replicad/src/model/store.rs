@@ -378,7 +378,7 @@ pub type PendingAnswer = oneshot::Receiver<Result<StoreAnswer, RequestError>>;
 mod tests {
     use super::*;
     use crate::backpressure::share::Unread;
-    use crate::model::policies::{StorePolicy as _, StoredRecord, Types};
+    use crate::model::policies::{RecordCell, Records, StorePolicy as _};
     use crdt::{CausalReplica, ObjectId, ReplicaId};
     use replica::Policy as _;
 
@@ -401,12 +401,12 @@ mod tests {
     fn answers() -> [StoreAnswer; 2] {
         let member = Bytes::from(vec![b'v'; 6_000]);
         let value = value(member.clone());
-        let mut replica = CausalReplica::<StoredRecord>::new(ObjectId(1), ReplicaId(1));
+        let mut replica = CausalReplica::<RecordCell>::new(ObjectId(1), ReplicaId(1));
         let members = vec![member];
-        let add = Types::write(Operation::Add { members }).expect("a write");
-        let _delta = replica.change(|record| Types::apply(record, &add, Timestamp(1)));
+        let add = Records::write(Operation::Add { members }).expect("a write");
+        let _delta = replica.change(|record| Records::apply(record, &add, Timestamp(1)));
         let record = replica.state().store().clone();
-        let set = Types::read_answer(record, Floor::default(), Arc::default());
+        let set = Records::read_answer(record, Floor::default(), Arc::default());
         [value, set]
     }
 

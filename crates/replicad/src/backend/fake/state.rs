@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use crdt::{CausalReplica, ObjectId, ReplicaId, Timestamp};
 use replica::layout::Layout;
-use replica::{CausalWrite as _, Floor, Level, NodeId, RequestError};
+use replica::{Floor, Level, NodeId, Policy as _, RequestError};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::{Answer, ClusterMode, Held, send};
 use crate::backend::Impairment;
 use crate::backpressure::share::Share;
-use crate::model::policies::{MadeWrite, StoredRecord, TypedWrite};
+use crate::model::policies::{RecordCell, Records, StorePolicy as _, TypedWrite};
 use crate::model::store::{
     Absence, ConflictPolicy, Effect, Kinds, Operation, Record, RecordProbe, Space, StepRequest,
     StoreAnswer, StoreRequest,
@@ -85,12 +85,16 @@ pub(crate) struct Typed {
 
 impl Typed {
     fn record(&self) -> Record {
-        let mut replica = CausalReplica::<StoredRecord>::new(ObjectId(1), ReplicaId(1));
+        let mut replica = CausalReplica::<RecordCell>::new(ObjectId(1), ReplicaId(1));
         let add = TypedWrite::Add(self.members.iter().flatten().cloned().collect());
-        let _delta = replica.change(|record| MadeWrite::from(add).apply(record));
-        Record {
-            counter: self.counter,
-            members: replica.state().store().1.clone(),
+        let _delta = replica.change(|record| Records::apply(record, &add.into(), Timestamp(0)));
+        let cell = replica.state().store().clone();
+        match Records::read_answer(cell, Floor::default(), Arc::default()) {
+            StoreAnswer::Record { record, .. } => Record {
+                counter: self.counter,
+                ..record
+            },
+            other => panic!("not a record: {other:?}"),
         }
     }
 }

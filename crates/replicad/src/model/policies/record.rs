@@ -15,7 +15,7 @@ use replica::policies::expiring::Expiring;
 use replica::{Execution, Floor, Policy, Verdict};
 use std::sync::Arc;
 
-use super::{StorePolicy, Types};
+use super::{StorePolicy, types};
 use crate::model::store::{Contents, Kinds, Operation, Space, StoreAnswer};
 
 pub use cell::RecordCell;
@@ -108,7 +108,7 @@ impl Policy for Records {
 
     fn weight(cell: &RecordCell) -> usize {
         let (plain, hash) = &cell.0.store;
-        Types::weight(plain) + hash::weight(hash) + cell.0.lifetime.weight()
+        types::weight(plain) + hash::weight(hash) + cell.0.lifetime.weight()
     }
 
     fn size(write: &RecordWrite) -> usize {
@@ -125,7 +125,7 @@ impl StorePolicy for Records {
 
     /// Leaves out a hash, which only steps can read.
     fn read_answer(cell: RecordCell, seen: Floor, stable: Arc<CausalContext>) -> StoreAnswer {
-        Types::read_answer(cell.0.store.0, seen, stable)
+        types::read_answer(cell.0.store.0, seen, stable)
     }
 
     fn contents(cell: &RecordCell) -> Contents {

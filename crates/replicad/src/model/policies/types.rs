@@ -1,5 +1,7 @@
 //! Counters and sets: values that merge.
 
+#![expect(deprecated, reason = "this module defines the deprecated policy")]
+
 use bytes::Bytes;
 use crdt::causal::Clear as _;
 use crdt::{CausalContext, DotStore as _, Edit};
@@ -19,6 +21,7 @@ use crate::model::store::{Contents, Effect, Operation, Record, Space, StoreAnswe
 pub type StoredRecord = (Counter, Members);
 
 /// The policy of [`Space::Types`] in version 0.1.0. Nodes use its superset [`Records`](super::Records).
+#[deprecated(note = "use `Records`, which reads the same states and writes")]
 pub type Types = CausalValue<MadeWrite>;
 
 /// The most bytes of members in one set until the cluster is upgraded from version 0.1.0. Each member
@@ -49,6 +52,7 @@ pub enum TypedWrite {
 /// The effect stays on the node that applies the write. The encoding is that of the [`TypedWrite`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
+#[deprecated(note = "use `RecordWrite`, the write of `Records`")]
 pub struct MadeWrite {
     write: TypedWrite,
     #[serde(skip)]
@@ -89,8 +93,8 @@ impl CausalWrite for MadeWrite {
         Types::contents(record).is_empty()
     }
 
-    fn weight((counter, set): &StoredRecord) -> usize {
-        set.bytes() + (counter.dot_ranges().count() + 1) * MEMBER_BYTES
+    fn weight(record: &StoredRecord) -> usize {
+        weight(record)
     }
 }
 
@@ -175,30 +179,43 @@ impl StorePolicy for Types {
         TypedWrite::of(operation).map(MadeWrite::from)
     }
 
-    fn read_answer(
-        (counter, set): StoredRecord,
-        seen: Floor,
-        stable: Arc<CausalContext>,
-    ) -> StoreAnswer {
-        let record = Record {
-            counter: counter::value(&counter),
-            members: set,
-        };
-        StoreAnswer::Record {
-            record,
-            seen,
-            stable,
-            share: Share::default(),
-        }
+    fn read_answer(cell: StoredRecord, seen: Floor, stable: Arc<CausalContext>) -> StoreAnswer {
+        read_answer(cell, seen, stable)
     }
 
-    fn contents((counter, set): &StoredRecord) -> Contents {
-        Contents {
-            string: false,
-            counter: counter::value(counter).is_some(),
-            set: !set.is_empty(),
-        }
+    fn contents(cell: &StoredRecord) -> Contents {
+        contents(cell)
     }
+}
+
+pub(super) fn read_answer(
+    (counter, set): StoredRecord,
+    seen: Floor,
+    stable: Arc<CausalContext>,
+) -> StoreAnswer {
+    let record = Record {
+        counter: counter::value(&counter),
+        members: set,
+    };
+    StoreAnswer::Record {
+        record,
+        seen,
+        stable,
+        share: Share::default(),
+    }
+}
+
+pub(super) fn contents((counter, set): &StoredRecord) -> Contents {
+    Contents {
+        string: false,
+        counter: counter::value(counter).is_some(),
+        set: !set.is_empty(),
+    }
+}
+
+/// Returns the approximate size of a counter and a set in a message, in bytes.
+pub(super) fn weight((counter, set): &StoredRecord) -> usize {
+    set.bytes() + (counter.dot_ranges().count() + 1) * MEMBER_BYTES
 }
 
 #[cfg(test)]

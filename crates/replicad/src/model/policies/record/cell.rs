@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 
 use super::hash::Hash;
-use crate::model::policies::{Count, Counter, StorePolicy as _, StoredRecord, Types};
+use crate::model::policies::{Count, Counter, StoredRecord, types};
 use crate::model::store::Kinds;
 
 /// A counter and a set, and a hash.
@@ -42,7 +42,7 @@ impl RecordCell {
 pub(super) fn kinds((plain, hash): &Values) -> Kinds {
     Kinds {
         hash: !hash.is_empty(),
-        ..Types::contents(plain).into()
+        ..types::contents(plain).into()
     }
 }
 

@@ -1,5 +1,7 @@
 //! Steps on records, their concurrent outcomes, and compatibility with version 0.1.0.
 
+#![expect(deprecated, reason = "compares with the policy of version 0.1.0")]
+
 use crdt::{Causal, CausalReplica, DotStore as _, ObjectId, ReplicaId};
 use proptest::prelude::*;
 use replica::Mode;
@@ -9,7 +11,7 @@ use std::collections::BTreeSet;
 use super::RecordReply::{Count, Counter, Flag, Flags, Integer, Items, Page, Values};
 use super::RecordStep as Step;
 use super::*;
-use crate::model::policies::{MAX_SET_BYTES, MadeWrite, StoredRecord, TypedWrite};
+use crate::model::policies::{MAX_SET_BYTES, MadeWrite, StoredRecord, TypedWrite, Types};
 
 /// One replica of one key, with its clock and its limit on replies.
 struct Key {
