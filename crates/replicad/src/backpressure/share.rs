@@ -238,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_too_much_is_unread_only_those_are_held_back_who_hold_much() {
+    fn unread_limit_holds_back_only_connections_with_many_unread_bytes() {
         let node = Unread::new(4 * GRANTED_BYTES);
         let (deaf, reader) = (node.of_connection(), node.of_connection());
         let [of_deaf, of_reader] = [&deaf, &reader].map(|unread| Allowance::of(1 << 20, unread));

@@ -337,7 +337,7 @@ fn a_command_with_very_many_keys_asks_for_some_at_a_time() {
 }
 
 #[test]
-fn what_is_sent_behind_very_many_writes_waits_for_the_last() {
+fn command_behind_a_write_of_very_many_keys_waits_for_the_last_key() {
     let (c, started) = with_many_keys("MSET");
     let Started::Held(mut rest) = started else {
         panic!("a read behind it would not see the last keys")
@@ -502,7 +502,7 @@ fn a_node_that_stops_is_reported() {
 }
 
 #[test]
-fn what_is_not_supported_is_refused_with_a_reason() {
+fn unsupported_commands_are_refused_with_a_reason() {
     let mut c = Connection::new();
     for (line, expected) in [
         (
@@ -947,7 +947,7 @@ fn every_refusal_is_documented_with_its_reason() {
 }
 
 #[test]
-fn what_is_refused_is_named_once() {
+fn each_refused_command_is_listed_once() {
     let names: Vec<_> = refused::REFUSED.iter().flat_map(|r| r.names).collect();
     let distinct: BTreeSet<_> = names.iter().collect();
     assert_eq!(names.len(), distinct.len());

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_waits_behind_guessers_is_let_in_as_soon_as_the_password_is_known() {
+    async fn client_behind_guessers_is_accepted_once_the_password_was_verified() {
         let password = Password::from_hash(&quick()).expect("a hash");
         let turn = Arc::clone(&password.inner.turn).acquire_owned().await;
         let queues = [(); 3].map(|()| Queue::default());
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_hash_is_refused_and_not_repeated() {
+    fn invalid_hash_is_refused_and_not_quoted_in_the_error() {
         for text in [
             "",
             "secret",

@@ -197,7 +197,7 @@ mod tests {
     use crdt::{CausalReplica, ObjectId, ReplicaId};
 
     #[test]
-    fn what_was_answered_stays_as_it_was_and_bytes_are_those_of_now() {
+    fn clone_keeps_its_members_and_size_when_the_set_changes() {
         let [mut a, mut b] =
             [1, 2].map(|id| CausalReplica::<Members>::new(ObjectId(1), ReplicaId(id)));
         let bytes = |members: &str| members.len() + members.len() * MEMBER_BYTES;

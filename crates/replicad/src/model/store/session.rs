@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_token_is_refused() {
+    fn invalid_tokens_are_refused() {
         let resume = |text: &[u8]| StoreSession::resume(placement(), placement(), text);
         for text in [&b""[..], b"AA", b"!.AA", b"AAAA.?", b"\xff.\xff"] {
             assert_eq!(
