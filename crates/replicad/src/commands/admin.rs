@@ -20,6 +20,8 @@ use bytes::Bytes;
 use replica::NodeId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use super::errors::request_error;
 use super::options;
@@ -68,30 +70,39 @@ const HELP: &[&str] = &[
 ];
 
 fn replicad(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
-    let backend = session.backend();
     let name = quoted(&arguments[0]).to_lowercase();
     let ok = |()| Reply::OK;
+    let recover = |node: NodeId, accept_loss: bool| {
+        answer(session, move |it| it.recover(node, accept_loss), ok)
+    };
     Ok(match (&*name, &arguments[1..]) {
-        ("status", []) => answer(backend.status(), json),
+        ("status", []) => answer(session, |it| it.status(), json),
         ("explain", [key]) => {
-            let spaces = backend.explain(key.clone());
-            Started::try_held(async {
-                Ok(json(spaces.await.map_err(|error| request_error(&error))?).into())
+            let (shared, key) = (Arc::clone(&session.shared), key.clone());
+            Started::try_held(async move {
+                let spaces = shared.backend.explain(key).await;
+                Ok(json(spaces.map_err(|error| request_error(&error))?).into())
             })
         }
-        ("verify", []) => answer(backend.verify(false), json),
-        ("verify", [option]) if is(option, "stores") => answer(backend.verify(true), json),
-        ("snapshot", [path]) => match str::from_utf8(path) {
-            Ok(path) => answer(backend.snapshot(path.into()), json),
+        ("verify", []) => answer(session, |it| it.verify(false), json),
+        ("verify", [option]) if is(option, "stores") => answer(session, |it| it.verify(true), json),
+        ("snapshot", [path]) => match str::from_utf8(path).map(PathBuf::from) {
+            Ok(path) => answer(session, move |it| it.snapshot(path), json),
             Err(_) => Reply::error("the snapshot path must be valid UTF-8").into(),
         },
-        ("horizon", [time]) => answer(backend.raise_horizon(options::timestamp(time)?), json),
-        ("bootstrap", []) => answer(backend.bootstrap(), Reply::text),
-        ("layout", rest) => layout(backend, rest)?,
-        ("fail", [node]) => answer(backend.fail(node_id(node)?), ok),
-        ("recover", [node]) => answer(backend.recover(node_id(node)?, false), ok),
+        ("horizon", [time]) => {
+            let time = options::timestamp(time)?;
+            answer(session, move |it| it.raise_horizon(time), json)
+        }
+        ("bootstrap", []) => answer(session, |it| it.bootstrap(), Reply::text),
+        ("layout", rest) => layout(session, rest)?,
+        ("fail", [node]) => {
+            let node = node_id(node)?;
+            answer(session, move |it| it.fail(node), ok)
+        }
+        ("recover", [node]) => recover(node_id(node)?, false),
         ("recover", [node, option]) => match is(option, "accept-loss") {
-            true => answer(backend.recover(node_id(node)?, true), ok),
+            true => recover(node_id(node)?, true),
             false => Reply::error(format!("unknown option '{}' of RECOVER", quoted(option))).into(),
         },
         ("help", _) => Reply::Array(HELP.iter().map(|line| Reply::Simple(line)).collect()).into(),
@@ -106,19 +117,21 @@ fn replicad(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
 
 /// Runs `REPLICAD LAYOUT`. Layouts, changes and plans travel as the JSON of the types in
 /// [`replica::layout`].
-fn layout(backend: &dyn Backend, arguments: &[Bytes]) -> Result<Started, Reply> {
+fn layout(session: &Session, arguments: &[Bytes]) -> Result<Started, Reply> {
     const ACTIONS: [&str; 4] = ["show", "status", "plan", "apply"];
+    let backend = session.backend();
     Ok(match arguments {
         [action] if is(action, "show") => json(&*backend.layout().map_err(Reply::error)?).into(),
-        [action] if is(action, "status") => answer(backend.layout_status(), json),
+        [action] if is(action, "status") => answer(session, |it| it.layout_status(), json),
         [action, change] if is(action, "plan") => {
             let plan = backend.plan_layout(parse("change", change)?);
             plan.map_or_else(Reply::error, json).into()
         }
         // The plan of a cluster with many partitions is over the limit for one argument.
         [action, parts @ ..] if is(action, "apply") && !parts.is_empty() => {
-            let applied = backend.apply_layout(parse("plan", &parts.concat())?);
-            answer(applied, |version| Reply::Integer(version.into()))
+            let plan = parse("plan", &parts.concat())?;
+            let reply = |version: u32| Reply::Integer(version.into());
+            answer(session, move |it| it.apply_layout(plan), reply)
         }
         [action, ..] if !ACTIONS.iter().any(|name| is(action, name)) => {
             unknown_subcommand("REPLICAD LAYOUT", action).into()
@@ -128,8 +141,18 @@ fn layout(backend: &dyn Backend, arguments: &[Bytes]) -> Result<Started, Reply> 
 }
 
 /// Holds the connection's next command until the node has a result, and replies with that.
-fn answer<T: 'static>(result: BoxFuture<Result<T, AdminError>>, reply: fn(T) -> Reply) -> Started {
-    Started::held(async move { result.await.map_or_else(Reply::error, reply).into() })
+///
+/// `call` runs at the first poll, because the connection may wait or end before that.
+fn answer<T: 'static>(
+    session: &Session,
+    call: impl FnOnce(&dyn Backend) -> BoxFuture<Result<T, AdminError>> + Send + 'static,
+    reply: fn(T) -> Reply,
+) -> Started {
+    let shared = Arc::clone(&session.shared);
+    Started::held(async move {
+        let result = call(&*shared.backend);
+        result.await.map_or_else(Reply::error, reply).into()
+    })
 }
 
 fn json(value: impl Serialize) -> Reply {
