@@ -1,5 +1,7 @@
 //! What is on the disk of a node: the rows of its store, and the small files beside it.
 
+#![expect(deprecated, reason = "uses the policy of version 0.1.0")]
+
 use redb::{
     Database, ReadableDatabase as _, ReadableTable as _, TableDefinition, TableHandle as _,
 };

@@ -1,5 +1,7 @@
 //! Values to be frozen: small, and with something in every field.
 
+#![expect(deprecated, reason = "uses the policy of version 0.1.0")]
+
 use bytes::Bytes;
 use crdt::{
     CausalContext, Closed, Dot, Edit, Listing, MapReplica, OwnerView, Promise, Promises, ReplicaId,
