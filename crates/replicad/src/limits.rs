@@ -28,7 +28,8 @@ pub struct Limits {
     pub max_reply_bytes: usize,
     /// The maximum number of client connections. Each holds two buffers and one task.
     pub max_connections: usize,
-    /// The maximum number of client connections from one IP address.
+    /// The maximum number of client connections from one IP address. The default is the same as
+    /// that of `max_connections`.
     pub max_connections_per_address: usize,
     /// The number of password attempts from one IP address that may be in progress together.
     ///
@@ -41,8 +42,9 @@ pub struct Limits {
     /// How long a client may pause in the middle of a command, or leave a reply unread. The node
     /// then disconnects the client to free its buffers.
     pub stall_timeout: Duration,
-    /// How long a connection may be idle before the node closes it. The default is no timeout, as
-    /// in Redis, because connection pools keep idle connections.
+    /// How long a connection may be idle, with no partial command and no outstanding reply, before
+    /// the node closes it. The default is no timeout, as in Redis, because connection pools keep
+    /// idle connections.
     pub idle_timeout: Option<Duration>,
     /// The maximum number of commands in flight on one connection. At the limit, the node stops
     /// reading from the connection. This number also bounds the keys in flight of multi-key
@@ -56,7 +58,8 @@ pub struct Limits {
     /// command or result may exceed the limit.
     pub max_pipeline_bytes: usize,
     /// The most bytes of large commands (64 KiB or more) in flight on all connections together.
-    /// Further large commands wait, so that they do not queue up in front of small ones.
+    /// Further large commands wait, so that they do not queue up in front of small ones. The node
+    /// does not read from their connections meanwhile.
     pub max_long_bytes: usize,
     /// The longest pause between two large commands or replies (64 KiB or more), across all
     /// connections. The node pauses only while small requests wait for the CPU. Zero disables the

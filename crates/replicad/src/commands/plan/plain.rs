@@ -2,8 +2,10 @@
 //!
 //! A node of version 0.1.0 cannot execute steps, and neither can a
 //! [`Backend`](crate::backend::Backend) that implements only the required methods. [`start`] runs a
-//! whole plan there. In an upgraded cluster, only the strings of a store that keeps siblings or
-//! takes its timestamps from clients lack steps. [`string_steps`] stands in for those.
+//! whole plan there. It also runs STRLEN and TYPE in every cluster, except in a transaction.
+//!
+//! In an upgraded cluster, only the strings of a store that keeps siblings or takes its timestamps
+//! from clients lack steps. [`string_steps`] stands in for those.
 
 use bytes::Bytes;
 use replica::policies::register::{Step, StepResult};
