@@ -19,7 +19,8 @@ pub(crate) use registry::Registry;
 pub(crate) use room::{Applicant, Membership};
 
 use crate::node::key;
-use crate::{Builder, Call, Error, Node, Value, random};
+use crate::system::random;
+use crate::{Builder, Call, Error, Node, Value};
 
 /// A key can be this many times the size limit of its document before it is compacted.
 const CELL_FACTOR: usize = 16;

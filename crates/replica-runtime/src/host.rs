@@ -40,7 +40,6 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time;
 
-pub(crate) use actor::milliseconds;
 pub use actor::{Actor, Router};
 pub use admission::Admission;
 pub use control::{Control, NodeState, Signal};
@@ -53,9 +52,9 @@ pub use mailbox::{InboxLimits, Mailbox};
 
 use crate::cluster::{ClusterId, ClusterStanding, Invitation, JoinError};
 use crate::disk::StoreReader;
-use crate::lock;
 use crate::net::tcp::Versions;
 use crate::net::{Frame, Handler, Transport};
+use crate::system::{lock, milliseconds};
 use layouts::Membership;
 use links::Links;
 use startup::{Event, Startup};

@@ -60,6 +60,7 @@ mod node;
 pub mod stores;
 #[cfg(feature = "websocket")]
 pub mod sync;
+mod system;
 pub mod testing;
 mod value;
 
@@ -84,19 +85,6 @@ pub use {
     crdt::document::cluster::SyncError,
     documents::{DocumentHandle, Documents},
 };
-
-use std::hash::{BuildHasher as _, Hasher as _, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-/// Returns random bits. The standard library seeds its hash keys from the operating system.
-fn random() -> u64 {
-    RandomState::new().build_hasher().finish()
-}
-
-/// Locks a mutex whose data stays valid if a holder panics.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Compiles the example in the README.
 #[cfg(doctest)]

@@ -26,7 +26,7 @@ use replica::{Guarantees, Lww, NodeId, Policy, RequestError, Session};
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::time::{self, Instant};
 
 pub use builder::Builder;
@@ -41,7 +41,8 @@ pub use subscription::Subscription;
 #[cfg(test)]
 pub(crate) use {changes::Changes, machine::Single};
 
-use crate::host::{Signal, milliseconds};
+use crate::host::Signal;
+use crate::system::unix_ms;
 use crate::value::{Raw, Value};
 
 /// A handle to one running node of a cluster whose keys hold values of type `V`.
@@ -240,10 +241,6 @@ fn has_value<P: Policy>(cell: &P::Cell, unix_ms: u64) -> bool {
         Some(deadline) if deadline <= unix_ms => !P::is_deleted(&P::as_of(cell, unix_ms)),
         _ => !P::is_deleted(cell),
     }
-}
-
-fn unix_ms() -> u64 {
-    milliseconds(UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
 pub(crate) fn key(key: impl AsRef<[u8]>) -> Bytes {

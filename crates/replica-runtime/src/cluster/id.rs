@@ -4,6 +4,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
 
+use crate::system::random;
+
 /// The unique ID of a cluster: random bits that are generated at bootstrap.
 ///
 /// Its text form has 32 hexadecimal digits. Messages and stores encode it as a number.
@@ -18,7 +20,7 @@ pub struct ParseClusterIdError(String);
 impl ClusterId {
     /// Returns a random ID for a new cluster.
     pub fn random() -> Self {
-        Self(u128::from(crate::random()) << 64 | u128::from(crate::random()))
+        Self(u128::from(random()) << 64 | u128::from(random()))
     }
 }
 

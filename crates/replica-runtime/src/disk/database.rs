@@ -21,7 +21,7 @@ use super::salvage::{Commit, other_version};
 use super::state::Life;
 use super::tables::{ReadError, put_rows};
 use super::{StoreError, StoreOptions};
-use crate::lock;
+use crate::system::lock;
 
 /// The most rows and bytes in one transaction of [`Writer::apply_in_steps`]. They bound the pages
 /// that a transaction copies, and the time for which its fsync delays those of the log.

@@ -21,7 +21,7 @@ use super::reserve::Reserve;
 use super::state::Life;
 use super::tables::{ReadError, View, put_changes};
 use super::{Room, Space, StoreError, StoreMetrics, StoreOptions, SyncPolicy};
-use crate::lock;
+use crate::system::lock;
 use progress::Progress;
 
 /// How long a background sync may run before the next one waits for it. A disk that hangs would

@@ -26,7 +26,7 @@ use super::record::{put_log, separates_slots};
 use super::reserve::Reserve;
 use super::tables::ReadError;
 use super::{StoreOptions, SyncPolicy};
-use crate::lock;
+use crate::system::lock;
 pub(super) use location::{Location, log_path};
 pub(super) use ring::LogState;
 use ring::{Appender, RECORD_HEADER_BYTES, Ring};

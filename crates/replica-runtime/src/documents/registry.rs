@@ -9,8 +9,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use super::room::{Applicant, Membership, Room};
-use crate::lock;
 use crate::node::Engine;
+use crate::system::lock;
 
 /// The most documents for which the node remembers its replica ID.
 const MAX_WRITERS: usize = 1 << 16;

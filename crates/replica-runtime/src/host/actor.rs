@@ -9,9 +9,8 @@ use replica::{NodeId, Now, RequestError, RequestId, StorageError};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 use std::{fmt, io, mem, thread};
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{self, Sleep};
 
@@ -27,6 +26,7 @@ use super::{
     Batches, Control, Disk, Flush, InboxLimits, Keyspace, LayoutError, Machine, Mailbox, Output,
     Signal,
 };
+use crate::system::{blocking, milliseconds, now};
 
 /// The most inputs in one batch, so that the first of them does not wait indefinitely.
 const BATCH_INPUTS: usize = 1 << 12;
@@ -512,27 +512,6 @@ impl<M: Machine> fmt::Debug for Actor<M> {
 
 fn deadline(machine: &impl Machine) -> Option<u64> {
     machine.keyspaces().filter_map(Keyspace::deadline).min()
-}
-
-/// Reads both clocks. `Now::elapsed_ms` counts from `started`.
-pub(super) fn now(started: Instant) -> Now {
-    let unix = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    Now {
-        elapsed_ms: milliseconds(started.elapsed()),
-        unix_ms: milliseconds(unix.unwrap_or_default()),
-    }
-}
-
-pub(crate) fn milliseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Runs blocking work. On a multi-threaded runtime, the thread's other tasks move elsewhere first.
-pub(super) fn blocking<T>(work: impl FnOnce() -> T) -> T {
-    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
-        _ => work(),
-    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::{Control, Home, Host, NodeState};
 use crate::cluster::{ClusterId, Invitation, JoinError, StoreTerms};
-use crate::lock;
+use crate::system::lock;
 
 /// The reason why a layout could not be read, planned or changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

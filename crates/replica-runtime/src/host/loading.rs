@@ -6,10 +6,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Instant;
 
-use super::actor::now;
 use super::{Batches, Disk, Flush, Machine};
 use crate::disk::{HeadStart, PutAside, Space, Standing, Store, StoreError, StoreFile};
-use crate::random;
+use crate::system::{now, random};
 
 /// The most lost partitions that one log line names. A node can have thousands.
 const MAX_NAMED: usize = 64;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time;
 
-use super::actor::blocking;
 use super::{BeginError, Home, Host, NodeState, Signal};
 use crate::cluster::{ClusterId, ClusterStanding, Formation, Step};
+use crate::system::blocking;
 
 /// How often a node without a cluster sends its bootstrap state to its peers.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(500);

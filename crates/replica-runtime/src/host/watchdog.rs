@@ -16,7 +16,7 @@ use super::Machine;
 use super::control::Health;
 use super::machine::leader;
 use super::mailbox::{Input, Shared, Weighed};
-use crate::lock;
+use crate::system::lock;
 
 /// The time between checks.
 const INTERVAL: Duration = Duration::from_millis(100);

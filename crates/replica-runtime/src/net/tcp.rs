@@ -79,7 +79,7 @@ use tokio::time::{self, Instant};
 use super::listening::listen;
 use super::{BoxFuture, Frame, Handler, Transport};
 use crate::cluster::ClusterId;
-use crate::lock;
+use crate::system::lock;
 pub use counters::{Counters, LaneCounters, PeerCounters};
 pub use error::TransportError;
 pub(crate) use handshake::LAYOUT_VERSION;

@@ -11,7 +11,7 @@ use tokio::time::{self, Instant};
 
 use super::{Engine, Error};
 use crate::net::BoxFuture;
-use crate::random;
+use crate::system::random;
 
 /// How long after its deadline a call stops waiting for a node that is blocked, for example on its disk.
 const GRACE: Duration = Duration::from_secs(1);

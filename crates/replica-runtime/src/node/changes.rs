@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::subscription::Subscribers;
-use crate::{lock, random};
+use crate::system::{lock, random};
 
 /// The size of the log, and the size from which a page takes no more keys.
 const LOG_BYTES: usize = 2 << 20;

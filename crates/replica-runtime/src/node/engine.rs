@@ -8,11 +8,12 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{self, Instant};
 
+use super::Error;
 use super::machine::Single;
 use super::service::NodeService;
-use super::{Error, unix_ms};
-use crate::host::{Control, Host, Mailbox, NodeState, milliseconds};
+use crate::host::{Control, Host, Mailbox, NodeState};
 use crate::net::Transport;
+use crate::system::{milliseconds, unix_ms};
 use crate::value::Writers;
 
 /// The first and the longest pause before a request that found too few nodes is tried again.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Error;
-use crate::lock;
+use crate::system::lock;
 
 /// The number of sync intervals for which a sign outlasts the request that it may have stalled.
 const SYNC_INTERVALS: u64 = 4;

@@ -21,8 +21,8 @@ use crate::host::wire::{self, InvalidMessage, LastFrame, WireFormat};
 use crate::host::{
     self, Actor, BeginError, Control, Home, Host, InboxLimits, Mailbox, Service, Source,
 };
-use crate::lock;
 use crate::net::Frame;
+use crate::system::lock;
 
 /// The first bytes of the two kinds of frame. No frame of the Redis server starts with them.
 const HELLO: u8 = 0x70;

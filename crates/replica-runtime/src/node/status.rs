@@ -3,9 +3,10 @@
 use replica::{NodeId, Policy};
 use serde::Serialize;
 
-use super::{Engine, has_value, unix_ms};
+use super::{Engine, has_value};
 use crate::cluster::ClusterId;
 use crate::host::{Control, NodeState};
+use crate::system::unix_ms;
 
 /// A snapshot of one node, for monitoring. Returned by [`Node::status`](super::Node::status).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

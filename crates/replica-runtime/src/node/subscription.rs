@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::Instant;
 
-use crate::lock;
+use crate::system::lock;
 
 /// The number of notifications that a subscription buffers.
 const CAPACITY: usize = 4_096;

@@ -7,7 +7,7 @@ use std::mem;
 use std::sync::Mutex;
 use tokio::sync::Notify;
 
-use crate::lock;
+use crate::system::lock;
 
 /// A bounded queue. Its writers never wait, so a slow device delays no other.
 pub(super) struct Output {

@@ -13,8 +13,7 @@ use tokio::time;
 use super::output::Output;
 use super::{Access, AccessRequest, Server};
 use crate::documents::{Applicant, Membership};
-use crate::host::milliseconds;
-use crate::lock;
+use crate::system::{lock, milliseconds};
 
 pub(super) struct Session<'a> {
     server: &'a Server,

@@ -10,7 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::net::{Frame, Handler, Transport};
-use crate::{Change, LastWriterWins, Node, lock};
+use crate::system::lock;
+use crate::{Change, LastWriterWins, Node};
 
 /// No condition takes this long to come true unless it never does.
 const LIMIT: Duration = Duration::from_secs(90);

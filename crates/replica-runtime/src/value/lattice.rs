@@ -17,6 +17,7 @@ use std::sync::Arc;
 use super::Value;
 use super::updates::{Draft, Turn, update};
 use crate::node::{Context, key as to_key, timed_out};
+use crate::system::random;
 use crate::{Call, Error, Node};
 use state::{LatticeWrite, Plan, Read};
 
@@ -204,7 +205,7 @@ impl Draft for LatticeDraft {
         };
         let epoch = remote
             .or_else(|| incarnation().map(|id| engine.writers.local(id)))
-            .unwrap_or_else(crate::random);
+            .unwrap_or_else(random);
         let read = Read {
             max_value_bytes: engine.config.max_value_bytes,
             drops_unknown_fields: engine.drops_unknown_fields,

@@ -7,7 +7,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 
 use super::updates::Queue;
-use crate::{Error, lock, random};
+use crate::Error;
+use crate::system::{lock, random};
 
 /// The number of entries above which the locks that nobody holds are removed.
 const MIN_SWEPT: usize = 64;

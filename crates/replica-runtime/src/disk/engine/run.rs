@@ -12,7 +12,7 @@ use crate::disk::record::put_state;
 use crate::disk::state::Life;
 use crate::disk::tables::{clear, put_changes};
 use crate::disk::{Room, Space, StoreError};
-use crate::lock;
+use crate::system::lock;
 
 impl Engine {
     pub(in crate::disk) fn start(

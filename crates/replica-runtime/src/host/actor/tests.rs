@@ -9,8 +9,8 @@ use super::super::saving::EARLY_BYTES;
 use super::*;
 use crate::disk::Room;
 use crate::host::NodeState;
-use crate::lock;
 use crate::node::{Changes, Single};
+use crate::system::lock;
 
 const NODE: NodeId = NodeId(1);
 

@@ -12,6 +12,7 @@ use super::counters::PeerCounters;
 use super::handshake::{Lane, Versions};
 use super::options::TransportLimits;
 use super::queue::Queue;
+use crate::system::lock;
 
 /// The minimum interval between reports that two processes use one node ID. Such processes displace
 /// each other constantly.
@@ -79,7 +80,7 @@ impl Peer {
     }
 
     pub(super) fn addresses(&self) -> MutexGuard<'_, Addresses> {
-        crate::lock(&self.addresses)
+        lock(&self.addresses)
     }
 
     pub(super) fn is_listed(&self) -> bool {

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use super::handshake::{Hello, Lane, Refusal};
 use super::peer::Peer;
 use super::{Shared, lane};
-use crate::lock;
+use crate::system::lock;
 
 /// The most connected nodes that are not members, because they have yet to be added or were removed.
 pub const MAX_GUESTS: usize = 64;

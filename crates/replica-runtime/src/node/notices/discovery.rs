@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use super::{Notice, Outbox, is_address};
 use crate::host::{Control, Host, Signal};
-use crate::{lock, random};
+use crate::system::{lock, random};
 
 /// The most learned peers, and the most peers in a reply. Each costs four TCP connections.
 const MAX_LEARNED: usize = 8;

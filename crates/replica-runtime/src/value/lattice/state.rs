@@ -24,9 +24,10 @@ use replica::{CausalWrite, Command, Floor, MultiValue, Policy as _, RequestError
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::Error;
+use crate::system::random;
 use crate::value::fields::check_kept;
 use crate::value::{decode, encode, encode_checked};
-use crate::{Error, random};
 
 /// The concurrent states of a key, and the replica IDs that are in use for it.
 pub(super) type Cell = (MvCell<Bytes>, DotFun<Writer>);
