@@ -1,8 +1,5 @@
 //! Documents as the values of a cluster, and their use by server code.
 
-mod registry;
-mod room;
-
 use crdt::document::Format;
 use crdt::document::cluster::internal::{Operation, ToDevice, check_name, object_id};
 use crdt::document::cluster::{DocumentType, SyncError};
@@ -15,9 +12,7 @@ use std::convert::Infallible;
 use std::marker::PhantomData;
 use tokio::sync::mpsc;
 
-pub(crate) use registry::Registry;
-pub(crate) use room::{Applicant, Membership};
-
+use crate::node::documents::{Applicant, Membership, Registry};
 use crate::node::key;
 use crate::system::random;
 use crate::{Builder, Call, Error, Node, Value};

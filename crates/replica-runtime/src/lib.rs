@@ -74,11 +74,11 @@ pub use {crdt, replica};
 pub use cluster::JoinError;
 pub use host::{LayoutError, NodeState};
 pub use node::{
-    Builder, Call, Error, IdempotencyKey, Mismatch, Node, PeerStatus, SnapshotError, StartError,
-    Status, Subscription,
+    Builder, Call, Error, IdempotencyKey, Mismatch, Node, PeerStatus, Raw, SnapshotError,
+    StartError, Status, Subscription, Value,
 };
 pub use value::{
-    Batch, Edits, LastWriterWins, Page, Pages, Raw, Scan, Siblings, SortKey, Table, Value, Versions,
+    Batch, Edits, LastWriterWins, Page, Pages, Scan, Siblings, SortKey, Table, Versions,
 };
 #[cfg(feature = "documents")]
 pub use {

@@ -4,7 +4,7 @@ mod builder;
 mod call;
 mod changes;
 #[cfg(feature = "documents")]
-mod documents;
+pub(crate) mod documents;
 mod engine;
 mod error;
 mod identity;
@@ -19,6 +19,9 @@ mod status;
 mod steps;
 mod storage;
 mod subscription;
+pub(crate) mod updates;
+mod value;
+mod writers;
 
 use bytes::Bytes;
 use crdt::{Cut, Interval, Timestamp};
@@ -38,12 +41,12 @@ pub use identity::Mismatch;
 pub use snapshot::SnapshotError;
 pub use status::{PeerStatus, Status};
 pub use subscription::Subscription;
+pub use value::{Raw, Value};
 #[cfg(test)]
 pub(crate) use {changes::Changes, machine::Single};
 
 use crate::host::Signal;
 use crate::system::unix_ms;
-use crate::value::{Raw, Value};
 
 /// A handle to one running node of a cluster whose keys hold values of type `V`.
 ///

@@ -42,9 +42,9 @@ use tokio::sync::Semaphore;
 pub use axum;
 pub use limits::Limits;
 
-use crate::documents::{Applicant, Membership, Registry};
 use crate::net::BoxFuture;
 use crate::node::Engine;
+use crate::node::documents::{Applicant, Membership, Registry};
 use crate::{Documents, Node};
 
 /// The size of a connection's read buffer. The library's default would dominate its memory.

@@ -1,12 +1,17 @@
-//! The services that a node gives its open documents.
+//! The documents that are open on a node, and the services that the node gives them.
+
+mod registry;
+mod room;
 
 use bytes::Bytes;
 use crdt::document::cluster::internal::Announcement;
 use replica::Policy;
 
+pub(crate) use registry::Registry;
+pub(crate) use room::{Applicant, Membership};
+
 use super::notices::Notice;
 use super::{Engine, Subscription};
-use crate::documents::Registry;
 
 impl<P: Policy> Engine<P> {
     pub(crate) fn documents(&self) -> &Registry {

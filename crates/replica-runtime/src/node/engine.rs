@@ -11,10 +11,10 @@ use tokio::time::{self, Instant};
 use super::Error;
 use super::machine::Single;
 use super::service::NodeService;
+use super::writers::Writers;
 use crate::host::{Control, Host, Mailbox, NodeState};
 use crate::net::Transport;
 use crate::system::{milliseconds, unix_ms};
-use crate::value::Writers;
 
 /// The first and the longest pause before a request that found too few nodes is tried again.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(10);

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{self, Instant};
 
-use super::Node;
+use super::{Node, Value};
 use crate::cluster::{Invitation, JoinError};
 use crate::host::{Control, LayoutError, NodeState};
-use crate::value::Value;
 
 /// The time between two checks of a condition that has no notification.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -59,7 +59,7 @@ pub(crate) struct NodeService<P: Policy> {
     pub(super) changes: Arc<Changes>,
     pub(super) notices: Notices,
     #[cfg(feature = "documents")]
-    pub(super) documents: crate::documents::Registry,
+    pub(super) documents: super::documents::Registry,
 }
 
 impl<P: Policy> NodeService<P> {
@@ -68,7 +68,7 @@ impl<P: Policy> NodeService<P> {
             changes: Arc::new(Changes::new(config.node)),
             notices: Notices::new(),
             #[cfg(feature = "documents")]
-            documents: crate::documents::Registry::default(),
+            documents: super::documents::Registry::default(),
             outdated: Outdated::new(&config),
             config,
             identity,

@@ -4,10 +4,9 @@ use replica::StorageError;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::{Error, Node};
+use super::{Error, Node, Value};
 use crate::disk::SnapshotReport;
 use crate::host::Signal;
-use crate::value::Value;
 
 /// The reason why a node could not take a snapshot. The node's data is unchanged.
 #[derive(Debug, thiserror::Error)]

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Sibling;
+use crate::node::updates::{Draft, Turn, update};
 use crate::node::{Context, key as to_key};
-use crate::value::updates::{Draft, Turn, update};
 use crate::{Builder, Call, Error, Node};
 
 /// The non-zero entries of a vector clock, by node ID.

@@ -12,7 +12,7 @@ use tokio::time;
 
 use super::output::Output;
 use super::{Access, AccessRequest, Server};
-use crate::documents::{Applicant, Membership};
+use crate::node::documents::{Applicant, Membership};
 use crate::system::{lock, milliseconds};
 
 pub(super) struct Session<'a> {

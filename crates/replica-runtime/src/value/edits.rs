@@ -6,8 +6,8 @@ use replica::{CausalWrite, Floor, Policy as _};
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use super::{Value, expire_after};
-use crate::node::key as to_key;
+use super::expire_after;
+use crate::node::{Value, key as to_key};
 use crate::{Builder, Call, Error, Node};
 
 /// Stores a causal CRDT under each key, which the operations of type `W` change. Values can expire.

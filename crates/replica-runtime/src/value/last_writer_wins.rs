@@ -12,8 +12,8 @@ use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use super::{Value, decode, encode_checked, ttl_ms};
-use crate::node::{Context, key as to_key};
+use super::{decode, encode_checked, ttl_ms};
+use crate::node::{Context, Value, key as to_key};
 use crate::{Call, Error, Node};
 
 /// Stores one value of any serde type `T` under each key. The write with the highest timestamp wins.

@@ -14,9 +14,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
-use super::Value;
-use super::updates::{Draft, Turn, update};
-use crate::node::{Context, key as to_key, timed_out};
+use crate::node::updates::{Draft, Turn, update};
+use crate::node::{Context, Value, key as to_key, timed_out};
 use crate::system::random;
 use crate::{Call, Error, Node};
 use state::{LatticeWrite, Plan, Read};

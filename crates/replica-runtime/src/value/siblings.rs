@@ -6,8 +6,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::marker::PhantomData;
 
-use super::{Value, decode, encode_checked};
-use crate::node::{Context, key as to_key};
+use super::{decode, encode_checked};
+use crate::node::{Context, Value, key as to_key};
 use crate::{Call, Error, Node};
 
 /// Stores values of any serde type `T`, and keeps all that were written concurrently to a key.

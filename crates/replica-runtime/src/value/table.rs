@@ -14,8 +14,8 @@ use std::time::Duration;
 pub use batch::Batch;
 pub use scan::{Page, Pages, Scan};
 
-use super::{Value, decode, expire_after};
-use crate::node::key as to_key;
+use super::{decode, expire_after};
+use crate::node::{Value, key as to_key};
 use crate::{Call, Error, Node};
 
 /// Stores values of any serde type `T` under two-part keys.

@@ -18,8 +18,8 @@ use crate::net::{Handler, listen};
 use crate::node::identity::{Identity, without_paths};
 use crate::node::place::{Opened, Place};
 use crate::node::service::NodeService;
-use crate::node::{Engine, Node, StartError};
-use crate::value::{Value, Writers};
+use crate::node::writers::Writers;
+use crate::node::{Engine, Node, StartError, Value};
 
 /// How far a hybrid timestamp may be ahead of a node's clock, in milliseconds.
 const DRIFT_BOUND_MS: u64 = 60_000;

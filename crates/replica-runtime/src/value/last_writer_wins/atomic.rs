@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::LastWriterWins;
+use crate::node::updates::{Draft, Turn, update};
 use crate::node::{Context, key as to_key};
 use crate::value::fields::check_kept;
-use crate::value::updates::{Draft, Turn, update};
 use crate::value::{decode, encode, encode_checked, ttl_ms};
 use crate::{Call, Error, Node};
 

@@ -51,18 +51,18 @@ impl Writers {
     }
 
     /// Returns the epoch of the keys that this node replicates as `incarnation`.
-    pub(super) const fn local(&self, incarnation: ReplicaId) -> u64 {
+    pub(crate) const fn local(&self, incarnation: ReplicaId) -> u64 {
         self.boot_id ^ incarnation.0
     }
 
     /// Returns the current epoch, and the forwarded writes that a read of `key` must observe.
-    pub(super) fn remote(&self, key: &[u8]) -> (u64, Floor) {
+    pub(crate) fn remote(&self, key: &[u8]) -> (u64, Floor) {
         let remote = lock(&self.remote);
         (remote.epoch, remote.session.floor_of_reads(key))
     }
 
     /// Records the result of a write that was forwarded in `epoch`.
-    pub(super) fn record<C>(&self, epoch: u64, key: &[u8], result: &Result<Outcome<C>, Error>) {
+    pub(crate) fn record<C>(&self, epoch: u64, key: &[u8], result: &Result<Outcome<C>, Error>) {
         let is_known = match result {
             Ok(outcome) => lock(&self.remote).session.note(key, outcome).is_ok(),
             Err(error) => !error.may_take_effect(),
@@ -73,7 +73,7 @@ impl Writers {
     }
 
     /// Starts a new epoch, unless `epoch` has already ended.
-    pub(super) fn end_epoch(&self, epoch: u64) {
+    pub(crate) fn end_epoch(&self, epoch: u64) {
         let mut remote = lock(&self.remote);
         if remote.epoch == epoch {
             *remote = Remote::new(self.placement);

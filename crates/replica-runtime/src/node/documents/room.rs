@@ -148,11 +148,11 @@ impl Room {
 
 impl Membership {
     /// Returns the reason why the member was closed.
-    pub(super) fn error(&self) -> Error {
+    pub(crate) fn error(&self) -> Error {
         lock(&self.room.state).error.clone()
     }
 
-    pub(super) fn read<T: DocumentType + Send, R>(
+    pub(crate) fn read<T: DocumentType + Send, R>(
         &self,
         read: impl FnOnce(&T) -> R,
     ) -> Result<R, Error> {
@@ -162,7 +162,7 @@ impl Membership {
         contents.map(read).ok_or_else(|| state.error.clone())
     }
 
-    pub(super) fn edit<T: DocumentType + Send, R, E>(
+    pub(crate) fn edit<T: DocumentType + Send, R, E>(
         &self,
         change: impl FnOnce(&mut Edit<'_, T>) -> Result<R, E>,
     ) -> Result<Result<R, E>, Error> {

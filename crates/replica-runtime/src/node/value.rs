@@ -1,0 +1,62 @@
+//! The trait of the types that a node can replicate, and the default type of a [`Node`].
+
+use replica::{Command, Floor, Outcome, Policy};
+use std::marker::PhantomData;
+
+use super::{Builder, Call, Node};
+
+/// A type that a [`Node`] can replicate. See [the list of types](crate#value-types).
+///
+/// Except under [`Edits`](crate::Edits) and [`Raw`], values are stored as CBOR, which includes the names of
+/// fields. A newer version of a type can therefore add fields with `#[serde(default)]`. Upgrade all
+/// nodes before you write such fields, because a node refuses to update a value with a field that
+/// it does not know. To remove a field, call [`Builder::drop_unknown_fields`].
+#[diagnostic::on_unimplemented(
+    message = "a node cannot replicate `{Self}`",
+    note = "implement `Lattice`, `Serialize` and `Deserialize` for it, or use `LastWriterWins<{Self}>` or `Siblings<{Self}>`",
+    note = "wrap a causal type such as `AddWinsSet` in `Causal<_>`"
+)]
+pub trait Value: 'static {
+    /// The conflict resolution policy that stores the values.
+    #[doc(hidden)]
+    type Policy: Policy;
+
+    /// Identifies the representation in data directories and between peers.
+    #[doc(hidden)]
+    const KIND: &'static str;
+
+    /// Returns the Rust name of the application's type.
+    #[doc(hidden)]
+    fn name() -> &'static str;
+
+    /// Adds the settings that belong to this type to those of the application.
+    #[doc(hidden)]
+    fn preset(builder: Builder) -> Builder {
+        builder
+    }
+}
+
+/// Runs any [`Policy`] of the `replica` crate, with that crate's commands and outcomes.
+///
+/// Use `Raw<Lww>` or `Raw<MultiValue>` for plain bytes. Use `Raw<CausalValue<W>>` for a causal type with
+/// an enum of operations, which executes in one round trip on a replica of the key.
+#[derive(Debug)]
+pub struct Raw<P>(PhantomData<fn() -> P>);
+
+impl<P: Policy> Value for Raw<P> {
+    type Policy = P;
+    const KIND: &'static str = "policy";
+
+    fn name() -> &'static str {
+        std::any::type_name::<P>()
+    }
+}
+
+impl<P: Policy> Node<Raw<P>> {
+    /// Executes a read or a write.
+    pub fn execute<'a>(&self, command: Command<P::Write>) -> Call<'a, Outcome<P::Cell>> {
+        Call::new(&self.engine, command.is_write(), |mut call| async move {
+            call.execute(command, &Floor::default()).await
+        })
+    }
+}
