@@ -13,9 +13,8 @@ use std::marker::PhantomData;
 use tokio::sync::mpsc;
 
 use crate::node::documents::{Applicant, Membership, Registry};
-use crate::node::key;
+use crate::node::{Builder, Call, Error, Node, Value, key};
 use crate::system::random;
-use crate::{Builder, Call, Error, Node, Value};
 
 /// A key can be this many times the size limit of its document before it is compacted.
 const CELL_FACTOR: usize = 16;

@@ -22,8 +22,7 @@ use bytes::Bytes;
 use crdt::Timestamp;
 use replica::{Command, Floor, Level, Lww, LwwWrite, MultiValue};
 
-use crate::node::key as to_key;
-use crate::{Builder, Call, Error, Node, Value};
+use crate::node::{Builder, Call, Error, Node, Value, key as to_key};
 
 /// The majority store: strings on every node, with Lamport clocks and requests at level `Quorum`.
 #[derive(Debug)]

@@ -42,10 +42,10 @@ use tokio::sync::Semaphore;
 pub use axum;
 pub use limits::Limits;
 
+use crate::documents::Documents;
 use crate::net::BoxFuture;
-use crate::node::Engine;
 use crate::node::documents::{Applicant, Membership, Registry};
-use crate::{Documents, Node};
+use crate::node::{Engine, Node};
 
 /// The size of a connection's read buffer. The library's default would dominate its memory.
 const READ_BUFFER_BYTES: usize = 2 << 10;

@@ -2,10 +2,12 @@
 
 pub mod transport;
 
+use replica::layout::Change;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
-use crate::{Builder, Change, LayoutError, Node, Value};
+use crate::host::LayoutError;
+use crate::node::{Builder, Node, Value};
 
 /// A cluster in this process whose nodes talk over TCP on loopback ports.
 ///

@@ -19,7 +19,7 @@ pub use last_writer_wins::LastWriterWins;
 pub use siblings::{Siblings, Versions};
 pub use table::{Batch, Page, Pages, Scan, SortKey, Table};
 
-use crate::Error;
+use crate::node::Error;
 
 /// Makes `max_cell_bytes` hold unless the application has raised `max_value_bytes` above it. The
 /// protocol lets every key grow to the larger of the two.

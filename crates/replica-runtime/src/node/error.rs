@@ -82,7 +82,7 @@ pub enum Error {
     /// The document cannot be read or changed as asked.
     #[cfg(feature = "documents")]
     #[error(transparent)]
-    Document(#[from] crate::SyncError),
+    Document(#[from] crdt::document::cluster::SyncError),
     /// A change to a document was made, but no quorum has confirmed it. A replica or a device may
     /// have it, so repeating the change can apply it twice.
     #[cfg(feature = "documents")]

@@ -4,8 +4,7 @@ use bytes::Bytes;
 use replica::stores::StepPolicy;
 use replica::{Command, Floor};
 
-use super::{Call, Context, Error, Node};
-use crate::Value;
+use super::{Call, Context, Error, Node, Value};
 
 impl<V: Value<Policy: StepPolicy>> Node<V> {
     /// Returns a call that executes one step, and converts its reply with `convert`.

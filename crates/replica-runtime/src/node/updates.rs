@@ -17,8 +17,7 @@ use std::time::Duration;
 use tokio::sync::{self, OwnedMutexGuard, mpsc, oneshot};
 use tokio::time::{self, Instant};
 
-use super::{Context, timed_out};
-use crate::Error;
+use super::{Context, Error, timed_out};
 use crate::system::lock;
 
 /// How long a leader waits for a follower to react. Its caller may have stopped polling it.

@@ -6,8 +6,8 @@ use replica::{Floor, Guarantees, Outcome, Placement, Session};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 
+use super::Error;
 use super::updates::Queue;
-use crate::Error;
 use crate::system::{lock, random};
 
 /// The number of entries above which the locks that nobody holds are removed.

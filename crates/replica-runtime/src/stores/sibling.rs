@@ -12,8 +12,7 @@ use std::sync::Arc;
 
 use super::Sibling;
 use crate::node::updates::{Draft, Turn, update};
-use crate::node::{Context, key as to_key};
-use crate::{Builder, Call, Error, Node};
+use crate::node::{Builder, Call, Context, Error, Node, key as to_key};
 
 /// The non-zero entries of a vector clock, by node ID.
 type Clock = BTreeMap<u32, usize>;

@@ -4,14 +4,16 @@
 
 use bytes::Bytes;
 use replica::NodeId;
+use replica::layout::Change;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::net::{Frame, Handler, Transport};
+use crate::node::{Builder, Node};
 use crate::system::lock;
-use crate::{Change, LastWriterWins, Node};
+use crate::value::LastWriterWins;
 
 /// No condition takes this long to come true unless it never does.
 const LIMIT: Duration = Duration::from_secs(90);
@@ -106,8 +108,8 @@ async fn check_unlisted_node(endpoint: &impl Fn(u32, &[u32]) -> Endpoint) {
 }
 
 /// A quorum cluster forms, serves without one node, restores that node's data, and grows.
-async fn check_cluster(builder: impl Fn(u32) -> crate::Builder) {
-    let start = async |builder: crate::Builder| {
+async fn check_cluster(builder: impl Fn(u32) -> Builder) {
+    let start = async |builder: Builder| {
         let node = builder.start::<Text>().await;
         node.expect("the node starts")
     };

@@ -7,8 +7,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use super::expire_after;
-use crate::node::{Value, key as to_key};
-use crate::{Builder, Call, Error, Node};
+use crate::node::{Builder, Call, Error, Node, Value, key as to_key};
 
 /// Stores a causal CRDT under each key, which the operations of type `W` change. Values can expire.
 ///

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use twox_hash::XxHash3_128;
 
 use super::{decode, encode};
-use crate::Error;
+use crate::node::Error;
 
 /// For each depth and name of a field, and each [`fingerprint`] of its value: how many more such
 /// fields the stored encoding has than the new one. Positions would not do, because sets reorder.

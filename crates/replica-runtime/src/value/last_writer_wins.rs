@@ -13,8 +13,7 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use super::{decode, encode_checked, ttl_ms};
-use crate::node::{Context, Value, key as to_key};
-use crate::{Call, Error, Node};
+use crate::node::{Call, Context, Error, Node, Value, key as to_key};
 
 /// Stores one value of any serde type `T` under each key. The write with the highest timestamp wins.
 ///

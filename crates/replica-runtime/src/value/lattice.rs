@@ -15,9 +15,8 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
 use crate::node::updates::{Draft, Turn, update};
-use crate::node::{Context, Value, key as to_key, timed_out};
+use crate::node::{Call, Context, Error, Node, Value, key as to_key, timed_out};
 use crate::system::random;
-use crate::{Call, Error, Node};
 use state::{LatticeWrite, Plan, Read};
 
 type LatticePolicy = CausalValue<LatticeWrite>;

@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::marker::PhantomData;
 
 use super::{decode, encode_checked};
-use crate::node::{Context, Value, key as to_key};
-use crate::{Call, Error, Node};
+use crate::node::{Call, Context, Error, Node, Value, key as to_key};
 
 /// Stores values of any serde type `T`, and keeps all that were written concurrently to a key.
 ///

@@ -15,8 +15,7 @@ pub use batch::Batch;
 pub use scan::{Page, Pages, Scan};
 
 use super::{decode, expire_after};
-use crate::node::{Value, key as to_key};
-use crate::{Call, Error, Node};
+use crate::node::{Call, Error, Node, Value, key as to_key};
 
 /// Stores values of any serde type `T` under two-part keys.
 ///

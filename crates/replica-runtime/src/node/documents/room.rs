@@ -19,9 +19,8 @@ use tokio::time::{self, Instant, MissedTickBehavior};
 
 use crate::disk::caught;
 use crate::net::BoxFuture;
-use crate::node::{Engine, key};
+use crate::node::{Call, Engine, Error, Subscription, key};
 use crate::system::{lock, random};
-use crate::{Call, Error, Subscription};
 
 /// The interval at which a room polls its key and repeats the presence of its devices.
 const TICK: Duration = Duration::from_secs(10);

@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use super::LastWriterWins;
 use crate::node::updates::{Draft, Turn, update};
-use crate::node::{Context, key as to_key};
+use crate::node::{Call, Context, Error, Node, key as to_key};
 use crate::value::fields::check_kept;
 use crate::value::{decode, encode, encode_checked, ttl_ms};
-use crate::{Call, Error, Node};
 
 /// # Atomic operations
 ///

@@ -24,7 +24,7 @@ use replica::{CausalWrite, Command, Floor, MultiValue, Policy as _, RequestError
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::Error;
+use crate::node::Error;
 use crate::system::random;
 use crate::value::fields::check_kept;
 use crate::value::{decode, encode, encode_checked};

@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use super::SortKey;
 use super::scan::key_range;
-use crate::Error;
-use crate::node::key as to_key;
+use crate::node::{Error, key as to_key};
 use crate::value::{encode_checked, expire_after};
 
 /// Changes to one partition key of a [`Table`](super::Table), which

@@ -8,9 +8,8 @@ use std::fmt;
 use std::ops::RangeBounds;
 
 use super::{SortKey, Table, decode_key};
-use crate::node::key as to_key;
+use crate::node::{Call, Error, Node, key as to_key};
 use crate::value::decode;
-use crate::{Call, Error, Node};
 
 /// A range of sort keys to read from a [`Table`], with its direction and its page size.
 ///
