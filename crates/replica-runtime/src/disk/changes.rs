@@ -7,7 +7,7 @@ use replica::{PartitionId, Table, WriteBatch};
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeMap;
 
-use super::Space;
+use super::space::Space;
 
 /// A table of a partition.
 pub(super) type Place = (Space, PartitionId, Table);

@@ -1,29 +1,8 @@
-//! Creates stores, files and directories: durably, and accessible only to their owner.
+//! Creates files and directories: durably, and accessible only to their owner.
 
-use redb::{Database, backends::FileBackend};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
-
-use super::database::guarded_open;
-use super::record::note_life;
-use super::state::Life;
-use super::{StoreError, StoreOptions};
-
-/// Creates an empty store at `path`. The file gets its name, durably, only when it is complete. Any
-/// file with that name was therefore once a valid store.
-pub(super) fn create(path: &Path, options: &StoreOptions) -> Result<(), StoreError> {
-    let partial = with_suffix(path, "new");
-    let io = |e| StoreError::io(&partial, e);
-    let file = create_file(&partial).map_err(io)?;
-    let medium = FileBackend::new(file).map_err(|e| StoreError::opening(&partial, e))?;
-    guarded_open(&partial, || {
-        let made = Database::builder().create_with_backend(medium);
-        let database = made.map_err(|e| StoreError::opening(&partial, e))?;
-        note_life(&database, options.owner, Life::New).map_err(|e| StoreError::engine(&partial, e))
-    })?;
-    rename(&partial, path).map_err(|e| StoreError::io(path, e))
-}
 
 /// Returns options that open a file for reading and writing, and give a new file mode 0600.
 pub(super) fn private_file() -> OpenOptions {

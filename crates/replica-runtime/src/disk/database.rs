@@ -1,6 +1,6 @@
 //! The redb database of a store: opening it, and its transactions.
 //!
-//! Review three modules when you update redb. `salvage::pages` depends on its file format, `hold`
+//! Review three modules when you update redb. `pages` depends on its file format, `hold`
 //! on the writes that it makes while opening a file, and `long_values` on its page sizes.
 
 use redb::{ReadTransaction, ReadableDatabase as _, StorageBackend, WriteTransaction};
@@ -12,15 +12,16 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use super::backend::{SwitchedBackend, SyncSwitch};
 use super::changes::Changes;
-use super::error::failure;
+use super::check::Commit;
+use super::error::{ReadError, StoreError, failure};
 use super::hold::Hold;
+use super::options::StoreOptions;
+use super::pages::other_version;
 use super::panics::caught;
 use super::record::find_life;
 use super::reserve::Reserve;
-use super::salvage::{Commit, other_version};
 use super::state::Life;
-use super::tables::{ReadError, put_rows};
-use super::{StoreError, StoreOptions};
+use super::tables::put_rows;
 use crate::system::lock;
 
 /// The most rows and bytes in one transaction of [`Writer::apply_in_steps`]. They bound the pages

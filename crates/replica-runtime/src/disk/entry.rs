@@ -8,7 +8,7 @@ use redb::TableDefinition;
 use replica::{PartitionId, Table};
 use twox_hash::XxHash3_64;
 
-use super::Space;
+use super::space::Space;
 
 /// The size of the checksum that follows each value.
 const CHECKSUM_BYTES: usize = 8;

@@ -5,8 +5,12 @@ use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{DAMAGED_STORES, StoreOwner};
+use super::options::StoreOwner;
 use replica::StorageError;
+
+/// The maximum number of quarantined stores. A disk that has corrupted this many needs an
+/// operator's attention.
+pub const DAMAGED_STORES: u32 = 4;
 
 /// An error from opening, copying or quarantining a store. The store's data is preserved.
 #[derive(Debug, thiserror::Error)]
@@ -161,6 +165,38 @@ impl StoreError {
         Self::Io {
             path: path.to_owned(),
             cause,
+        }
+    }
+}
+
+/// Why a read ended early.
+#[derive(Debug)]
+pub(super) enum ReadError {
+    /// The data is corrupt.
+    Damaged(String),
+    /// redb or the operating system returned an error.
+    Engine(redb::Error),
+    /// The visitor returned an error.
+    Visitor(StorageError),
+}
+
+impl ReadError {
+    /// Converts an error that occurred while the store at `path` was opened.
+    pub(super) fn at_opening(self, path: &Path) -> StoreError {
+        match self {
+            Self::Damaged(cause) => StoreError::damaged(path, cause),
+            Self::Engine(error) => StoreError::engine(path, error),
+            Self::Visitor(error) => StoreError::damaged(path, error.to_string()),
+        }
+    }
+}
+
+impl<E: Into<redb::Error>> From<E> for ReadError {
+    fn from(error: E) -> Self {
+        match error.into() {
+            redb::Error::Corrupted(cause) => Self::Damaged(cause),
+            redb::Error::Io(cause) if is_damage(&cause) => Self::Damaged(cause.to_string()),
+            error => Self::Engine(error),
         }
     }
 }

@@ -8,7 +8,7 @@ use redb::{ReadTransaction, ReadableTable as _, TableDefinition, TableError, Wri
 
 use super::changes::Encoded;
 use super::entry::TableName;
-use super::tables::ReadError;
+use super::error::ReadError;
 
 /// The name of the journal's table.
 pub(super) const JOURNAL_TABLE: &str = "journal";

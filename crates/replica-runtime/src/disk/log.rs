@@ -22,18 +22,14 @@ use std::thread::{self, JoinHandle};
 
 use super::changes::Changes;
 use super::database::{Database, Durability, Writer};
+use super::error::ReadError;
+use super::options::{StoreOptions, SyncPolicy};
 use super::record::{put_log, separates_slots};
 use super::reserve::Reserve;
-use super::tables::ReadError;
-use super::{StoreOptions, SyncPolicy};
+use super::state::{LogState, MAX_CAPACITY, MIN_CAPACITY};
 use crate::system::lock;
 pub(super) use location::{Location, log_path};
-pub(super) use ring::LogState;
 use ring::{Appender, RECORD_HEADER_BYTES, Ring};
-
-/// The limits of the ring's size, in bytes. The length of a record has 32 bits.
-const MIN_CAPACITY: u64 = 64 << 10;
-const MAX_CAPACITY: u64 = 8 << 30;
 
 /// The log of a running store.
 pub(super) struct Log {
@@ -79,13 +75,6 @@ struct Positions {
 }
 
 impl LogState {
-    /// Decodes a stored state, or returns `None` if it is invalid.
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        // The zeros stand for the fields that version 0.1.1 lacks.
-        let state = postcard::from_bytes(&[bytes, &[0, 0]].concat());
-        state.ok().filter(Self::is_valid)
-    }
-
     /// Durably records that a checkpoint is about to write the changes up to `end` to the tables.
     pub(super) fn begin_checkpoint(
         mut self,
@@ -94,10 +83,6 @@ impl LogState {
     ) -> Result<(), StorageError> {
         self.applying = Some(end);
         writer.transact(Durability::Synced, |it| put_log(it, self))
-    }
-
-    fn is_valid(&self) -> bool {
-        (MIN_CAPACITY..=MAX_CAPACITY).contains(&self.capacity) && self.applied < 1 << 63
     }
 }
 

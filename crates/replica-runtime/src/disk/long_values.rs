@@ -9,8 +9,8 @@
 use redb::{ReadTransaction, TableError, WriteTransaction};
 
 use super::entry::{Piece, TableName};
+use super::error::ReadError;
 use super::record::{LAYOUT, note_layout};
-use super::tables::ReadError;
 
 /// The smallest page that a head fills. Below this size, a second entry costs more than it saves.
 const LEAST_PAGE_BYTES: usize = 16 << 10;

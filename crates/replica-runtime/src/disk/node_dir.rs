@@ -25,8 +25,10 @@ use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use super::create::{create_directory, create_file, holds_only, private_file, rename, with_suffix};
-use super::{ClusterId, OpenedStore, Store, StoreFile, StoreOptions, StoreOwner};
-use crate::cluster::{Invitation, Offer, StoreTerms};
+use super::options::{StoreOptions, StoreOwner};
+use super::store::Store;
+use super::store_file::{OpenedStore, StoreFile};
+use crate::cluster::{ClusterId, Invitation, Offer, StoreTerms};
 pub use error::NodeDirError;
 
 /// The version of the directory layout. Other versions are rejected.

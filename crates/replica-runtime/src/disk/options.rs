@@ -4,8 +4,7 @@ use replica::NodeId;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-use super::ClusterId;
-use crate::cluster::StoreTerms;
+use crate::cluster::{ClusterId, StoreTerms};
 
 /// Determines when commits are synced to disk.
 ///

@@ -3,8 +3,8 @@
 use replica::{PartitionId, Storage, StorageError, Table, Visitor, WriteBatch};
 use std::sync::Arc;
 
-use super::Space;
 use super::engine::Engine;
+use super::space::Space;
 
 /// The tables of one partition of a [`Store`](super::Store), from which a node can be restored.
 ///

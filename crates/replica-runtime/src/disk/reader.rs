@@ -6,9 +6,11 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::SnapshotReport;
+use super::create;
 use super::engine::Engine;
-use super::{StoreMetrics, create};
+use super::metrics::StoreMetrics;
+use super::reserve::Room;
+use super::snapshot::SnapshotReport;
 
 /// A handle that reads a store while another thread writes to it.
 ///
@@ -48,7 +50,7 @@ impl StoreReader {
     }
 
     /// Checks the free disk space, like [`Store::has_room`](super::Store::has_room).
-    pub fn has_room(&self) -> super::Room {
+    pub fn has_room(&self) -> Room {
         self.engine.has_room()
     }
 

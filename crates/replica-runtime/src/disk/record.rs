@@ -8,10 +8,10 @@ use serde::Serialize;
 use std::path::Path;
 
 use super::entry::TableName;
-use super::log::LogState;
-use super::state::{FORMAT, FORMAT_WITH_LOG, FORMAT_WITH_OLD_LOG, Life, StoreState};
-use super::tables::ReadError;
-use super::{Space, StoreError, StoreOwner};
+use super::error::{ReadError, StoreError};
+use super::options::StoreOwner;
+use super::space::Space;
+use super::state::{FORMAT, FORMAT_WITH_LOG, FORMAT_WITH_OLD_LOG, Life, LogState, StoreState};
 
 /// The table of the record.
 pub(super) const RECORD_TABLE: &str = "store";

@@ -20,6 +20,20 @@ const PART: u64 = 4;
 /// The minimum number of bytes to release: one block on most file systems.
 const BLOCK_BYTES: u64 = 4 << 10;
 
+/// Whether the disk has enough free space for writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Room {
+    /// There is enough free space.
+    Enough,
+    /// The free space is below the required amount.
+    Low {
+        /// The free bytes on the file system, including the store's preallocated reserve.
+        free: u64,
+        /// The required number of free bytes.
+        reserve: u64,
+    },
+}
+
 /// The preallocated space. A store and its backend share it.
 #[derive(Debug, Default)]
 pub(super) struct Reserve {

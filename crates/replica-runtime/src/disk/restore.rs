@@ -8,11 +8,13 @@ use std::path::{Path, PathBuf};
 
 use super::create::{create_directory, create_file, holds_only, rename};
 use super::database::guarded_open;
+use super::error::StoreError;
 use super::node_dir::{self, LOCK, MANIFEST, NodeDirError, STORE};
+use super::options::{StoreOptions, StoreOwner};
 use super::record::note_life;
 use super::snapshot::{ManifestFile, SnapshotManifest, copy_bytes, read_manifest_file};
-use super::state::Life;
-use super::{Standing, Store, StoreError, StoreOptions, StoreOwner};
+use super::state::{Life, Standing};
+use super::store::Store;
 
 /// The name of the store in a data directory until the copy is complete.
 const PARTIAL: &str = "store.partial";

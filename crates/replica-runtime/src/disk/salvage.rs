@@ -1,7 +1,7 @@
 //! Salvages the intact partitions of a corrupt store.
 //!
 //! A partition is salvaged if each of its tables is exactly as the newest commit left it. Every
-//! page must match the checksum in its parent ([`pages`]), every entry must match its own checksum,
+//! page must match the checksum in its parent (see `pages`), every entry must match its own checksum,
 //! and the number of entries must be correct. Such a partition keeps its replica ID. Nothing is
 //! salvaged from the other partitions, because a replica that lacks writes that it has reported
 //! must not keep its incarnation.
@@ -14,8 +14,6 @@
 //! If the layout is lost, the new store is marked as incomplete. A node with an intact
 //! store would take a missing layout for layout 0, and serve with replicas that have left.
 
-mod check;
-mod pages;
 #[cfg(test)]
 mod tests;
 
@@ -26,20 +24,21 @@ use std::io::{self, Read, Seek};
 use std::path::Path;
 
 use super::changes::Changes;
+use super::check::{Gap, Stop, TableList};
 use super::database::guarded_open;
 use super::entry::TableName;
+use super::error::{ReadError, StoreError};
 use super::journal::{JOURNAL_TABLE, changes_of};
 use super::log::Location;
+use super::options::StoreOwner;
+use super::pages::{Pages, Tree, Visit, table_of};
 use super::record::{
     HAS_LAYOUT_KEY, LAYOUT, LOG_KEY, RECORD_TABLE, STATE_KEY, note_layout, put_state, read_life,
     read_log,
 };
-use super::state::Life;
-use super::tables::{ReadError, put_rows};
-use super::{Space, Standing, StoreError, StoreOwner};
-pub(super) use check::Commit;
-pub(super) use pages::other_version;
-use pages::{Pages, Tree, Visit, table_of};
+use super::space::Space;
+use super::state::{Life, Standing};
+use super::tables::put_rows;
 
 /// The cache size in bytes for building the new store.
 const CACHE_BYTES: usize = 16 << 20;
@@ -58,33 +57,6 @@ pub(super) struct Salvage<'p, F> {
     /// The changes that have not reached the tables.
     later: Changes,
     gaps: Vec<Gap>,
-}
-
-/// A range of unreadable table names, which excludes the first bound and includes the second.
-struct Gap(Option<String>, Option<String>);
-
-impl Gap {
-    fn covers(&self, name: &TableName) -> bool {
-        let (Self(after, until), name) = (self, name.as_str());
-        after.as_deref().is_none_or(|after| after < name)
-            && until.as_deref().is_none_or(|until| name <= until)
-    }
-}
-
-/// Why a visit ended.
-enum Stop {
-    /// The data is corrupt.
-    Damaged,
-    /// Reading the corrupt store failed.
-    Source(io::Error),
-    /// Writing the new store failed.
-    Target(redb::Error),
-}
-
-impl From<io::Error> for Stop {
-    fn from(error: io::Error) -> Self {
-        Self::Source(error)
-    }
 }
 
 impl<'p, F: Read + Seek> Salvage<'p, F> {
@@ -246,31 +218,6 @@ impl<'p, F: Read + Seek> Salvage<'p, F> {
             true => Ok(()),
             false => Err(Stop::Damaged),
         }
-    }
-}
-
-/// The names and definitions of the tables.
-#[derive(Default)]
-struct TableList {
-    found: Vec<(TableName, Vec<u8>)>,
-    gaps: Vec<Gap>,
-}
-
-impl Visit for TableList {
-    type Stop = io::Error;
-
-    fn entry(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
-        let name = String::from_utf8_lossy(key).into_owned();
-        self.found.push((TableName::of(name), value.to_vec()));
-        Ok(())
-    }
-
-    fn gap(&mut self, after: Option<&[u8]>, until: Option<&[u8]>) -> io::Result<()> {
-        // A separator between two names may be invalid UTF-8. The gap is then widened.
-        let text = |name: &[u8]| std::str::from_utf8(name).ok().map(str::to_owned);
-        self.gaps
-            .push(Gap(after.and_then(text), until.and_then(text)));
-        Ok(())
     }
 }
 

@@ -20,12 +20,12 @@ use super::create::{
 };
 use super::engine::Engine;
 use super::entry::TableName;
-use super::error::failure;
+use super::error::{ReadError, StoreError, failure};
 use super::long_values::TableWriter;
+use super::options::StoreOwner;
 use super::record::note_life;
 use super::state::Life;
-use super::tables::{ReadError, View};
-use super::{StoreError, StoreOwner};
+use super::tables::View;
 use crate::cluster::StoreTerms;
 
 /// The version of the snapshot format. Other versions are rejected.

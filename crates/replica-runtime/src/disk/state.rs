@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{StoreOwner, SyncPolicy};
+use super::options::{StoreOwner, SyncPolicy};
 
 /// The version of the table layout. Version 1 has no journal, and version 2 has no split values.
 pub(super) const FORMAT: u32 = 3;
@@ -13,6 +13,10 @@ pub(super) const FORMAT_WITH_LOG: u32 = 5;
 
 /// The version while the store refers to a log that version 0.1.1 can read.
 pub(super) const FORMAT_WITH_OLD_LOG: u32 = 4;
+
+/// The limits of a log's size, in bytes. The length of a record has 32 bits.
+pub(super) const MIN_CAPACITY: u64 = 64 << 10;
+pub(super) const MAX_CAPACITY: u64 = 8 << 30;
 
 /// The start-up state of a store, which determines how a node may use the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,5 +82,33 @@ impl Life {
             Self::RunningUnsynced => Standing::HeadStart(HeadStart::UncleanStop),
             Self::Snapshot => Standing::HeadStart(HeadStart::Restored),
         }
+    }
+}
+
+/// What the store records about its log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LogState {
+    pub(super) id: u64,
+    /// The size of the ring in bytes.
+    pub(super) capacity: u64,
+    /// The position up to which the tables have all changes.
+    pub(super) applied: u64,
+    /// The position behind which the tables have no change. It is above `applied` during a
+    /// checkpoint. Version 0.1.1 stores neither this field nor the next.
+    pub(super) applying: Option<u64>,
+    /// Whether each slot has a sector of its own.
+    pub(super) has_separate_slots: bool,
+}
+
+impl LogState {
+    /// Decodes a stored state, or returns `None` if it is invalid.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        // The zeros stand for the fields that version 0.1.1 lacks.
+        let state = postcard::from_bytes(&[bytes, &[0, 0]].concat());
+        state.ok().filter(Self::is_valid)
+    }
+
+    fn is_valid(&self) -> bool {
+        (MIN_CAPACITY..=MAX_CAPACITY).contains(&self.capacity) && self.applied < 1 << 63
     }
 }

@@ -1,25 +1,29 @@
 //! The store of a node: a database file and its log.
 
-use redb::StorageBackend;
 use redb::backends::FileBackend;
+use redb::{Database, StorageBackend};
 use replica::layout::Layout;
 use replica::{Config, Lww, Node, Now, PartitionId, Start, Storage, StorageError, WriteBatch};
 use std::fmt;
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::create;
+use super::create::{create_file, rename, with_suffix};
+use super::database::guarded_open;
 use super::engine::Engine;
+use super::error::StoreError;
 use super::log::{Location, log_path};
+use super::options::{StoreOptions, SyncPolicy};
 use super::page_cache::PageCache;
-use super::reserve::Reserve;
-use super::state::Standing;
-use super::store_file::incomplete_path;
-use super::{
-    PartitionStore, SnapshotReport, Space, StoreError, StoreOptions, StoreReader, SyncPolicy,
-};
+use super::partition_store::PartitionStore;
+use super::reader::StoreReader;
+use super::record::note_life;
+use super::reserve::{Reserve, Room};
+use super::snapshot::SnapshotReport;
+use super::space::Space;
+use super::state::{Life, Standing};
 
 /// The file that holds all data of a node.
 ///
@@ -37,20 +41,6 @@ pub struct Store {
     engine: Arc<Engine>,
 }
 
-/// Whether the disk has enough free space for writes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Room {
-    /// There is enough free space.
-    Enough,
-    /// The free space is below the required amount.
-    Low {
-        /// The free bytes on the file system, including the store's preallocated reserve.
-        free: u64,
-        /// The required number of free bytes.
-        reserve: u64,
-    },
-}
-
 impl Store {
     /// Opens the store at `path` and checks every page, or creates an empty store if there is none.
     ///
@@ -61,7 +51,7 @@ impl Store {
     /// if an I/O operation fails.
     pub fn open(path: &Path, options: StoreOptions) -> Result<Self, StoreError> {
         if !path.try_exists().map_err(|e| StoreError::io(path, e))? {
-            create::create(path, &options)?;
+            create(path, &options)?;
         }
         let file = File::options().read(true).write(true).open(path);
         let file = file.map_err(|e| StoreError::io(path, e))?;
@@ -71,7 +61,7 @@ impl Store {
             return Err(StoreError::damaged(path, "the file is empty"));
         }
         let medium = FileBackend::new(file).map_err(|e| StoreError::opening(path, e))?;
-        let reserve = Reserve::open(create::with_suffix(path, "reserve"), options.reserve_bytes);
+        let reserve = Reserve::open(with_suffix(path, "reserve"), options.reserve_bytes);
         let cache = PageCache::of(path).map_err(|e| StoreError::io(path, e))?;
         let media = (Arc::new(medium) as _, Location::File(log_path(path)));
         let engine = Arc::new(Engine::open(path, media, cache, reserve, options)?);
@@ -337,4 +327,24 @@ impl fmt::Debug for Store {
             .field("found", &self.engine.found)
             .finish_non_exhaustive()
     }
+}
+
+/// Creates an empty store at `path`. The file gets its name, durably, only when it is complete. Any
+/// file with that name was therefore once a valid store.
+fn create(path: &Path, options: &StoreOptions) -> Result<(), StoreError> {
+    let partial = with_suffix(path, "new");
+    let io = |e| StoreError::io(&partial, e);
+    let file = create_file(&partial).map_err(io)?;
+    let medium = FileBackend::new(file).map_err(|e| StoreError::opening(&partial, e))?;
+    guarded_open(&partial, || {
+        let made = Database::builder().create_with_backend(medium);
+        let database = made.map_err(|e| StoreError::opening(&partial, e))?;
+        note_life(&database, options.owner, Life::New).map_err(|e| StoreError::engine(&partial, e))
+    })?;
+    rename(&partial, path).map_err(|e| StoreError::io(path, e))
+}
+
+/// Returns the path of the empty file that marks `store` as [incomplete](super::StoreFile::is_incomplete).
+pub(super) fn incomplete_path(store: &Path) -> PathBuf {
+    with_suffix(store, "incomplete")
 }

@@ -10,14 +10,15 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use super::create::{create_file, rename, with_suffix};
+use super::error::{DAMAGED_STORES, StoreError};
 use super::log::{Location, log_path};
+use super::options::StoreOptions;
+use super::original;
 use super::record::LAYOUT;
 use super::salvage::{Place, Salvage};
-use super::{Space, Standing, Store, StoreError, StoreOptions, original};
-
-/// The maximum number of quarantined stores. A disk that has corrupted this many needs an
-/// operator's attention.
-pub const DAMAGED_STORES: u32 = 4;
+use super::space::Space;
+use super::state::Standing;
+use super::store::{Store, incomplete_path};
 
 /// The path and options of a store, with methods to open or quarantine it.
 #[derive(Debug, Clone)]
@@ -160,9 +161,4 @@ impl StoreFile {
         }
         Ok(Some(saved))
     }
-}
-
-/// Returns the path of the empty file that marks `store` as [incomplete](StoreFile::is_incomplete).
-pub(super) fn incomplete_path(store: &Path) -> PathBuf {
-    with_suffix(store, "incomplete")
 }

@@ -2,50 +2,16 @@
 
 use redb::{ReadTransaction, ReadableTable as _, ReadableTableMetadata as _, TableError};
 use redb::{TableHandle as _, WriteTransaction};
-use replica::{StorageError, Visitor};
+use replica::Visitor;
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
 
-use super::StoreError;
 use super::changes::{Change, Changes, Place};
 use super::entry::{Piece, TableName};
-use super::error::is_damage;
+use super::error::ReadError;
 use super::journal::JOURNAL_TABLE;
 use super::long_values::{TableWriter, with_rest};
 use super::record::RECORD_TABLE;
-
-/// Why a read ended early.
-#[derive(Debug)]
-pub(super) enum ReadError {
-    /// The data is corrupt.
-    Damaged(String),
-    /// redb or the operating system returned an error.
-    Engine(redb::Error),
-    /// The visitor returned an error.
-    Visitor(StorageError),
-}
-
-impl ReadError {
-    /// Converts an error that occurred while the store at `path` was opened.
-    pub(super) fn at_opening(self, path: &Path) -> StoreError {
-        match self {
-            Self::Damaged(cause) => StoreError::damaged(path, cause),
-            Self::Engine(error) => StoreError::engine(path, error),
-            Self::Visitor(error) => StoreError::damaged(path, error.to_string()),
-        }
-    }
-}
-
-impl<E: Into<redb::Error>> From<E> for ReadError {
-    fn from(error: E) -> Self {
-        match error.into() {
-            redb::Error::Corrupted(cause) => Self::Damaged(cause),
-            redb::Error::Io(cause) if is_damage(&cause) => Self::Damaged(cause.to_string()),
-            error => Self::Engine(error),
-        }
-    }
-}
 
 /// A point-in-time view of a store.
 pub(super) struct View {

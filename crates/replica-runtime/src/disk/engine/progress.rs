@@ -4,8 +4,8 @@ use replica::{PartitionId, StorageError, WriteBatch};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::disk::Space;
 use crate::disk::changes::Encoded;
+use crate::disk::space::Space;
 
 /// The state of the current run.
 #[derive(Debug, Default)]

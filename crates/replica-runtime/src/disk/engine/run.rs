@@ -6,12 +6,14 @@ use std::sync::Arc;
 use super::{Engine, Front};
 use crate::disk::changes::{Changes, Encoded};
 use crate::disk::database::Durability;
+use crate::disk::error::StoreError;
 use crate::disk::journal::JOURNAL;
 use crate::disk::log::{EarlierLog, Log};
 use crate::disk::record::put_state;
+use crate::disk::reserve::Room;
+use crate::disk::space::Space;
 use crate::disk::state::Life;
 use crate::disk::tables::{clear, put_changes};
-use crate::disk::{Room, Space, StoreError};
 use crate::system::lock;
 
 impl Engine {

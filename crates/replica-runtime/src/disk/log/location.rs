@@ -7,11 +7,11 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::LogState;
 use super::ring::Ring;
 use crate::disk::create::{directory, private_file, sync_directory, with_suffix};
+use crate::disk::error::ReadError;
 use crate::disk::page_cache::PageCache;
-use crate::disk::tables::ReadError;
+use crate::disk::state::LogState;
 
 /// The place of a log, which may not exist.
 #[derive(Debug)]

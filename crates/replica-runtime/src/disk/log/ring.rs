@@ -17,15 +17,14 @@
 //! behind. The checksums are XXH3.
 
 use redb::StorageBackend;
-use serde::{Deserialize, Serialize};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
-use crate::disk::error::is_unreadable;
+use crate::disk::error::{ReadError, is_unreadable};
 use crate::disk::reserve::Reserve;
-use crate::disk::tables::ReadError;
+use crate::disk::state::LogState;
 
 /// The unit that a disk may tear or lose.
 const SECTOR_BYTES: u64 = 4096;
@@ -39,21 +38,6 @@ const GROWTH_BYTES: u64 = 256 << 10;
 
 /// Larger writes would give the page cache larger units, which each fsync has to walk.
 static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
-
-/// What the store records about its log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::disk) struct LogState {
-    pub(super) id: u64,
-    /// The size of the ring in bytes.
-    pub(super) capacity: u64,
-    /// The position up to which the tables have all changes.
-    pub(super) applied: u64,
-    /// The position behind which the tables have no change. It is above `applied` during a
-    /// checkpoint. Version 0.1.1 stores neither this field nor the next.
-    pub(super) applying: Option<u64>,
-    /// Whether each slot has a sector of its own.
-    pub(in crate::disk) has_separate_slots: bool,
-}
 
 /// A log file.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use super::{FORMAT, MANIFEST};
 use crate::cluster::{ClusterId, TermsDifference};
-use crate::disk::StoreError;
+use crate::disk::error::StoreError;
 
 /// An error from using a data directory. The directory is unchanged.
 #[derive(Debug, thiserror::Error)]

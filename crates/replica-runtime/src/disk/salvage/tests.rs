@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
-use crate::disk::{ClusterId, HeadStart, Standing, Store, StoreOptions, SyncPolicy};
+use crate::cluster::ClusterId;
+use crate::disk::{HeadStart, Standing, Store, StoreOptions, SyncPolicy};
 
 const OWNER: StoreOwner = StoreOwner {
     cluster: ClusterId(7),

@@ -4,7 +4,7 @@ use rustix::io::Errno;
 use std::sync::OnceLock;
 
 use super::*;
-use crate::disk::salvage::check::Reader;
+use crate::disk::check::Reader;
 
 /// The partition that holds the key [`KEY`].
 const LOST: Place = (Space::Strings, PartitionId(5));

@@ -7,21 +7,20 @@ use redb::StorageBackend;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::sync::Arc;
 
+use super::entry::TableName;
+use super::error::ReadError;
 use super::pages::{Pages, Tree, Visit, table_of};
-use super::{Stop, TableList};
-use crate::disk::entry::TableName;
-use crate::disk::tables::ReadError;
 
 /// The newest commit on a backend. It can be checked while a read transaction keeps redb from
 /// reusing its pages.
-pub(in crate::disk) struct Commit {
+pub(super) struct Commit {
     pages: Pages<Reader>,
     root: Tree,
 }
 
 impl Commit {
     /// Finds the newest commit. No commit may run concurrently.
-    pub(in crate::disk) fn newest(medium: &Arc<dyn StorageBackend>) -> Result<Self, ReadError> {
+    pub(super) fn newest(medium: &Arc<dyn StorageBackend>) -> Result<Self, ReadError> {
         let medium = Arc::clone(medium);
         let found = Pages::open(Reader { medium, at: 0 })?;
         let (pages, root) = found
@@ -30,7 +29,7 @@ impl Commit {
     }
 
     /// Reads and checks every page and entry of the commit.
-    pub(in crate::disk) fn check(mut self) -> Result<(), ReadError> {
+    pub(super) fn check(mut self) -> Result<(), ReadError> {
         let mut tables = TableList::default();
         self.pages.visit(self.root, &mut tables)?;
         if !tables.gaps.is_empty() || tables.found.len() as u64 != self.root.entries {
@@ -56,6 +55,58 @@ impl Commit {
                 _ => return Err(damaged()),
             }
         }
+        Ok(())
+    }
+}
+
+/// Why a visit ended.
+pub(super) enum Stop {
+    /// The data is corrupt.
+    Damaged,
+    /// Reading the corrupt store failed.
+    Source(io::Error),
+    /// Writing the new store failed.
+    Target(redb::Error),
+}
+
+impl From<io::Error> for Stop {
+    fn from(error: io::Error) -> Self {
+        Self::Source(error)
+    }
+}
+
+/// A range of unreadable table names, which excludes the first bound and includes the second.
+pub(super) struct Gap(Option<String>, Option<String>);
+
+impl Gap {
+    pub(super) fn covers(&self, name: &TableName) -> bool {
+        let (Self(after, until), name) = (self, name.as_str());
+        after.as_deref().is_none_or(|after| after < name)
+            && until.as_deref().is_none_or(|until| name <= until)
+    }
+}
+
+/// The names and definitions of the tables.
+#[derive(Default)]
+pub(super) struct TableList {
+    pub(super) found: Vec<(TableName, Vec<u8>)>,
+    pub(super) gaps: Vec<Gap>,
+}
+
+impl Visit for TableList {
+    type Stop = io::Error;
+
+    fn entry(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
+        let name = String::from_utf8_lossy(key).into_owned();
+        self.found.push((TableName::of(name), value.to_vec()));
+        Ok(())
+    }
+
+    fn gap(&mut self, after: Option<&[u8]>, until: Option<&[u8]>) -> io::Result<()> {
+        // A separator between two names may be invalid UTF-8. The gap is then widened.
+        let text = |name: &[u8]| std::str::from_utf8(name).ok().map(str::to_owned);
+        self.gaps
+            .push(Gap(after.and_then(text), until.and_then(text)));
         Ok(())
     }
 }

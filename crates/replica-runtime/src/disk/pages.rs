@@ -20,7 +20,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 use twox_hash::XxHash3_128;
 
-use crate::disk::error::is_unreadable;
+use super::error::is_unreadable;
 
 /// The size of a page of order 0.
 const PAGE_BYTES: u64 = 4096;
@@ -201,7 +201,7 @@ impl<F: Read + Seek> Pages<F> {
 ///
 /// One changed version byte is corruption. A version counts only if the checksum of its commit slot
 /// is valid, or if both slots agree: another format may compute its checksums differently.
-pub(in crate::disk) fn other_version(medium: &dyn StorageBackend) -> Option<u8> {
+pub(super) fn other_version(medium: &dyn StorageBackend) -> Option<u8> {
     let mut header = [0; HEADER_BYTES];
     medium.read(0, &mut header).ok()?;
     let slots = SLOTS.map(|at| &header[at..at + SLOT_BYTES]);
