@@ -56,19 +56,21 @@ mod lane;
 mod options;
 mod peer;
 mod peers;
+mod protocol;
 mod queue;
 mod receiving;
 mod resolver;
+mod shared;
 mod stream;
 
 #[cfg(test)]
 mod tests;
 
 use replica::NodeId;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -82,17 +84,16 @@ use crate::cluster::ClusterId;
 use crate::system::lock;
 pub use counters::{Counters, LaneCounters, PeerCounters};
 pub use error::TransportError;
-pub(crate) use handshake::LAYOUT_VERSION;
 #[doc(hidden)]
-pub use handshake::check_first_frame;
-pub use handshake::{Lane, VERSIONS, Versions};
+pub use joining::check_first_frame;
 pub use joining::join;
 pub use options::{TransportLimits, TransportOptions, TransportTimeouts};
 use peer::Peer;
-pub use peers::MAX_GUESTS;
-use peers::Peers;
+pub(crate) use protocol::LAYOUT_VERSION;
+pub use protocol::{Lane, MAX_GUESTS, VERSIONS, Versions};
 pub use receiving::OWN_BUFFER_BYTES;
 use resolver::Resolver;
+use shared::{Peers, Shared};
 
 /// The TCP connections between one node and its peers.
 pub struct TcpTransport {
@@ -100,58 +101,6 @@ pub struct TcpTransport {
     address: SocketAddr,
     stop: watch::Sender<bool>,
     tasks: Arc<Mutex<JoinSet<()>>>,
-}
-
-/// The state that all tasks share.
-struct Shared {
-    options: TransportOptions,
-    handler: Arc<dyn Handler>,
-    resolver: Resolver,
-    cluster: watch::Sender<Option<ClusterId>>,
-    /// The versions that this node offers. Only the minimum changes, and it only rises.
-    versions: watch::Sender<Versions>,
-    peers: Peers,
-    /// The address that this node gives to its peers, if it accepts unlisted nodes.
-    own_address: Option<String>,
-    /// The IP address at which other nodes have reached this one.
-    local_ip: Mutex<Option<IpAddr>>,
-    /// The reference is weak, so that dropping the transport ends its tasks.
-    tasks: Weak<Mutex<JoinSet<()>>>,
-    runtime: Handle,
-    stopped: watch::Receiver<bool>,
-    counters: Counters,
-    /// The boot ID, which distinguishes this process from others with the same node ID.
-    process: u64,
-    started: Instant,
-    /// When a warning that non-members can cause was last logged, in seconds since the start plus
-    /// one.
-    last_warning: AtomicU64,
-}
-
-impl Shared {
-    /// Returns whether a warning that non-members can cause may be logged. The limit is one per
-    /// second.
-    fn may_warn(&self) -> bool {
-        let now = self.started.elapsed().as_secs() + 1;
-        self.last_warning.swap(now, Relaxed) != now
-    }
-
-    /// Records the IP address at which a node has reached this one.
-    fn note_local(&self, ip: IpAddr) {
-        let mut known = lock(&self.local_ip);
-        // Only nodes on the same machine can use a loopback address.
-        if known.is_none() || !ip.to_canonical().is_loopback() {
-            *known = Some(ip);
-        }
-    }
-
-    /// Reports a change in a peer's reachability.
-    fn tell_reachable(&self, node: NodeId, reachable: bool) {
-        if reachable {
-            tracing::info!(node = node.0, "connected");
-        }
-        self.handler.reachable(node, reachable);
-    }
 }
 
 impl TcpTransport {
@@ -456,9 +405,4 @@ impl std::fmt::Debug for TcpTransport {
             .field("address", &self.address)
             .finish_non_exhaustive()
     }
-}
-
-/// Completes when the transport is stopped or dropped.
-async fn stopped(stop: &mut watch::Receiver<bool>) {
-    let _ = stop.wait_for(|&stop| stop).await;
 }

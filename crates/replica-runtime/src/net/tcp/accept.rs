@@ -4,24 +4,23 @@ use bytes::BytesMut;
 use replica::NodeId;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time;
-use tokio_util::codec::Decoder as _;
 
-use super::error::LinkError;
-use super::handshake::{self, Answer, Hello, Lane, Refusal, Versions, Welcome};
-use super::lane::HEARTBEAT;
-use super::receiving::{Receiving, codec};
-use super::stream::Stream;
-use super::{Shared, joining, stopped};
+use super::error::{LinkError, Refusal};
+use super::handshake::{self, Answer, Hello, Welcome};
+use super::joining;
+use super::protocol::{Lane, Versions};
+use super::receiving::Receiving;
+use super::shared::{Shared, stopped};
+use super::stream::{HEARTBEAT, Stream, read_frame, write_frame};
 use crate::cluster::ClusterId;
 use crate::net::tls::Identity;
 
@@ -257,11 +256,29 @@ fn admit(
     {
         shared.handler.other_cluster(hello.node, theirs);
     }
-    hello.check(shared)?;
+    check(shared, hello)?;
     match hello.address_from(source) {
         Some(address) if shared.own_address.is_some() => shared.learn(hello, address),
         _ => Ok(()),
     }
+}
+
+/// Checks everything except the version and the certificate.
+fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
+    let options = &shared.options;
+    if hello.node == options.node {
+        return Err(Refusal::OwnId(hello.node));
+    }
+    shared.check_listed(hello)?;
+    if hello.to != options.node {
+        let (is, wanted) = (options.node, hello.to);
+        return Err(Refusal::WrongNode { is, wanted });
+    }
+    hello.check_name(&options.cluster_name)?;
+    if let (Some(ours), Some(theirs)) = (&options.terms, &hello.terms) {
+        ours.check_peer(theirs)?;
+    }
+    handshake::same_cluster(*shared.cluster.borrow(), hello.cluster)
 }
 
 /// Delivers the peer's frames and replies to heartbeats. Returns the error that ended the
@@ -358,38 +375,4 @@ impl Reader {
         self.lane.lane.give_way().await;
         Ok(())
     }
-}
-
-/// Reads one frame of at most `max_bytes`. Any further bytes stay in `buffer`.
-pub(super) async fn read_frame(
-    stream: &mut (impl AsyncRead + Unpin),
-    buffer: &mut BytesMut,
-    max_bytes: usize,
-) -> Result<BytesMut, LinkError> {
-    let mut codec = codec(max_bytes);
-    loop {
-        match codec.decode(buffer) {
-            Ok(Some(frame)) => return Ok(frame),
-            Ok(None) => {}
-            // A TLS alert or handshake record starts with its type and the major version 3.
-            Err(_) if matches!(buffer[..], [21 | 22, 3, ..]) => {
-                return Err(LinkError::Malformed("it uses TLS, and this node does not"));
-            }
-            Err(_) => return Err(LinkError::Malformed("its first frame is too large")),
-        }
-        if stream.read_buf(buffer).await? == 0 {
-            return Err(LinkError::Closed);
-        }
-    }
-}
-
-/// Writes one frame of a handshake.
-pub(super) async fn write_frame(
-    stream: &mut (impl AsyncWrite + Unpin),
-    frame: &[u8],
-) -> io::Result<()> {
-    let mut bytes = (frame.len() as u32).to_be_bytes().to_vec();
-    bytes.extend_from_slice(frame);
-    stream.write_all(&bytes).await?;
-    stream.flush().await
 }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
-use super::handshake::Lane;
+use super::protocol::Lane;
 
 /// Counters that do not belong to a single peer. They never decrease.
 #[derive(Debug, Default)]

@@ -4,6 +4,9 @@ use replica::NodeId;
 use std::io;
 use std::time::Duration;
 
+use super::protocol::{MAX_GUESTS, VERSIONS, Versions};
+use crate::cluster::{ClusterId, TermsDifference};
+
 /// An error from starting a transport.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -67,7 +70,7 @@ pub(super) enum LinkError {
     #[error("the peer refused: {0}")]
     RefusedByPeer(String),
     #[error("refused: {0}")]
-    Refused(#[from] super::handshake::Refusal),
+    Refused(#[from] Refusal),
     #[error("the peer does not speak the replicad peer protocol: {0}")]
     Malformed(&'static str),
     #[error("the peer has not responded for {0:?}")]
@@ -82,4 +85,64 @@ pub(super) enum LinkError {
     Replaced,
     #[error("connection lost: {0}")]
     Io(#[from] io::Error),
+}
+
+/// Why a connection is rejected.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error(
+        "no common protocol version: the refusing node supports versions {ours}, the refused node \
+         supports {theirs}"
+    )]
+    Version { ours: Versions, theirs: Versions },
+    #[error(
+        "no common protocol version: the cluster has been upgraded and needs version {needed} or \
+         later, but the refused node supports {theirs}; run a newer program on that node"
+    )]
+    Outdated { needed: u16, theirs: Versions },
+    #[error(
+        "the connecting node claims to be {0}, but its certificate was not issued for that node"
+    )]
+    Certificate(NodeId),
+    #[error(
+        "the connecting node claims to be {0}, which is the accepting node's id: two processes \
+         have the same id"
+    )]
+    OwnId(NodeId),
+    #[error(
+        "the connecting node claims to be {0}, which is not in the accepting node's list of nodes"
+    )]
+    UnknownNode(NodeId),
+    #[error(
+        "{0} is not a member, and {MAX_GUESTS} such nodes are already connected: add or stop some \
+         of them"
+    )]
+    TooManyGuests(NodeId),
+    #[error("two processes use the same node id: {node} is already connected from {address}")]
+    InUse { node: NodeId, address: String },
+    #[error(
+        "the connection was meant for {wanted} but reached {is}: an address in the list of nodes \
+         is wrong"
+    )]
+    WrongNode { is: NodeId, wanted: NodeId },
+    #[error(
+        "cluster name mismatch: the refusing node has {ours:?}, the refused node has {theirs:?}"
+    )]
+    ClusterName { ours: String, theirs: String },
+    #[error("cluster id mismatch: the refusing node has {ours}, the refused node has {theirs}")]
+    Cluster { ours: ClusterId, theirs: ClusterId },
+    #[error("all nodes of a cluster must have the same store settings, but {0}")]
+    Terms(#[from] TermsDifference),
+}
+
+impl Refusal {
+    /// Returns the reason for rejecting a node that has no version in common with this one.
+    pub(super) const fn of_versions(ours: Versions, theirs: Versions) -> Self {
+        let needed = ours.min;
+        let is_raised = VERSIONS.min < needed && needed <= VERSIONS.max;
+        match is_raised && theirs.max < needed {
+            true => Self::Outdated { needed, theirs },
+            false => Self::Version { ours, theirs },
+        }
+    }
 }

@@ -8,19 +8,11 @@
 
 use replica::NodeId;
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-use super::error::LinkError;
-use super::{MAX_GUESTS, Shared};
-use crate::cluster::ClusterId;
-use crate::cluster::{StoreTerms, TermsDifference};
-
-/// The wire protocol versions that this program supports.
-///
-/// A version covers the messages and all layers below them. Versions before 4 were never released.
-/// Release 0.1.0 supports versions 4 and 5, and release 0.1.1 adds version 6.
-pub const VERSIONS: Versions = Versions { min: 4, max: 7 };
+use super::error::{LinkError, Refusal};
+use super::protocol::{Lane, Versions};
+use crate::cluster::{ClusterId, StoreTerms};
 
 /// The maximum size of a handshake frame.
 pub(super) const MAX_BYTES: usize = 1024;
@@ -28,32 +20,10 @@ pub(super) const MAX_BYTES: usize = 1024;
 /// The maximum size in bytes of a rejection reason, whether sent or received.
 const MAX_REASON_BYTES: usize = 512;
 
-/// The first version with layouts. Earlier versions get no address in a [`Hello`], and cannot join.
-pub(crate) const LAYOUT_VERSION: u16 = 6;
-
 const MAGIC: [u8; 8] = *b"replicad";
 
 /// Precedes the optional address at the end of a [`Hello`].
 const ADDRESS_TAG: [u8; 4] = *b"addr";
-
-/// An inclusive range of wire protocol versions. Two nodes use the latest version that both
-/// support.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Versions {
-    /// The oldest supported version.
-    pub min: u16,
-    /// The newest supported version.
-    pub max: u16,
-}
-
-/// One of the two connections to a peer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Lane {
-    /// The connection for small frames.
-    Small,
-    /// The connection for large frames.
-    Large,
-}
 
 /// The start of every handshake frame, in all versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,66 +69,6 @@ pub(super) struct Welcome {
     pub(super) nonce: u64,
 }
 
-/// Why a connection is rejected.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refusal {
-    #[error(
-        "no common protocol version: the refusing node supports versions {ours}, the refused node \
-         supports {theirs}"
-    )]
-    Version { ours: Versions, theirs: Versions },
-    #[error(
-        "no common protocol version: the cluster has been upgraded and needs version {needed} or \
-         later, but the refused node supports {theirs}; run a newer program on that node"
-    )]
-    Outdated { needed: u16, theirs: Versions },
-    #[error(
-        "the connecting node claims to be {0}, but its certificate was not issued for that node"
-    )]
-    Certificate(NodeId),
-    #[error(
-        "the connecting node claims to be {0}, which is the accepting node's id: two processes \
-         have the same id"
-    )]
-    OwnId(NodeId),
-    #[error(
-        "the connecting node claims to be {0}, which is not in the accepting node's list of nodes"
-    )]
-    UnknownNode(NodeId),
-    #[error(
-        "{0} is not a member, and {MAX_GUESTS} such nodes are already connected: add or stop some \
-         of them"
-    )]
-    TooManyGuests(NodeId),
-    #[error("two processes use the same node id: {node} is already connected from {address}")]
-    InUse { node: NodeId, address: String },
-    #[error(
-        "the connection was meant for {wanted} but reached {is}: an address in the list of nodes \
-         is wrong"
-    )]
-    WrongNode { is: NodeId, wanted: NodeId },
-    #[error(
-        "cluster name mismatch: the refusing node has {ours:?}, the refused node has {theirs:?}"
-    )]
-    ClusterName { ours: String, theirs: String },
-    #[error("cluster id mismatch: the refusing node has {ours}, the refused node has {theirs}")]
-    Cluster { ours: ClusterId, theirs: ClusterId },
-    #[error("all nodes of a cluster must have the same store settings, but {0}")]
-    Terms(#[from] TermsDifference),
-}
-
-impl Refusal {
-    /// Returns the reason for rejecting a node that has no version in common with this one.
-    pub(super) const fn of_versions(ours: Versions, theirs: Versions) -> Self {
-        let needed = ours.min;
-        let is_raised = VERSIONS.min < needed && needed <= VERSIONS.max;
-        match is_raised && theirs.max < needed {
-            true => Self::Outdated { needed, theirs },
-            false => Self::Version { ours, theirs },
-        }
-    }
-}
-
 /// Returns the versions that the sender of a handshake frame offers.
 pub(super) fn offered_versions(frame: &[u8]) -> Result<Versions, LinkError> {
     Ok(decode_prefix(frame)?.0)
@@ -191,24 +101,6 @@ impl Hello {
         // The address appears in log lines.
         let address = address.filter(|address| address.bytes().all(|byte| byte.is_ascii_graphic()));
         Ok(Self { address, ..hello })
-    }
-
-    /// Checks everything except the version and the certificate.
-    pub(super) fn check(&self, shared: &Shared) -> Result<(), Refusal> {
-        let options = &shared.options;
-        if self.node == options.node {
-            return Err(Refusal::OwnId(self.node));
-        }
-        shared.check_listed(self)?;
-        if self.to != options.node {
-            let (is, wanted) = (options.node, self.to);
-            return Err(Refusal::WrongNode { is, wanted });
-        }
-        self.check_name(&options.cluster_name)?;
-        if let (Some(ours), Some(theirs)) = (&options.terms, &self.terms) {
-            ours.check_peer(theirs)?;
-        }
-        same_cluster(*shared.cluster.borrow(), self.cluster)
     }
 
     pub(super) fn check_name(&self, ours: &str) -> Result<(), Refusal> {
@@ -280,29 +172,6 @@ pub(super) const fn same_cluster(
     }
 }
 
-/// Decodes a handshake frame as either side would. This is an entry point for fuzzing.
-///
-/// # Panics
-/// Panics unless the frame either survives a round trip or is rejected with a message that is safe
-/// to log.
-pub fn check_first_frame(frame: &[u8]) {
-    if let Err(error) = super::joining::decode_reply("", frame) {
-        assert!(!error.to_string().contains(char::is_control), "{error:?}");
-    }
-    if let Ok(hello) = Hello::decode(frame, VERSIONS) {
-        let again = Hello::decode(&hello.encode(VERSIONS), VERSIONS);
-        assert_eq!(again.ok(), Some(hello));
-    }
-    match Answer::decode(frame, VERSIONS) {
-        Ok((welcome, _)) => {
-            let again =
-                Answer::decode(&Answer::Welcome(welcome.clone()).encode(VERSIONS), VERSIONS);
-            assert_eq!(again.ok().map(|(again, _)| again), Some(welcome));
-        }
-        Err(error) => assert!(!error.to_string().contains(char::is_control), "{error:?}"),
-    }
-}
-
 pub(super) fn encode(versions: Versions, message: &impl Serialize) -> Vec<u8> {
     let magic = MAGIC;
     postcard::to_stdvec(&(Prefix { magic, versions }, message))
@@ -329,38 +198,11 @@ pub(super) fn printable(text: &str) -> String {
     shortened(text).chars().map(shown).collect()
 }
 
-impl Versions {
-    /// Returns the latest version that both ranges contain.
-    pub fn common(self, other: Self) -> Option<u16> {
-        let latest = self.max.min(other.max);
-        (latest >= self.min.max(other.min)).then_some(latest)
-    }
-}
-
-impl Lane {
-    /// Yields to other tasks after a read or write on the large lane. The runtime would allow about
-    /// a hundred such operations in a row, which would delay small frames despite their separate
-    /// connection.
-    pub(super) async fn give_way(self) {
-        if self == Self::Large {
-            tokio::task::yield_now().await;
-        }
-    }
-
-    /// Both lanes.
-    pub const ALL: [Self; 2] = [Self::Small, Self::Large];
-}
-
-impl fmt::Display for Versions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} to {}", self.min, self.max)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cluster::ConflictPolicy;
+    use crate::net::tcp::VERSIONS;
 
     fn hello() -> Hello {
         Hello {

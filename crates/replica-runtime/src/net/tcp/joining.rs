@@ -11,13 +11,13 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{self, Instant};
 
-use super::accept::{read_frame, write_frame};
 use super::error::LinkError;
-use super::handshake::{self, Hello, LAYOUT_VERSION, Lane, VERSIONS, Versions, Welcome, printable};
-use super::lane::connect_to_one;
+use super::handshake::{self, Answer, Hello, Welcome, printable};
+use super::options::TransportOptions;
+use super::protocol::{LAYOUT_VERSION, Lane, VERSIONS, Versions};
 use super::resolver::Resolver;
-use super::stream::Stream;
-use super::{Shared, TransportOptions};
+use super::shared::Shared;
+use super::stream::{Stream, connect_to_one, read_frame, write_frame};
 use crate::cluster::{Invitation, JoinError};
 
 /// The addressee of a request to join. No node has this ID.
@@ -29,7 +29,7 @@ const MAX_REPLY_BYTES: usize = 512 << 10;
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The reply to a request to join. The first two variants are those of [`handshake::Answer`].
+/// The reply to a request to join. The first two variants are those of [`Answer`].
 #[derive(Debug, Serialize, Deserialize)]
 enum Reply {
     Welcome(Welcome),
@@ -105,7 +105,7 @@ pub(super) fn reply(shared: &Shared, hello: &Hello, versions: Versions) -> Vec<u
     handshake::encode(versions, &reply)
 }
 
-pub(super) fn decode_reply(seed: &str, frame: &[u8]) -> Result<Invitation, JoinError> {
+fn decode_reply(seed: &str, frame: &[u8]) -> Result<Invitation, JoinError> {
     let (versions, rest) = handshake::decode_prefix(frame).map_err(|e| failure(seed, &e))?;
     if versions.max < LAYOUT_VERSION {
         return Err(JoinError::NotUpgraded);
@@ -169,5 +169,28 @@ fn failure(seed: &str, error: &LinkError) -> JoinError {
     match is_refusal {
         true => JoinError::Refused { seed, reason: text },
         false => JoinError::Unreachable { seed, cause: text },
+    }
+}
+
+/// Decodes a handshake frame as either side would. This is an entry point for fuzzing.
+///
+/// # Panics
+/// Panics unless the frame either survives a round trip or is rejected with a message that is safe
+/// to log.
+pub fn check_first_frame(frame: &[u8]) {
+    if let Err(error) = decode_reply("", frame) {
+        assert!(!error.to_string().contains(char::is_control), "{error:?}");
+    }
+    if let Ok(hello) = Hello::decode(frame, VERSIONS) {
+        let again = Hello::decode(&hello.encode(VERSIONS), VERSIONS);
+        assert_eq!(again.ok(), Some(hello));
+    }
+    match Answer::decode(frame, VERSIONS) {
+        Ok((welcome, _)) => {
+            let again =
+                Answer::decode(&Answer::Welcome(welcome.clone()).encode(VERSIONS), VERSIONS);
+            assert_eq!(again.ok().map(|(again, _)| again), Some(welcome));
+        }
+        Err(error) => assert!(!error.to_string().contains(char::is_control), "{error:?}"),
     }
 }

@@ -17,10 +17,11 @@ use tokio::time::{self, Instant, MissedTickBehavior};
 use super::backoff::Backoff;
 use super::batch::Batch;
 use super::error::LinkError;
-use super::handshake::{self, Answer, Hello, Lane, Versions};
+use super::handshake::{self, Answer, Hello};
 use super::peer::Peer;
-use super::stream::Stream;
-use super::{Shared, accept, stopped};
+use super::protocol::{LAYOUT_VERSION, Lane, Versions};
+use super::shared::{Shared, stopped};
+use super::stream::{HEARTBEAT, Stream, connect_to_one, read_frame, write_frame};
 use crate::cluster::ClusterId;
 use crate::net::frame::Frame;
 use crate::net::tls::Identity;
@@ -30,8 +31,6 @@ const BATCH_FRAMES: usize = 1024;
 const BATCH_BYTES: usize = 256 * 1024;
 /// The maximum number of slices in one vectored write.
 const SLICES: usize = 64;
-/// An empty frame.
-pub(super) const HEARTBEAT: [u8; 4] = [0; 4];
 
 /// Why a healthy connection is closed.
 enum End {
@@ -237,11 +236,11 @@ impl Dialler {
             nonce: getrandom::u64().map_err(io::Error::other)?,
             process: self.shared.process,
             terms: options.terms,
-            address: address.filter(|_| versions.min >= handshake::LAYOUT_VERSION),
+            address: address.filter(|_| versions.min >= LAYOUT_VERSION),
         };
-        accept::write_frame(&mut stream, &hello.encode(versions)).await?;
+        write_frame(&mut stream, &hello.encode(versions)).await?;
         let mut buffer = BytesMut::new();
-        let answer = accept::read_frame(&mut stream, &mut buffer, handshake::MAX_BYTES).await?;
+        let answer = read_frame(&mut stream, &mut buffer, handshake::MAX_BYTES).await?;
         let (welcome, version) = Answer::decode(&answer, versions)?;
         welcome.check(self.to, &hello)?;
         if !buffer.is_empty() {
@@ -307,42 +306,6 @@ impl Dialler {
                 }
             }
         }
-    }
-}
-
-/// Connects to the first address that accepts a connection in time.
-pub(super) async fn connect_to_one(
-    name: &str,
-    limit: Duration,
-    addresses: impl IntoIterator<Item = SocketAddr>,
-) -> Result<TcpStream, LinkError> {
-    let mut failed = LinkError::Connect {
-        address: name.to_owned(),
-        cause: io::Error::other("the host name resolves to no address"),
-    };
-    for address in addresses {
-        match in_time(name, limit, TcpStream::connect(address)).await {
-            Ok(tcp) => return Ok(tcp),
-            Err(error) => failed = error,
-        }
-    }
-    Err(failed)
-}
-
-/// Runs one step of connecting, with a timeout.
-async fn in_time<T>(
-    name: &str,
-    limit: Duration,
-    step: impl Future<Output = io::Result<T>>,
-) -> Result<T, LinkError> {
-    let address = name.to_owned();
-    match time::timeout(limit, step).await {
-        Ok(Ok(done)) => Ok(done),
-        Ok(Err(cause)) => Err(LinkError::Connect { address, cause }),
-        Err(_) => Err(LinkError::ConnectTimeout {
-            address,
-            after: limit,
-        }),
     }
 }
 

@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::error::TransportError;
-use super::handshake::{VERSIONS, Versions};
-use crate::cluster::ClusterId;
-use crate::cluster::StoreTerms;
+use super::protocol::{VERSIONS, Versions};
+use crate::cluster::{ClusterId, StoreTerms};
 use crate::net::tls::PeerTls;
 
 /// The configuration of a TCP transport.

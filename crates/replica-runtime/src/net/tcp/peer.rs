@@ -9,8 +9,8 @@ use tokio::sync::Notify;
 
 use super::addresses::Addresses;
 use super::counters::PeerCounters;
-use super::handshake::{Lane, Versions};
 use super::options::TransportLimits;
+use super::protocol::{Lane, Versions};
 use super::queue::Queue;
 use crate::system::lock;
 

@@ -1,74 +1,19 @@
-//! The peers of a transport: those that it was started with, and those that were added or have
-//! introduced themselves since.
+//! Changes the list of peers, and admits the nodes that introduce themselves.
 
-use replica::{MAX_NODES, NodeId};
+use replica::NodeId;
 use std::collections::BTreeMap;
-use std::ops::Index;
-use std::sync::atomic::AtomicBool;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, OnceLock};
 
-use super::handshake::{Hello, Lane, Refusal};
+use super::error::Refusal;
+use super::handshake::Hello;
+use super::lane;
 use super::peer::Peer;
-use super::{Shared, lane};
+use super::protocol::{Lane, MAX_GUESTS};
+use super::shared::Shared;
 use crate::system::lock;
 
-/// The most connected nodes that are not members, because they have yet to be added or were removed.
-pub const MAX_GUESTS: usize = 64;
-
-/// A set of peers that can only grow, so that references to them stay valid. The lanes of a peer
-/// that is no longer [wanted](Shared::wants) are idle.
-pub(super) struct Peers {
-    configured: BTreeMap<NodeId, Peer>,
-    /// One slot for each node ID.
-    later: Vec<OnceLock<Box<Peer>>>,
-    /// Whether the list of peers names all members. In a gossip cluster it does not.
-    is_complete: AtomicBool,
-}
-
-impl Peers {
-    pub(super) fn new(configured: BTreeMap<NodeId, Peer>) -> Self {
-        Self {
-            configured,
-            later: (0..MAX_NODES).map(|_| OnceLock::new()).collect(),
-            is_complete: AtomicBool::new(false),
-        }
-    }
-
-    pub(super) fn get(&self, node: NodeId) -> Option<&Peer> {
-        self.configured
-            .get(&node)
-            .or_else(|| Some(self.slot(node)?.get()?))
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = (NodeId, &Peer)> {
-        let later = (1..).map(NodeId).zip(&self.later);
-        let later = later.filter_map(|(node, slot)| Some((node, &**slot.get()?)));
-        let configured = self.configured.iter().map(|(node, peer)| (*node, peer));
-        configured.chain(later)
-    }
-
-    fn slot(&self, node: NodeId) -> Option<&OnceLock<Box<Peer>>> {
-        self.later.get(node.0.checked_sub(1)? as usize)
-    }
-}
-
-impl Index<&NodeId> for Peers {
-    type Output = Peer;
-
-    fn index(&self, node: &NodeId) -> &Peer {
-        self.get(*node)
-            .expect("connections exist only for known peers")
-    }
-}
-
 impl Shared {
-    /// Returns whether to keep connections with `peer`. An unlisted node is dialled only while it
-    /// keeps its own connections open.
-    pub(super) fn wants(&self, peer: &Peer) -> bool {
-        peer.is_listed() || self.own_address.is_some() && peer.has_incoming()
-    }
-
     /// Checks that the sender of `hello` is listed, or may connect as a guest.
     pub(super) fn check_listed(&self, hello: &Hello) -> Result<(), Refusal> {
         let (node, peers) = (hello.node, &self.peers);

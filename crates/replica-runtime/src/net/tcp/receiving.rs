@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use std::io;
 use tokio_util::codec::{Decoder as _, LengthDelimitedCodec};
 
-use super::handshake::Lane;
+use super::protocol::Lane;
 
 /// The size from which a frame is received into its own, exactly sized buffer.
 pub const OWN_BUFFER_BYTES: usize = 64 * 1024;

@@ -1,6 +1,19 @@
-//! A connection, with or without TLS.
+//! A connection, with or without TLS: opening it, and exchanging single frames.
 
-use tokio::io::{AsyncRead, AsyncWrite};
+use bytes::BytesMut;
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time;
+use tokio_util::codec::Decoder as _;
+
+use super::error::LinkError;
+use super::receiving::codec;
+
+/// An empty frame.
+pub(super) const HEARTBEAT: [u8; 4] = [0; 4];
 
 /// Reads and writes bytes.
 pub(super) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -9,3 +22,73 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 
 /// A plain or TLS connection.
 pub(super) type Stream = Box<dyn Io>;
+
+/// Connects to the first address that accepts a connection in time.
+pub(super) async fn connect_to_one(
+    name: &str,
+    limit: Duration,
+    addresses: impl IntoIterator<Item = SocketAddr>,
+) -> Result<TcpStream, LinkError> {
+    let mut failed = LinkError::Connect {
+        address: name.to_owned(),
+        cause: io::Error::other("the host name resolves to no address"),
+    };
+    for address in addresses {
+        match in_time(name, limit, TcpStream::connect(address)).await {
+            Ok(tcp) => return Ok(tcp),
+            Err(error) => failed = error,
+        }
+    }
+    Err(failed)
+}
+
+/// Runs one step of connecting, with a timeout.
+async fn in_time<T>(
+    name: &str,
+    limit: Duration,
+    step: impl Future<Output = io::Result<T>>,
+) -> Result<T, LinkError> {
+    let address = name.to_owned();
+    match time::timeout(limit, step).await {
+        Ok(Ok(done)) => Ok(done),
+        Ok(Err(cause)) => Err(LinkError::Connect { address, cause }),
+        Err(_) => Err(LinkError::ConnectTimeout {
+            address,
+            after: limit,
+        }),
+    }
+}
+
+/// Reads one frame of at most `max_bytes`. Any further bytes stay in `buffer`.
+pub(super) async fn read_frame(
+    stream: &mut (impl AsyncRead + Unpin),
+    buffer: &mut BytesMut,
+    max_bytes: usize,
+) -> Result<BytesMut, LinkError> {
+    let mut codec = codec(max_bytes);
+    loop {
+        match codec.decode(buffer) {
+            Ok(Some(frame)) => return Ok(frame),
+            Ok(None) => {}
+            // A TLS alert or handshake record starts with its type and the major version 3.
+            Err(_) if matches!(buffer[..], [21 | 22, 3, ..]) => {
+                return Err(LinkError::Malformed("it uses TLS, and this node does not"));
+            }
+            Err(_) => return Err(LinkError::Malformed("its first frame is too large")),
+        }
+        if stream.read_buf(buffer).await? == 0 {
+            return Err(LinkError::Closed);
+        }
+    }
+}
+
+/// Writes one frame of a handshake.
+pub(super) async fn write_frame(
+    stream: &mut (impl AsyncWrite + Unpin),
+    frame: &[u8],
+) -> io::Result<()> {
+    let mut bytes = (frame.len() as u32).to_be_bytes().to_vec();
+    bytes.extend_from_slice(frame);
+    stream.write_all(&bytes).await?;
+    stream.flush().await
+}

@@ -1,7 +1,7 @@
 //! What arrives, in which order, and what happens when a peer goes and comes back.
 
 use super::*;
-use crate::net::tcp::lane::connect_to_one;
+use crate::net::tcp::stream::connect_to_one;
 use tokio::net::{TcpSocket, TcpStream};
 
 #[tokio::test]

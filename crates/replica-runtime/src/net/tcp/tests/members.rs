@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::cluster::JoinError;
-use crate::net::tcp::accept::{read_frame, write_frame};
 use crate::net::tcp::handshake::{Answer, Hello};
+use crate::net::tcp::stream::{read_frame, write_frame};
 use bytes::BytesMut;
 use tokio::net::TcpStream;
 

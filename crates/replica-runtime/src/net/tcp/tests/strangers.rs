@@ -3,8 +3,9 @@
 use super::*;
 use crate::cluster::ConflictPolicy;
 use crate::cluster::StoreTerms;
-use crate::net::tcp::accept::{Handshakes, read_frame, write_frame};
+use crate::net::tcp::accept::Handshakes;
 use crate::net::tcp::handshake::{Answer, Hello};
+use crate::net::tcp::stream::{read_frame, write_frame};
 use bytes::BytesMut;
 use std::net::IpAddr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
