@@ -55,6 +55,8 @@ pub mod disk;
 #[cfg(feature = "documents")]
 mod documents;
 pub mod host;
+#[cfg(test)]
+mod layout_tests;
 pub mod net;
 mod node;
 pub mod stores;
