@@ -73,8 +73,7 @@ pub use replica::policies::expiring::Ttl;
 pub use replica::{Bytes, Level, NodeId, RequestError, Session, SubscriptionError};
 pub use {crdt, replica};
 
-pub use cluster::JoinError;
-pub use host::{LayoutError, NodeState};
+pub use host::NodeState;
 pub use node::{
     Builder, Call, Error, IdempotencyKey, Mismatch, Node, PeerStatus, Raw, SnapshotError,
     StartError, Status, Subscription, Value,
@@ -82,6 +81,8 @@ pub use node::{
 pub use value::{
     Batch, Edits, LastWriterWins, Page, Pages, Scan, Siblings, SortKey, Table, Versions,
 };
+#[doc(hidden)]
+pub use {cluster::JoinError, host::LayoutError};
 #[cfg(feature = "documents")]
 pub use {
     crdt::document::cluster::SyncError,
