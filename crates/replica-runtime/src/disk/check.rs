@@ -4,7 +4,7 @@
 //! This module reads every page of a commit from the backend and verifies its checksum.
 
 use redb::StorageBackend;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io;
 use std::sync::Arc;
 
 use super::entry::TableName;
@@ -14,16 +14,14 @@ use super::pages::{Pages, Tree, Visit, table_of};
 /// The newest commit on a backend. It can be checked while a read transaction keeps redb from
 /// reusing its pages.
 pub(super) struct Commit {
-    pages: Pages<Reader>,
+    pages: Pages,
     root: Tree,
 }
 
 impl Commit {
     /// Finds the newest commit. No commit may run concurrently.
     pub(super) fn newest(medium: &Arc<dyn StorageBackend>) -> Result<Self, ReadError> {
-        let medium = Arc::clone(medium);
-        let found = Pages::open(Reader { medium, at: 0 })?;
-        let (pages, root) = found
+        let (pages, root) = Pages::open(Arc::clone(medium))?
             .ok_or_else(|| ReadError::Damaged("the file header is invalid or unreadable".into()))?;
         Ok(Self { pages, root })
     }
@@ -129,34 +127,5 @@ impl Visit for Entries<'_> {
 
     fn gap(&mut self, _: Option<&[u8]>, _: Option<&[u8]>) -> Result<(), Stop> {
         Err(Stop::Damaged)
-    }
-}
-
-/// Adapts a backend to the interface of a file.
-#[derive(Debug)]
-pub(super) struct Reader {
-    pub(super) medium: Arc<dyn StorageBackend>,
-    pub(super) at: u64,
-}
-
-impl Read for Reader {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let left = self.medium.len()?.saturating_sub(self.at);
-        let length = usize::try_from(left).map_or(into.len(), |left| left.min(into.len()));
-        self.medium.read(self.at, &mut into[..length])?;
-        self.at += length as u64;
-        Ok(length)
-    }
-}
-
-impl Seek for Reader {
-    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
-        let at = match to {
-            SeekFrom::Start(at) => Some(at),
-            SeekFrom::End(by) => self.medium.len()?.checked_add_signed(by),
-            SeekFrom::Current(by) => self.at.checked_add_signed(by),
-        };
-        self.at = at.ok_or(io::ErrorKind::InvalidInput)?;
-        Ok(self.at)
     }
 }

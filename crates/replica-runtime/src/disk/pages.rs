@@ -16,8 +16,9 @@
 //! mismatch, so it cannot admit wrong data.
 
 use redb::StorageBackend;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use twox_hash::XxHash3_128;
 
 use super::error::is_unreadable;
@@ -86,24 +87,24 @@ pub(super) trait Visit {
 
 /// The pages of a file.
 #[derive(Debug)]
-pub(super) struct Pages<F> {
-    file: F,
+pub(super) struct Pages {
+    medium: Arc<dyn StorageBackend>,
     length: u64,
     /// The offsets from the start of a region to its first page and to the next region.
     region_header: u64,
     region: u64,
 }
 
-impl<F: Read + Seek> Pages<F> {
+impl Pages {
     /// Opens a file and returns its pages and the table tree of its newest commit. Returns `None`
     /// if either commit slot is corrupt, because that slot may have been the newer one.
-    pub(super) fn open(mut file: F) -> io::Result<Option<(Self, Tree)>> {
-        let length = file.seek(SeekFrom::End(0))?;
+    pub(super) fn open(medium: Arc<dyn StorageBackend>) -> io::Result<Option<(Self, Tree)>> {
+        let length = medium.len()?;
         if length < PAGE_BYTES {
             return Ok(None);
         }
         let mut header = [0; HEADER_BYTES];
-        if !read_at(&mut file, 0, &mut header)? {
+        if !read_at(&*medium, 0, &mut header)? {
             return Ok(None);
         }
         let found = || {
@@ -118,7 +119,7 @@ impl<F: Read + Seek> Pages<F> {
         };
         Ok(found().map(|(region_header, region, root)| {
             let pages = Self {
-                file,
+                medium,
                 length,
                 region_header,
                 region,
@@ -172,7 +173,7 @@ impl<F: Read + Seek> Pages<F> {
             return Ok(None);
         };
         let mut held = Page(vec![0; bytes]);
-        if !read_at(&mut self.file, offset, &mut held.0)? {
+        if !read_at(&*self.medium, offset, &mut held.0)? {
             return Ok(None);
         }
         let is_sound = held
@@ -220,9 +221,8 @@ fn has_checksum(slot: &[u8]) -> bool {
 }
 
 /// Fills `out` from `offset`. Returns false if the disk has lost some of these bytes.
-fn read_at(file: &mut (impl Read + Seek), offset: u64, out: &mut [u8]) -> io::Result<bool> {
-    file.seek(SeekFrom::Start(offset))?;
-    match file.read_exact(out) {
+fn read_at(medium: &dyn StorageBackend, offset: u64, out: &mut [u8]) -> io::Result<bool> {
+    match medium.read(offset, out) {
         Err(error) if is_unreadable(&error) => Ok(false),
         read => read.map(|()| true),
     }
@@ -353,7 +353,7 @@ mod tests {
     #[test]
     fn a_page_has_its_place_in_its_region_and_none_beyond_the_end() {
         let pages = Pages {
-            file: io::empty(),
+            medium: Arc::new(redb::backends::InMemoryBackend::new()),
             length: 100 << 32,
             region_header: 2 * PAGE_BYTES,
             region: 1 << 32,

@@ -20,8 +20,9 @@ mod tests;
 use redb::{Database, StorageBackend, WriteTransaction};
 use replica::{PartitionId, Table};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Read, Seek};
+use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use super::changes::Changes;
 use super::check::{Gap, Stop, TableList};
@@ -47,8 +48,8 @@ const CACHE_BYTES: usize = 16 << 20;
 pub(super) type Place = (Space, PartitionId);
 
 /// A corrupt store whose state record is intact.
-pub(super) struct Salvage<'p, F> {
-    pages: Pages<F>,
+pub(super) struct Salvage<'p> {
+    pages: Pages,
     path: &'p Path,
     owner: StoreOwner,
     pub(super) life: Life,
@@ -59,20 +60,20 @@ pub(super) struct Salvage<'p, F> {
     gaps: Vec<Gap>,
 }
 
-impl<'p, F: Read + Seek> Salvage<'p, F> {
+impl<'p> Salvage<'p> {
     /// Inspects a corrupt store, and returns `None` if nothing can be salvaged. `path` is used in
     /// errors.
     ///
     /// # Errors
     /// Fails if the file cannot be read or has another owner.
     pub(super) fn of(
-        file: F,
+        medium: Arc<dyn StorageBackend>,
         log: &Location,
         path: &'p Path,
         owner: StoreOwner,
     ) -> Result<Option<Self>, StoreError> {
         let io = |e| StoreError::io(path, e);
-        let Some((mut pages, root)) = Pages::open(file).map_err(io)? else {
+        let Some((mut pages, root)) = Pages::open(medium).map_err(io)? else {
             return Ok(None);
         };
         let mut list = TableList::default();
@@ -249,7 +250,7 @@ impl Visit for Record {
     }
 }
 
-fn read_record<F: Read + Seek>(pages: &mut Pages<F>, tree: Option<Tree>) -> io::Result<Record> {
+fn read_record(pages: &mut Pages, tree: Option<Tree>) -> io::Result<Record> {
     let mut record = Record::default();
     tree.map_or(Ok(()), |tree| pages.visit(tree, &mut record))?;
     Ok(record)
@@ -272,10 +273,7 @@ fn read_changes(
 }
 
 /// Reads the changes in the journal, or returns `None` if the journal is corrupt.
-fn read_journal<F: Read + Seek>(
-    pages: &mut Pages<F>,
-    tree: Option<Tree>,
-) -> io::Result<Option<Vec<u8>>> {
+fn read_journal(pages: &mut Pages, tree: Option<Tree>) -> io::Result<Option<Vec<u8>>> {
     struct Journal(Vec<u8>, u64);
     impl Visit for Journal {
         type Stop = Stop;

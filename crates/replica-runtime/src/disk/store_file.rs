@@ -8,6 +8,7 @@ use replica::PartitionId;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::create::{create_file, rename, with_suffix};
 use super::error::{DAMAGED_STORES, StoreError};
@@ -146,8 +147,9 @@ impl StoreFile {
     /// Builds a store from the intact partitions, if there are any.
     fn save(&self, to: &Path) -> Result<Option<BTreeSet<Place>>, StoreError> {
         let damaged = File::open(&self.path).map_err(|e| StoreError::io(&self.path, e))?;
-        let log = Location::File(log_path(&self.path));
-        let Some(salvage) = Salvage::of(damaged, &log, &self.path, self.options.owner)? else {
+        let damaged = FileBackend::new(damaged).map_err(|e| StoreError::opening(&self.path, e))?;
+        let (log, owner) = (Location::File(log_path(&self.path)), self.options.owner);
+        let Some(salvage) = Salvage::of(Arc::new(damaged), &log, &self.path, owner)? else {
             return Ok(None);
         };
         let file = create_file(to).map_err(|e| StoreError::io(to, e))?;

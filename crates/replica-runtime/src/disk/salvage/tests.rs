@@ -7,7 +7,6 @@ use redb::backends::InMemoryBackend;
 use redb::{Database, TableDefinition};
 use replica::{NodeId, Storage as _, StorageError, WriteBatch};
 use std::fs;
-use std::io::Cursor;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -190,7 +189,7 @@ fn contents(store: &Store) -> Result<Contents, StorageError> {
 /// The store that is made of a damaged one, and the partitions in it.
 fn saved(bytes: &[u8]) -> Option<(Store, BTreeSet<Place>)> {
     let salvage = Salvage::of(
-        Cursor::new(bytes),
+        Arc::new(Medium::holding(bytes)),
         &Location::Nowhere,
         Path::new("damaged"),
         OWNER,
@@ -412,7 +411,7 @@ fn what_is_no_store_is_not_saved_and_what_is_another_nodes_is_refused() {
         ..OWNER
     };
     let refused = Salvage::of(
-        Cursor::new(&made.bytes),
+        Arc::new(Medium::holding(&made.bytes)),
         &Location::Nowhere,
         Path::new("damaged"),
         other,

@@ -4,7 +4,6 @@ use rustix::io::Errno;
 use std::sync::OnceLock;
 
 use super::*;
-use crate::disk::check::Reader;
 
 /// The partition that holds the key [`KEY`].
 const LOST: Place = (Space::Strings, PartitionId(5));
@@ -52,14 +51,9 @@ impl Disk {
         Store::open_medium(Path::new("store"), self.clone(), options)
     }
 
-    fn salvage(&self) -> Result<Option<Salvage<'static, Reader>>, StoreError> {
+    fn salvage(&self) -> Result<Option<Salvage<'static>>, StoreError> {
         let medium = Arc::new(self.clone());
-        Salvage::of(
-            Reader { medium, at: 0 },
-            &Location::Nowhere,
-            Path::new("store"),
-            OWNER,
-        )
+        Salvage::of(medium, &Location::Nowhere, Path::new("store"), OWNER)
     }
 }
 
