@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::entry::TableName;
 use super::error::ReadError;
-use super::pages::{Pages, Tree, Visit, table_of};
+use super::pages::{Found, Pages, Tree, table_of};
 
 /// The newest commit on a backend. It can be checked while a read transaction keeps redb from
 /// reusing its pages.
@@ -27,28 +27,22 @@ impl Commit {
     }
 
     /// Reads and checks every page and entry of the commit.
-    pub(super) fn check(mut self) -> Result<(), ReadError> {
-        let mut tables = TableList::default();
-        self.pages.visit(self.root, &mut tables)?;
-        if !tables.gaps.is_empty() || tables.found.len() as u64 != self.root.entries {
+    pub(super) fn check(self) -> Result<(), ReadError> {
+        let tables = Readable::of(&self.pages, self.root)?;
+        if !tables.gaps.is_empty() || tables.entries.len() as u64 != self.root.entries {
             return Err(ReadError::Damaged(
                 "a page of the table directory is invalid or unreadable".into(),
             ));
         }
-        for (name, definition) in tables.found {
+        for (name, definition) in tables.entries {
+            let name = TableName::of(String::from_utf8_lossy(&name).into_owned());
             let damaged = || {
                 let name = name.as_str();
                 ReadError::Damaged(format!("a page of table {name} is invalid or unreadable"))
             };
-            let Some(tree) = table_of(&definition).ok_or_else(damaged)? else {
-                continue;
-            };
-            let mut table = Entries {
-                name: &name,
-                count: 0,
-            };
-            match self.pages.visit(tree, &mut table) {
-                Ok(()) if table.count == tree.entries => {}
+            let tree = table_of(&definition).ok_or_else(damaged)?;
+            match read_table(&self.pages, &name, tree, |_, _| Ok(())) {
+                Ok(()) => {}
                 Err(Stop::Source(error)) => return Err(error.into()),
                 _ => return Err(damaged()),
             }
@@ -84,48 +78,53 @@ impl Gap {
     }
 }
 
-/// The names and definitions of the tables.
+/// The readable entries of a small tree, and the ranges of keys that are unreadable.
 #[derive(Default)]
-pub(super) struct TableList {
-    pub(super) found: Vec<(TableName, Vec<u8>)>,
+pub(super) struct Readable {
+    pub(super) entries: Vec<(Vec<u8>, Vec<u8>)>,
     pub(super) gaps: Vec<Gap>,
 }
 
-impl Visit for TableList {
-    type Stop = io::Error;
-
-    fn entry(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
-        let name = String::from_utf8_lossy(key).into_owned();
-        self.found.push((TableName::of(name), value.to_vec()));
-        Ok(())
-    }
-
-    fn gap(&mut self, after: Option<&[u8]>, until: Option<&[u8]>) -> io::Result<()> {
+impl Readable {
+    pub(super) fn of(pages: &Pages, tree: Tree) -> io::Result<Self> {
         // A separator between two names may be invalid UTF-8. The gap is then widened.
-        let text = |name: &[u8]| std::str::from_utf8(name).ok().map(str::to_owned);
-        self.gaps
-            .push(Gap(after.and_then(text), until.and_then(text)));
-        Ok(())
+        let text = |name: Option<&[u8]>| String::from_utf8(name?.to_vec()).ok();
+        let mut readable = Self::default();
+        pages.visit(tree, &mut |found| -> io::Result<()> {
+            match found {
+                Found::Entry(key, value) => readable.entries.push((key.to_vec(), value.to_vec())),
+                Found::Gap(after, until) => readable.gaps.push(Gap(text(after), text(until))),
+            }
+            Ok(())
+        })?;
+        Ok(readable)
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Option<&[u8]> {
+        let (_, value) = self.entries.iter().find(|(found, _)| found == key)?;
+        Some(value)
     }
 }
 
-/// Checks the entries of a table.
-struct Entries<'n> {
-    name: &'n TableName,
-    count: u64,
-}
-
-impl Visit for Entries<'_> {
-    type Stop = Stop;
-
-    fn entry(&mut self, key: &[u8], stored: &[u8]) -> Result<(), Stop> {
-        self.count += 1;
-        self.name
-            .open_piece(key, stored)
-            .map_or(Err(Stop::Damaged), |_| Ok(()))
-    }
-
-    fn gap(&mut self, _: Option<&[u8]>, _: Option<&[u8]>) -> Result<(), Stop> {
-        Err(Stop::Damaged)
-    }
+/// Passes the key and the stored bytes of each entry to `take`. An empty table has no `tree`.
+///
+/// Fails with [`Stop::Damaged`] if a page, an entry's checksum or the number of entries is wrong.
+pub(super) fn read_table(
+    pages: &Pages,
+    name: &TableName,
+    tree: Option<Tree>,
+    mut take: impl FnMut(&[u8], &[u8]) -> Result<(), Stop>,
+) -> Result<(), Stop> {
+    let Some(tree) = tree else {
+        return Ok(());
+    };
+    let mut entries = 0;
+    pages.visit(tree, &mut |found| match found {
+        Found::Entry(key, stored) if name.open_piece(key, stored).is_some() => {
+            entries += 1;
+            take(key, stored)
+        }
+        _ => Err(Stop::Damaged),
+    })?;
+    (entries == tree.entries).then_some(()).ok_or(Stop::Damaged)
 }

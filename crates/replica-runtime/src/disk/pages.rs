@@ -72,17 +72,13 @@ struct PageRef {
     checksum: u128,
 }
 
-/// A visitor for the entries of a tree. An error ends the visit.
-pub(super) trait Visit {
-    /// The error that ends a visit.
-    type Stop: From<io::Error>;
-
-    /// Receives an entry. Entries arrive in ascending key order.
-    fn entry(&mut self, key: &[u8], value: &[u8]) -> Result<(), Self::Stop>;
-
-    /// Reports a corrupt page: the keys above `after` and up to `until` are unknown. `None` means
-    /// unbounded.
-    fn gap(&mut self, after: Option<&[u8]>, until: Option<&[u8]>) -> Result<(), Self::Stop>;
+/// What a visit finds in a tree, in ascending key order.
+pub(super) enum Found<'p> {
+    /// A key and its value.
+    Entry(&'p [u8], &'p [u8]),
+    /// A corrupt page: the keys above the first bound and up to the second are unknown. `None`
+    /// means unbounded.
+    Gap(Option<&'p [u8]>, Option<&'p [u8]>),
 }
 
 /// The pages of a file.
@@ -128,28 +124,32 @@ impl Pages {
         }))
     }
 
-    /// Visits a tree. It does not check the number of entries.
-    pub(super) fn visit<V: Visit>(&mut self, tree: Tree, visit: &mut V) -> Result<(), V::Stop> {
+    /// Visits a tree until `visit` fails. It does not check the number of entries.
+    pub(super) fn visit<E: From<io::Error>>(
+        &self,
+        tree: Tree,
+        visit: &mut impl FnMut(Found<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
         self.descend(tree.root, (None, None), 0, visit)
     }
 
-    fn descend<V: Visit>(
-        &mut self,
+    fn descend<E: From<io::Error>>(
+        &self,
         page: PageRef,
         (after, until): (Option<&[u8]>, Option<&[u8]>),
         depth: usize,
-        visit: &mut V,
-    ) -> Result<(), V::Stop> {
+        visit: &mut impl FnMut(Found<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
         let page = match self.read(page)? {
             Some(page) if depth < MAX_DEPTH => page,
-            _ => return visit.gap(after, until),
+            _ => return visit(Found::Gap(after, until)),
         };
         let count = page.count();
         if page.kind() == LEAF {
             for n in 0..count {
                 match page.entry(n) {
-                    Some((key, value)) => visit.entry(key, value)?,
-                    None => return visit.gap(after, until),
+                    Some((key, value)) => visit(Found::Entry(key, value))?,
+                    None => return visit(Found::Gap(after, until)),
                 }
             }
             return Ok(());
@@ -161,14 +161,14 @@ impl Pages {
             let high = if n == count { until } else { page.separator(n) };
             match page.child(n) {
                 Some(child) => self.descend(child, (low, high), depth + 1, visit)?,
-                None => visit.gap(low, high)?,
+                None => visit(Found::Gap(low, high))?,
             }
         }
         Ok(())
     }
 
     /// Reads a page, or returns `None` if it does not match the checksum in its parent.
-    fn read(&mut self, page: PageRef) -> io::Result<Option<Page>> {
+    fn read(&self, page: PageRef) -> io::Result<Option<Page>> {
         let Some((offset, bytes)) = self.place(page.number) else {
             return Ok(None);
         };

@@ -25,14 +25,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::changes::Changes;
-use super::check::{Gap, Stop, TableList};
+use super::check::{Gap, Readable, Stop, read_table};
 use super::database::guarded_open;
 use super::entry::TableName;
 use super::error::{ReadError, StoreError};
 use super::journal::{JOURNAL_TABLE, changes_of};
 use super::log::Location;
 use super::options::StoreOwner;
-use super::pages::{Pages, Tree, Visit, table_of};
+use super::pages::{Pages, Tree, table_of};
 use super::record::{
     HAS_LAYOUT_KEY, LAYOUT, LOG_KEY, RECORD_TABLE, STATE_KEY, note_layout, put_state, read_life,
     read_log,
@@ -73,17 +73,16 @@ impl<'p> Salvage<'p> {
         owner: StoreOwner,
     ) -> Result<Option<Self>, StoreError> {
         let io = |e| StoreError::io(path, e);
-        let Some((mut pages, root)) = Pages::open(medium).map_err(io)? else {
+        let Some((pages, root)) = Pages::open(medium).map_err(io)? else {
             return Ok(None);
         };
-        let mut list = TableList::default();
-        pages.visit(root, &mut list).map_err(io)?;
-        let TableList { found, gaps } = list;
-        if gaps.is_empty() && found.len() as u64 != root.entries {
+        let Readable { entries, gaps } = Readable::of(&pages, root).map_err(io)?;
+        if gaps.is_empty() && entries.len() as u64 != root.entries {
             return Ok(None);
         }
         let (mut tables, mut record, mut journal) = (BTreeMap::<_, Vec<_>>::new(), None, None);
-        for (name, table) in found {
+        for (name, table) in entries {
+            let name = TableName::of(String::from_utf8_lossy(&name).into_owned());
             match (table_of(&table), name.place()) {
                 (Some(tree), Some(place)) => tables.entry(place).or_default().push((name, tree)),
                 (Some(tree), None) if name.as_str() == RECORD_TABLE => record = tree,
@@ -92,24 +91,25 @@ impl<'p> Salvage<'p> {
                 _ => return Ok(None),
             }
         }
-        let record = read_record(&mut pages, record).map_err(io)?;
-        let mut life = match read_life(path, &record.state, owner) {
+        let Some(record) = record else {
+            return Ok(None);
+        };
+        let record = Readable::of(&pages, record).map_err(io)?;
+        // A missing state fails its checksum test.
+        let mut life = match read_life(path, record.get(STATE_KEY).unwrap_or_default(), owner) {
             Ok(life) => life,
             Err(StoreError::Damaged { .. }) => return Ok(None),
             Err(error) => return Err(error),
         };
         let journal_name = TableName::of(JOURNAL_TABLE.to_owned());
-        let later = match record
-            .log
-            .as_deref()
-            .map(|it| read_changes(log, it, &mut life))
-        {
-            _ if record.has_gap => None,
+        let log_state = record.get(LOG_KEY);
+        let later = match log_state.map(|it| read_changes(log, it, &mut life)) {
+            _ if !record.gaps.is_empty() => None,
             Some(Ok(changes)) => changes,
             Some(Err(ReadError::Damaged(_))) => None,
             Some(Err(error)) => return Err(error.at_opening(path)),
             None if gaps.iter().any(|gap| gap.covers(&journal_name)) => None,
-            None => read_journal(&mut pages, journal).map_err(io)?,
+            None => read_journal(&pages, journal).map_err(io)?,
         };
         let Some(later) = later.and_then(Changes::new) else {
             return Ok(None);
@@ -122,7 +122,7 @@ impl<'p> Salvage<'p> {
             path,
             owner,
             life,
-            has_layout: record.has_layout || tables.contains_key(&LAYOUT),
+            has_layout: record.get(HAS_LAYOUT_KEY).is_some() || tables.contains_key(&LAYOUT),
             tables,
             later,
             gaps,
@@ -199,61 +199,18 @@ impl<'p> Salvage<'p> {
     }
 
     fn save_table(
-        &mut self,
+        &self,
         name: &TableName,
         tree: Option<Tree>,
         to: &WriteTransaction,
     ) -> Result<(), Stop> {
         let table = to.open_table(name.definition());
-        let table = table.map_err(|e| Stop::Target(e.into()))?;
-        let Some(tree) = tree else {
-            return Ok(());
-        };
-        let mut copy = TableCopy {
-            name,
-            table,
-            entries: 0,
-        };
-        self.pages.visit(tree, &mut copy)?;
-        match copy.entries == tree.entries {
-            true => Ok(()),
-            false => Err(Stop::Damaged),
-        }
+        let mut table = table.map_err(|e| Stop::Target(e.into()))?;
+        read_table(&self.pages, name, tree, |key, stored| {
+            let put = table.insert(key, stored).map(drop);
+            put.map_err(|e| Stop::Target(e.into()))
+        })
     }
-}
-
-/// The stored entries of the record's table. A missing state fails its checksum test later.
-#[derive(Default)]
-struct Record {
-    state: Vec<u8>,
-    log: Option<Vec<u8>>,
-    has_layout: bool,
-    /// Whether a page is unreadable, so that an entry may be missing.
-    has_gap: bool,
-}
-
-impl Visit for Record {
-    type Stop = io::Error;
-
-    fn entry(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
-        match key {
-            STATE_KEY => self.state = value.to_vec(),
-            LOG_KEY => self.log = Some(value.to_vec()),
-            _ => self.has_layout |= key == HAS_LAYOUT_KEY,
-        }
-        Ok(())
-    }
-
-    fn gap(&mut self, _: Option<&[u8]>, _: Option<&[u8]>) -> io::Result<()> {
-        self.has_gap = true;
-        Ok(())
-    }
-}
-
-fn read_record(pages: &mut Pages, tree: Option<Tree>) -> io::Result<Record> {
-    let mut record = Record::default();
-    tree.map_or(Ok(()), |tree| pages.visit(tree, &mut record))?;
-    Ok(record)
 }
 
 /// Reads the usable changes in the log whose state is `stored`. Updates `life` if some may be lost.
@@ -273,50 +230,15 @@ fn read_changes(
 }
 
 /// Reads the changes in the journal, or returns `None` if the journal is corrupt.
-fn read_journal(pages: &mut Pages, tree: Option<Tree>) -> io::Result<Option<Vec<u8>>> {
-    struct Journal(Vec<u8>, u64);
-    impl Visit for Journal {
-        type Stop = Stop;
-        fn entry(&mut self, key: &[u8], value: &[u8]) -> Result<(), Stop> {
-            self.1 += 1;
-            self.0
-                .extend_from_slice(changes_of(key, value).ok_or(Stop::Damaged)?);
-            Ok(())
-        }
-        fn gap(&mut self, _: Option<&[u8]>, _: Option<&[u8]>) -> Result<(), Stop> {
-            Err(Stop::Damaged)
-        }
-    }
-    let mut journal = Journal(Vec::new(), 0);
-    let Some(tree) = tree else {
-        return Ok(Some(journal.0));
-    };
-    match pages.visit(tree, &mut journal) {
-        Ok(()) => Ok((journal.1 == tree.entries).then_some(journal.0)),
+fn read_journal(pages: &Pages, tree: Option<Tree>) -> io::Result<Option<Vec<u8>>> {
+    let (name, mut changes) = (TableName::of(JOURNAL_TABLE.to_owned()), Vec::new());
+    let read = read_table(pages, &name, tree, |key, stored| {
+        changes.extend_from_slice(changes_of(key, stored).ok_or(Stop::Damaged)?);
+        Ok(())
+    });
+    match read {
+        Ok(()) => Ok(Some(changes)),
         Err(Stop::Source(error)) => Err(error),
         Err(_) => Ok(None),
-    }
-}
-
-/// Copies a table, and checks each entry.
-struct TableCopy<'n, 't> {
-    name: &'n TableName,
-    table: redb::Table<'t, &'static [u8], &'static [u8]>,
-    entries: u64,
-}
-
-impl Visit for TableCopy<'_, '_> {
-    type Stop = Stop;
-
-    fn entry(&mut self, key: &[u8], stored: &[u8]) -> Result<(), Stop> {
-        self.name.open_piece(key, stored).ok_or(Stop::Damaged)?;
-        let put = self.table.insert(key, stored);
-        put.map_err(|e| Stop::Target(e.into()))?;
-        self.entries += 1;
-        Ok(())
-    }
-
-    fn gap(&mut self, _: Option<&[u8]>, _: Option<&[u8]>) -> Result<(), Stop> {
-        Err(Stop::Damaged)
     }
 }
