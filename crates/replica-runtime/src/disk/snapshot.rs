@@ -6,20 +6,18 @@
 //!   store           a store that is marked as a copy
 //! ```
 
-use redb::{Database, WriteTransaction, backends::FileBackend};
+use redb::{Database, backends::FileBackend};
 use replica::StorageError;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 use twox_hash::XxHash3_128;
 
 use super::create::{
     create_file, holds_only, private_directory, private_file, rename, sync_directory, with_suffix,
 };
 use super::engine::Engine;
-use super::entry::TableName;
 use super::error::{ReadError, StoreError, failure};
 use super::long_values::TableWriter;
 use super::options::StoreOwner;
@@ -27,6 +25,7 @@ use super::record::note_life;
 use super::state::Life;
 use super::tables::View;
 use crate::cluster::StoreTerms;
+use crate::system::unix_ms;
 
 /// The version of the snapshot format. Other versions are rejected.
 pub(super) const SNAPSHOT_FORMAT: u32 = 1;
@@ -39,6 +38,9 @@ pub(super) const STORE: &str = "store";
 
 /// The maximum size of a manifest, in bytes.
 const MAX_MANIFEST_BYTES: u64 = 1 << 16;
+
+/// The cache size in bytes for building a copy.
+const COPY_CACHE_BYTES: usize = 16 << 20;
 
 /// The metadata of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,19 +140,11 @@ impl Engine {
             .snapshot_into(&partial, value_type)
             .and_then(|manifest| {
                 rename(&partial, to).map_err(|e| failed(&e))?;
-                Ok(manifest)
+                let path = to.to_owned();
+                Ok(SnapshotReport { path, manifest })
             });
-        match made {
-            Ok(manifest) => Ok(SnapshotReport {
-                path: to.to_owned(),
-                manifest,
-            }),
-            Err(error) => {
-                // If this fails, the next snapshot with the same name removes the leftovers.
-                let _left = remove_leftover(&partial);
-                Err(error)
-            }
-        }
+        // If the removal fails, the next snapshot with the same name removes the leftovers.
+        made.inspect_err(|_| drop(remove_leftover(&partial)))
     }
 
     fn snapshot_into(
@@ -163,24 +157,16 @@ impl Engine {
             .create(directory)
             .map_err(|e| failed(&e))?;
         let store = directory.join(STORE);
-        let entries = self.read(|from| {
-            copy(from, &store, self.options.owner).map_err(|error| match error {
-                // A failure of the target, such as a full disk, does not mean that the source is
-                // corrupt.
-                CopyError::Target(error) => ReadError::Visitor(failed(&error)),
-                CopyError::Source(error) => error,
-            })
-        })?;
+        // A failure of the target, such as a full disk, does not mean that the source is corrupt.
+        let entries = self.read(|from| copy(from, &store, self.options.owner, |e| failed(&e)))?;
         let manifest = || -> io::Result<SnapshotManifest> {
             let (bytes, checksum) = copy_bytes(&mut File::open(&store)?, &mut io::sink())?;
-            let taken = SystemTime::now()
-                .duration_since(SystemTime::UNIX_EPOCH)
-                .unwrap_or_default();
+
             let manifest = SnapshotManifest {
                 format: SNAPSHOT_FORMAT,
                 owner: self.options.owner,
                 terms: self.options.terms,
-                taken_unix_ms: u64::try_from(taken.as_millis()).unwrap_or(u64::MAX),
+                taken_unix_ms: unix_ms(),
                 entries,
                 bytes,
                 checksum,
@@ -200,15 +186,16 @@ impl Engine {
     }
 }
 
-/// Which side of a copy failed.
-enum CopyError {
-    Source(ReadError),
-    Target(redb::Error),
-}
-
 /// Checks and copies all entries to a new store that is marked as a copy. Returns their number.
-fn copy(from: &View, to: &Path, owner: StoreOwner) -> Result<u64, CopyError> {
-    let target = |e: redb::Error| CopyError::Target(e);
+///
+/// `failed` converts the errors of the new store.
+fn copy(
+    from: &View,
+    to: &Path,
+    owner: StoreOwner,
+    failed: impl Fn(redb::Error) -> StorageError,
+) -> Result<u64, ReadError> {
+    let target = |error| ReadError::Visitor(failed(error));
     let file = private_file()
         .create_new(true)
         .open(to)
@@ -220,33 +207,16 @@ fn copy(from: &View, to: &Path, owner: StoreOwner) -> Result<u64, CopyError> {
         .map_err(|e| target(e.into()))?;
     let transaction = database.begin_write().map_err(|e| target(e.into()))?;
     let mut entries = 0;
-    for name in from.tables().map_err(CopyError::Source)? {
-        entries += copy_table(from, &transaction, &name)?;
+    for name in from.tables()? {
+        let mut table = TableWriter::open(&transaction, &name).map_err(target)?;
+        from.scan(&name, &mut |key, value| {
+            entries += 1;
+            table.put(key, Some(value)).map_err(&failed)
+        })?;
     }
     transaction.commit().map_err(|e| target(e.into()))?;
     note_life(&database, owner, Life::Snapshot).map_err(target)?;
     Ok(entries)
-}
-
-/// The cache size in bytes for building a copy.
-const COPY_CACHE_BYTES: usize = 16 << 20;
-
-fn copy_table(from: &View, to: &WriteTransaction, name: &TableName) -> Result<u64, CopyError> {
-    let mut table = TableWriter::open(to, name).map_err(CopyError::Target)?;
-    let (mut entries, mut refused) = (0, None);
-    let scanned = from.scan(name, &mut |key, value| {
-        entries += 1;
-        table.put(key, Some(value)).map_err(|error| {
-            let stop = StorageError::new("snapshot", &error);
-            refused = Some(error);
-            stop
-        })
-    });
-    match (scanned, refused) {
-        (_, Some(error)) => Err(CopyError::Target(error)),
-        (Err(error), None) => Err(CopyError::Source(error)),
-        (Ok(()), None) => Ok(entries),
-    }
 }
 
 /// Copies all bytes, and returns their number and checksum.
