@@ -105,20 +105,16 @@ impl StoreError {
     /// Converts an error that redb returned while it opened a file. An error that only wrong bytes
     /// can cause counts as corruption. Other I/O errors do not.
     pub(super) fn opening(path: &Path, error: DatabaseError) -> Self {
-        let path = path.to_owned();
         match error {
-            DatabaseError::DatabaseAlreadyOpen => Self::InUse { path },
-            DatabaseError::UpgradeRequired(format) => Self::Damaged {
+            DatabaseError::DatabaseAlreadyOpen => Self::InUse { path: path.into() },
+            DatabaseError::UpgradeRequired(format) => Self::damaged(
                 path,
-                cause: format!("the file has redb format {format}, which no release uses"),
-            },
+                format!("the file has redb format {format}, which no release uses"),
+            ),
             DatabaseError::Storage(redb::StorageError::Io(cause)) if !is_damage(&cause) => {
-                Self::Io { path, cause }
+                Self::io(path, cause)
             }
-            error => Self::Damaged {
-                path,
-                cause: error.to_string(),
-            },
+            error => Self::damaged(path, error.to_string()),
         }
     }
 
@@ -133,16 +129,12 @@ impl StoreError {
 
     /// Converts an error that redb returned after it opened the file.
     pub(super) fn engine(path: &Path, error: redb::Error) -> Self {
-        let path = path.to_owned();
         match error {
-            redb::Error::Corrupted(cause) => Self::Damaged { path, cause },
-            redb::Error::Io(cause) if is_damage(&cause) => Self::Damaged {
-                path,
-                cause: cause.to_string(),
-            },
-            redb::Error::Io(cause) => Self::Io { path, cause },
+            redb::Error::Corrupted(cause) => Self::damaged(path, cause),
+            redb::Error::Io(cause) if is_damage(&cause) => Self::damaged(path, cause.to_string()),
+            redb::Error::Io(cause) => Self::io(path, cause),
             error => Self::Failed {
-                path,
+                path: path.to_owned(),
                 cause: StorageError::new("reading the store", error),
             },
         }

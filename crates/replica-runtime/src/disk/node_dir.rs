@@ -379,7 +379,7 @@ impl NodeDir {
 
     fn write(&mut self, mut manifest: Manifest) -> Result<(), NodeDirError> {
         manifest.terms = self.terms.or(manifest.terms);
-        write_manifest(&self.path, &manifest)?;
+        write_json(&self.path.join(MANIFEST), &manifest)?;
         self.manifest = Some(manifest);
         Ok(())
     }
@@ -410,11 +410,7 @@ pub(super) fn write_restored(
         value_type,
         invitation,
     };
-    write_manifest(path, &manifest)
-}
-
-fn write_manifest(directory: &Path, manifest: &Manifest) -> Result<(), NodeDirError> {
-    write_json(&directory.join(MANIFEST), manifest)
+    write_json(&path.join(MANIFEST), &manifest)
 }
 
 /// Writes a small JSON file atomically and durably.
@@ -449,19 +445,13 @@ fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> Result<Option<T>, Nod
 
 fn read_manifest(directory: &Path) -> Result<Option<Manifest>, NodeDirError> {
     let path = directory.join(MANIFEST);
-    let mut text = String::new();
-    let read =
-        File::open(&path).and_then(|file| file.take(MAX_MANIFEST_BYTES).read_to_string(&mut text));
-    match read {
-        Ok(_) => {}
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(e) => return Err(io_error(&path, e)),
-    }
+    let Some(value) = read_json::<serde_json::Value>(&path)? else {
+        return Ok(None);
+    };
     let damaged = |e: serde_json::Error| NodeDirError::Manifest {
         path: path.clone(),
         cause: e.to_string(),
     };
-    let value: serde_json::Value = serde_json::from_str(&text).map_err(damaged)?;
     // Check the version first, because a later layout may have different fields.
     if let Some(found) = value.get("format").and_then(serde_json::Value::as_u64)
         && found != u64::from(FORMAT)

@@ -148,13 +148,12 @@ pub(super) fn read_life(path: &Path, stored: &[u8], owner: StoreOwner) -> Result
     let bytes = bytes.open(STATE_KEY, stored).ok_or_else(|| {
         StoreError::damaged(path, "the store's metadata record has a wrong checksum")
     })?;
+    let undecodable = |error: postcard::Error| {
+        let cause = format!("cannot decode the store's metadata record: {error}");
+        StoreError::damaged(path, cause)
+    };
     // The format comes first in every version.
-    let (format, _) = postcard::take_from_bytes::<u32>(bytes).map_err(|e| {
-        StoreError::damaged(
-            path,
-            format!("cannot decode the store's metadata record: {e}"),
-        )
-    })?;
+    let (format, _) = postcard::take_from_bytes::<u32>(bytes).map_err(undecodable)?;
     if !(1..=FORMAT_WITH_LOG).contains(&format) {
         return Err(StoreError::Format {
             path: path.to_owned(),
@@ -162,12 +161,7 @@ pub(super) fn read_life(path: &Path, stored: &[u8], owner: StoreOwner) -> Result
             expected: FORMAT_WITH_LOG,
         });
     }
-    let state: StoreState = postcard::from_bytes(bytes).map_err(|e| {
-        StoreError::damaged(
-            path,
-            format!("cannot decode the store's metadata record: {e}"),
-        )
-    })?;
+    let state: StoreState = postcard::from_bytes(bytes).map_err(undecodable)?;
     match state.owner == owner {
         true => Ok(state.life),
         false => Err(StoreError::Owner {

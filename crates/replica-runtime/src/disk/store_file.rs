@@ -85,19 +85,13 @@ impl StoreFile {
     /// Fails if the store cannot be opened for a reason other than corruption, or cannot be
     /// quarantined.
     pub fn open(&self) -> Result<OpenedStore, StoreError> {
-        match Store::open(&self.path, self.options) {
-            Ok(store) => Ok(OpenedStore {
-                store,
-                put_aside: None,
-            }),
-            Err(StoreError::Damaged { cause, .. }) => {
-                let aside = self.put_aside(&cause)?;
-                Ok(OpenedStore {
-                    store: Store::open(&self.path, self.options)?,
-                    put_aside: Some(aside),
-                })
-            }
-            Err(error) => Err(error),
+        let open = |put_aside| {
+            let store = Store::open(&self.path, self.options)?;
+            Ok(OpenedStore { store, put_aside })
+        };
+        match open(None) {
+            Err(StoreError::Damaged { cause, .. }) => open(Some(self.put_aside(&cause)?)),
+            opened => opened,
         }
     }
 
