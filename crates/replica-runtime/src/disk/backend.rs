@@ -10,26 +10,13 @@ use super::error::is_unreadable;
 use super::hold::Hold;
 use super::reserve::Reserve;
 
-/// Controls whether syncs reach the disk. A store and its backend share it.
-#[derive(Debug, Clone)]
-pub(super) struct SyncSwitch(Arc<AtomicBool>);
-
-impl SyncSwitch {
-    pub(super) fn new(syncs: bool) -> Self {
-        Self(Arc::new(AtomicBool::new(syncs)))
-    }
-
-    pub(super) fn set(&self, syncs: bool) {
-        self.0.store(syncs, Ordering::Relaxed);
-    }
-}
-
-/// A backend that skips syncs while the switch is off, buffers writes while they are held back, and
+/// A backend that skips syncs on request, buffers writes while they are held back, and
 /// uses the preallocated reserve when the disk is full.
 #[derive(Debug)]
 pub(super) struct SwitchedBackend {
     pub(super) medium: Arc<dyn StorageBackend>,
-    pub(super) switch: SyncSwitch,
+    /// Whether syncs reach the disk. The database sets this for each transaction.
+    pub(super) syncs: Arc<AtomicBool>,
     pub(super) hold: Hold,
     pub(super) reserve: Arc<Reserve>,
 }
@@ -66,10 +53,7 @@ impl StorageBackend for SwitchedBackend {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        match (
-            self.hold.is_holding(),
-            self.switch.0.load(Ordering::Relaxed),
-        ) {
+        match (self.hold.is_holding(), self.syncs.load(Ordering::Relaxed)) {
             (true, _) => self.hold.sync(),
             (false, true) => self.medium.sync_data()?,
             (false, false) => {}

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
-use super::backend::{SwitchedBackend, SyncSwitch};
+use super::backend::SwitchedBackend;
 use super::changes::Changes;
 use super::check::Commit;
 use super::error::{ReadError, StoreError, failure};
@@ -33,7 +33,7 @@ const STEP_BYTES: usize = 4 << 20;
 pub(super) struct Database {
     redb: redb::Database,
     medium: Arc<dyn StorageBackend>,
-    switch: SyncSwitch,
+    syncs: Arc<AtomicBool>,
     writing: Mutex<()>,
     damage: OnceLock<String>,
     path: PathBuf,
@@ -69,10 +69,10 @@ impl Database {
         let length = medium.len().map_err(|e| StoreError::io(path, e))?;
         // redb closes the medium when it refuses the file.
         let version = other_version(&*medium);
-        let (switch, hold) = (SyncSwitch::new(true), Hold::new(length));
+        let (syncs, hold) = (Arc::new(AtomicBool::new(true)), Hold::new(length));
         let backend = SwitchedBackend {
             medium: Arc::clone(&medium),
-            switch: switch.clone(),
+            syncs: Arc::clone(&syncs),
             hold: hold.clone(),
             reserve: Arc::clone(reserve),
         };
@@ -100,7 +100,7 @@ impl Database {
         let database = Self {
             redb,
             medium,
-            switch,
+            syncs,
             writing: Mutex::default(),
             damage: OnceLock::new(),
             path: path.to_owned(),
@@ -171,7 +171,8 @@ impl Writer<'_> {
         change: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
     ) -> Result<(), StorageError> {
         let database = self.database;
-        database.switch.set(durability != Durability::Unsynced);
+        let syncs = durability != Durability::Unsynced;
+        database.syncs.store(syncs, Ordering::Relaxed);
         let written = caught(|| -> Result<(), redb::Error> {
             let mut transaction = database.redb.begin_write()?;
             transaction.set_two_phase_commit(durability == Durability::Confirmed);
@@ -179,7 +180,7 @@ impl Writer<'_> {
             Ok(transaction.commit()?)
         });
         // Sync the writes that redb makes when it closes.
-        database.switch.set(true);
+        database.syncs.store(true, Ordering::Relaxed);
         let operation = "writing to the store";
         match written {
             Ok(written) => written.map_err(|error| database.failure(operation, error)),

@@ -4,7 +4,7 @@ mod progress;
 mod run;
 
 use redb::{ReadTransaction, StorageBackend};
-use replica::{PartitionId, StorageError, Table, Visitor, WriteBatch};
+use replica::{PartitionId, StorageError, WriteBatch};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use super::changes::{Changes, Encoded};
 use super::create;
 use super::database::{Database, Durability, Writer};
-use super::entry::TableName;
 use super::error::{ReadError, StoreError};
 use super::journal::{self, JOURNAL};
 use super::log::{self, EarlierLog, Location, Log};
@@ -267,14 +266,6 @@ impl Engine {
             Err(_) => self.metrics().commits_failed += 1,
         }
         written
-    }
-
-    pub(super) fn scan(
-        &self,
-        (space, partition, table): (Space, PartitionId, Table),
-        visit: &mut Visitor<'_>,
-    ) -> Result<(), StorageError> {
-        self.read(|view| view.scan(&TableName::new(space, partition, table), visit))
     }
 
     pub(super) fn verify(&self) -> Result<(), StorageError> {

@@ -8,7 +8,9 @@ use redb::StorageBackend;
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use crate::system::lock;
 
 /// The limit on buffered bytes. redb writes a page or two to an intact file. To a corrupt file it
 /// writes its list of free pages, which is discarded anyway.
@@ -54,7 +56,7 @@ impl Hold {
 
     /// Applies the buffered operations and stops buffering. After an error, buffering continues.
     pub(super) fn release(&self, medium: &dyn StorageBackend) -> io::Result<()> {
-        let mut held = self.steps();
+        let mut held = lock(&self.steps);
         for step in &held.steps {
             match step {
                 Step::Write(offset, data) => medium.write(*offset, data)?,
@@ -69,7 +71,7 @@ impl Hold {
 
     /// Returns the length that the backend has after the buffered operations.
     pub(super) fn length(&self) -> u64 {
-        let held = self.steps();
+        let held = lock(&self.steps);
         let resized = held.steps.iter().rev().find_map(|step| match step {
             Step::Length(length) => Some(*length),
             _ => None,
@@ -78,15 +80,15 @@ impl Hold {
     }
 
     pub(super) fn set_length(&self, length: u64) {
-        self.steps().steps.push(Step::Length(length));
+        lock(&self.steps).steps.push(Step::Length(length));
     }
 
     pub(super) fn sync(&self) {
-        self.steps().steps.push(Step::Sync);
+        lock(&self.steps).steps.push(Step::Sync);
     }
 
     pub(super) fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut held = self.steps();
+        let mut held = lock(&self.steps);
         if held.bytes + data.len() > MAX_HELD_BYTES {
             let why = "the storage engine wrote more data than expected while opening the file";
             return Err(io::Error::other(why));
@@ -111,7 +113,7 @@ impl Hold {
         if !there.is_empty() {
             medium.read(offset, &mut out[there])?;
         }
-        for step in &self.steps().steps {
+        for step in &lock(&self.steps).steps {
             match step {
                 Step::Write(start, data) => {
                     let range = within(offset, out.len(), *start, start + data.len() as u64);
@@ -129,10 +131,6 @@ impl Hold {
             }
         }
         Ok(())
-    }
-
-    fn steps(&self) -> MutexGuard<'_, Steps> {
-        self.steps.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

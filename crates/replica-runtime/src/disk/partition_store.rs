@@ -4,6 +4,7 @@ use replica::{PartitionId, Storage, StorageError, Table, Visitor, WriteBatch};
 use std::sync::Arc;
 
 use super::engine::Engine;
+use super::entry::TableName;
 use super::space::Space;
 
 /// The tables of one partition of a [`Store`](super::Store), from which a node can be restored.
@@ -34,7 +35,8 @@ impl Storage for PartitionStore {
     }
 
     fn scan(&self, table: Table, visit: &mut Visitor<'_>) -> Result<(), StorageError> {
-        self.engine.scan((self.space, self.partition, table), visit)
+        let name = TableName::new(self.space, self.partition, table);
+        self.engine.read(|view| view.scan(&name, visit))
     }
 }
 

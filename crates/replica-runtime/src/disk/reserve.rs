@@ -10,9 +10,10 @@ use fs4::FileExt as _;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use super::create::create_file;
+use crate::system::lock;
 
 /// The reserve is the required free space divided by this number. A large commit fits into it.
 const PART: u64 = 4;
@@ -67,12 +68,12 @@ impl Reserve {
 
     /// Returns the number of preallocated bytes.
     pub(super) fn bytes(&self) -> u64 {
-        self.held().bytes
+        lock(&self.held).bytes
     }
 
     /// Grows the reserve to its full size, if the file system can allocate the space.
     pub(super) fn fill(&self) {
-        let mut held = self.held();
+        let mut held = lock(&self.held);
         let Some(path) = self.path.as_ref().filter(|_| held.bytes < self.full_bytes) else {
             return;
         };
@@ -105,17 +106,13 @@ impl Reserve {
     }
 
     fn give_up(&self, needed: u64) -> bool {
-        let Held { file, bytes } = &mut *self.held();
+        let Held { file, bytes } = &mut *lock(&self.held);
         let left = bytes.saturating_sub(needed.max(1).next_multiple_of(BLOCK_BYTES));
         let is_less = left < *bytes && file.as_ref().is_some_and(|f| f.set_len(left).is_ok());
         if is_less {
             *bytes = left;
         }
         is_less
-    }
-
-    fn held(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -23,6 +23,7 @@ use super::shared::{Shared, stopped};
 use super::stream::{HEARTBEAT, Stream, read_frame, write_frame};
 use crate::cluster::ClusterId;
 use crate::net::tls::Identity;
+use crate::system::lock;
 
 /// The pause after a failed `accept`, which usually means that the system lacks resources.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -286,10 +287,7 @@ fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
 async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> LinkError {
     let (keep, mut replaced) = oneshot::channel();
     let (from, lane) = (incoming.lane.from, incoming.lane.lane);
-    let before = current
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .insert((from, lane), keep);
+    let before = lock(current).insert((from, lane), keep);
     drop(before);
     shared.peers[&from].was_heard_of();
     let mut cluster = shared.cluster.subscribe();

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU16};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
@@ -96,7 +96,7 @@ impl Peer {
 
     /// Returns whether the peer has a connection to this node.
     pub(super) fn has_incoming(&self) -> bool {
-        self.link().incoming != [0; 2]
+        lock(&self.link).incoming != [0; 2]
     }
 
     pub(super) const fn queue(&self, lane: Lane) -> &Queue {
@@ -111,12 +111,12 @@ impl Peer {
     /// Records the versions that the peer offered in a handshake. Call this before the lane counts
     /// as connected.
     pub(super) fn note_offered(&self, versions: Versions) {
-        self.link().offered = Some(versions);
+        lock(&self.link).offered = Some(versions);
     }
 
     /// Returns the versions that the peer last offered, while any of its lanes is connected.
     pub(super) fn offered(&self) -> Option<Versions> {
-        let link = self.link();
+        let link = lock(&self.link);
         let is_connected = link.up.contains(&true) || link.incoming != [0; 2];
         link.offered.filter(|_| is_connected)
     }
@@ -135,8 +135,7 @@ impl Peer {
     /// Two are running if a process reappears after another one has connected. A restarted process
     /// never reappears after its successor.
     pub(super) fn greeted_by(&self, process: u64, address: SocketAddr) -> Option<SocketAddr> {
-        let greetings = self.greetings.lock();
-        let mut greetings = greetings.unwrap_or_else(PoisonError::into_inner);
+        let mut greetings = lock(&self.greetings);
         let is = |greeting: Option<(u64, _)>| greeting.is_some_and(|(of, _)| of == process);
         if is(greetings.latest) {
             return None;
@@ -207,7 +206,7 @@ impl Peer {
     /// Applies `change`, and calls `changed` if the reachability has changed. The call happens
     /// under the lock, so notifications are in order.
     fn change<T>(&self, change: impl FnOnce(&mut Link) -> T, changed: impl FnOnce(bool)) -> T {
-        let mut link = self.link();
+        let mut link = lock(&self.link);
         let before = link.is_reachable();
         let result = change(&mut link);
         let after = link.is_reachable();
@@ -218,18 +217,14 @@ impl Peer {
     }
 
     pub(super) fn is_reachable(&self) -> bool {
-        self.link().is_reachable()
+        lock(&self.link).is_reachable()
     }
 
     pub(super) fn trouble(&self) -> Option<String> {
-        let link = self.link();
+        let link = lock(&self.link);
         let is_one_way = link.up == [true; 2] && !link.is_reachable();
         let one_way = || "the peer has not connected to this node".to_owned();
         link.trouble.clone().or_else(|| is_one_way.then(one_way))
-    }
-
-    fn link(&self) -> MutexGuard<'_, Link> {
-        self.link.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,12 +1,13 @@
 //! The send queue of one lane to one peer.
 
 use std::collections::VecDeque;
+use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 use super::counters::LaneCounters;
 use crate::net::frame::Frame;
+use crate::system::lock;
 
 /// A queue with limits on frames and bytes. Frames count until they have been written, so the
 /// limits cover all memory that the lane holds.
@@ -41,7 +42,7 @@ impl Queue {
     /// Starts to accept frames, and wakes the writer for any frames left from a replaced
     /// connection.
     pub(super) fn open(&self) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.is_open = true;
         if !state.waiting.is_empty() {
             self.filled.notify_one();
@@ -50,7 +51,7 @@ impl Queue {
 
     /// Stops accepting frames, and drops the queued ones.
     pub(super) fn close(&self, counters: &LaneCounters) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let lost = state.frames as u64;
         let forgotten = std::mem::take(&mut *state);
         counters.queued_frames.store(0, Relaxed);
@@ -62,7 +63,7 @@ impl Queue {
 
     /// Appends a frame, or counts it as dropped.
     pub(super) fn push(&self, frame: Frame, counters: &LaneCounters) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let (frames, bytes) = (state.frames, state.bytes);
         let length = frame.len();
         let fits = frames < self.max_frames && bytes.saturating_add(length) <= self.max_bytes;
@@ -96,7 +97,7 @@ impl Queue {
     /// Moves the oldest frames to `out`, until it reaches `max_frames` or `max_bytes`. Returns
     /// false if there are none.
     pub(super) fn take(&self, out: &mut Vec<Frame>, max_frames: usize, max_bytes: usize) -> bool {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let mut bytes = 0;
         while out.len() < max_frames
             && bytes < max_bytes
@@ -113,15 +114,11 @@ impl Queue {
 
     /// Records that frames from `take` have been written.
     pub(super) fn written(&self, frames: usize, bytes: usize, counters: &LaneCounters) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.frames = state.frames.saturating_sub(frames);
         state.bytes = state.bytes.saturating_sub(bytes);
         counters.queued_frames.store(state.frames, Relaxed);
         counters.queued_bytes.store(state.bytes, Relaxed);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
