@@ -118,10 +118,7 @@ impl TcpTransport {
         options.validate()?;
         let listener = listen(&options.listen)
             .await
-            .map_err(|cause| TransportError::Bind {
-                address: options.listen.clone(),
-                cause,
-            })?;
+            .map_err(|e| options.cannot_bind(e))?;
         Self::start_on(listener, options, handler)
     }
 
@@ -174,12 +171,7 @@ impl TcpTransport {
         options.validate()?;
         let process =
             getrandom::u64().map_err(|error| TransportError::Random(error.to_string()))?;
-        let address = listener
-            .local_addr()
-            .map_err(|cause| TransportError::Bind {
-                address: options.listen.clone(),
-                cause,
-            })?;
+        let address = listener.local_addr().map_err(|e| options.cannot_bind(e))?;
         let peers = options
             .peers
             .iter()
@@ -201,13 +193,13 @@ impl TcpTransport {
             local_ip: Mutex::default(),
             tasks: Arc::downgrade(&tasks),
             runtime: Handle::current(),
-            stopped: stopped.clone(),
+            stopped,
             counters: Counters::default(),
             process,
             started: Instant::now(),
             last_warning: AtomicU64::new(0),
         });
-        lock(&tasks).spawn(accept::run(listener, Arc::clone(&shared), stopped));
+        lock(&tasks).spawn(accept::run(listener, Arc::clone(&shared)));
         for (node, _) in &shared.options.peers {
             shared.spawn_lanes(*node);
         }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time;
 
@@ -20,7 +20,7 @@ use super::joining;
 use super::protocol::{Lane, Versions};
 use super::receiving::Receiving;
 use super::shared::{Shared, stopped};
-use super::stream::{HEARTBEAT, Stream, read_frame, write_frame};
+use super::stream::{Stream, read_frame, write_frame, write_heartbeat};
 use crate::cluster::ClusterId;
 use crate::net::tls::Identity;
 use crate::system::lock;
@@ -39,7 +39,7 @@ struct Incoming {
     cluster: Option<ClusterId>,
     offered: Versions,
     identity: Option<Identity>,
-    buffer: BytesMut,
+    receiving: Receiving,
 }
 
 /// A lane that a peer has connected. The peer is reachable only while both of its lanes exist.
@@ -66,11 +66,8 @@ impl Drop for IncomingLane {
 }
 
 /// Accepts connections until the transport stops.
-pub(super) async fn run(
-    listener: TcpListener,
-    shared: Arc<Shared>,
-    mut stop: watch::Receiver<bool>,
-) {
+pub(super) async fn run(listener: TcpListener, shared: Arc<Shared>) {
+    let mut stop = shared.stopped.clone();
     let mut handshakes = Handshakes::default();
     let current = Current::default();
     let mut connections = JoinSet::new();
@@ -230,7 +227,7 @@ async fn greet(
         cluster: hello.cluster,
         offered,
         identity,
-        buffer,
+        receiving: Receiving::new(buffer, hello.lane, options.limits.max_frame_bytes),
     }))
 }
 
@@ -294,7 +291,6 @@ async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> 
     let mut versions = shared.versions.subscribe();
     let (theirs, offered) = (incoming.cluster, incoming.offered);
     let mut identity = incoming.identity.take();
-    let mut reader = Reader::new(incoming);
     loop {
         tokio::select! {
             biased;
@@ -309,31 +305,14 @@ async fn receive(mut incoming: Incoming, shared: &Shared, current: &Current) -> 
                 return Refusal::of_versions(*ours, offered).into();
             }
             cause = Identity::rejected(&mut identity) => return LinkError::Tls(cause),
-            read = reader.read_some() => if let Err(error) = read {
+            read = incoming.read_some() => if let Err(error) = read {
                 return error;
             },
         }
     }
 }
 
-/// Reads frames from a connection.
-struct Reader {
-    stream: Stream,
-    receiving: Receiving,
-    lane: IncomingLane,
-}
-
-impl Reader {
-    fn new(incoming: Incoming) -> Self {
-        let lane = incoming.lane;
-        let limit = lane.shared.options.limits.max_frame_bytes;
-        Self {
-            receiving: Receiving::new(incoming.buffer, lane.lane, limit),
-            stream: incoming.stream,
-            lane,
-        }
-    }
-
+impl Incoming {
     /// Reads once and delivers the complete frames. Cancelling it while it waits for bytes loses
     /// nothing.
     async fn read_some(&mut self) -> Result<(), LinkError> {
@@ -363,12 +342,7 @@ impl Reader {
         if is_asked {
             // One reply covers any number of heartbeats. A peer that does not accept it is
             // disconnected.
-            let answer = async {
-                self.stream.write_all(&HEARTBEAT).await?;
-                self.stream.flush().await
-            };
-            let answered = time::timeout(dead, answer).await;
-            answered.map_err(|_| LinkError::Dead(dead))??;
+            write_heartbeat(&mut self.stream, dead).await?;
         }
         self.lane.lane.give_way().await;
         Ok(())

@@ -21,7 +21,7 @@ use super::handshake::{self, Answer, Hello};
 use super::peer::Peer;
 use super::protocol::{LAYOUT_VERSION, Lane, Versions};
 use super::shared::{Shared, stopped};
-use super::stream::{HEARTBEAT, Stream, connect_to_one, read_frame, write_frame};
+use super::stream::{Stream, connect_to_one, read_frame, write_frame, write_heartbeat};
 use crate::cluster::ClusterId;
 use crate::net::frame::Frame;
 use crate::net::tls::Identity;
@@ -57,12 +57,8 @@ struct Dialler {
 }
 
 /// Keeps a lane connected until the transport stops.
-pub(super) async fn run(
-    shared: Arc<Shared>,
-    to: NodeId,
-    lane: Lane,
-    mut stop: watch::Receiver<bool>,
-) {
+pub(super) async fn run(shared: Arc<Shared>, to: NodeId, lane: Lane) {
+    let mut stop = shared.stopped.clone();
     let times = shared.options.timeouts.clone();
     let mut backoff = Backoff::new(times.reconnect_min, times.reconnect_max);
     let (cluster, versions) = (shared.cluster.subscribe(), shared.versions.subscribe());
@@ -299,7 +295,7 @@ impl Dialler {
                     if !shared.wants(peer) {
                         return Err(LinkError::Unlisted);
                     }
-                    writer.write_heartbeat(stream).await?;
+                    write_heartbeat(stream, dead).await?;
                 }
                 () = peer.queue(self.lane).filled() => {
                     writer.write_some(stream).await?;
@@ -352,15 +348,6 @@ impl<'a> Writer<'a> {
         counters.bytes_sent.fetch_add(with_lengths, Relaxed);
         self.lane.give_way().await;
         Ok(true)
-    }
-
-    async fn write_heartbeat(&mut self, stream: &mut Stream) -> Result<(), LinkError> {
-        let write = async {
-            stream.write_all(&HEARTBEAT).await?;
-            stream.flush().await
-        };
-        let written = time::timeout(self.dead, write).await;
-        Ok(written.map_err(|_| LinkError::Dead(self.dead))??)
     }
 
     /// Writes the batch. A peer that accepts no bytes for too long counts as dead. Progress on a

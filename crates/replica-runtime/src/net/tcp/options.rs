@@ -2,6 +2,7 @@
 
 use replica::NodeId;
 use std::collections::BTreeSet;
+use std::io;
 use std::time::Duration;
 
 use super::error::TransportError;
@@ -127,6 +128,12 @@ impl TransportOptions {
             timeouts: TransportTimeouts::default(),
             versions: VERSIONS,
         }
+    }
+
+    /// Returns the error for a listener that cannot be opened.
+    pub(crate) fn cannot_bind(&self, cause: io::Error) -> TransportError {
+        let address = self.listen.clone();
+        TransportError::Bind { address, cause }
     }
 
     /// Checks that the options are consistent.

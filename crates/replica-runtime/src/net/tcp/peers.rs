@@ -75,7 +75,7 @@ impl Shared {
             return;
         };
         for lane in Lane::ALL {
-            let run = lane::run(Arc::clone(self), node, lane, self.stopped.clone());
+            let run = lane::run(Arc::clone(self), node, lane);
             lock(&tasks).spawn_on(run, &self.runtime);
         }
     }

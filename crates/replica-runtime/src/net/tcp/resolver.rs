@@ -2,18 +2,18 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::time::Duration;
 use tokio::time;
 
 use super::error::LinkError;
+use crate::net::BoxFuture;
 
 /// Timeout of a DNS lookup. By default, glibc tries up to three name servers twice and waits about
 /// 5 s for each.
 const DNS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A lookup in progress.
-pub(super) type Lookup = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>> + Send>>;
+pub(super) type Lookup = BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
 
 /// Turns a host and a port into socket addresses.
 pub(super) struct Resolver {

@@ -13,7 +13,7 @@ use super::error::LinkError;
 use super::receiving::codec;
 
 /// An empty frame.
-pub(super) const HEARTBEAT: [u8; 4] = [0; 4];
+const HEARTBEAT: [u8; 4] = [0; 4];
 
 /// Reads and writes bytes.
 pub(super) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -33,30 +33,15 @@ pub(super) async fn connect_to_one(
         address: name.to_owned(),
         cause: io::Error::other("the host name resolves to no address"),
     };
-    for address in addresses {
-        match in_time(name, limit, TcpStream::connect(address)).await {
-            Ok(tcp) => return Ok(tcp),
-            Err(error) => failed = error,
-        }
+    for candidate in addresses {
+        let (address, after) = (name.to_owned(), limit);
+        failed = match time::timeout(limit, TcpStream::connect(candidate)).await {
+            Ok(Ok(tcp)) => return Ok(tcp),
+            Ok(Err(cause)) => LinkError::Connect { address, cause },
+            Err(_) => LinkError::ConnectTimeout { address, after },
+        };
     }
     Err(failed)
-}
-
-/// Runs one step of connecting, with a timeout.
-async fn in_time<T>(
-    name: &str,
-    limit: Duration,
-    step: impl Future<Output = io::Result<T>>,
-) -> Result<T, LinkError> {
-    let address = name.to_owned();
-    match time::timeout(limit, step).await {
-        Ok(Ok(done)) => Ok(done),
-        Ok(Err(cause)) => Err(LinkError::Connect { address, cause }),
-        Err(_) => Err(LinkError::ConnectTimeout {
-            address,
-            after: limit,
-        }),
-    }
 }
 
 /// Reads one frame of at most `max_bytes`. Any further bytes stay in `buffer`.
@@ -91,4 +76,14 @@ pub(super) async fn write_frame(
     bytes.extend_from_slice(frame);
     stream.write_all(&bytes).await?;
     stream.flush().await
+}
+
+/// Writes a heartbeat. Fails if the peer does not accept it within `dead`.
+pub(super) async fn write_heartbeat(stream: &mut Stream, dead: Duration) -> Result<(), LinkError> {
+    let write = async {
+        stream.write_all(&HEARTBEAT).await?;
+        stream.flush().await
+    };
+    let written = time::timeout(dead, write).await;
+    Ok(written.map_err(|_| LinkError::Dead(dead))??)
 }

@@ -13,7 +13,7 @@ use twox_hash::XxHash3_128;
 use super::{Builder, Join};
 use crate::cluster::{ClusterId, ConflictPolicy, Invitation, JoinError, StoreTerms};
 use crate::host::{BeginError, Home, Host, NodeState};
-use crate::net::tcp::{self, TcpTransport, TransportError, TransportLimits, TransportOptions};
+use crate::net::tcp::{self, TcpTransport, TransportLimits, TransportOptions};
 use crate::net::{Handler, listen};
 use crate::node::identity::{Identity, without_paths};
 use crate::node::place::{Opened, Place};
@@ -289,10 +289,7 @@ impl Builder {
             address.clone().unwrap_or_default(),
             self.others().collect(),
         );
-        let cannot_bind = |cause| TransportError::Bind {
-            address: options.listen.clone(),
-            cause,
-        };
+        let cannot_bind = |cause| options.cannot_bind(cause);
         let listener = match self.listener {
             Some(bound) => bound
                 .set_nonblocking(true)
