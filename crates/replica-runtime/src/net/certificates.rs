@@ -286,12 +286,17 @@ fn paths(directory: &Path, stem: &str) -> (PathBuf, PathBuf) {
     (file(".pem"), file("-key.pem"))
 }
 
-fn read(path: &Path) -> Result<String, CertificateError> {
-    fs::read_to_string(path).map_err(|cause| CertificateError::File {
-        action: "read",
+/// Returns a function that converts an I/O error to one that names `action` and `path`.
+fn cannot(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> CertificateError {
+    move |cause| CertificateError::File {
+        action,
         path: path.to_owned(),
         cause,
-    })
+    }
+}
+
+fn read(path: &Path) -> Result<String, CertificateError> {
+    fs::read_to_string(path).map_err(cannot("read", path))
 }
 
 fn write(
@@ -300,18 +305,10 @@ fn write(
     certificate_pem: &str,
     key: &KeyPair,
 ) -> Result<Written, CertificateError> {
-    let failed = |path: &Path| {
-        let path = path.to_owned();
-        move |cause| CertificateError::File {
-            action: "write",
-            path,
-            cause,
-        }
-    };
-    fs::create_dir_all(directory).map_err(failed(directory))?;
+    fs::create_dir_all(directory).map_err(cannot("write", directory))?;
     let (certificate, key_path) = paths(directory, stem);
-    create(&key_path, &key.serialize_pem(), true).map_err(failed(&key_path))?;
-    create(&certificate, certificate_pem, false).map_err(failed(&certificate))?;
+    create(&key_path, &key.serialize_pem(), true).map_err(cannot("write", &key_path))?;
+    create(&certificate, certificate_pem, false).map_err(cannot("write", &certificate))?;
     Ok(Written {
         certificate,
         key: key_path,

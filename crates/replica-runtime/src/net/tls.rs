@@ -157,10 +157,7 @@ impl Verifier {
     /// Fails if a file cannot be read or used.
     pub fn load(trust: Trust<'_>) -> Result<Self, TlsError> {
         let verifier = trust.read()?.of_clients();
-        verifier.map(Self).map_err(|cause| TlsError::Unusable {
-            certificate: trust.authority.to_owned(),
-            cause,
-        })
+        verifier.map(Self).map_err(unusable(trust.authority))
     }
 
     /// Returns the reason why an incoming connection with this certificate chain would be rejected
@@ -218,21 +215,17 @@ pub fn client_facing(
         return Err(TlsError::NotForServers { certificate });
     }
     let trusted = trust.map(Trust::read).transpose()?;
-    let unusable = |cause: String| TlsError::Unusable {
-        certificate: certificate.to_owned(),
-        cause,
-    };
     let builder = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .map_err(|error| unusable(error.to_string()))?;
+        .map_err(unusable(certificate))?;
     let builder = match trusted {
-        Some(trusted) => builder.with_client_cert_verifier(trusted.of_clients().map_err(unusable)?),
+        Some(trusted) => {
+            builder.with_client_cert_verifier(trusted.of_clients().map_err(unusable(certificate))?)
+        }
         None => builder.with_no_client_auth(),
     };
     let config = builder.with_single_cert(chain, key);
-    Ok(Arc::new(
-        config.map_err(|error| unusable(error.to_string()))?,
-    ))
+    Ok(Arc::new(config.map_err(unusable(certificate))?))
 }
 
 /// Loads a client's configuration for TLS connections to a node, from PEM files.
@@ -258,25 +251,18 @@ pub fn for_clients_with(
     trust: Trust<'_>,
     own: Option<(&Path, &Path)>,
 ) -> Result<Arc<ClientConfig>, TlsError> {
-    let unusable = |cause: String| TlsError::Unusable {
-        certificate: own
-            .map_or(trust.authority, |(certificate, _)| certificate)
-            .to_owned(),
-        cause,
-    };
-    let verifier = trust.read()?.of_servers().map_err(unusable)?;
+    let named = own.map_or(trust.authority, |(certificate, _)| certificate);
+    let verifier = trust.read()?.of_servers().map_err(unusable(named))?;
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .map_err(|error| unusable(error.to_string()))?
+        .map_err(unusable(named))?
         .with_webpki_verifier(verifier);
     let Some((certificate, key)) = own else {
         return Ok(Arc::new(builder.with_no_client_auth()));
     };
     let config =
         builder.with_client_auth_cert(certificates(certificate)?, private_key(key, certificate)?);
-    Ok(Arc::new(
-        config.map_err(|error| unusable(error.to_string()))?,
-    ))
+    Ok(Arc::new(config.map_err(unusable(named))?))
 }
 
 /// Returns the earliest expiry time of the certificates in a PEM file, in seconds since the Unix
@@ -290,6 +276,14 @@ pub fn expiry(path: &Path) -> Option<u64> {
         .filter_map(|der| x509_parser::parse_x509_certificate(der).ok());
     let ends = parsed.map(|(_, certificate)| certificate.validity().not_after.timestamp());
     ends.min().map(|end| u64::try_from(end).unwrap_or(0))
+}
+
+/// Returns a function that converts an error of rustls to one that names `certificate`.
+fn unusable<E: ToString>(certificate: &Path) -> impl FnOnce(E) -> TlsError {
+    |cause| TlsError::Unusable {
+        certificate: certificate.to_owned(),
+        cause: cause.to_string(),
+    }
 }
 
 fn root_store(authority: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, String> {

@@ -8,7 +8,7 @@ use time::OffsetDateTime;
 use x509_parser::pem::{Pem, parse_x509_pem};
 use x509_parser::prelude::X509Certificate;
 
-use super::{Authority, BACKDATED, CertificateError, create, paths, read};
+use super::{Authority, BACKDATED, CertificateError, cannot, create, paths, read};
 
 /// When each certificate was revoked, by its serial number.
 type Revoked = BTreeMap<Vec<u8>, OffsetDateTime>;
@@ -119,9 +119,5 @@ fn replace(path: &Path, text: &str) -> Result<(), CertificateError> {
     // An interrupted attempt may have left this file.
     let _none = fs::remove_file(&new);
     let replaced = create(&new, text, false).and_then(|()| fs::rename(&new, path));
-    replaced.map_err(|cause| CertificateError::File {
-        action: "write",
-        path: path.to_owned(),
-        cause,
-    })
+    replaced.map_err(cannot("write", path))
 }

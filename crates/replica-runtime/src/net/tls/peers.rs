@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, rustls, server};
 
 use super::{TlsError, Trust, Trusted, Verifier, any_node, certificates, inspect, node_name};
-use super::{private_key, provider};
+use super::{private_key, provider, unusable};
 
 /// The configuration for mutual TLS between a node and its peers.
 ///
@@ -48,10 +48,7 @@ impl PeerTls {
             private_key(key, certificate)?,
             certificate,
         );
-        let loaded = loaded.map_err(|cause| TlsError::Unusable {
-            certificate: certificate.to_owned(),
-            cause,
-        })?;
+        let loaded = loaded.map_err(unusable(certificate))?;
         Ok(Self(watch::Sender::new(Arc::new(loaded))))
     }
 
