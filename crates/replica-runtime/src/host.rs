@@ -49,6 +49,7 @@ pub use layouts::LayoutError;
 pub use loading::{Build, OpenError, Origin, Source, load, open_file};
 pub use machine::{Batches, Flush, Keyspace, Machine, Output, Permit, fail};
 pub use mailbox::{InboxLimits, Mailbox};
+pub(crate) use watchdog::timed_out;
 
 use crate::cluster::{ClusterId, ClusterStanding, Invitation, JoinError};
 use crate::disk::StoreReader;
@@ -241,6 +242,11 @@ impl Host {
     /// Returns whether `peer` is connected but unresponsive.
     pub fn is_suspected(&self, peer: NodeId) -> bool {
         lock(&self.links).is_suspected(peer)
+    }
+
+    /// Returns why `peer` is unreachable, if the transport knows.
+    pub(crate) fn trouble(&self, peer: NodeId) -> Option<String> {
+        self.transport.get()?.trouble(peer)
     }
 
     /// Returns the number of received frames that were not messages.

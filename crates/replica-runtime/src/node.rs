@@ -71,6 +71,11 @@ impl Node {
 }
 
 impl<V: Value> Node<V> {
+    const fn new(engine: Arc<Engine<V::Policy>>) -> Self {
+        let value = PhantomData;
+        Self { engine, value }
+    }
+
     /// Returns this node's ID.
     pub fn id(&self) -> NodeId {
         self.engine.config.node
@@ -197,10 +202,7 @@ impl<V: Value> Node<V> {
     /// Only for this crate's tests. Any release may remove it.
     #[doc(hidden)]
     pub fn to_raw(&self) -> Node<Raw<V::Policy>> {
-        Node {
-            engine: Arc::clone(&self.engine),
-            value: PhantomData,
-        }
+        Node::new(Arc::clone(&self.engine))
     }
 
     /// Reads the state machine once its pending messages are sent.
@@ -223,10 +225,7 @@ impl<V: Value> Node<V> {
 
 impl<V: Value> Clone for Node<V> {
     fn clone(&self) -> Self {
-        Self {
-            engine: Arc::clone(&self.engine),
-            value: PhantomData,
-        }
+        Self::new(Arc::clone(&self.engine))
     }
 }
 

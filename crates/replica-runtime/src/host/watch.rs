@@ -46,14 +46,12 @@ impl Watch {
             counters = counters.plus(keyspace.counters());
             ahead.extend(keyspace.clocks_ahead());
         }
-        self.log_damage(
-            self.node,
-            (counters.audits_failed, counters.damages_given_up),
-        );
-        self.log_clocks(self.node, ahead);
+        self.log_damage((counters.audits_failed, counters.damages_given_up));
+        self.log_clocks(ahead);
     }
 
-    fn log_damage(&mut self, node: NodeId, found: (u64, u64)) {
+    fn log_damage(&mut self, found: (u64, u64)) {
+        let node = self.node;
         let (failed, given_up) = self.damage;
         if found.0 > failed {
             let audits = found.0 - failed;
@@ -67,7 +65,8 @@ impl Watch {
         self.damage = found;
     }
 
-    fn log_clocks(&mut self, node: NodeId, ahead: BTreeMap<NodeId, u64>) {
+    fn log_clocks(&mut self, ahead: BTreeMap<NodeId, u64>) {
+        let node = self.node;
         for (of, ahead_ms) in &ahead {
             if self.clocks.contains_key(of) {
                 continue;

@@ -119,7 +119,7 @@ impl<M: Machine> Watchdog<M> {
 }
 
 /// Returns the error for a request that has waited too long for its own node.
-pub(super) const fn timed_out(may_take_effect: bool) -> RequestError {
+pub(crate) const fn timed_out(may_take_effect: bool) -> RequestError {
     RequestError::Deadline {
         answered: 0,
         needed: 1,

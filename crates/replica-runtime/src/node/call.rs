@@ -1,9 +1,7 @@
 //! A request and its options.
 
 use bytes::Bytes;
-use replica::{
-    Command, Floor, Level, OperationId, Outcome, Policy, Request, RequestError, Session,
-};
+use replica::{Command, Floor, Level, OperationId, Outcome, Policy, Request, Session};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +58,7 @@ struct Options<'a> {
 /// Use one key for all attempts of one write, and never for another write. Gossip clusters and
 /// [`Level::Sloppy`] do not support idempotency keys. Neither do `expire`, `persist` and the atomic
 /// operations of [`LastWriterWins`](crate::LastWriterWins), which fail with
-/// [`RequestError::ExecuteNotOffered`].
+/// [`RequestError::ExecuteNotOffered`](replica::RequestError::ExecuteNotOffered).
 ///
 /// A retry succeeds if a reachable replica knows an earlier attempt, or if all replicas confirm that
 /// there was none. See [`Request::retry_of`].
@@ -187,12 +185,7 @@ impl<T> fmt::Debug for Call<'_, T> {
 }
 
 pub(crate) fn timed_out(may_take_effect: bool) -> Error {
-    RequestError::Deadline {
-        answered: 0,
-        needed: 1,
-        may_take_effect,
-    }
-    .into()
+    crate::host::timed_out(may_take_effect).into()
 }
 
 /// A running call. It applies the call's options to each protocol request.

@@ -1,6 +1,6 @@
 //! The state that all handles of a node share, and the execution of one protocol request.
 
-use replica::{Command, Config, Level, NodeId, Outcome, Policy, Request, RequestError};
+use replica::{Command, Config, Level, Outcome, Policy, Request, RequestError};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -13,7 +13,6 @@ use super::machine::Single;
 use super::service::NodeService;
 use super::writers::Writers;
 use crate::host::{Control, Host, Mailbox, NodeState};
-use crate::net::Transport;
 use crate::system::{milliseconds, unix_ms};
 
 /// The first and the longest pause before a request that found too few nodes is tried again.
@@ -32,7 +31,6 @@ pub(crate) struct Engine<P: Policy> {
     pub(crate) writers: Writers,
     pub(super) host: Arc<Host>,
     pub(super) service: Arc<NodeService<P>>,
-    pub(super) transport: OnceLock<Arc<dyn Transport>>,
     /// Locked while a snapshot is written. Two with one path would remove each other's files.
     pub(super) snapshots: Arc<tokio::sync::Mutex<()>>,
     /// Why the node could not start after it joined its cluster.
@@ -174,7 +172,7 @@ impl<P: Policy> Engine<P> {
         match reply.await {
             Ok(result) => Ok(result?),
             Err(_) if request.command.is_write() => {
-                Err(RequestError::NodeFailedUnderWrite(self.node()).into())
+                Err(RequestError::NodeFailedUnderWrite(self.config.node).into())
             }
             Err(_) => Err(Error::Stopped),
         }
@@ -188,11 +186,7 @@ impl<P: Policy> Engine<P> {
             Some(layout) => layout.owners(partition),
             None => placement.owners(partition),
         };
-        owners.contains(&self.node())
-    }
-
-    const fn node(&self) -> NodeId {
-        self.config.node
+        owners.contains(&self.config.node)
     }
 
     pub(super) fn spawn_stop(&self) -> JoinHandle<()> {

@@ -78,7 +78,7 @@ impl Status {
                 is_reachable: host.is_reachable(node),
                 is_suspected: host.is_suspected(node),
                 missing_writes: lacks.fold(0, |sum, (_, writes)| sum.saturating_add(*writes)),
-                trouble: mismatch.or_else(|| engine.transport.get()?.trouble(node)),
+                trouble: mismatch.or_else(|| host.trouble(node)),
             }
         };
         Self {

@@ -3,7 +3,6 @@
 use replica::liveness::{PhiAccrual, PhiConfig};
 use replica::{ClockKind, Config, Gossip, MAX_NODES, NodeId, Policy};
 use std::io;
-use std::marker::PhantomData;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -72,7 +71,6 @@ impl Builder {
             writers: Writers::new(config.placement()),
             drops_unknown_fields: self.drops_unknown_fields,
             runtime: Handle::current(),
-            transport: OnceLock::new(),
             snapshots: Arc::default(),
             start_error: Arc::default(),
             service,
@@ -82,10 +80,7 @@ impl Builder {
             Ok(()) => start_host(&engine.host, is_member, &engine.start_error).await,
             error => error,
         };
-        let node = Node {
-            engine: Arc::new(engine),
-            value: PhantomData,
-        };
+        let node = Node::new(Arc::new(engine));
         if let Err(error) = started {
             // Releases the directory and the port before the caller tries again.
             node.shutdown().await;
@@ -267,8 +262,7 @@ impl Builder {
             Some(start) => start(handler).map_err(StartError::Transport)?,
             None => Arc::new(self.start_tcp(handler, &engine.config).await?),
         };
-        let transport = engine.transport.get_or_init(|| transport);
-        engine.host.connect(Arc::clone(transport));
+        engine.host.connect(transport);
         Ok(())
     }
 
