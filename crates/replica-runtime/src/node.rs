@@ -25,7 +25,7 @@ mod writers;
 
 use bytes::Bytes;
 use crdt::{Cut, Interval, Timestamp};
-use replica::{Guarantees, Lww, NodeId, Policy, RequestError, Session};
+use replica::{Floor, Guarantees, Lww, NodeId, Policy, RequestError, Session};
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -215,6 +215,18 @@ impl<V: Value> Node<V> {
     ) -> Option<T> {
         let mailbox = self.engine.mailbox().ok()?;
         mailbox.inspect(|machine| read(&machine.node)).await
+    }
+
+    /// Returns a call that reads a key, and converts its state with `convert`.
+    pub(crate) fn read_cell<'a, T: 'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        convert: impl FnOnce(<V::Policy as Policy>::Cell) -> Result<T, Error> + Send + 'a,
+    ) -> Call<'a, T> {
+        let key = self::key(key);
+        Call::new(&self.engine, false, |mut call| async move {
+            convert(call.read(key, &Floor::default()).await?.0)
+        })
     }
 
     async fn signal(&self, signal: Signal) -> Result<(), Error> {

@@ -96,7 +96,7 @@ store!(Gossip, Lww, Builder::for_gossip_store);
 impl Node<Majority> {
     /// Reads the value of a key. Returns `None` if the key is absent or deleted.
     pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<String>> {
-        read(self, key, into_string)
+        self.read_cell(key, |cell| text(cell.value()))
     }
 
     /// Writes the value of a key.
@@ -113,7 +113,8 @@ impl Node<Majority> {
 impl Node<Timestamped> {
     /// Reads the value with the highest timestamp among the reachable nodes.
     pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<String>> {
-        read(self, key, into_string).level(self.level())
+        self.read_cell(key, |cell| text(cell.value()))
+            .level(self.level())
     }
 
     /// Writes the value of a key. Succeeds once enough nodes hold this write or a newer one.
@@ -144,7 +145,8 @@ impl Node<Timestamped> {
 impl Node<Causal> {
     /// Reads the value of a key. Returns `None` if the key is absent or deleted.
     pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<Bytes>> {
-        read(self, key, Ok).level(Level::One)
+        self.read_cell(key, |cell| Ok(cell.value().cloned()))
+            .level(Level::One)
     }
 
     /// Writes the value of a key.
@@ -161,7 +163,7 @@ impl Node<Causal> {
 impl Node<Gossip> {
     /// Reads the value of a key. Returns `None` if the key is absent or deleted.
     pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<Bytes>> {
-        read(self, key, Ok)
+        self.read_cell(key, |cell| Ok(cell.value().cloned()))
     }
 
     /// Writes the value of a key.
@@ -173,18 +175,6 @@ impl Node<Gossip> {
     pub fn delete<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, ()> {
         write(self, key, None, None)
     }
-}
-
-fn read<'a, T: 'a>(
-    node: &Node<impl Value<Policy = Lww>>,
-    key: impl AsRef<[u8]>,
-    convert: fn(Bytes) -> Result<T, Error>,
-) -> Call<'a, Option<T>> {
-    let key = to_key(key);
-    Call::new(&node.engine, false, move |mut call| async move {
-        let (cell, _) = call.read(key, &Floor::default()).await?;
-        cell.value().cloned().map(convert).transpose()
-    })
 }
 
 fn write<'a>(
@@ -200,6 +190,7 @@ fn write<'a>(
     })
 }
 
-fn into_string(value: Bytes) -> Result<String, Error> {
-    String::from_utf8(value.into()).map_err(|error| Error::Decode(error.to_string()))
+fn text(value: Option<&Bytes>) -> Result<Option<String>, Error> {
+    let text = value.map(|it| String::from_utf8(it.to_vec())).transpose();
+    text.map_err(|error| Error::Decode(error.to_string()))
 }

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 pub use edits::Edits;
 pub use last_writer_wins::LastWriterWins;
+pub(crate) use siblings::write_after;
 pub use siblings::{Siblings, Versions};
 pub use table::{Batch, Page, Pages, Scan, SortKey, Table};
 

@@ -6,13 +6,14 @@
 
 use bytes::Bytes;
 use crdt::{Dot, MvCell};
-use replica::{Command, Floor, Level, MAX_NODES, MultiValue, RequestError, SiblingWrite, node_of};
+use replica::{Floor, Level, MAX_NODES, MultiValue, RequestError, SiblingWrite, node_of};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Sibling;
 use crate::node::updates::{Draft, Turn, update};
 use crate::node::{Builder, Call, Context, Error, Node, key as to_key};
+use crate::value::write_after;
 
 /// The non-zero entries of a vector clock, by node ID.
 type Clock = BTreeMap<u32, usize>;
@@ -32,10 +33,9 @@ impl Node<Sibling> {
     /// The clocks have equal lengths. They cover the founding nodes, unless the cluster uses gossip,
     /// and all nodes up to the highest ID with a non-zero entry.
     pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Vec<(Bytes, Vec<usize>)>> {
-        let (key, config) = (to_key(key), &self.engine.config);
+        let config = &self.engine.config;
         let founders = config.gossip.as_ref().map_or(config.nodes, |_| 0);
-        let get = Call::new(&self.engine, false, move |mut call| async move {
-            let (cell, _) = call.read(key, &Floor::default()).await?;
+        let get = self.read_cell(key, move |cell| {
             let versions = versions(&cell)?;
             let writers = versions.iter().flat_map(|(_, clock)| clock.keys().copied());
             let nodes = writers.fold(founders, u32::max).min(MAX_NODES);
@@ -107,12 +107,8 @@ impl Draft for Overwrite {
             Some(value) => SiblingWrite::Put(successor(&self.cell, &value)?),
             None => SiblingWrite::Delete,
         };
-        let command = Command::Write {
-            key: self.key,
-            write,
-            context: Some(self.seen.context.clone()),
-        };
-        call.execute(command, &self.seen).await.map(|_| None)
+        write_after(call, self.key, self.seen, write).await?;
+        Ok(None)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crdt::causal::Clear;
 use replica::policies::expiring::{Condition, ExpiringValue, KeyStep, Reply, Step, Ttl};
-use replica::{CausalWrite, Floor, Policy as _};
+use replica::{CausalWrite, Policy as _};
 use std::marker::PhantomData;
 use std::time::Duration;
 
@@ -70,9 +70,7 @@ impl<W: CausalWrite<Store: Clear>> Value for Edits<W> {
 impl<W: CausalWrite<Store: Clear>> Node<Edits<W>> {
     /// Reads the value of a key. Returns `None` if the key is absent, empty, deleted or expired.
     pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<W::Store>> {
-        let key = to_key(key);
-        Call::new(&self.engine, false, |mut call| async move {
-            let (cell, _) = call.read(key, &Floor::default()).await?;
+        self.read_cell(key, |cell| {
             Ok((!ExpiringValue::<W>::is_deleted(&cell)).then_some(cell.store))
         })
     }

@@ -44,11 +44,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Value for LastWriterWins<T> {
 impl<T: Serialize + DeserializeOwned + 'static> Node<LastWriterWins<T>> {
     /// Reads the value of a key. Returns `None` if the key is absent, deleted or expired.
     pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<T>> {
-        let key = to_key(key);
-        Call::new(&self.engine, false, |mut call| async move {
-            let (cell, _) = call.read(key, &Floor::default()).await?;
-            cell.value().map(decode).transpose()
-        })
+        self.read_cell(key, |cell| cell.value().map(decode).transpose())
     }
 
     /// Writes the value of a key, and removes its deadline.

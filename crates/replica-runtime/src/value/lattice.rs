@@ -9,7 +9,7 @@ mod state;
 
 use bytes::Bytes;
 use crdt::{Causal, CausalContext, CausalReplica, DotStore, Edit, Lattice, ObjectId, ReplicaId};
-use replica::{CausalValue, Floor, RequestError};
+use replica::{CausalValue, RequestError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -33,11 +33,7 @@ impl<L: Lattice + Serialize + DeserializeOwned + 'static> Value for L {
 impl<L: Lattice + Serialize + DeserializeOwned + 'static> Node<L> {
     /// Reads the value of a key. Returns `None` if the key is absent or deleted.
     pub fn get<'a>(&self, key: impl AsRef<[u8]>) -> Call<'a, Option<L>> {
-        let key = to_key(key);
-        Call::new(&self.engine, false, |mut call| async move {
-            let (cell, _) = call.read(key, &Floor::default()).await?;
-            state::value(&cell)
-        })
+        self.read_cell(key, |cell| state::value(&cell))
     }
 
     /// Changes the value of a key, and returns the result of `change`.

@@ -64,33 +64,29 @@ impl<T: Serialize + DeserializeOwned + 'static> Node<Siblings<T>> {
         let key = to_key(key);
         Call::new(&self.engine, true, |mut call| async move {
             let (_, seen) = call.read(key.clone(), &Floor::default()).await?;
-            write(call, key, seen, SiblingWrite::Delete).await
+            write_after(&mut call, key, seen, SiblingWrite::Delete).await
         })
     }
 
     fn put_after<'a>(&self, key: Bytes, seen: Floor, value: &T) -> Call<'a, ()> {
         let value = encode_checked(value).map(|(bytes, _)| bytes);
-        Call::new(&self.engine, true, |call| async {
-            write(call, key, seen, SiblingWrite::Put(value?)).await
+        Call::new(&self.engine, true, |mut call| async move {
+            write_after(&mut call, key, seen, SiblingWrite::Put(value?)).await
         })
     }
 }
 
-async fn write(
-    mut call: Context<'_, MultiValue>,
+/// Executes a write that replaces the values in `seen`, and keeps all others.
+pub(crate) async fn write_after(
+    call: &mut Context<'_, MultiValue>,
     key: Bytes,
     seen: Floor,
     write: SiblingWrite,
 ) -> Result<(), Error> {
-    let context = Some(seen.context.clone());
-    call.execute(
-        Command::Write {
-            key,
-            write,
-            context,
-        },
-        &seen,
-    )
-    .await
-    .map(drop)
+    let command = Command::Write {
+        key,
+        write,
+        context: Some(seen.context.clone()),
+    };
+    call.execute(command, &seen).await.map(drop)
 }
