@@ -1,12 +1,12 @@
 //! The errors of a node and of its builder.
 
 use replica::{ConfigError, NodeId, RequestError, TokenTooLarge};
-use std::io;
+use std::{fmt, io};
 
 use super::Mismatch;
 use crate::cluster::JoinError;
 use crate::disk::NodeDirError;
-use crate::host::BeginError;
+use crate::host::{BeginError, timed_out};
 use crate::net::tcp::TransportError;
 use crate::net::tls::TlsError;
 
@@ -16,9 +16,11 @@ use crate::net::tls::TlsError;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The replication protocol rejected the request or could not complete it.
-    #[error(transparent)]
-    Request(#[from] RequestError),
+    /// The replication protocol rejected the request or could not complete it, or the request
+    /// timed out. After a timeout inside this node, [`RequestError::Deadline`] has `answered: 0`
+    /// and `needed: 1`, whatever the quorum is.
+    #[error(fmt = describe_request)]
+    Request(RequestError),
     /// The node has not joined a cluster. A new cluster forms once all of its nodes are connected.
     #[error(
         "this node has not joined a cluster yet: a new cluster forms once all of its nodes run, \
@@ -118,6 +120,26 @@ impl Error {
     }
 }
 
+// `#[from]` would make the wrapped error a source, so a report would print both messages.
+impl From<RequestError> for Error {
+    fn from(error: RequestError) -> Self {
+        Self::Request(error)
+    }
+}
+
+/// Leaves out the counts of a timeout that has no real ones, because the request was still waiting
+/// for this node or for the node that it was forwarded to.
+fn describe_request(error: &RequestError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    if *error != timed_out(error.may_take_effect()) {
+        return fmt::Display::fmt(error, f);
+    }
+    f.write_str("the deadline has passed: the request did not complete in time")?;
+    if error.may_take_effect() {
+        f.write_str("; the write may still take effect")?;
+    }
+    Ok(())
+}
+
 /// The reason why a node could not start. Its stored data is unchanged.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -167,6 +189,29 @@ impl From<NodeDirError> for StartError {
             .into(),
             NodeDirError::Terms { difference, .. } => Mismatch::Setting(difference).into(),
             error => BeginError::from(error).into(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeout_reports_counts_only_if_replies_were_counted() {
+        let text = "the deadline has passed: the request did not complete in time";
+        for (may_take_effect, end) in [(false, ""), (true, "; the write may still take effect")] {
+            let deadline = |answered, needed| RequestError::Deadline {
+                answered,
+                needed,
+                may_take_effect,
+            };
+            let error = crate::node::timed_out(may_take_effect);
+            assert_eq!(error, Error::Request(deadline(0, 1)));
+            assert_eq!(error.to_string(), format!("{text}{end}"));
+            assert!(std::error::Error::source(&error).is_none());
+            let counted = deadline(1, 2);
+            assert_eq!(counted.to_string(), Error::from(counted).to_string());
         }
     }
 }
