@@ -38,7 +38,7 @@ type Item = Result<Bytes, SubscriptionError>;
 /// |---|---|---|
 /// | [`Lagged`](SubscriptionError::Lagged) | The subscriber is 4,096 notifications behind. | Read the keys again. |
 /// | [`Missed`](SubscriptionError::Missed) | Each replica of some keys has restarted, is too far ahead or is silent, or this node has given up a partition. | Read the keys again. |
-/// | [`Unreachable`](SubscriptionError::Unreachable) | No replica of some keys has reported for 3 seconds. | Start or upgrade that node. |
+/// | [`Unreachable`](SubscriptionError::Unreachable) | No replica of some keys has reported for 3 seconds. The error repeats every 3 seconds until one does. | Start or upgrade the node that the error names. |
 #[derive(Debug)]
 pub struct Subscription {
     node: NodeId,

@@ -7,10 +7,14 @@ use super::{Builder, Call, Node};
 
 /// A type that a [`Node`] can replicate. See [the list of types](crate#value-types).
 ///
-/// Except under [`Edits`](crate::Edits) and [`Raw`], values are stored as CBOR, which includes the names of
-/// fields. A newer version of a type can therefore add fields with `#[serde(default)]`. Upgrade all
-/// nodes before you write such fields, because a node refuses to update a value with a field that
-/// it does not know. To remove a field, call [`Builder::drop_unknown_fields`].
+/// Lattices and the values of [`LastWriterWins`](crate::LastWriterWins),
+/// [`Siblings`](crate::Siblings) and [`Table`](crate::Table) are stored as CBOR, which includes the
+/// names of fields. A newer version of a type can therefore add fields with `#[serde(default)]`.
+/// Upgrade all nodes before you write such fields, because a node refuses to update a value with a
+/// field that it does not know. To remove a field, call [`Builder::drop_unknown_fields`].
+///
+/// The five [`stores`](crate::stores) keep raw bytes. `Documents`, [`Edits`](crate::Edits) and
+/// [`Raw`] have encodings of their own.
 #[diagnostic::on_unimplemented(
     message = "a node cannot replicate `{Self}`",
     note = "implement `Lattice`, `Serialize` and `Deserialize` for it, or use `LastWriterWins<{Self}>` or `Siblings<{Self}>`",

@@ -2,6 +2,10 @@
 //!
 //! Small frames share a buffer. A large frame has its own, so that a slice of most of the frame
 //! retains little other memory.
+//!
+//! The bytes that are read before a large frame's length is known must be moved to that buffer. The
+//! large lane reserves only 4 KiB for such a read, so normally at most 4 KiB is moved. It can be
+//! more if the buffer has grown, for a split length prefix or for a frame below 64 KiB.
 
 use bytes::{Bytes, BytesMut};
 use std::io;
